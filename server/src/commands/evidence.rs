@@ -31,6 +31,7 @@ use crate::{
     commands::{
         files::read_policy,
         open_store::{open_store, start_existing},
+        output,
     },
     config::Config,
 };
@@ -107,7 +108,7 @@ impl From<&VerifyError> for AuditOutcome {
 }
 
 /// Prints an error that kept something from being verified.
-fn cannot_verify(error: &anyhow::Error) -> ExitCode {
+pub(super) fn cannot_verify(error: &anyhow::Error) -> ExitCode {
     eprintln!("cannot verify: {}", Sentence(&format!("{error:#}")));
     AuditOutcome::CannotVerify.into()
 }
@@ -309,7 +310,7 @@ pub(super) fn new_key(name: &str, file: &Path) -> Result<()> {
     write_private(file, &text).with_context(|| format!("cannot write {}", file.display()))?;
     // Some verifiers refuse a file with a final newline.
     let end = if io::stdout().is_terminal() { "\n" } else { "" };
-    print!("{}{end}", key.public());
+    output::print(format_args!("{}{end}", key.public()));
     Ok(())
 }
 

@@ -18,10 +18,10 @@ use tokio::runtime::Runtime;
 use self::init::templates::CONFIG_FILE;
 use crate::{config, config::warn_of_ignored_variables};
 
-/// Prints a line. It is not an error if the pipe is closed, as in `audit | true`.
+/// Like `println!`, but it does not panic: see [`output`].
 macro_rules! print_line {
     ($($text:tt)*) => {
-        drop(std::io::Write::write_fmt(&mut std::io::stdout(), format_args!("{}\n", format_args!($($text)*))))
+        $crate::commands::output::print(format_args!("{}\n", format_args!($($text)*)))
     };
 }
 
@@ -38,6 +38,7 @@ mod migrate;
 mod new_history;
 mod notify;
 mod open_store;
+mod output;
 mod owner_stops;
 mod passkeys;
 mod person;
@@ -260,7 +261,11 @@ pub fn main() -> ExitCode {
         Command::Receipt(arguments) => in_runtime(evidence::receipt(arguments, &config)),
         Command::Audit(arguments) => {
             let outcome = in_runtime(async { Ok(evidence::audit(arguments, &config).await) });
-            return outcome.unwrap_or_else(report_error);
+            // Its exit code 1 means that the log was altered.
+            return match (outcome, output::check()) {
+                (Ok(ExitCode::SUCCESS), Err(lost)) => evidence::cannot_verify(&lost),
+                (outcome, _) => outcome.unwrap_or_else(report_error),
+            };
         }
         Command::Notify(NotifyCommand::Test { name }) => in_runtime(notify::test(&config, &name)),
         Command::Notify(NotifyCommand::Replay { name, from, namespace }) => {
@@ -269,7 +274,7 @@ pub fn main() -> ExitCode {
         Command::Completions(script) => script.run(CommandLine::command()).map_err(Into::into),
         Command::Man(man) => man.run(CommandLine::command()).map_err(Into::into),
     };
-    done.map_or_else(report_error, |()| ExitCode::SUCCESS)
+    done.and_then(|()| output::check()).map_or_else(report_error, |()| ExitCode::SUCCESS)
 }
 
 /// The configuration file without `--config`. Commands that change data never fall back to that of

@@ -56,6 +56,31 @@ pub(super) fn topic_of(installation: &Installation, person: &str) -> String {
     entry["topic"].as_str().expect("a topic").to_owned()
 }
 
+#[tokio::test]
+#[ignore = "slow"]
+async fn command_that_cannot_write_its_output_finishes_and_then_fails() {
+    let installation = Installation::new(&[]).await;
+    for arguments in [
+        &["token", "new", "ci"][..],
+        &["key", "new", "example.com", "other.key"],
+        &["person", "add", "carol"],
+        &["passkeys", "invite", "carol"],
+    ] {
+        let mut command = with_admin(&installation, unused_address(), arguments);
+        command.stdout(fs::File::create("/dev/full").unwrap()).stderr(Stdio::piped());
+        let output = command.spawn().unwrap().wait_with_output().await.unwrap();
+        let why = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}");
+        assert!(why.contains("its output was not written: No space left"), "{why}");
+    }
+    assert!(installation.read("tokens.toml").contains("carol"));
+
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut command = installation.command(&["token", "new", "ci"]);
+    assert!(command.stdout(writer).stderr(Stdio::null()).status().await.unwrap().success());
+}
+
 fn request_for(person: &str, action: &str) -> RequireApprovalRequest {
     RequireApprovalRequest { on_behalf_of: person.to_owned(), ..request(person, action) }
 }
