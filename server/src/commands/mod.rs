@@ -211,13 +211,16 @@ enum TokenCommand {
     #[command(after_help = "\
 Examples:
   approval-authority token new workspace-server
-  approval-authority token new alice --group org-admins")]
+  approval-authority token new alice --group org-admins --token-file alice.token >>tokens.toml")]
     New {
         /// The owner of the token. The principal is tokens:SUBJECT.
         subject: String,
         /// A group, which policy.toml refers to as tokens:GROUP; can be repeated.
         #[arg(long = "group", value_name = "GROUP")]
         groups: Vec<String>,
+        /// Write the token to this new file, and print only the entry.
+        #[arg(long, value_name = "FILE")]
+        token_file: Option<PathBuf>,
     },
 }
 
@@ -255,7 +258,9 @@ pub fn main() -> ExitCode {
             in_runtime(owner_stops::force_resume(arguments, &config))
         }
         Command::Health { timeout } => in_runtime(health::run(config, timeout)),
-        Command::Token(TokenCommand::New { subject, groups }) => token::new(&subject, &groups),
+        Command::Token(TokenCommand::New { subject, groups, token_file }) => {
+            token::new(&subject, &groups, token_file.as_deref())
+        }
         Command::Key(KeyCommand::New { name, file }) => evidence::new_key(&name, &file),
         Command::Erase(arguments) => in_runtime(erase::run(arguments, &config)),
         Command::Receipt(arguments) => in_runtime(evidence::receipt(arguments, &config)),

@@ -1,11 +1,15 @@
 //! `token new`: creates a token and prints it once.
 
-use std::io::{self, IsTerminal};
+use std::{
+    io::{self, IsTerminal, Write},
+    path::Path,
+};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
+use approval_command::files::write_private;
 use approval_engine::auth::tokens;
 
-pub(super) fn new(subject: &str, groups: &[String]) -> Result<()> {
+pub(super) fn new(subject: &str, groups: &[String], token_file: Option<&Path>) -> Result<()> {
     for name in [subject].into_iter().chain(groups.iter().map(String::as_str)) {
         if name.is_empty() {
             bail!("a name must not be empty");
@@ -17,18 +21,22 @@ pub(super) fn new(subject: &str, groups: &[String]) -> Result<()> {
     let token = tokens::new_token();
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
     let entry = tokens::entry(subject, &token, &groups).map_err(|why| anyhow!(why))?;
-    if !io::stdout().is_terminal() {
+    match token_file {
+        Some(file) if file.exists() => {
+            bail!("{} already exists; refusing to overwrite a token", file.display())
+        }
+        Some(file) => {
+            write_private(file, &token)
+                .with_context(|| format!("cannot write {}", file.display()))?;
+        }
+        None if io::stdout().is_terminal() => print_line!(
+            "{token}\n\n# The token is not shown again. Add this entry, which contains no secret, \
+             to tokens.toml:"
+        ),
         // `>> tokens.toml` and `| tee -a tokens.toml` must not write the token into the file of
         // hashes.
-        eprintln!("{token}");
-        print_line!("\n{}", entry.trim_end());
-        return Ok(());
+        None => writeln!(io::stderr(), "{token}")?,
     }
-    print_line!("{token}\n");
-    print_line!(
-        "# The token is not shown again. Add this entry, which contains no secret, to \
-         tokens.toml:\n"
-    );
-    print_line!("{}", entry.trim_end());
+    print_line!("\n{}", entry.trim_end());
     Ok(())
 }

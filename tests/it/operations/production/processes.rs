@@ -321,6 +321,22 @@ async fn a_new_token_is_not_written_into_the_file_of_hashes() {
 }
 
 #[tokio::test]
+async fn a_new_token_never_replaces_a_token_file() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("ci.token");
+    let new = async || {
+        program().args(["token", "new", "ci", "--token-file"]).arg(&file).output().await.unwrap()
+    };
+    let first = new().await;
+    let second = new().await;
+    assert_eq!((first.status.code(), first.stderr.len()), (Some(0), 0), "{first:?}");
+    assert_eq!((second.status.code(), second.stdout.len()), (Some(1), 0), "{second:?}");
+    let tokens = Tokens::parse(&String::from_utf8_lossy(&first.stdout)).expect("well-formed");
+    let hash = TokenHash::of(std::fs::read_to_string(&file).unwrap().trim_end()).expect("long");
+    assert!(tokens.holder(&hash, jiff::Timestamp::now()).is_ok());
+}
+
+#[tokio::test]
 async fn variables_of_a_kubernetes_service_only_get_a_warning() {
     let database = Database::new().await;
     let variables = [("SERVICE_HOST", "10.96.0.7"), ("PORT_50051_TCP", "tcp://10.96.0.7:50051")];
