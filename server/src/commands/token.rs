@@ -9,6 +9,8 @@ use anyhow::{Context, Result, anyhow, bail};
 use approval_command::files::write_private;
 use approval_engine::auth::tokens;
 
+use super::edit::append_to_stdout;
+
 pub(super) fn new(subject: &str, groups: &[String], token_file: Option<&Path>) -> Result<()> {
     for name in [subject].into_iter().chain(groups.iter().map(String::as_str)) {
         if name.is_empty() {
@@ -37,6 +39,5 @@ pub(super) fn new(subject: &str, groups: &[String], token_file: Option<&Path>) -
         // hashes.
         None => writeln!(io::stderr(), "{token}")?,
     }
-    print_line!("\n{}", entry.trim_end());
-    Ok(())
+    append_to_stdout(&format!("\n{}", entry.trim_end()))
 }

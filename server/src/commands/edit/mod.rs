@@ -1,22 +1,31 @@
-//! Replaces an installation's files atomically, after the new content has been checked.
+//! Replaces an installation's files atomically, after the new content has been checked, and only if
+//! nobody else has changed them meanwhile.
 
 use std::{
     fs::{self, File, Metadata},
     io::{self, Write},
-    os::unix::fs::{MetadataExt, fchown},
+    os::{
+        fd::AsFd,
+        unix::fs::{MetadataExt, fchown},
+    },
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use tempfile::NamedTempFile;
 
 pub(super) mod toml_text;
+
+pub(super) const CHANGED_MEANWHILE: &str = "it was changed meanwhile; run this command again";
 
 /// A change to a file that is ready to be applied.
 pub(super) struct Edit {
     path: PathBuf,
     /// The new content, with the old file's mode and owner. `None` if it is the same.
     new_file: Option<NamedTempFile>,
+    /// The content that the change is based on. `None` if it replaces any.
+    old_text: Option<String>,
 }
 
 impl Edit {
@@ -32,11 +41,11 @@ impl Edit {
                 new.push('\n');
             }
             if new == old {
-                return Ok(Self { path, new_file: None });
+                return Ok(Self { path, new_file: None, old_text: None });
             }
             let file = private_file_beside(&path, &new, &metadata)?;
             file.as_file().set_permissions(metadata.permissions())?;
-            Ok(Self { path, new_file: Some(file) })
+            Ok(Self { path, new_file: Some(file), old_text: Some(old) })
         };
         prepare().with_context(|| format!("cannot change {}", path.display()))
     }
@@ -45,7 +54,16 @@ impl Edit {
     pub(super) fn secret(path: &Path, secret: &str, like: &Path) -> io::Result<Self> {
         let path = std::path::absolute(path)?;
         let file = private_file_beside(&path, &format!("{secret}\n"), &fs::metadata(like)?)?;
-        Ok(Self { path, new_file: Some(file) })
+        Ok(Self { path, new_file: Some(file), old_text: None })
+    }
+
+    /// Locks the file against [`append_to_stdout`], and checks that it is as it was read.
+    fn lock_unchanged(&self) -> Result<Option<File>> {
+        let Some(old_text) = &self.old_text else { return Ok(None) };
+        let file = File::open(&self.path)?;
+        file.lock()?;
+        ensure!(fs::read_to_string(&self.path)? == *old_text, CHANGED_MEANWHILE);
+        Ok(Some(file))
     }
 }
 
@@ -57,8 +75,14 @@ fn private_file_beside(path: &Path, text: &str, owner: &Metadata) -> io::Result<
     Ok(file)
 }
 
+/// Replaces no file if any of them has changed since it was read.
 pub(super) fn apply(edits: Vec<Edit>) -> Result<()> {
-    for Edit { path, new_file } in edits {
+    let mut locks = Vec::new();
+    for edit in &edits {
+        let not_changed = || format!("no file was replaced, because of {}", edit.path.display());
+        locks.push(edit.lock_unchanged().with_context(not_changed)?);
+    }
+    for Edit { path, new_file, .. } in edits {
         let Some(file) = new_file else { continue };
         file.persist(&path).with_context(|| format!("cannot replace {}", path.display()))?;
         // A removed person must not return after a power failure.
@@ -66,4 +90,42 @@ pub(super) fn apply(edits: Vec<Edit>) -> Result<()> {
         print_line!("Updated {}.", path.display());
     }
     Ok(())
+}
+
+/// Prints a line that the shell may append to a file which [`apply`] replaces. The shell opened it
+/// before this program started, so it may have been replaced already, and the line would be lost.
+pub(super) fn append_to_stdout(line: &str) -> Result<()> {
+    let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let flags = OFlag::from_bits_truncate(fcntl(&file, FcntlArg::F_GETFL)?);
+    let is_appending = flags.contains(OFlag::O_APPEND) && file.metadata()?.is_file();
+    if is_appending {
+        file.lock()?;
+    }
+    print_line!("{line}");
+    if is_appending {
+        let is_replaced = file.metadata()?.nlink() == 0;
+        file.unlock()?;
+        ensure!(!is_replaced, "the entry is lost, because its file was replaced meanwhile");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_file_is_replaced_if_one_has_changed_since_it_was_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = ["policy.toml", "tokens.toml"].map(|name| dir.path().join(name));
+        let edits = files.each_ref().map(|file| {
+            fs::write(file, "old\n").unwrap();
+            Edit::new(file, |_| Ok("edited\n".to_owned())).unwrap()
+        });
+        fs::write(&files[1], "old\nappended\n").unwrap();
+        let why = format!("{:#}", apply(edits.into()).unwrap_err());
+        assert!(why.contains("tokens.toml: it was changed meanwhile"), "{why}");
+        let texts = files.map(|file| fs::read_to_string(file).unwrap());
+        assert_eq!(texts, ["old\n", "old\nappended\n"]);
+    }
 }

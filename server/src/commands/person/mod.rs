@@ -21,7 +21,7 @@ use approval_policy::Role;
 use approval_store::Store;
 
 use super::{
-    edit::{Edit, apply, toml_text},
+    edit::{CHANGED_MEANWHILE, Edit, apply, toml_text},
     files::read_policy,
     init::{names::Approver, print_setup, templates},
     installation::{Installation, NOT_RELOADED, NewTopic},
@@ -145,7 +145,10 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
         policy::with_entry_of(&text, name, &installation.policy)
     };
     is_known |= text != old_text;
-    let validated = |_: &str| policy::parse(&text, &named_by(policy_file)).map(|_| text.clone());
+    let validated = |current: &str| {
+        ensure!(current == old_text, CHANGED_MEANWHILE);
+        policy::parse(&text, &named_by(policy_file)).map(|_| text.clone())
+    };
     if let Err(error) = Edit::new(policy_file, validated).and_then(|edit| apply(vec![edit])) {
         failures.push(format!("cannot remove the roles: {error:#}"));
     }

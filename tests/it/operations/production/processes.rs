@@ -320,6 +320,19 @@ async fn a_new_token_is_not_written_into_the_file_of_hashes() {
     }
 }
 
+/// As when `person add` replaces `tokens.toml` after the shell has opened it.
+#[tokio::test]
+async fn a_new_token_fails_if_its_entry_goes_to_a_replaced_file() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [file, replacement] = ["tokens.toml", "new"].map(|name| dir.path().join(name));
+    let entries = std::fs::File::options().append(true).create(true).open(&file).expect("a file");
+    std::fs::write(&replacement, "").unwrap();
+    std::fs::rename(replacement, file).unwrap();
+    let mut new = program();
+    new.args(["token", "new", "ci"]).stdout(entries).stderr(Stdio::null());
+    assert_eq!(new.status().await.unwrap().code(), Some(1));
+}
+
 #[tokio::test]
 async fn a_new_token_never_replaces_a_token_file() {
     let dir = tempfile::tempdir().expect("a directory");
