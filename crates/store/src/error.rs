@@ -38,7 +38,7 @@ impl Cause {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum StoreError {
     /// The database cannot be reached, or cannot work now. Nothing was changed. Try again.
     Unavailable { cause: Cause, message: String },

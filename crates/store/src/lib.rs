@@ -34,6 +34,7 @@ mod lock_mode;
 mod lock_wait;
 pub mod log;
 pub mod passkeys;
+mod placement_queue;
 pub mod postgres;
 pub mod removed_passkeys;
 mod request_groups;
@@ -137,6 +138,7 @@ pub struct Store {
     /// The connection permits of each principal that is currently reading.
     shares: Arc<ReaderShares>,
     lock_waits: Arc<lock_wait::LockWaits>,
+    placement_queue: Arc<placement_queue::PlacementQueue>,
     page_turns: Arc<ReaderShares>,
     stop_turns: Arc<Shares<Namespace, 1>>,
     stream_turns: Arc<Shares<Namespace, 1>>,
@@ -200,6 +202,7 @@ impl Store {
             share: None,
             shares: Arc::default(),
             lock_waits: Arc::new(lock_wait::LockWaits::new(config.pool_size)),
+            placement_queue: Arc::default(),
             page_turns: Arc::default(),
             stop_turns: Arc::default(),
             stream_turns: Arc::default(),

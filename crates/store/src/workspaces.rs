@@ -136,27 +136,6 @@ impl Store {
         Ok(paths.keys().all(|id| is_below(&paths, id, roots)))
     }
 
-    /// Returns a workspace with its ancestors, itself first. Roles are looked up along this path.
-    pub async fn path(
-        &self,
-        namespace: &Namespace,
-        workspace: &WorkspaceId,
-    ) -> Result<Arc<[WorkspaceId]>, StoreError> {
-        let lease = self.lookup_connection().await?;
-        let mut paths = paths(&lease, namespace, std::slice::from_ref(workspace)).await?;
-        Ok(paths.remove(workspace).unwrap_or_default())
-    }
-
-    /// A workspace's path and tags. The path is empty if the workspace is not in the tree.
-    pub async fn placement(
-        &self,
-        namespace: &Namespace,
-        workspace: &WorkspaceId,
-    ) -> Result<Placement, StoreError> {
-        let lease = self.lookup_connection().await?;
-        Ok(placements(&lease, &[(namespace, workspace)]).await?.pop().unwrap_or_default())
-    }
-
     /// The [placement](Self::placement) of each of some workspaces.
     pub async fn placements(
         &self,
@@ -169,12 +148,19 @@ impl Store {
     }
 }
 
-/// The placement of each workspace, in the same order. A path of more than [`MAX_DEPTH`] levels is
-/// an error, because a part of it could miss a stop.
+/// The placement of each workspace, in the same order.
 pub(crate) async fn placements(
     on: &Lease,
     workspaces: &[(&Namespace, &WorkspaceId)],
 ) -> Result<Vec<Placement>, StoreError> {
+    each_placement(on, workspaces).await?.into_iter().collect()
+}
+
+/// Like [`placements`], but a corrupt tree fails only its own workspaces.
+pub(crate) async fn each_placement(
+    on: &Lease,
+    workspaces: &[(&Namespace, &WorkspaceId)],
+) -> Result<Vec<Result<Placement, StoreError>>, StoreError> {
     if workspaces.is_empty() {
         return Ok(Vec::new());
     }
@@ -189,19 +175,28 @@ fn key_columns<'a>(
     workspaces.iter().map(|(namespace, id)| (namespace.as_str(), id.as_str())).unzip()
 }
 
-fn decode_placements(rows: &[Row], count: usize) -> Result<Vec<Placement>, StoreError> {
-    let mut found = vec![Placement::default(); count];
+fn decode_placements(
+    rows: &[Row],
+    count: usize,
+) -> Result<Vec<Result<Placement, StoreError>>, StoreError> {
+    let mut levels = vec![Vec::new(); count];
     for row in rows {
-        let columns = Columns::of(row);
-        let Placement { path, tags } =
-            &mut found[ordinal_to_index(columns.get("ordinal")?, count)?];
-        if path.len() == MAX_DEPTH {
-            return Err(StoreError::corrupt("a tree of workspaces with too many levels"));
-        }
-        path.push(columns.parse("id", WorkspaceId::parse)?);
-        tags.extend(columns.optional_json::<Tags>("tags")?.unwrap_or_default());
+        levels[ordinal_to_index(Columns::of(row).get("ordinal")?, count)?].push(row);
     }
-    Ok(found)
+    Ok(column(&levels, |levels| decode_placement(levels)))
+}
+
+/// A path of more than [`MAX_DEPTH`] levels is an error, because a part of it could miss a stop.
+fn decode_placement(levels: &[&Row]) -> Result<Placement, StoreError> {
+    if levels.len() > MAX_DEPTH {
+        return Err(StoreError::corrupt("a tree of workspaces with too many levels"));
+    }
+    let mut placement = Placement::default();
+    for columns in levels.iter().map(|row| Columns::of(row)) {
+        placement.path.push(columns.parse("id", WorkspaceId::parse)?);
+        placement.tags.extend(columns.optional_json::<Tags>("tags")?.unwrap_or_default());
+    }
+    Ok(placement)
 }
 
 /// The path of each workspace, in the same order. A workspace that is not in the tree is a root.
@@ -209,7 +204,7 @@ pub(crate) async fn paths_in_order(
     on: &Lease,
     workspaces: &[(&Namespace, &WorkspaceId)],
 ) -> Result<Vec<Vec<WorkspaceId>>, StoreError> {
-    Ok(into_paths(placements(on, workspaces).await?, workspaces))
+    into_paths(each_placement(on, workspaces).await?, workspaces)
 }
 
 /// Like [`paths_in_order`], and [confirms](Lease::confirm) all reads in the same round trip.
@@ -222,15 +217,20 @@ pub(crate) async fn confirmed_paths(
     }
     let (namespaces, ids) = key_columns(workspaces);
     let rows = lease.confirmed_rows(PATHS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await?;
-    Ok(into_paths(decode_placements(&rows, workspaces.len())?, workspaces))
+    into_paths(decode_placements(&rows, workspaces.len())?, workspaces)
 }
 
 fn into_paths(
-    placements: Vec<Placement>,
+    placements: Vec<Result<Placement, StoreError>>,
     workspaces: &[(&Namespace, &WorkspaceId)],
-) -> Vec<Vec<WorkspaceId>> {
-    let paths = placements.into_iter().map(|placement| placement.path).zip(workspaces);
-    paths.map(|(path, &(_, id))| if path.is_empty() { vec![id.clone()] } else { path }).collect()
+) -> Result<Vec<Vec<WorkspaceId>>, StoreError> {
+    let placed = placements.into_iter().zip(workspaces);
+    placed.map(|(placement, (_, id))| Ok(into_path(placement?, id))).collect()
+}
+
+/// A workspace that is not in the tree is a root.
+pub(crate) fn into_path(placement: Placement, workspace: &WorkspaceId) -> Vec<WorkspaceId> {
+    if placement.path.is_empty() { vec![workspace.clone()] } else { placement.path }
 }
 
 pub(super) async fn paths(

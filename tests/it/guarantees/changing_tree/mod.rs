@@ -17,6 +17,7 @@ mod batching;
 mod deleting;
 mod mirroring;
 mod moving;
+mod shared_reads;
 mod stops;
 mod tags;
 

@@ -1,0 +1,96 @@
+//! Calls that need a workspace's place in the tree share their reads, as lookups do.
+//!
+//! Nothing is cached. A call joins only a read that begins after the call has arrived, so it sees
+//! every move that was committed before. The limits on calls bound the queue.
+
+use std::{collections::VecDeque, time::Duration};
+
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::approval::workspace::Placement;
+use parking_lot::Mutex;
+use tokio::{sync::oneshot, time::timeout};
+
+use crate::{Store, StoreError, client::rows::column, workspaces};
+
+/// The maximum number of calls that share one statement.
+const MAX_CALLS_PER_READ: usize = 128;
+
+/// After this time, the next read begins, even if the last one has not finished.
+const SLOW_READ_THRESHOLD: Duration = Duration::from_millis(200);
+
+struct WaitingCall {
+    namespace: Namespace,
+    workspace: WorkspaceId,
+    reply: oneshot::Sender<Result<Placement, StoreError>>,
+}
+
+/// The calls that wait for the next read. `None` while no task starts reads.
+#[derive(Default)]
+pub(crate) struct PlacementQueue(Mutex<Option<VecDeque<WaitingCall>>>);
+
+impl PlacementQueue {
+    /// If this returns `true`, the caller must spawn the task that starts reads.
+    #[must_use]
+    fn push(&self, call: WaitingCall) -> bool {
+        let mut queue = self.0.lock();
+        let was_idle = queue.is_none();
+        queue.get_or_insert_default().push_back(call);
+        was_idle
+    }
+
+    /// The calls for the next read. Returns `None` if there are none, and the task must then exit.
+    fn take(&self) -> Option<Vec<WaitingCall>> {
+        let mut queue = self.0.lock();
+        let mut waiting = queue.take().filter(|waiting| !waiting.is_empty())?;
+        let calls = waiting.drain(..waiting.len().min(MAX_CALLS_PER_READ)).collect();
+        *queue = Some(waiting);
+        Some(calls)
+    }
+}
+
+impl Store {
+    /// A workspace's path and tags. The path is empty if the workspace is not in the tree.
+    pub async fn placement(
+        &self,
+        namespace: &Namespace,
+        workspace: &WorkspaceId,
+    ) -> Result<Placement, StoreError> {
+        let (reply, result) = oneshot::channel();
+        let call =
+            WaitingCall { namespace: namespace.clone(), workspace: workspace.clone(), reply };
+        if self.placement_queue.push(call) {
+            tokio::spawn(self.clone().start_reads());
+        }
+        let dropped =
+            || StoreError::Internal("a read of the tree ended without a reply".to_owned());
+        result.await.unwrap_or_else(|_| Err(dropped()))
+    }
+
+    /// Returns a workspace with its ancestors, itself first. Roles are looked up along this path.
+    pub async fn path(
+        &self,
+        namespace: &Namespace,
+        workspace: &WorkspaceId,
+    ) -> Result<Vec<WorkspaceId>, StoreError> {
+        Ok(workspaces::into_path(self.placement(namespace, workspace).await?, workspace))
+    }
+
+    async fn start_reads(self) {
+        while let Some(calls) = self.placement_queue.take() {
+            // In a separate task, so that a slow read continues, and a panic fails only its calls.
+            let read = tokio::spawn(self.clone().read_for(calls));
+            drop(timeout(SLOW_READ_THRESHOLD, read).await);
+        }
+    }
+
+    async fn read_for(self, calls: Vec<WaitingCall>) {
+        let keys = column(&calls, |call| (&call.namespace, &call.workspace));
+        let read =
+            async { workspaces::each_placement(&self.lookup_connection().await?, &keys).await };
+        let results = read.await.unwrap_or_else(|failure| vec![Err(failure); calls.len()]);
+        for (call, result) in calls.into_iter().zip(results) {
+            // The caller may have disconnected.
+            let _ = call.reply.send(result);
+        }
+    }
+}
