@@ -23,10 +23,7 @@ use approval_policy::PolicyChange;
 use uuid::Uuid;
 
 use super::ApprovalService;
-use crate::{
-    proto::{convert, fields::FieldParser},
-    rpc::scope::is_in_scope,
-};
+use crate::proto::{convert, fields::FieldParser};
 
 impl ApprovalService {
     pub(super) async fn withdraw(
@@ -216,12 +213,11 @@ impl ApprovalService {
         namespace: &Namespace,
         id: Uuid,
     ) -> Result<ApprovalView, Error> {
-        let approval = self.store.approval(namespace, id).await?.ok_or(Error::ApprovalNotFound)?;
+        let found = self.store.approval_with_path(namespace, id).await?;
+        let (approval, path) = found.ok_or(Error::ApprovalNotFound)?;
         let operation = &approval.request.operation;
         let scope = caller.scope_about(READERS_AND_REQUESTER, namespace, operation);
-        let scope = scope.ok_or(Error::ApprovalNotFound)?;
-        let is_visible =
-            is_in_scope(&scope, &self.store, namespace, &operation.workspace_id).await?;
+        let is_visible = scope.is_some_and(|scope| scope.covers(&path));
         if is_visible { Ok(approval) } else { Err(Error::ApprovalNotFound) }
     }
 }

@@ -3,14 +3,16 @@
 use std::{collections::HashMap, sync::Arc};
 
 use approval_api::names::{Namespace, WorkspaceId};
-use approval_core::approval::workspace::{MAX_DEPTH, Placement, Tags};
+use approval_core::approval::{
+    ApprovalKey,
+    workspace::{MAX_DEPTH, Placement, Tags},
+};
 use tokio_postgres::{Row, types::ToSql};
 
 use super::{
     Lease, Store, StoreError,
-    client::rows::{Columns, sql_limit},
+    client::rows::{Columns, column, ordinal_to_index, parts, sql_limit},
 };
-use crate::client::rows::{column, ordinal_to_index};
 
 /// A node of the tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,10 +37,18 @@ pub fn is_below(paths: &Paths, id: &WorkspaceId, roots: &[WorkspaceId]) -> bool 
 
 /// Each registered workspace with its ancestors, nearest first. It reads one level more than a tree
 /// may have, so that a longer path or a cycle is noticed.
-const PATHS: &str = "\
-WITH /* paths() */ RECURSIVE path (ordinal, namespace, id, parent_id, tags, length) AS (
-    SELECT q.ordinal, q.namespace, NULL::text COLLATE \"C\", q.id COLLATE \"C\", NULL::jsonb, 0
-    FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS q (namespace, id, ordinal)
+macro_rules! paths_from {
+    ($label:literal, $id_type:literal, $workspace:literal) => {
+        concat!(
+            "WITH ",
+            $label,
+            " RECURSIVE path (ordinal, namespace, id, parent_id, tags, length) AS (
+    SELECT q.ordinal, q.namespace, NULL::text COLLATE \"C\", ",
+            $workspace,
+            " COLLATE \"C\", NULL::jsonb, 0
+    FROM unnest($1::text[], $2::",
+            $id_type,
+            "[]) WITH ORDINALITY AS q (namespace, id, ordinal)
     UNION ALL
     SELECT p.ordinal, p.namespace, w.id, w.parent_id, w.tags, p.length + 1 FROM path AS p
     CROSS JOIN LATERAL (
@@ -47,7 +57,21 @@ WITH /* paths() */ RECURSIVE path (ordinal, namespace, id, parent_id, tags, leng
     ) AS w
     WHERE p.length <= $3::bigint
 )
-SELECT p.ordinal, p.id, p.tags FROM path AS p WHERE p.length > 0 ORDER BY p.ordinal, p.length";
+SELECT p.ordinal, p.id, p.tags FROM path AS p WHERE p.length > 0 ORDER BY p.ordinal, p.length"
+        )
+    };
+}
+
+pub(crate) const PATHS: &str = paths_from!("/* paths() */", "text", "q.id");
+
+pub(crate) const PATHS_OF_APPROVALS: &str = paths_from!(
+    "/* placements_of_approvals() */",
+    "uuid",
+    "(
+        SELECT a.workspace_id FROM approval_authority.approvals AS a
+        WHERE a.namespace = q.namespace AND a.id = q.id
+    )"
+);
 
 /// Walks down the tree by an index, no further than `LIMIT` asks.
 const SUBTREES: &str = "\
@@ -167,6 +191,20 @@ pub(crate) async fn each_placement(
     let (namespaces, ids) = key_columns(workspaces);
     let rows = on.rows(PATHS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await?;
     decode_placements(&rows, workspaces.len())
+}
+
+/// The placement of each approval's workspace, in the same order. It can be sent together with the
+/// read of the approvals.
+pub(crate) async fn placements_of_approvals(
+    on: &Lease,
+    keys: &[ApprovalKey],
+) -> Result<Vec<Placement>, StoreError> {
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (namespaces, ids) = parts(keys);
+    let rows = on.rows(PATHS_OF_APPROVALS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await?;
+    decode_placements(&rows, keys.len())?.into_iter().collect()
 }
 
 fn key_columns<'a>(

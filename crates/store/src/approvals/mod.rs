@@ -5,7 +5,7 @@ use std::{
     sync::LazyLock,
 };
 
-use approval_api::names::{Namespace, Principal};
+use approval_api::names::{Namespace, Principal, WorkspaceId};
 use approval_core::approval::{
     Approval, ApprovalKey, ApprovalView, Decision, Event, EventKind, LiftedDenial,
 };
@@ -17,7 +17,7 @@ use super::{
     Connection, Lease, Store, StoreError,
     client::rows::{Columns, parts},
 };
-use crate::lock_mode::LockMode;
+use crate::{lock_mode::LockMode, workspaces};
 
 pub(super) mod columns;
 pub(super) mod decode;
@@ -126,6 +126,24 @@ impl Store {
     ) -> Result<Option<ApprovalView>, StoreError> {
         let lease = self.lookup_connection().await?;
         Ok(find(&lease, &[(namespace.clone(), id)]).await?.into_values().next())
+    }
+
+    /// An approval, and its workspace with the ancestors, in one round trip.
+    pub async fn approval_with_path(
+        &self,
+        namespace: &Namespace,
+        id: Uuid,
+    ) -> Result<Option<(ApprovalView, Vec<WorkspaceId>)>, StoreError> {
+        let lease = self.lookup_connection().await?;
+        let keys = [(namespace.clone(), id)];
+        let (found, placements) = tokio::try_join!(
+            find(&lease, &keys),
+            workspaces::placements_of_approvals(&lease, &keys),
+        )?;
+        Ok(found.into_values().zip(placements).next().map(|(view, placement)| {
+            let path = workspaces::into_path(placement, &view.request.operation.workspace_id);
+            (view, path)
+        }))
     }
 
     /// The unused approvals of all namespaces that one of these principals has approved.
