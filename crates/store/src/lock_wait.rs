@@ -71,13 +71,13 @@ impl Store {
         let shared = || self.lock_waits.shared.try_acquire().ok();
         let mut permit = shared();
         while permit.is_none() {
-            match self.lock_log(namespace, &Default::default(), LockMode::SkipLocked).await {
+            match self.lock_log(namespace, LockMode::SkipLocked).await {
                 Err(StoreError::Busy(_)) if Instant::now() < deadline => {}
                 locked => return locked,
             }
             permit = reserved.permit().await.or_else(shared);
         }
         drop(reserved);
-        self.lock_log(namespace, &Default::default(), LockMode::Wait).await
+        self.lock_log(namespace, LockMode::Wait).await
     }
 }

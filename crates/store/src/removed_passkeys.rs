@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{Lease, Store, StoreError, client::rows::Columns, lock_mode::LockMode};
 
 /// An unknown passkey counts as removed.
-const REMOVED: &str = "\
+pub(crate) const REMOVED: &str = "\
 SELECT /* removed_passkeys() */ q.id FROM unnest($1::uuid[]) AS q (id)
 WHERE NOT EXISTS (
     SELECT p.id FROM approval_authority.passkeys AS p WHERE p.id = q.id AND p.remove_time IS NULL
@@ -52,7 +52,7 @@ impl Store {
         // A batch that began before the removal can still commit a verdict. Each holds its log's
         // lock, and all later ones see the removal.
         for namespace in self.namespaces().await? {
-            let log = self.lock_log(&namespace, &Default::default(), LockMode::Wait).await?;
+            let log = self.lock_log(&namespace, LockMode::Wait).await?;
             log.tx.rollback().await?;
         }
         self.open_with_verdict(&approving_verdicts(removed), &["PENDING", "APPROVED"]).await

@@ -56,12 +56,12 @@ impl ScopeCheck {
 
     /// `path` is the approval's workspace and its ancestors. Returns the part of it that grants the
     /// right, as in [`Verdict::path`](approval_core::approval::Verdict::path).
-    pub(crate) fn check(
+    pub(crate) fn check<'a>(
         &self,
         approval: &Approval,
-        path: &[WorkspaceId],
+        path: &'a [WorkspaceId],
         now: Timestamp,
-    ) -> Result<Vec<WorkspaceId>, Error> {
+    ) -> Result<&'a [WorkspaceId], Error> {
         let caller = &self.caller;
         let request = &approval.request;
         let part_by = |grants: &[Grant]| {
@@ -74,7 +74,7 @@ impl ScopeCheck {
         if self.must_confirm {
             caller.confirm(&request.operation.action, now)?;
         }
-        Ok(permitted.to_vec())
+        Ok(permitted)
     }
 }
 

@@ -1,18 +1,11 @@
-//! One batch of commands: a transaction that locks, reads, calls [the rules](decide), writes and
-//! commits.
+//! One batch of commands: a transaction that locks, reads, calls [the rules](decide_jobs), writes
+//! and commits.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
-use approval_api::names::{Namespace, WorkspaceId};
+use approval_api::names::Namespace;
 use approval_core::{
-    approval::{
-        ApprovalKey, Event, EventKind, State,
-        batch::{Changes, Step, decide},
-        gate::RequireInputs,
-    },
+    approval::{ApprovalKey, Event, EventKind},
     error::Error,
 };
 use approval_runtime::telemetry::{metrics::METRICS, traces};
@@ -21,19 +14,14 @@ use approval_store::{
     batch::{self, BatchReads, BatchTransaction, LOCK_RETRY_TIMEOUT, LockMode, Subjects},
 };
 use futures_util::{FutureExt, StreamExt, stream};
-use jiff::Timestamp;
 use tokio::time::Instant;
-use uuid::Uuid;
 
 use super::{
     MAX_CONCURRENCY, Shared,
     in_doubt::find_outcome,
-    job::{Effect, Job, Task},
+    job::{Effect, Job},
     queue::Lane,
-};
-use crate::{
-    attempt::{Attempt, RetryCause},
-    auth::commit_permissions::Commit,
+    steps::decide_jobs,
 };
 
 /// How many times a batch is attempted if the database was unreachable or rolled it back.
@@ -43,15 +31,15 @@ const MAX_ATTEMPTS: u32 = 2;
 ///
 /// If a single command may have caused a failure, each command is rerun on its own, so that it
 /// cannot fail the others.
-pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, is_shared: bool) {
-    let failed = run_together(&shared, jobs, is_shared).await;
-    let each = failed.into_iter().map(|job| run_together(&shared, vec![job], is_shared));
+pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, lane: Lane) {
+    let failed = run_together(&shared, jobs, &lane).await;
+    let each = failed.into_iter().map(|job| run_together(&shared, vec![job], &lane));
     stream::iter(each).for_each_concurrent(MAX_CONCURRENCY, |work| work.map(drop)).await;
 }
 
 /// Runs commands in one transaction and replies to their callers. Returns the jobs if there are
 /// several and one of them may have caused the failure.
-async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, is_shared: bool) -> Vec<Job> {
+async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> Vec<Job> {
     let mut attempts = 0;
     loop {
         // Nothing is consumed for a caller that has disconnected.
@@ -61,7 +49,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, is_shared: bool)
         }
         attempts += 1;
         let calls: Vec<_> = jobs.iter().map(|job| job.trace.clone()).collect();
-        let work = attempt(shared, &mut jobs, is_shared);
+        let work = attempt(shared, &mut jobs, lane);
         let result = traces::batch("executor.commit", calls.iter(), work).await;
         if result.as_ref().is_err_and(|failure| !matches!(failure, StoreError::Unknown)) {
             jobs.iter().for_each(|job| job.permissions.call.roll_back());
@@ -116,15 +104,15 @@ pub(super) fn fail(jobs: Vec<Job>, failure: StoreError) {
 }
 
 fn reply(shared: &Arc<Shared>, jobs: Vec<Job>) {
-    let mut again = Vec::new();
+    let mut to_look_up = Vec::new();
     for job in jobs {
         match job.effect {
-            Effect::LookUpAgain => again.push(job),
+            Effect::Blocked if job.may_be_looked_up() => to_look_up.push(job),
             Effect::Blocked => shared.commit_in(Lane::Of(job.namespace.clone()), vec![job]),
             Effect::Decided => job.reply(),
         }
     }
-    shared.look_up_again(again);
+    shared.look_up(to_look_up);
 }
 
 /// Decides all commands in one transaction. When it returns without an error, their effects are
@@ -132,19 +120,18 @@ fn reply(shared: &Arc<Shared>, jobs: Vec<Job>) {
 async fn attempt(
     shared: &Shared,
     jobs: &mut [Job],
-    is_shared: bool,
+    lane: &Lane,
 ) -> Result<BTreeSet<Namespace>, StoreError> {
     let Shared { store, seen, .. } = shared;
-    let (tx, reads) = begin(store, jobs, is_shared).await?;
+    let (tx, reads) = begin(store, jobs, lane).await?;
     let heads = reads.heads.clone();
     for Job { namespace, .. } in &*jobs {
         if !heads.contains_key(namespace) {
             shared.stuck_logs.lock().insert(namespace.clone());
-        } else if !is_shared {
+        } else if *lane != Lane::Shared {
             shared.stuck_logs.lock().remove(namespace);
         }
     }
-    // Held until the outcome of COMMIT is known.
     let (_commits, changes) = decide_jobs(jobs, reads);
     let events = &changes.entries;
     let rescheduled: Vec<ApprovalKey> = jobs
@@ -177,7 +164,7 @@ async fn attempt(
     for event in events.iter().filter_map(|(_, entry)| entry.of_approval()) {
         count(event);
         if event.kind == EventKind::Approved {
-            seen.approve(&event.approval);
+            seen.forget(&event.approval);
         }
     }
     Ok(changes.entries.into_iter().map(|(namespace, _)| namespace).collect())
@@ -195,11 +182,12 @@ fn count(event: &Event) {
     seconds.observe(after.as_secs_f64());
 }
 
-/// Begins a transaction that has locked and read everything the batch depends on.
+/// Begins a transaction that has locked and read what the batch depends on. The shared batch may
+/// lack some locks, and leaves their jobs to the namespace's own.
 async fn begin(
     store: &Store,
     jobs: &[Job],
-    is_shared: bool,
+    lane: &Lane,
 ) -> Result<(BatchTransaction, BatchReads), StoreError> {
     let keys = |which: fn(&Job) -> bool| {
         jobs.iter().filter(move |job| which(job)).filter_map(Job::named).collect()
@@ -211,160 +199,48 @@ async fn begin(
         with_stops: keys(Job::needs_stops),
         with_path: keys(Job::needs_path),
         calls: jobs.iter().filter_map(Job::call).collect(),
-        found: jobs.iter().flat_map(|job| job.found.iter().cloned()).collect(),
         passkeys: jobs.iter().flat_map(Job::passkeys).copied().collect(),
-        waits_briefly: is_shared,
     };
-    let deadline = Instant::now() + LOCK_RETRY_TIMEOUT;
-    let mut queued = store.lock_wait();
     loop {
-        let permit = if is_shared { None } else { queued.permit().await };
-        let lock_mode = if permit.is_some() { LockMode::Wait } else { LockMode::SkipLocked };
-        match store.lock_and_read(&subjects, lock_mode).await {
+        let begun = match lane {
+            Lane::Shared => store.lock_briefly_and_read(&subjects).await,
+            Lane::Of(_) => begin_own(store, &subjects).await,
+        };
+        match begun {
             // This is the first command in a namespace.
             Err(StoreError::NoLog) => store.create_logs(&subjects.namespaces).await?,
-            // A namespace's own batch needs all its locks.
-            Ok((tx, reads))
-                if !is_shared && (reads.heads.is_empty() || !reads.blocked.is_empty()) =>
-            {
-                tx.rollback().await?;
-                if Instant::now() >= deadline {
-                    // After `Busy`, the commands that don't need that approval run on their own.
-                    return Err(if reads.heads.is_empty() {
-                        StoreError::unavailable("another session has locked the log")
-                    } else {
-                        StoreError::Busy("another session has locked an approval".to_owned())
-                    });
-                }
-            }
             begun => return begun,
         }
     }
 }
 
-/// Lets the rules decide the jobs that are ready, and prepares the replies.
-fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commit>, Changes) {
-    let mut all_inputs = std::mem::take(&mut reads.inputs).into_iter();
-    let mut commits = Vec::new();
-    let mut ready = Vec::new();
-    let mut ready_inputs = Vec::new();
-    let mut permitted_paths = Vec::new();
-    for job in jobs {
-        let inputs = job.call().and_then(|_| all_inputs.next());
-        if let Some(effect) = postponement(job, inputs.as_ref(), &reads) {
-            job.effect = effect;
-            continue;
+/// Begins a namespace's own batch, which needs all its locks. It waits for them, but never for an
+/// approval while it holds the log.
+async fn begin_own(
+    store: &Store,
+    subjects: &Subjects<'_>,
+) -> Result<(BatchTransaction, BatchReads), StoreError> {
+    let deadline = Instant::now() + LOCK_RETRY_TIMEOUT;
+    let mut queued = store.lock_wait();
+    loop {
+        let permit = queued.permit().await;
+        let lock_mode = if permit.is_some() { LockMode::Wait } else { LockMode::SkipLocked };
+        let (tx, reads) = store.lock_and_read(subjects, lock_mode).await?;
+        let has_log = !reads.heads.is_empty();
+        if has_log && reads.blocked.is_empty() {
+            return Ok((tx, reads));
         }
-        let commit = match job.begin_commit() {
-            Ok(Attempt::Done(commit)) => commit,
-            Ok(Attempt::Again(cause)) => {
-                job.send_back(cause);
-                continue;
-            }
-            Err(error) => {
-                job.refuse(error);
-                continue;
-            }
-        };
-        match check_scope(job, &reads) {
-            // Without inputs, we can't tell whether a denial is active.
-            Ok(_) if job.call().is_some() && inputs.is_none() => {
-                job.refuse(Error::internal("a call without its inputs"));
-            }
-            Ok(_) if may_be_outdated(job, &reads) => job.send_back(RetryCause::TermsUnchecked),
-            Ok(permitted) => {
-                commits.push(commit);
-                permitted_paths.push(permitted);
-                ready.push(job);
-                ready_inputs.push(inputs);
-            }
-            Err(error) => job.refuse(error),
+        tx.rollback().await?;
+        if Instant::now() >= deadline {
+            // After `Busy`, the commands that don't need that approval run on their own.
+            return Err(if has_log {
+                StoreError::Busy("another session has locked an approval".to_owned())
+            } else {
+                StoreError::unavailable("another session has locked the log")
+            });
+        }
+        if let (LockMode::Wait, Some(blocked)) = (lock_mode, reads.blocked.first()) {
+            store.wait_for_approval(blocked).await?;
         }
     }
-    let BatchReads { snapshot, paths, .. } = reads;
-    let steps = ready.iter().zip(ready_inputs).zip(&permitted_paths);
-    let steps = steps.map(|((job, inputs), permitted)| {
-        let key = |id: &Uuid| (job.namespace.clone(), *id);
-        let people = &*job.permissions.people;
-        match &job.task {
-            Task::Require(call, _) => {
-                let inputs = Box::new(inputs.unwrap_or_default());
-                Step::Require { call, inputs, people, new_id: new_id(snapshot.now) }
-            }
-            Task::Command(id, command, _) => {
-                Step::Command { key: key(id), command, path: permitted, people }
-            }
-            Task::Deadlines(id, _) => {
-                Step::Deadlines { key: key(id), path: path(&paths, &key(id)) }
-            }
-        }
-    });
-    let steps = steps.collect();
-    let (answers, changes) = decide(snapshot, steps);
-    ready.into_iter().zip(answers).for_each(|(job, answer)| job.accept(answer));
-    (commits, changes)
-}
-
-/// What to do with a job whose log or approvals the batch has not locked. `None` if it holds all
-/// the locks.
-fn postponement(job: &Job, inputs: Option<&RequireInputs>, reads: &BatchReads) -> Option<Effect> {
-    let named = job.named();
-    let is_needed = |key: &ApprovalKey| {
-        named.as_ref() == Some(key) || job.needs_related() && key.0 == job.namespace
-    };
-    if !reads.heads.contains_key(&job.namespace) || reads.blocked.iter().any(is_needed) {
-        // A lookup may answer a call without a lock.
-        let is_new = job.call().is_some() && !job.was_looked_up;
-        return Some(if is_new { Effect::LookUpAgain } else { Effect::Blocked });
-    }
-    let inputs = inputs?;
-    let own = [&inputs.open, &inputs.consumed_with_key].into_iter().flatten();
-    let unlocked: Vec<ApprovalKey> = own
-        .map(|approval| approval.key())
-        .filter(|key| !reads.snapshot.approvals.contains_key(key))
-        .collect();
-    if unlocked.is_empty() {
-        None
-    } else if unlocked.iter().all(|key| job.found.contains(key)) {
-        Some(Effect::Blocked)
-    } else {
-        Some(Effect::LookUpAgain)
-    }
-}
-
-/// Checks the caller's permissions for the approval of a command, with the tree as it is under the
-/// lock. Returns the path that grants them, which is empty if they apply everywhere.
-fn check_scope(job: &Job, reads: &BatchReads) -> Result<Vec<WorkspaceId>, Error> {
-    let (Task::Command(id, ..), Some(check)) = (&job.task, &job.permissions.scope_check) else {
-        return Ok(Vec::new());
-    };
-    let key = (job.namespace.clone(), *id);
-    let approval = reads.snapshot.approvals.get(&key).ok_or(Error::ApprovalNotFound)?;
-    check.check(approval, path(&reads.paths, &key), Timestamp::now())
-}
-
-/// Whether the job approves a request that its caller's policy may no longer let run.
-fn may_be_outdated(job: &Job, reads: &BatchReads) -> bool {
-    let Some(policy) = &job.permissions.terms_check else { return false };
-    let approval = job.named().and_then(|key| reads.snapshot.approvals.get(&key));
-    approval.is_some_and(|approval| {
-        approval.state() == State::Pending
-            && !approval.has_expired(reads.snapshot.now)
-            && policy.may_have_outdated(&approval.request)
-    })
-}
-
-fn path<'a>(
-    paths: &'a BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
-    key: &ApprovalKey,
-) -> &'a [WorkspaceId] {
-    paths.get(key).map_or(&[], Vec::as_slice)
-}
-
-/// A UUIDv7 (RFC 9562 section 5.7) of the database's time, so that ids sort by time across all
-/// servers.
-fn new_id(now: Timestamp) -> Uuid {
-    let seconds = now.as_second().max(0).cast_unsigned();
-    let nanoseconds = now.subsec_nanosecond().max(0).cast_unsigned();
-    Uuid::new_v7(uuid::Timestamp::from_unix(uuid::NoContext, seconds, nanoseconds))
 }

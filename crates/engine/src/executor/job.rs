@@ -26,11 +26,7 @@ pub(super) struct Job {
     pub(super) namespace: Namespace,
     pub(super) task: Task,
     pub(super) permissions: CommitPermissions,
-    /// The approvals that a call to the gate found in its lookup. Its batch locks these.
-    pub(super) found: Vec<ApprovalKey>,
     pub(super) was_looked_up: bool,
-    /// How often a batch has sent the call back to a lookup.
-    pub(super) retries: u32,
     /// The trace of the call that issued the command.
     pub(super) trace: Trace,
     /// Cancelled when the caller has disconnected.
@@ -53,10 +49,8 @@ pub(super) enum Task {
 pub(super) enum Effect {
     /// The reply is prepared, and is sent once the batch is durable.
     Decided,
-    /// The approvals have changed since the lookup, so the call is looked up again.
-    LookUpAgain,
-    /// Another transaction has locked the log or the approval. The command goes into a batch that
-    /// waits.
+    /// Another transaction has locked the log or an approval. The command goes into a batch that
+    /// waits, unless a lookup can answer it.
     Blocked,
 }
 
@@ -130,6 +124,11 @@ impl Job {
         }
     }
 
+    /// Whether it is a call that a lookup may still answer, without any lock.
+    pub(super) fn may_be_looked_up(&self) -> bool {
+        self.call().is_some() && !self.was_looked_up
+    }
+
     /// Whether it denies an approval.
     pub(super) fn denies(&self) -> bool {
         matches!(self.command(), Some(Command::Decide { decision: Decision::Deny, .. }))
@@ -153,11 +152,6 @@ impl Job {
     /// Whether it expires or escalates an approval.
     pub(super) fn is_deadline(&self) -> bool {
         matches!(self.task, Task::Deadlines(..))
-    }
-
-    /// The approvals that it is known to concern.
-    pub(super) fn approvals(&self) -> impl Iterator<Item = ApprovalKey> {
-        self.found.iter().cloned().chain(self.named())
     }
 
     /// Whether nobody waits for the reply any more.
@@ -229,7 +223,7 @@ impl Job {
     /// because the COMMIT that wrote it may not have been confirmed.
     pub(super) fn needs_commit(&self) -> bool {
         match &self.task {
-            _ if matches!(self.effect, Effect::LookUpAgain | Effect::Blocked) => false,
+            _ if matches!(self.effect, Effect::Blocked) => false,
             Task::Require(_, reply) => reply.is_success(),
             Task::Command(.., reply) => reply.is_success(),
             Task::Deadlines(_, reply) => reply.is_success(),

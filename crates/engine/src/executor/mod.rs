@@ -16,11 +16,7 @@
 //! log stays locked, or an approval is, its commands go into another batch, which belongs to their
 //! namespace alone and waits longer.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_core::{
@@ -51,6 +47,7 @@ mod job;
 mod queue;
 mod removals;
 mod seen_operations;
+mod steps;
 mod tree;
 
 use job::{Effect, Job, Reply, Task, abandoned};
@@ -72,10 +69,6 @@ const SLOW_BATCH_THRESHOLD: Duration = Duration::from_millis(200);
 /// The concurrency limit for lookups, for batches of the shared lane, and for the commands of a
 /// failed batch. Other work needs connections too.
 const MAX_CONCURRENCY: usize = 4;
-
-/// How often a call to the gate is looked up again because its approvals changed meanwhile, before
-/// the caller has to retry. Waiting for its turn behind a command does not count.
-const MAX_RETRIES: u32 = 50;
 
 /// Applies commands to approvals. Cheap to clone.
 #[derive(Clone)]
@@ -135,12 +128,10 @@ impl Executor {
         let call = permissions.call.clone();
         // A namespace with its own lane is locked. A lookup does not wait for that lock.
         let is_shared = self.shared.lane_of(&namespace) == Lane::Shared;
-        let approved = self.shared.seen.take_approved(&require).filter(|_| is_shared);
         let is_first = self.shared.seen.insert(&require) && is_shared;
         let task = Task::Require(Box::new(require), reply);
-        let mut job = job(namespace, task, permissions, cancelled.clone());
-        job.found.extend(approved.map(|id| (job.namespace.clone(), id)));
-        if is_first || !job.found.is_empty() {
+        let job = job(namespace, task, permissions, cancelled.clone());
+        if is_first {
             self.shared.commit_in(Lane::Shared, vec![job]);
         } else {
             self.shared.look_up(vec![job]);
@@ -149,8 +140,10 @@ impl Executor {
             Err(_) if cancelled.is_cancelled() => Err(abandoned(&call)),
             result => received(result, &call),
         };
-        if let Ok(Attempt::Done(GateOutcome::Pending { .. })) = outcome {
-            call.hold();
+        match &outcome {
+            Ok(Attempt::Done(GateOutcome::Pending { .. })) => call.hold(),
+            Ok(Attempt::Done(GateOutcome::Unused(approval))) => self.shared.seen.forget(approval),
+            _ => {}
         }
         outcome
     }
@@ -210,18 +203,8 @@ fn job(
     cancelled: CancellationToken,
 ) -> Job {
     let trace = Trace::current();
-    let effect = Effect::LookUpAgain;
-    Job {
-        namespace,
-        task,
-        permissions,
-        found: Vec::new(),
-        was_looked_up: false,
-        retries: 0,
-        trace,
-        cancelled,
-        effect,
-    }
+    let effect = Effect::Blocked;
+    Job { namespace, task, permissions, was_looked_up: false, trace, cancelled, effect }
 }
 
 fn received<T>(
@@ -283,24 +266,23 @@ impl Shared {
             let is_stuck =
                 |job: &mut Job| is_shared && self.stuck_logs.lock().contains(&job.namespace);
             for job in waiting.extract_if(.., is_stuck) {
-                if job.call().is_some() && !job.was_looked_up {
+                if job.may_be_looked_up() {
                     self.look_up(vec![job]);
                 } else {
                     self.commit(job);
                 }
             }
-            let (batch, outdated, rest) = split_batch(waiting);
+            let (batch, rest) = split_batch(waiting);
             self.commits.put_back(&lane, rest);
             let began = Instant::now();
             let answered = batch.len();
-            run(&mut running, concurrency, batch::run(self.clone(), batch, is_shared)).await;
+            run(&mut running, concurrency, batch::run(self.clone(), batch, lane.clone())).await;
             // A slow batch may have answered nobody, and a namespace's own lane should be
             // short-lived.
             if is_shared && answered >= MIN_GATHER_SIZE && began.elapsed() < SLOW_BATCH_THRESHOLD {
                 expected =
                     Some(ExpectedCallers::after(began, answered, self.commits.waiting(&lane)));
             }
-            self.look_up(outdated);
         }
         running.detach_all();
     }
@@ -335,28 +317,9 @@ impl Shared {
                     reply.prepare(answer);
                     job.reply();
                 }
-                _ => {
-                    let found = [inputs.open, inputs.consumed_with_key];
-                    job.found =
-                        found.into_iter().flatten().map(|approval| approval.key()).collect();
-                    self.commit(job);
-                }
+                _ => self.commit(job),
             }
         }
-    }
-
-    /// Looks up calls again whose approvals have changed since the lookup.
-    fn look_up_again(self: &Arc<Self>, jobs: Vec<Job>) {
-        let mut again = Vec::new();
-        for mut job in jobs {
-            job.retries += 1;
-            if job.retries > MAX_RETRIES {
-                job.fail(Error::Overloaded);
-            } else {
-                again.push(job);
-            }
-        }
-        self.look_up(again);
     }
 }
 
@@ -379,30 +342,21 @@ async fn run(
     }
 }
 
-/// Splits the waiting jobs into three: a batch, the calls whose approval a command in that batch
-/// changes, and the rest. Drops the jobs that nobody waits for.
+/// Splits the waiting jobs into a batch and the rest. Drops the jobs that nobody waits for.
 ///
-/// Calls to the gate share a batch even if they are identical, because each sees the effects of
-/// those before it. Any other command has its approval to itself: the database refuses a row that
-/// skips a state.
-fn split_batch(waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>, Vec<Job>) {
+/// Two commands on one approval never share a batch, because the database refuses a row that skips
+/// a state. Calls to the gate share one with anything, because they are decided first, and each
+/// sees the effects of those before it.
+fn split_batch(waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>) {
     let mut batch = Vec::new();
-    let mut outdated = Vec::new();
     let mut rest = Vec::new();
-    // The batch's approvals, and whether only calls concern each.
-    let mut claimed = HashMap::new();
+    let mut claimed = HashSet::new();
     for job in waiting.into_iter().filter(|job| !job.is_abandoned()) {
-        let is_call = job.call().is_some();
-        let is_free =
-            job.approvals().all(|key| claimed.get(&key).is_none_or(|&calls| calls && is_call));
-        if is_free && batch.len() < MAX_BATCH_SIZE {
-            claimed.extend(job.approvals().map(|key| (key, is_call)));
+        if batch.len() < MAX_BATCH_SIZE && job.named().is_none_or(|key| claimed.insert(key)) {
             batch.push(job);
-        } else if !is_free && is_call {
-            outdated.push(job);
         } else {
             rest.push(job);
         }
     }
-    (batch, outdated, rest)
+    (batch, rest)
 }

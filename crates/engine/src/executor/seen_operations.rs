@@ -1,23 +1,20 @@
-//! Remembers which operations callers have asked about, and which have just been approved.
+//! Remembers which operations callers have asked about.
 //!
 //! The first call for an operation nearly always creates a new request. A lookup would find
 //! nothing, so the call goes into a batch at once. Later calls mostly join the request that the
-//! first one created, and a lookup is enough for them. The first call after an approval uses it, so
-//! it goes into a batch, too.
+//! first one created, and a lookup is enough for them. An operation is forgotten when it is
+//! approved, so the call that uses the approval goes into a batch at once, too.
 //!
-//! This is only an optimisation. A batch that finds an approval of another server sends the call to
-//! a lookup, and a lookup that finds nothing sends it to a batch.
+//! This is only an optimisation. A batch can answer any call, and a lookup that cannot answer one
+//! sends it to a batch.
 
 use std::{
-    collections::HashMap,
     hash::{BuildHasher, RandomState},
     sync::atomic::{AtomicU64, Ordering},
 };
 
 use approval_api::names::Namespace;
 use approval_core::approval::{Approval, Operation, gate::Require};
-use parking_lot::Mutex;
-use uuid::Uuid;
 
 /// How many operations are remembered, in half a megabyte. Beyond that, new ones evict others.
 const CAPACITY: usize = 1 << 16;
@@ -27,14 +24,12 @@ pub(super) struct SeenOperations {
     hasher: RandomState,
     /// The last operation in each slot.
     slots: Box<[AtomicU64]>,
-    /// Approvals that nobody has used yet.
-    approved: Mutex<HashMap<u64, Uuid>>,
 }
 
 impl Default for SeenOperations {
     fn default() -> Self {
         let slots = (0..CAPACITY).map(|_| AtomicU64::new(0)).collect();
-        Self { hasher: RandomState::new(), slots, approved: Mutex::default() }
+        Self { hasher: RandomState::new(), slots }
     }
 }
 
@@ -45,24 +40,10 @@ impl SeenOperations {
         self.slots[hash as usize % CAPACITY].swap(hash, Ordering::Relaxed) != hash
     }
 
-    /// Records an approval that was just granted.
-    pub(super) fn approve(&self, approval: &Approval) {
-        let request = &approval.request;
-        let hash = self.hash(&request.namespace, &request.operation);
-        let mut approved = self.approved.lock();
-        if approved.len() >= CAPACITY {
-            approved.clear();
-        }
-        approved.insert(hash, request.id);
-    }
-
-    /// The approval that a call will probably use. No other call gets it.
-    pub(super) fn take_approved(&self, call: &Require) -> Option<Uuid> {
-        if !call.consumes.may_consume() {
-            return None;
-        }
-        let hash = self.hash(&call.namespace, &call.operation);
-        self.approved.lock().remove(&hash)
+    /// Forgets the operation of an unused approval.
+    pub(super) fn forget(&self, approval: &Approval) {
+        let hash = self.hash(&approval.request.namespace, &approval.request.operation);
+        self.slots[hash as usize % CAPACITY].store(0, Ordering::Relaxed);
     }
 
     fn hash(&self, namespace: &Namespace, operation: &Operation) -> u64 {

@@ -44,7 +44,7 @@ fn read_request(columns: &Columns<'_>) -> Result<Request, StoreError> {
     })
 }
 
-fn hash(bytes: &[u8]) -> Result<RequestHash, StoreError> {
+pub(crate) fn hash(bytes: &[u8]) -> Result<RequestHash, StoreError> {
     RequestHash::from_bytes(bytes).map_err(StoreError::corrupt)
 }
 

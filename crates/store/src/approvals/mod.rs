@@ -1,29 +1,25 @@
-//! Finds and locks approvals. `columns` writes them.
+//! Finds approvals. `locks` locks them, and `columns` writes them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::LazyLock,
-};
+use std::{collections::BTreeMap, sync::LazyLock};
 
 use approval_api::names::{Namespace, Principal, WorkspaceId};
-use approval_core::approval::{
-    Approval, ApprovalKey, ApprovalView, Decision, Event, EventKind, LiftedDenial,
-};
+use approval_core::approval::{Approval, ApprovalKey, ApprovalView, Decision, Event, EventKind};
 use serde_json::{Value, json};
-use tokio_postgres::{Row, Statement, types::ToSql};
+use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
 use super::{
-    Connection, Lease, Store, StoreError,
+    Lease, Store, StoreError,
     client::rows::{Columns, parts},
 };
-use crate::{lock_mode::LockMode, workspaces};
+use crate::workspaces;
 
 pub(super) mod columns;
 pub(super) mod decode;
 pub mod due;
 pub(super) mod lifted_denials;
 pub mod listing;
+pub(super) mod locks;
 pub(super) mod newest;
 pub(super) mod pending;
 pub mod runs;
@@ -32,61 +28,7 @@ pub mod uses;
 
 const CHUNK_SIZE: i64 = 1_000;
 
-/// Locks in the order of the parameter.
-const LOCK_IDS: &str = "\
-SELECT /* lock_ids() */ a.id FROM unnest($2::uuid[]) AS q (id)
-CROSS JOIN LATERAL (
-    SELECT a.id FROM approval_authority.approvals AS a
-    WHERE a.namespace = $1 AND a.id = q.id FOR UPDATE
-) AS a";
-
-const TRY_LOCK_IDS: &str = "\
-SELECT /* try_lock_ids() */ a.id FROM unnest($2::uuid[]) AS q (id)
-CROSS JOIN LATERAL (
-    SELECT a.id FROM approval_authority.approvals AS a
-    WHERE a.namespace = $1 AND a.id = q.id FOR UPDATE SKIP LOCKED
-) AS a";
-
-/// Locks approvals without reading them. Returns whether it has locked all.
-pub(crate) async fn lock_ids(
-    tx: &Lease,
-    namespace: &Namespace,
-    ids: &BTreeSet<Uuid>,
-    lock_mode: LockMode,
-) -> Result<bool, StoreError> {
-    if ids.is_empty() {
-        return Ok(true);
-    }
-    let statement = match lock_mode {
-        LockMode::Wait => LOCK_IDS,
-        LockMode::SkipLocked => TRY_LOCK_IDS,
-    };
-    Ok(tx.rows(statement, &[&namespace.as_str(), &Vec::from_iter(ids)]).await?.len() == ids.len())
-}
-
-/// Both parts of each approval, locking its row. It returns the latest row version, even after
-/// waiting for a lock. The last run is not read, because it can change until the log is locked.
-fn lock_statement(label: &str, locking: &str) -> String {
-    let approval = columns::all();
-    let lifted = lifted_denials::COLUMN;
-    format!(
-        "\
-SELECT {label} {approval}, {lifted} FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
-CROSS JOIN LATERAL (
-    SELECT {approval} FROM approval_authority.approvals AS a
-    WHERE a.namespace = q.namespace AND a.id = q.id {locking}
-) AS a"
-    )
-}
-
-/// Every transaction locks approvals in the same order, so that they cannot deadlock.
-pub(super) static LOCK: LazyLock<String> =
-    LazyLock::new(|| lock_statement("/* lock_approvals() */", "FOR UPDATE"));
-
-pub(super) static TRY_LOCK: LazyLock<String> =
-    LazyLock::new(|| lock_statement("/* try_lock_approvals() */", "FOR UPDATE SKIP LOCKED"));
-
-static READ: LazyLock<String> = LazyLock::new(|| {
+pub(crate) static READ: LazyLock<String> = LazyLock::new(|| {
     let series_status = columns::series_status("a.state", "true");
     let approval = columns::all();
     let lifted = lifted_denials::COLUMN;
@@ -210,45 +152,6 @@ pub(super) async fn find(
         found.insert(view.key(), view);
     }
     Ok(found)
-}
-
-/// Runs `LOCK` or `TRY_LOCK`.
-pub(super) async fn read(
-    connection: &Connection,
-    statement: &Statement,
-    keys: impl IntoIterator<Item = &ApprovalKey>,
-) -> Result<BTreeMap<ApprovalKey, Approval>, StoreError> {
-    Ok(read_for_verdicts(connection, statement, keys).await?.approvals)
-}
-
-/// Locked approvals, and the lifted denials that restrict their self-approval.
-#[derive(Default)]
-pub(super) struct Locked {
-    pub(super) approvals: BTreeMap<ApprovalKey, Approval>,
-    pub(super) lifted_denials: BTreeMap<ApprovalKey, Vec<LiftedDenial>>,
-}
-
-/// Like [`read`], for approvals that the batch may decide.
-pub(super) async fn read_for_verdicts(
-    connection: &Connection,
-    statement: &Statement,
-    keys: impl IntoIterator<Item = &ApprovalKey>,
-) -> Result<Locked, StoreError> {
-    let mut locked = Locked::default();
-    let (namespaces, ids) = parts(keys);
-    if ids.is_empty() {
-        return Ok(locked);
-    }
-    let rows = connection.query(statement, &[&namespaces, &ids]).await?;
-    for row in &rows {
-        let columns = Columns::of(row);
-        let approval = decode::approval(&columns)?;
-        if let Some(lifted) = columns.optional_json("lifted_denials")? {
-            locked.lifted_denials.insert(approval.key(), lifted);
-        }
-        locked.approvals.insert(approval.key(), approval);
-    }
-    Ok(locked)
 }
 
 pub(super) fn rows_after<'a>(events: impl Iterator<Item = &'a Event>) -> Rows<'a> {

@@ -6,7 +6,7 @@ use approval_api::names::{Namespace, Principal};
 use approval_core::approval::{
     batch::BlockKey,
     budget::{Budget, Usage},
-    gate::{Require, RequireInputs},
+    gate::Require,
 };
 use jiff::Timestamp;
 use tokio_postgres::{Statement, types::ToSql};
@@ -18,19 +18,21 @@ use crate::{
 
 /// How much of each budget was used within its window. The difference between the running totals of
 /// the first and the last use in the window. Uses from the future also count, because after a
-/// failover, the clock can be behind.
-const USAGES: &str = "\
-SELECT /* usages() */
+/// failover, the clock can be behind. The windows end at the time that it returns.
+pub(super) const USAGES: &str = "\
+WITH /* usages() */ t AS MATERIALIZED (SELECT approval_authority.clock() AS now)
+SELECT t.now,
     coalesce(newest.total_amount - oldest.total_amount + oldest.amount, 0)::text AS sum,
     coalesce(newest.total_calls - oldest.total_calls + 1, 0)::integer AS calls, oldest.use_time,
     (
         SELECT max(r.restore_time) FROM approval_authority.restores AS r
         WHERE r.restore_time > w.begin_time AND NOT r.budgets_released
     ) AS restore_time
-FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[])
+FROM t
+CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[])
     WITH ORDINALITY AS q (namespace, principal, budget, within_ms, ordinal)
 CROSS JOIN LATERAL (
-    SELECT $5::timestamptz - q.within_ms * interval '1 millisecond' AS begin_time
+    SELECT t.now - q.within_ms * interval '1 millisecond' AS begin_time
 ) AS w
 LEFT JOIN LATERAL (
     SELECT u.total_amount, u.total_calls, u.amount, u.use_time
@@ -73,39 +75,38 @@ impl Store {
         principal: &Principal,
         budget: &Budget,
     ) -> Result<Usage, StoreError> {
-        let now = self.clock().await?;
         let lease = self.reading_connection().await?;
-        let usage = usages(&lease, &[(namespace, principal, budget)], now).await?.pop();
-        usage.ok_or_else(|| StoreError::corrupt("a budget without its usage"))
+        let (mut usages, _) = usages(&lease, &[(namespace, principal, budget)]).await?;
+        usages.pop().ok_or_else(|| StoreError::corrupt("a budget without its usage"))
     }
 }
 
-/// Adds the usages to the inputs of the calls that have budgets. They are exact
-/// while the logs are locked.
-pub(super) async fn add_inputs(
+/// The usages of the budgets of some calls. They are exact while the logs are locked.
+pub(super) struct Usages {
+    /// For each call, the usage of each of its budgets.
+    pub(super) of_calls: Vec<Vec<Usage>>,
+    /// The end of their windows, which must be the time of the batch.
+    pub(super) now: Timestamp,
+}
+
+/// `None` if no call has a budget.
+pub(super) async fn usages_of(
     tx: &Lease,
     calls: &[&Require],
-    inputs: &mut [RequireInputs],
-    now: Timestamp,
-) -> Result<(), StoreError> {
-    let charged = calls.iter().zip(inputs).filter(|(call, _)| !call.terms.charges.is_empty());
-    let (calls, inputs): (Vec<&Require>, Vec<_>) =
-        charged.map(|(call, inputs)| (*call, inputs)).unzip();
-    if calls.is_empty() {
-        return Ok(());
-    }
+) -> Result<Option<Usages>, StoreError> {
     let mut distinct = Vec::new();
     for account in calls.iter().flat_map(|call| accounts(call)) {
         if !distinct.contains(&account) {
             distinct.push(account);
         }
     }
-    let usages = usages(tx, &distinct, now).await?;
-    for (call, inputs) in calls.iter().zip(inputs) {
-        let usage = |account| usages.get(distinct.iter().position(|one| *one == account)?);
-        inputs.usages = accounts(call).map_while(usage).cloned().collect();
+    if distinct.is_empty() {
+        return Ok(None);
     }
-    Ok(())
+    let (usages, now) = usages(tx, &distinct).await?;
+    let usage = |account| usages.get(distinct.iter().position(|one| *one == account)?);
+    let of_calls = column(calls, |call| accounts(call).map_while(usage).cloned().collect());
+    Ok(Some(Usages { of_calls, now }))
 }
 
 /// Runs `END_BLOCKS`.
@@ -144,17 +145,16 @@ fn accounts(call: &Require) -> impl Iterator<Item = Account<'_>> {
     charges.map(|charge| (&call.namespace, &call.operation.requested_by, &charge.budget))
 }
 
+/// The usage of at least one account, and the time.
 async fn usages(
     on: &Lease,
     accounts: &[Account<'_>],
-    now: Timestamp,
-) -> Result<Vec<Usage>, StoreError> {
-    let parameters: [&(dyn ToSql + Sync); 5] = [
+) -> Result<(Vec<Usage>, Timestamp), StoreError> {
+    let parameters: [&(dyn ToSql + Sync); 4] = [
         &column(accounts, |(namespace, ..)| namespace.as_str()),
         &column(accounts, |(_, principal, _)| principal.as_str()),
         &column(accounts, |(.., budget)| &budget.name),
         &column(accounts, |(.., budget)| milliseconds(budget.window)),
-        &now,
     ];
     let usage = |columns: Columns<'_>| {
         let sum = columns.parse("sum", str::parse)?;
@@ -166,5 +166,8 @@ async fn usages(
             restore_time: columns.get("restore_time")?,
         })
     };
-    on.rows(USAGES, &parameters).await?.iter().map(Columns::of).map(usage).collect()
+    let rows = on.rows(USAGES, &parameters).await?;
+    let first = rows.first().ok_or_else(|| StoreError::corrupt("a budget without its usage"))?;
+    let usages = rows.iter().map(Columns::of).map(usage).collect::<Result<_, StoreError>>()?;
+    Ok((usages, Columns::of(first).get("now")?))
 }

@@ -1,24 +1,18 @@
 //! The inputs of a call to the gate: the open approval, the denial and the consumed approval that
-//! match it, and the counts for a new request.
+//! match it.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, LazyLock},
-};
+use std::sync::LazyLock;
 
-use approval_api::names::WorkspaceId;
 use approval_core::approval::{
-    CancelCause, Operation,
     budget::EarlierUse,
     gate::{self, Require, RequireInputs},
-    stop::Stop,
 };
 use jiff::Timestamp;
-use tokio_postgres::{Row, Statement, types::ToSql};
+use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
 use crate::{
-    Connection, Lease, Store, StoreError,
+    Lease, Store, StoreError,
     approvals::{columns, decode::approval},
     client::rows::{Columns, ordinal_to_index},
     stops,
@@ -30,18 +24,8 @@ use crate::{
 ///
 /// The key's use of a budget is looked up even if the operation has no budget, because a reload may
 /// have removed it since.
-pub(super) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
-    let approval = columns::all();
-    format!(
-        "\
-SELECT /* look_up() */ q.ordinal, f.part, approval_authority.clock() AS now,
-    current_setting('synchronous_standby_names') <> '' AS has_standby,
-    EXISTS (
-        SELECT s.id FROM approval_authority.stops AS s
-        WHERE s.namespace = q.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)
-    ) AS has_stops,
-    f.time, f.is_same_operation, {approval}
-FROM unnest(
+const PARTS: &str = "\
+unnest(
     $1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::uuid[]
 ) WITH ORDINALITY AS q (
     namespace, workspace_id, request_hash, requested_by, on_behalf_of, key, denial_hash, named,
@@ -65,7 +49,8 @@ CROSS JOIN LATERAL (
     WHERE q.key IS NOT NULL AND k.namespace = q.namespace AND k.requested_by = q.requested_by
         AND k.consumed_key = q.key
     UNION ALL
-    SELECT 'named', q.named, NULL, NULL WHERE q.named IS NOT NULL
+    SELECT 'named', n.id, NULL, NULL FROM approval_authority.approvals AS n
+    WHERE q.named IS NOT NULL AND n.namespace = q.namespace AND n.id = q.named
     UNION ALL
     SELECT 'use', NULL, u.use_time,
         u.request_hash = q.request_hash AND coalesce(u.on_behalf_of, '') = q.on_behalf_of
@@ -81,7 +66,20 @@ CROSS JOIN LATERAL (
     FROM approval_authority.workspaces AS w
     WHERE w.namespace = q.namespace AND w.id = q.workspace_id
         AND (w.is_deleted OR w.replay_cutoff IS NOT NULL)
-) AS f
+) AS f";
+
+pub(super) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
+    let approval = columns::all();
+    format!(
+        "\
+SELECT /* look_up() */ q.ordinal, f.part, approval_authority.clock() AS now,
+    current_setting('synchronous_standby_names') <> '' AS has_standby,
+    EXISTS (
+        SELECT s.id FROM approval_authority.stops AS s
+        WHERE s.namespace = q.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)
+    ) AS has_stops,
+    f.time, f.is_same_operation, {approval}
+FROM {PARTS}
 LEFT JOIN LATERAL (
     SELECT {approval} FROM approval_authority.approvals AS a
     WHERE a.namespace = q.namespace AND a.id = f.id OFFSET 0
@@ -90,63 +88,19 @@ WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
     )
 });
 
-/// The counts that a new request depends on. One row for each workspace and action. Under an old
-/// snapshot, a count also reads dead rows, so calls for the same pair share it. It stops at a
-/// thousand denials.
-///
-/// The states are read only if so many approvals are open that the limit may be reached. For an
-/// unlisted action, `listed` has the names of the listed ones, separated by spaces.
-pub(super) const REQUEST_COUNTS: &str = "\
-SELECT /* request_counts() */ q.ordinal,
-    (
-        SELECT w.parent_id FROM approval_authority.workspaces AS w
-        WHERE w.namespace = q.namespace AND w.id = q.workspace_id
-    ) AS parent_id,
-    (
-        SELECT CASE WHEN open.count < q.few THEN open.count ELSE (
-            SELECT count(*) FROM (
-                SELECT p.state FROM approval_authority.open_approvals AS o
-                CROSS JOIN LATERAL (
-                    SELECT p.state FROM approval_authority.approvals AS p
-                    WHERE p.namespace = o.namespace AND p.id = o.approval_id AND p.state = 'PENDING'
-                        AND p.expire_time > i.now
-                    OFFSET 0
-                ) AS p
-                WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id
-                    AND CASE WHEN q.listed IS NULL THEN o.action = q.action
-                        ELSE o.action <> ALL (string_to_array(q.listed, ' ')) END
-                LIMIT q.max_pending
-            ) AS counted
-        ) END
-        FROM (
-            SELECT count(*) AS count FROM (
-                SELECT o.namespace FROM approval_authority.open_approvals AS o
-                WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id
-                    AND CASE WHEN q.listed IS NULL THEN o.action = q.action
-                        ELSE o.action <> ALL (string_to_array(q.listed, ' ')) END
-                LIMIT q.few
-            ) AS counted
-        ) AS open
-    ) AS pending,
-    (
-        SELECT count(*) FROM (
-            SELECT d.approval_id FROM approval_authority.denials AS d
-            WHERE d.namespace = q.namespace AND d.workspace_id = q.workspace_id
-                AND d.action = q.action AND d.deny_time > i.now - interval '24 hours'
-            LIMIT 1000
-        ) AS counted
-    ) AS recent_denials
-FROM (SELECT approval_authority.clock() AS now) AS i
-CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[], $6::text[])
-    WITH ORDINALITY AS q (namespace, workspace_id, action, max_pending, few, listed, ordinal)";
-
-/// The denial that cancelled a duplicate.
-static DENIAL: LazyLock<String> = LazyLock::new(|| {
+/// Like `LOOKUP`, but it [locks](crate::approvals::locks) the approvals. One that it skips has only
+/// a `blocked_id`.
+pub(super) static LOCKING_LOOKUP: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
     format!(
         "\
-SELECT /* add_denials_of_named() */ {approval} FROM approval_authority.approvals AS a
-WHERE a.namespace = $1 AND a.id = $2"
+SELECT /* look_up_and_lock() */ q.ordinal, CASE WHEN a.id IS NULL THEN f.id END AS blocked_id,
+    f.part, f.time, f.is_same_operation, {approval}
+FROM {PARTS}
+LEFT JOIN LATERAL (
+    SELECT {approval} FROM approval_authority.approvals AS a
+    WHERE a.namespace = q.namespace AND a.id = f.id FOR UPDATE SKIP LOCKED
+) AS a ON true"
     )
 });
 
@@ -161,12 +115,7 @@ impl Store {
         calls: &[&Require],
     ) -> Result<Vec<(RequireInputs, Option<Timestamp>)>, StoreError> {
         let lease = self.connection().await?;
-        let rows = lease
-            .with_timeout(async {
-                let statement = lease.prepare_cached(&LOOKUP).await?;
-                look_up(&lease, &statement, calls).await
-            })
-            .await?;
+        let rows = rows_for(&lease, &LOOKUP, calls).await?;
         let mut found = vec![(RequireInputs::default(), None); calls.len()];
         let mut is_stopped = false;
         for row in &rows {
@@ -195,12 +144,8 @@ impl Store {
     }
 }
 
-/// Runs `LOOKUP`.
-pub(super) async fn look_up(
-    connection: &Connection,
-    statement: &Statement,
-    calls: &[&Require],
-) -> Result<Vec<Row>, StoreError> {
+/// Runs `LOOKUP` or `LOCKING_LOOKUP`.
+async fn rows_for(on: &Lease, statement: &str, calls: &[&Require]) -> Result<Vec<Row>, StoreError> {
     if calls.is_empty() {
         return Ok(Vec::new());
     }
@@ -217,136 +162,45 @@ pub(super) async fn look_up(
     let named: Vec<Option<Uuid>> = calls.iter().map(|call| call.consumes.named()).collect();
     let parameters: [&(dyn ToSql + Sync); 8] =
         [&namespaces, &workspaces, &hashes, &requesters, &on_behalf_of, &keys, &denials, &named];
-    Ok(connection.query(statement, &parameters).await?)
+    on.rows(statement, &parameters).await
 }
 
-/// Adds the denials and blocks of their path variants to the inputs of calls with a budget.
-pub(super) async fn add_path_variants(
+/// The inputs of each call, and the approvals that another transaction has locked, each with the
+/// index of its call. The inputs of such a call are incomplete.
+pub(super) async fn look_up_and_lock(
     tx: &Lease,
     calls: &[&Require],
-    inputs: &mut [RequireInputs],
-) -> Result<(), StoreError> {
-    let mut indexes = Vec::new();
-    let mut others = Vec::new();
+) -> Result<(Vec<RequireInputs>, Vec<(usize, Uuid)>), StoreError> {
+    let mut inputs = vec![RequireInputs::default(); calls.len()];
+    let mut blocked = Vec::new();
+    for row in &rows_for(tx, &LOCKING_LOOKUP, calls).await? {
+        let index = call_index(row, calls.len())?;
+        match Columns::of(row).get("blocked_id")? {
+            Some(id) => blocked.push((index, id)),
+            None => fill(&mut inputs[index], row)?,
+        }
+    }
+    Ok((inputs, blocked))
+}
+
+/// The denials and blocks of the path variants of the calls that have a budget, each with the index
+/// of its call.
+pub(super) async fn path_variants(
+    tx: &Lease,
+    calls: &[&Require],
+) -> Result<Vec<(usize, RequireInputs)>, StoreError> {
+    let mut found = Vec::new();
+    let mut variants = Vec::new();
     for (index, &call) in calls.iter().enumerate().filter(|(_, c)| !c.terms.charges.is_empty()) {
         for &denial_hash in call.other_denial_hashes() {
-            let mut other = call.clone();
-            other.operation.denial_hash = denial_hash;
-            indexes.push(index);
-            others.push(other);
+            let mut variant = call.clone();
+            variant.operation.denial_hash = denial_hash;
+            variants.push(variant);
+            found.push((index, RequireInputs::default()));
         }
     }
-    if others.is_empty() {
-        return Ok(());
-    }
-    let others: Vec<&Require> = others.iter().collect();
-    let rows = async { look_up(tx, &tx.prepare_cached(&LOOKUP).await?, &others).await };
-    for row in &tx.with_timeout(rows).await? {
-        let mut found = RequireInputs::default();
-        fill(&mut found, row)?;
-        let inputs = &mut inputs[indexes[call_index(row, others.len())?]];
-        let cooldown_end = found.denial.and_then(|denial| denial.status.cooldown_end);
-        inputs.other_cooldown_end = inputs.other_cooldown_end.max(cooldown_end);
-        inputs.other_block_start = inputs.other_block_start.max(found.block_start);
-    }
-    Ok(())
-}
-
-/// Adds the denial to the inputs of each call that names a request which it has cancelled.
-pub(super) async fn add_denials_of_named(
-    tx: &Lease,
-    inputs: &mut [RequireInputs],
-) -> Result<(), StoreError> {
-    for inputs in inputs {
-        let Some(named) = &inputs.named else { continue };
-        let Some(id) = named.cancellation().and_then(CancelCause::denial_id) else { continue };
-        let rows = tx.rows(&DENIAL, &[&named.request.namespace.as_str(), &id]).await?;
-        inputs.denial_of_named = rows.first().map(|row| approval(&Columns::of(row))).transpose()?;
-    }
-    Ok(())
-}
-
-/// Runs `REQUEST_COUNTS`. The counts of each call, in order.
-pub(super) async fn request_counts(
-    connection: &Connection,
-    statement: &Statement,
-    calls: &[&Require],
-) -> Result<Vec<RequestCounts>, StoreError> {
-    let mut index_of: HashMap<[&str; 3], usize> = HashMap::new();
-    let mut in_workspace: HashMap<[&str; 2], i64> = HashMap::new();
-    // For each kind: the largest and the smallest limit.
-    let mut kinds: Vec<[&str; 3]> = Vec::new();
-    let mut limits: Vec<[i64; 2]> = Vec::new();
-    let mut listed: Vec<Option<String>> = Vec::new();
-    let mut indexes = Vec::with_capacity(calls.len());
-    for call in calls {
-        let Operation { workspace_id, action, .. } = &call.operation;
-        let kind = [call.namespace.as_str(), workspace_id.as_str(), action.as_str()];
-        let limit = i64::from(call.terms.max_pending);
-        let index = *index_of.entry(kind).or_insert(kinds.len());
-        if index == kinds.len() {
-            kinds.push(kind);
-            limits.push([limit; 2]);
-            listed.push(call.terms.listed_actions.as_ref().map(|actions| {
-                actions.iter().map(|action| action.as_str()).collect::<Vec<_>>().join(" ")
-            }));
-        }
-        let [max_limit, min_limit] = limits[index];
-        limits[index] = [max_limit.max(limit), min_limit.min(limit)];
-        *in_workspace.entry([kind[0], kind[1]]).or_default() += 1;
-        indexes.push(index);
-    }
-    if kinds.is_empty() {
-        return Ok(Vec::new());
-    }
-    let [namespaces, workspaces, actions] =
-        [0, 1, 2].map(|part| kinds.iter().map(|kind| kind[part]).collect::<Vec<&str>>());
-    let max_limit: Vec<i64> = limits.iter().map(|[max_limit, _]| *max_limit).collect();
-    // With fewer open approvals, the requests of this batch cannot reach the limit.
-    let few = kinds.iter().zip(&limits).map(|([namespace, workspace, _], [_, min_limit])| {
-        (min_limit - in_workspace[&[*namespace, *workspace]]).max(0)
-    });
-    let parameters: [&(dyn ToSql + Sync); 6] =
-        [&namespaces, &workspaces, &actions, &max_limit, &few.collect::<Vec<i64>>(), &listed];
-    let rows = connection.query(statement, &parameters).await?;
-    let mut counts = vec![None; kinds.len()];
-    for row in &rows {
-        let columns = Columns::of(row);
-        let index = ordinal_to_index(columns.get("ordinal")?, kinds.len())?;
-        counts[index] = Some(RequestCounts {
-            parent: columns.parse_optional("parent_id", WorkspaceId::parse)?,
-            pending: count(columns.get("pending")?)?,
-            recent_denials: count(columns.get("recent_denials")?)?,
-        });
-    }
-    let counts = indexes.into_iter().map(|index| counts[index].clone());
-    counts.collect::<Option<_>>().ok_or_else(|| StoreError::corrupt("a call without its counts"))
-}
-
-/// The counts that determine whether a new request is accepted.
-#[derive(Clone)]
-pub(crate) struct RequestCounts {
-    parent: Option<WorkspaceId>,
-    pending: u32,
-    recent_denials: u32,
-}
-
-/// The inputs of some calls. `counts` has one element for each call.
-pub(crate) fn inputs(
-    looked_up: &[Row],
-    stops: Vec<(usize, Arc<Stop>)>,
-    counts: Vec<RequestCounts>,
-) -> Result<Vec<RequireInputs>, StoreError> {
-    let found = counts.into_iter().map(|RequestCounts { parent, pending, recent_denials }| {
-        RequireInputs { parent, pending, recent_denials, ..RequireInputs::default() }
-    });
-    let mut found: Vec<RequireInputs> = found.collect();
-    for row in looked_up {
-        let index = call_index(row, found.len())?;
-        fill(&mut found[index], row)?;
-    }
-    for (index, stop) in stops {
-        found[index].stops.push(stop);
+    for row in &rows_for(tx, &LOOKUP, &Vec::from_iter(&variants)).await? {
+        fill(&mut found[call_index(row, variants.len())?].1, row)?;
     }
     Ok(found)
 }
@@ -378,8 +232,4 @@ fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), StoreError> {
 
 fn call_index(row: &Row, calls: usize) -> Result<usize, StoreError> {
     ordinal_to_index(Columns::of(row).get("ordinal")?, calls)
-}
-
-fn count(count: i64) -> Result<u32, StoreError> {
-    u32::try_from(count).map_err(StoreError::corrupt)
 }

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use approval_api::digest::RequestHash;
+use approval_api::{digest::RequestHash, names::Namespace};
 use approval_core::approval::{
+    Approval, ApprovalKey,
     batch::Changes,
+    gate::Require,
     series::{FirstRequest, Series, SeriesKey},
 };
 use tokio_postgres::{
@@ -14,27 +16,37 @@ use tokio_postgres::{
 
 use crate::{
     Connection, Lease, StoreError,
+    approvals::decode,
     client::rows::{Columns, column},
 };
 
-/// Returns a row for each operation.
-const READ: &str = "\
-SELECT /* read_series() */
+/// Returns a row for each operation in `$1` to `$3`, and for each open approval of the series in
+/// `$4` and `$5`.
+pub(super) const READ: &str = "\
+SELECT /* read_series() */ q.namespace, q.series_hash, q.denial_hash,
     (
         SELECT s.last_run FROM approval_authority.series AS s
         WHERE s.namespace = q.namespace AND s.series_hash = q.series_hash
     ) AS last_run,
     f.request_time, f.request_hash, f.preceding_run, f.update_time
-FROM unnest($1::text[], $2::bytea[], $3::bytea[])
-    WITH ORDINALITY AS q (namespace, series_hash, denial_hash, ordinal)
+FROM (
+    SELECT n.namespace, n.series_hash, n.denial_hash
+    FROM unnest($1::text[], $2::bytea[], $3::bytea[]) AS n (namespace, series_hash, denial_hash)
+    UNION ALL
+    SELECT n.namespace, n.series_hash, coalesce(o.denial_hash, o.request_hash)
+    FROM unnest($4::text[], $5::bytea[]) AS n (namespace, series_hash)
+    CROSS JOIN LATERAL (
+        SELECT o.denial_hash, o.request_hash FROM approval_authority.open_approvals AS o
+        WHERE o.namespace = n.namespace AND o.series_hash = n.series_hash OFFSET 0
+    ) AS o
+) AS q
 LEFT JOIN LATERAL (
     SELECT f.request_time, f.request_hash, f.preceding_run, f.update_time
     FROM approval_authority.first_requests AS f
     WHERE f.namespace = q.namespace AND f.series_hash = q.series_hash
         AND f.denial_hash = q.denial_hash
     OFFSET 0
-) AS f ON true
-ORDER BY q.ordinal";
+) AS f ON true";
 
 /// Records last runs and first requests. An entry without a time is deleted. No entry occurs twice,
 /// so the parts do not conflict.
@@ -68,38 +80,86 @@ ON CONFLICT (namespace, series_hash, denial_hash) DO UPDATE
 SET request_time = excluded.request_time, request_hash = excluded.request_hash,
     preceding_run = excluded.preceding_run, update_time = excluded.update_time";
 
-/// Reads series with the first requests for some operations, which are named by their denial hash.
-/// The result is exact while the logs are locked.
-pub(crate) async fn read(
-    tx: &Lease,
-    operations: BTreeSet<(SeriesKey, RequestHash)>,
-) -> Result<BTreeMap<SeriesKey, Series>, StoreError> {
-    let mut all: BTreeMap<SeriesKey, Series> = BTreeMap::new();
-    if operations.is_empty() {
-        return Ok(all);
+/// An operation of a series, by its denial hash.
+type SeriesOperation = (SeriesKey, RequestHash);
+
+/// Series with the first requests of some operations. They are exact while the logs are locked.
+#[derive(Default)]
+pub(crate) struct KnownSeries {
+    pub(crate) by_key: BTreeMap<SeriesKey, Series>,
+    /// The operations that were read, also those without a first request.
+    operations: BTreeSet<SeriesOperation>,
+}
+
+impl KnownSeries {
+    /// Reads the series of some calls, for their operations and those of all open approvals.
+    pub(super) async fn of_calls(tx: &Lease, calls: &[&Require]) -> Result<Self, StoreError> {
+        let operations = calls.iter().filter_map(|call| {
+            let series = call.terms.series.as_ref()?.series;
+            Some(((call.namespace.clone(), series), call.operation.denial_hash))
+        });
+        let operations: BTreeSet<SeriesOperation> = operations.collect();
+        let with_open = operations.iter().map(|(key, _)| key).collect();
+        let mut known = Self::default();
+        known.read(tx, Vec::from_iter(&operations), with_open).await?;
+        Ok(known)
     }
-    let operations = Vec::from_iter(operations);
-    let parameters: [&(dyn ToSql + Sync); 3] = [
-        &column(&operations, |((namespace, _), _)| namespace.as_str()),
-        &column(&operations, |((_, series), _)| series.as_bytes().as_slice()),
-        &column(&operations, |(_, operation)| operation.as_bytes().as_slice()),
-    ];
-    for ((key, operation), row) in operations.iter().zip(&tx.rows(READ, &parameters).await?) {
-        let series = all.entry(key.clone()).or_default();
-        let columns = Columns::of(row);
-        series.last_run = crate::approvals::decode::last_run(&columns)?;
-        if let Some(time) = columns.get("request_time")? {
-            let request_hash = RequestHash::from_bytes(columns.get("request_hash")?)
-                .map_err(StoreError::corrupt)?;
-            let preceding_run = columns.get("preceding_run")?;
-            let update_time = columns.get("update_time")?;
-            series.first_requests.insert(
-                *operation,
-                FirstRequest { time, request_hash, preceding_run, update_time },
-            );
+
+    /// Adds the operations of some approvals. It sends no statement if all are known.
+    pub(crate) async fn read_for_approvals(
+        &mut self,
+        tx: &Lease,
+        approvals: &BTreeMap<ApprovalKey, Approval>,
+    ) -> Result<(), StoreError> {
+        let operations = approvals.values().filter_map(|Approval { request, .. }| {
+            Some(((request.namespace.clone(), request.series?), request.operation.denial_hash))
+        });
+        let unknown: BTreeSet<_> =
+            operations.filter(|one| !self.operations.contains(one)).collect();
+        self.read(tx, Vec::from_iter(&unknown), BTreeSet::new()).await
+    }
+
+    async fn read(
+        &mut self,
+        tx: &Lease,
+        operations: Vec<&SeriesOperation>,
+        with_open: BTreeSet<&SeriesKey>,
+    ) -> Result<(), StoreError> {
+        if operations.is_empty() {
+            return Ok(());
         }
+        let with_open = Vec::from_iter(with_open);
+        let parameters: [&(dyn ToSql + Sync); 5] = [
+            &column(&operations, |((namespace, _), _)| namespace.as_str()),
+            &column(&operations, |((_, series), _)| series.as_bytes().as_slice()),
+            &column(&operations, |(_, operation)| operation.as_bytes().as_slice()),
+            &column(&with_open, |(namespace, _)| namespace.as_str()),
+            &column(&with_open, |(_, series)| series.as_bytes().as_slice()),
+        ];
+        for row in &tx.rows(READ, &parameters).await? {
+            self.add_row(&Columns::of(row))?;
+        }
+        Ok(())
     }
-    Ok(all)
+
+    fn add_row(&mut self, columns: &Columns<'_>) -> Result<(), StoreError> {
+        let hash = |name| decode::hash(columns.get(name)?);
+        let key = (columns.parse("namespace", Namespace::parse)?, hash("series_hash")?);
+        let operation = hash("denial_hash")?;
+        self.operations.insert((key.clone(), operation));
+        let series = self.by_key.entry(key).or_default();
+        series.last_run = decode::last_run(columns)?;
+        if let Some(time) = columns.get("request_time")? {
+            let first = FirstRequest {
+                time,
+                request_hash: hash("request_hash")?,
+                preceding_run: columns.get("preceding_run")?,
+                update_time: columns.get("update_time")?,
+            };
+            series.first_requests.insert(operation, first);
+        }
+        Ok(())
+    }
 }
 
 /// Runs `WRITE`.

@@ -49,8 +49,8 @@ const DEFAULT_PORT: u16 = 5432;
 /// longer than the server's own timeout (`SETTINGS`, `transaction::BEGIN`).
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The client-side timeout for pipelined statements. Two of them wait for locks, each with its own
-/// server-side timeout: 5 s for the first, and 3 s for one lock.
+/// The client-side timeout for pipelined statements. The server's own timeouts add up: 3 s for a
+/// lock, and 5 s for a statement.
 const PIPELINE_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// A session with the database, and how many warnings the server has sent on it.
@@ -59,6 +59,8 @@ pub(crate) struct Connection {
     warnings: Arc<AtomicU64>,
     pub(crate) generation: Generation,
     pub(super) closed_sessions: Arc<ClosedSessions>,
+    /// Set once it has prepared all statements of a batch.
+    pub(crate) is_prepared_for_batches: AtomicBool,
 }
 
 impl Connection {
@@ -367,6 +369,7 @@ impl Connector {
             warnings,
             generation,
             closed_sessions: self.closed_sessions.clone(),
+            is_prepared_for_batches: AtomicBool::new(false),
         };
         schema::check_server(&connection).await?;
         let settings = SETTINGS.map(|(name, value)| format!("SET {name} = {value};")).concat();

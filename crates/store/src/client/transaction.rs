@@ -235,6 +235,23 @@ impl Transaction {
         self.end().await.map(drop)
     }
 
+    /// Sends a last statement together with ROLLBACK, so that its locks are released at once.
+    pub(crate) async fn rollback_with(
+        self,
+        statement: &str,
+        parameters: &[&(dyn ToSql + Sync)],
+    ) -> Result<(), StoreError> {
+        let statement = self.with_timeout(self.prepare_cached(statement)).await?;
+        let both = async {
+            let last = self.execute(&statement, parameters);
+            let (executed, ended) = tokio::join!(biased; last, self.batch_execute("ROLLBACK"));
+            ended.map(|()| executed)
+        };
+        let executed = self.with_timeout(both).await?;
+        self.lease.mark_healthy();
+        Ok(executed.map(drop)?)
+    }
+
     /// Rolls back, and returns the connection for another transaction.
     pub(crate) async fn end(self) -> Result<Lease, StoreError> {
         self.with_timeout(self.lease.batch_execute("ROLLBACK")).await?;

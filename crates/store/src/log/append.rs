@@ -1,6 +1,6 @@
 //! The only way to append to a log: under its lock, after its head, with a leaf.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use approval_api::names::Namespace;
 use approval_core::approval::{Approval, Entry, OperationResult};
@@ -14,7 +14,6 @@ use uuid::Uuid;
 
 use crate::{
     Store, StoreError,
-    approvals::lock_ids,
     client::{
         rows::{Columns, column, sparse_column},
         transaction::Transaction,
@@ -186,17 +185,13 @@ impl LockedLog<'_> {
 impl Store {
     /// Locks a log, and creates it first if there is none. [`StoreError::Busy`] if another
     /// transaction holds the lock for too long, or at all with [`LockMode::SkipLocked`].
-    ///
-    /// It waits for `approvals` first, as a batch does, because the other order could deadlock.
     pub(crate) async fn lock_log<'a>(
         &'a self,
         namespace: &'a Namespace,
-        approvals: &BTreeSet<Uuid>,
         lock_mode: LockMode,
     ) -> Result<LockedLog<'a>, StoreError> {
         loop {
             let tx = self.begin().await?;
-            lock_ids(&tx, namespace, approvals, LockMode::Wait).await?;
             let locked = log::lock_and_read_heads(&tx, &[namespace.as_str()], lock_mode).await;
             match locked {
                 Ok((heads, now)) => {

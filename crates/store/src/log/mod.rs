@@ -168,7 +168,7 @@ pub(super) fn tag(batch_id: Uuid) -> i64 {
 }
 
 /// Locks some logs with `LOCK` or `TRY_LOCK`, and returns the ones that it acquired. These are the
-/// last locks that a transaction takes. Every writing transaction takes them, so this also checks
+/// first locks that a transaction takes. Every writing transaction takes them, so this also checks
 /// that writes are durable, and that `migrate --new-history` allows them.
 pub(super) async fn lock_all(
     tx: &Transaction,
@@ -186,21 +186,6 @@ pub(super) async fn lock_all(
         Ok(namespace)
     };
     locked.iter().map(check).collect()
-}
-
-/// Like `lock_all`, for a batch. If one that waits finds a log locked for too long, it fails with
-/// [`StoreError::Unavailable`] instead of [`StoreError::Busy`]: every command would hit the same
-/// lock, so running them one by one would not help.
-pub(super) async fn lock_for_batch(
-    tx: &Transaction,
-    statement: &Statement,
-    namespaces: &[&str],
-    lock_mode: LockMode,
-) -> Result<BTreeSet<Namespace>, StoreError> {
-    lock_all(tx, statement, namespaces).await.map_err(|failure| match failure {
-        StoreError::Busy(why) if lock_mode == LockMode::Wait => StoreError::unavailable(why),
-        failure => failure,
-    })
 }
 
 /// Takes the lock of one log, and waits for it.
@@ -225,7 +210,6 @@ async fn lock_each(tx: &Transaction, namespaces: &[&str]) -> Result<(), StoreErr
 /// it, so it also checks that the database still has this server's [`confirmed`] events.
 pub(super) async fn heads_and_time(
     tx: &Transaction,
-    statement: &Statement,
     namespaces: &[&str],
 ) -> Result<(BTreeMap<Namespace, i64>, Timestamp, bool), StoreError> {
     let mut heads = BTreeMap::new();
@@ -235,7 +219,7 @@ pub(super) async fn heads_and_time(
     let after_restore = tx.losses.last_restore();
     let expected = tx.losses.confirmed.lock().expected(namespaces);
     let (logs, revisions, tags) = expected.parameters();
-    for row in &tx.query(statement, &[&logs, &revisions, &tags, &namespaces]).await? {
+    for row in &tx.rows(HEADS_AND_TIME, &[&logs, &revisions, &tags, &namespaces]).await? {
         let columns = Columns::of(row);
         if let Some(event) = expected.missing(&columns)? {
             // The next poll verifies the loss, because this transaction holds locks.
@@ -274,12 +258,11 @@ pub(super) async fn lock_and_read_heads(
         LockMode::SkipLocked => TRY_LOCK,
     };
     let lock_logs = tx.with_timeout(tx.prepare_cached(lock_logs)).await?;
-    let read_heads = tx.with_timeout(tx.prepare_cached(HEADS_AND_TIME)).await?;
     // Not `try_join!`: a lock timeout fails both statements, and only the first error says why.
     let (locked, read) = tokio::join!(
         biased;
         tx.with_timeout(lock_all(tx, &lock_logs, &sorted)),
-        tx.with_timeout(heads_and_time(tx, &read_heads, &sorted)),
+        heads_and_time(tx, &sorted),
     );
     let has_all_locks = locked?.len() == sorted.len();
     let (heads, now, _) = read?;

@@ -64,11 +64,11 @@ WHERE s.namespace = ANY ($1::text[]) AND m.ordinals IS NOT NULL AND ",
 }
 
 /// A stop is over once it was resumed and all older approvals are closed.
-const OF_CALLS: &str =
+pub(crate) const OF_CALLS: &str =
     of_workspaces!("/* stops_of_calls() */", "(s.resume_time IS NULL OR NOT s.is_swept)");
 
 /// Includes the stops that are over.
-const SINCE: &str = of_workspaces!("/* stops_since() */", "s.stop_time >= $4");
+pub(crate) const SINCE: &str = of_workspaces!("/* stops_since() */", "s.stop_time >= $4");
 
 /// A workspace of the call or approval at `index`.
 struct Subject<'a> {
@@ -143,22 +143,23 @@ pub(crate) async fn of_approvals(
     Ok(approvals.iter().map(|approval| approval.key()).zip(stops).collect())
 }
 
-/// For retried attempts, adds the stops that began after the original request. They invalidated
-/// these attempts, even if the stops are over by now.
-pub(crate) async fn add_stops_of_retries(
+/// For retried attempts, the stops that began after the original request, each with the index of
+/// its call. They invalidated these attempts, even if the stops are over by now.
+pub(crate) async fn of_retries(
     on: &Lease,
     calls: &[&Require],
-    inputs: &mut [RequireInputs],
-) -> Result<(), StoreError> {
-    let Some(earliest) = inputs.iter().filter_map(original_time).min() else { return Ok(()) };
+    inputs: &[RequireInputs],
+) -> Result<Vec<(usize, Arc<Stop>)>, StoreError> {
+    let Some(earliest) = inputs.iter().filter_map(original_time).min() else {
+        return Ok(Vec::new());
+    };
     let mut retries = subjects_of(calls);
     retries.retain(|subject| original_time(&inputs[subject.index]).is_some());
-    for (index, stop) in read(on, &retries, Some(earliest)).await? {
-        if original_time(&inputs[index]).is_some_and(|time| time <= stop.stop_time) {
-            inputs[index].stops.push(stop);
-        }
-    }
-    Ok(())
+    let mut stops = read(on, &retries, Some(earliest)).await?;
+    stops.retain(|(index, stop)| {
+        original_time(&inputs[*index]).is_some_and(|time| time <= stop.stop_time)
+    });
+    Ok(stops)
 }
 
 /// When the attempt that a call repeats was requested. `None` if it is not a retry.

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
-pub(crate) use self::covering::{add_stops_of_retries, of_approvals, of_calls};
+pub(crate) use self::covering::{OF_CALLS, SINCE, of_approvals, of_calls, of_retries};
 use super::{
     Lease, Store, StoreError,
     client::rows::{Columns, sql_limit},

@@ -26,8 +26,9 @@ use uuid::Uuid;
 
 use self::reads::TreeReads;
 use crate::{
-    Store, StoreError, approvals,
-    batch::{self, LockMode, series},
+    Store, StoreError,
+    approvals::locks,
+    batch::{self, LockMode, series::KnownSeries},
     client::rows::column,
     log::append::{APPEND, LockedLog},
     stops,
@@ -38,7 +39,7 @@ mod reads;
 /// How many approvals or events are in memory at once. An approval can have 64 KiB of context.
 const CHUNK_SIZE: usize = 128;
 
-/// How often a transaction starts again because a batch has locked an approval that is new to it.
+/// How often a transaction starts again because another one has locked one of its approvals.
 const MAX_ATTEMPTS: usize = 50;
 
 /// Each node gets the revision of its event, or 0.
@@ -81,24 +82,22 @@ impl Store {
         changes: &[&Change],
         lock_mode: LockMode,
     ) -> Result<TreeTransaction<'a>, StoreError> {
-        let mut open = BTreeSet::new();
         for _ in 0..MAX_ATTEMPTS {
-            let log = self.lock_log(namespace, &open, lock_mode).await?;
+            let log = self.lock_log(namespace, lock_mode).await?;
             let since = log.now.checked_sub(REPLAY_WINDOW).map_err(StoreError::corrupt)?;
             let (stops, reads) = tokio::try_join!(
                 biased;
                 stops::effective_or_recent(&log.tx, namespace, since),
                 reads::read(&log, changes),
             )?;
-            open = reads.open.values().flatten().copied().collect();
-            // Waiting now could deadlock, because a batch that has locked one of these may be
-            // waiting for the log. The next attempt waits for them before it locks the log.
-            if !approvals::lock_ids(&log.tx, namespace, &open, LockMode::SkipLocked).await? {
+            let open: Vec<Uuid> = reads.open.values().flatten().copied().collect();
+            if let Some(blocked) = locks::lock_ids(&log.tx, namespace, &open).await? {
                 log.tx.rollback().await?;
                 match lock_mode {
-                    LockMode::Wait => continue,
+                    LockMode::Wait => self.wait_for_approval(&blocked).await?,
                     LockMode::SkipLocked => break,
                 }
+                continue;
             }
             return Ok(TreeTransaction {
                 store: self,
@@ -110,7 +109,7 @@ impl Store {
                 event_kinds: Vec::new(),
             });
         }
-        Err(StoreError::Busy("batches kept locking the approvals of a subtree".to_owned()))
+        Err(StoreError::Busy("another session has locked an approval of the subtree".to_owned()))
     }
 }
 
@@ -191,11 +190,12 @@ impl TreeTransaction<'_> {
 
     async fn snapshot(&self, keys: &[ApprovalKey]) -> Result<Snapshot, StoreError> {
         let tx = &self.log.tx;
-        let read =
-            async { approvals::read(tx, &tx.prepare_cached(&approvals::LOCK).await?, keys).await };
-        let approvals = tx.with_timeout(read).await?;
+        // The transaction has locked them already, so none is skipped.
+        let approvals = locks::lock_approvals(tx, keys).await?.approvals;
+        let mut series = KnownSeries::default();
+        series.read_for_approvals(tx, &approvals).await?;
         Ok(Snapshot {
-            series: series::read(tx, batch::Subjects::default().series(&approvals)).await?,
+            series: series.by_key,
             stops: approvals.values().map(|open| (open.key(), self.stops_of(open))).collect(),
             removed_passkeys: BTreeSet::new(),
             lifted_denials: Default::default(),

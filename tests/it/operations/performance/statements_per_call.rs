@@ -3,7 +3,10 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use approval_api::names::WorkspaceId;
 use approval_client::proto::ListApprovalsRequest;
+use approval_core::approval::{Operation, gate::GateOutcome};
+use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 use futures_util::future::join_all;
 use tokio_postgres::Client;
 
@@ -12,6 +15,7 @@ use crate::{
     database::Database,
     harness::{Caller, id},
     server::ServerBuilder,
+    service::call,
 };
 
 /// Statements of background jobs and the feed, and those of a new server or connection.
@@ -36,7 +40,7 @@ const CONCURRENT_CALLS: usize = 64;
 
 const BEGIN: &str = "BEGIN";
 const COMMIT: &str = "COMMIT";
-const LOCK_APPROVALS: &str = "try_lock_approvals";
+const LOCK_APPROVALS: &str = "lock_approvals";
 const LOCK_LOGS: &str = "lock_logs";
 const HEADS_AND_TIME: &str = "heads_and_time";
 
@@ -114,7 +118,7 @@ async fn statements_per_call_do_not_regress() {
     statements.since().await;
 
     let held = id(&backend.require("w1", "delete_workspace").await);
-    let inputs = ["look_up", "request_counts", HEADS_AND_TIME];
+    let inputs = ["look_up_and_lock", "request_counts", HEADS_AND_TIME];
     let new = ["append_events", "insert_approvals", COMMIT];
     let created = [&[BEGIN, LOCK_LOGS][..], &inputs, &new].concat();
     assert_eq!(statements.since().await, created, "nobody has asked before");
@@ -123,14 +127,31 @@ async fn statements_per_call_do_not_regress() {
     assert_eq!(statements.since().await, ["look_up"], "to join is to read");
 
     alice.approve(&held).await;
-    let locks = [BEGIN, LOCK_APPROVALS, LOCK_LOGS];
+    let locks = [BEGIN, LOCK_LOGS, LOCK_APPROVALS];
     let changed = ["append_events", "update_approvals", COMMIT];
     let decided = [&locks[..], &[HEADS_AND_TIME], &changed].concat();
     assert_eq!(statements.since().await, decided, "who may decide everything needs no lookup");
 
     backend.require("w1", "delete_workspace").await;
-    let consumed = [&locks[..], &inputs, &changed].concat();
+    let consumed = [&[BEGIN, LOCK_LOGS][..], &inputs, &changed].concat();
     assert_eq!(statements.since().await, consumed, "this server has seen the approval");
+
+    let held = id(&backend.require("w2", "delete_workspace").await);
+    alice.approve(&held).await;
+    let other_server = Executor::new(database.store());
+    let mut call = call();
+    call.operation = Operation::new(
+        WorkspaceId::parse("w2").unwrap(),
+        call.operation.action,
+        call.operation.context,
+        call.operation.requested_by,
+        None,
+    );
+    statements.since().await;
+    let used =
+        other_server.submit_call(call, CommitPermissions::unchecked(), &Default::default()).await;
+    assert!(matches!(used.unwrap().or_fail(), Ok(GateOutcome::Approved { .. })));
+    assert_eq!(statements.since().await, consumed, "another server needs no second attempt");
 
     // Each transaction waits for the disk, so calls that arrive together must share them.
     let crowd = (0..CONCURRENT_CALLS).map(|number| {

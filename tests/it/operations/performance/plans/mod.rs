@@ -300,6 +300,7 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
     tx.rollback().await.expect("ended");
     assert_eq!(found.inputs.len(), subjects.calls.len());
     for inputs in &found.inputs {
+        let inputs = inputs.as_ref().expect("not blocked");
         let counted = (inputs.pending, inputs.recent_denials);
         assert_eq!(counted, (PENDING, PENDING - 1));
     }

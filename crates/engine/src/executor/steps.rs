@@ -1,0 +1,156 @@
+//! Turns the jobs of a batch into steps for [the rules](decide), and their answers into replies.
+//! A job becomes a step only if the batch holds its locks, and its caller's permissions still hold.
+
+use std::{collections::BTreeMap, mem};
+
+use approval_api::names::WorkspaceId;
+use approval_core::{
+    approval::{
+        ApprovalKey, State,
+        batch::{Changes, Snapshot, Step, decide},
+        gate::RequireInputs,
+    },
+    error::Error,
+};
+use approval_store::batch::BatchReads;
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::job::{Effect, Job, Task};
+use crate::{
+    attempt::{Attempt, RetryCause},
+    auth::commit_permissions::Commit,
+};
+
+/// A job that the rules can decide.
+struct Ready<'a> {
+    step: Step<'a>,
+    commit: Commit,
+}
+
+/// Why a job has no step in this batch.
+enum Exclusion {
+    /// Another transaction holds a lock that it needs.
+    Blocked,
+    SentBack(RetryCause),
+    Refused(Error),
+}
+
+/// Lets the rules decide the jobs that are ready, and prepares the replies. The commits must be
+/// held until the outcome of COMMIT is known.
+pub(super) fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commit>, Changes) {
+    let mut inputs_of_calls = mem::take(&mut reads.inputs).into_iter();
+    let paths = mem::take(&mut reads.paths);
+    let mut steps = Vec::new();
+    let mut admissions = Vec::new();
+    for job in &*jobs {
+        let inputs = job.call().and_then(|_| inputs_of_calls.next()).flatten();
+        admissions.push(admit(job, inputs, &reads, &paths).map(|Ready { step, commit }| {
+            steps.push(step);
+            commit
+        }));
+    }
+    let (answers, changes) = decide(reads.snapshot, steps);
+
+    let mut answers = answers.into_iter();
+    let mut commits = Vec::new();
+    for (job, admission) in jobs.iter_mut().zip(admissions) {
+        match admission {
+            Ok(commit) => {
+                commits.push(commit);
+                match answers.next() {
+                    Some(answer) => job.accept(answer),
+                    None => job.refuse(Error::internal("a step without an answer")),
+                }
+            }
+            Err(Exclusion::Blocked) => job.effect = Effect::Blocked,
+            Err(Exclusion::SentBack(cause)) => job.send_back(cause),
+            Err(Exclusion::Refused(error)) => job.refuse(error),
+        }
+    }
+    (commits, changes)
+}
+
+/// `inputs` are those of a call, if the batch has locked its approvals.
+fn admit<'a>(
+    job: &'a Job,
+    inputs: Option<RequireInputs>,
+    reads: &BatchReads,
+    paths: &'a BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
+) -> Result<Ready<'a>, Exclusion> {
+    if is_blocked(job, reads) {
+        return Err(Exclusion::Blocked);
+    }
+    let people = &*job.permissions.people;
+    let key_of = |id: &Uuid| (job.namespace.clone(), *id);
+    let path_of = |id: &Uuid| paths.get(&key_of(id)).map_or(&[][..], Vec::as_slice);
+    match &job.task {
+        Task::Require(call, _) => {
+            let inputs = Box::new(inputs.ok_or(Exclusion::Blocked)?);
+            let step = Step::Require { call, inputs, people, new_id: new_id(reads.snapshot.now) };
+            Ok(Ready { step, commit: begin_commit(job)? })
+        }
+        Task::Command(id, command, _) => {
+            let commit = begin_commit(job)?;
+            let key = key_of(id);
+            let path = check_scope(job, &key, path_of(id), &reads.snapshot);
+            let path = path.map_err(Exclusion::Refused)?;
+            if may_be_outdated(job, &key, &reads.snapshot) {
+                return Err(Exclusion::SentBack(RetryCause::TermsUnchecked));
+            }
+            Ok(Ready { step: Step::Command { key, command, path, people }, commit })
+        }
+        Task::Deadlines(id, _) => {
+            let step = Step::Deadlines { key: key_of(id), path: path_of(id) };
+            Ok(Ready { step, commit: begin_commit(job)? })
+        }
+    }
+}
+
+/// Whether the batch lacks the lock of the job's log, of the approval that it names, or of one that
+/// may be related to it.
+fn is_blocked(job: &Job, reads: &BatchReads) -> bool {
+    let named = job.named();
+    let is_needed = |key: &ApprovalKey| {
+        named.as_ref() == Some(key) || job.needs_related() && key.0 == job.namespace
+    };
+    !reads.heads.contains_key(&job.namespace) || reads.blocked.iter().any(is_needed)
+}
+
+fn begin_commit(job: &Job) -> Result<Commit, Exclusion> {
+    match job.begin_commit().map_err(Exclusion::Refused)? {
+        Attempt::Done(commit) => Ok(commit),
+        Attempt::Again(cause) => Err(Exclusion::SentBack(cause)),
+    }
+}
+
+/// Checks the caller's permissions for the approval of a command, with its `path` as it is under
+/// the lock. Returns the part that grants them, which is empty if they apply everywhere.
+fn check_scope<'a>(
+    job: &Job,
+    key: &ApprovalKey,
+    path: &'a [WorkspaceId],
+    snapshot: &Snapshot,
+) -> Result<&'a [WorkspaceId], Error> {
+    let Some(check) = &job.permissions.scope_check else { return Ok(&[]) };
+    let approval = snapshot.approvals.get(key).ok_or(Error::ApprovalNotFound)?;
+    check.check(approval, path, Timestamp::now())
+}
+
+/// Whether the job approves a request that its caller's policy may no longer let run.
+fn may_be_outdated(job: &Job, key: &ApprovalKey, snapshot: &Snapshot) -> bool {
+    let Some(policy) = &job.permissions.terms_check else { return false };
+    snapshot.approvals.get(key).is_some_and(|approval| {
+        approval.state() == State::Pending
+            && !approval.has_expired(snapshot.now)
+            && policy.may_have_outdated(&approval.request)
+    })
+}
+
+/// A UUIDv7 (RFC 9562 section 5.7) of the database's time, so that ids sort by time across all
+/// servers.
+fn new_id(now: Timestamp) -> Uuid {
+    let seconds = now.as_second().max(0).cast_unsigned();
+    let nanoseconds = now.subsec_nanosecond().max(0).cast_unsigned();
+    Uuid::new_v7(uuid::Timestamp::from_unix(uuid::NoContext, seconds, nanoseconds))
+}

@@ -1,0 +1,296 @@
+//! Reads what the commands of a batch depend on, behind the lock of their logs.
+//!
+//! Each read is a statement of its own, so it sees all that was committed while the lock was waited
+//! for. A statement is omitted only if the commands or the locked rows show that it is not needed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::approval::{
+    Approval, ApprovalKey,
+    batch::Snapshot,
+    gate::{Require, RequireInputs},
+    workspace::Placement,
+};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::{
+    budgets, counts, lookup, related,
+    series::{self, KnownSeries},
+};
+use crate::{
+    Lease, StoreError,
+    approvals::{
+        self,
+        locks::{self, Locked},
+    },
+    client::transaction::Transaction,
+    log, removed_passkeys, stops, workspaces,
+};
+
+/// The subjects of the commands in a batch.
+#[derive(Debug, Default)]
+pub struct Subjects<'a> {
+    pub namespaces: BTreeSet<Namespace>,
+    /// The approvals that a command names.
+    pub named: Vec<ApprovalKey>,
+    /// The named approvals that are being denied.
+    pub denied: Vec<ApprovalKey>,
+    /// The named approvals whose stops are needed.
+    pub with_stops: Vec<ApprovalKey>,
+    /// The named approvals whose workspace ancestors are needed.
+    pub with_path: Vec<ApprovalKey>,
+    /// The calls to the gate.
+    pub calls: Vec<&'a Require>,
+    /// The passkeys that the commands depend on.
+    pub passkeys: Vec<Uuid>,
+}
+
+impl Subjects<'_> {
+    /// Sorted, so that two batches cannot deadlock.
+    pub(super) fn logs(&self) -> Vec<&str> {
+        self.namespaces.iter().map(Namespace::as_str).collect()
+    }
+
+    /// Only the approvals and calls of some namespaces.
+    pub(super) fn within(&self, locked: &BTreeSet<Namespace>) -> Self {
+        let keys = |keys: &[ApprovalKey]| {
+            keys.iter().filter(|(namespace, _)| locked.contains(namespace)).cloned().collect()
+        };
+        Self {
+            namespaces: self.namespaces.clone(),
+            named: keys(&self.named),
+            denied: keys(&self.denied),
+            with_stops: keys(&self.with_stops),
+            with_path: keys(&self.with_path),
+            calls: self.calls.iter().copied().filter(|c| locked.contains(&c.namespace)).collect(),
+            passkeys: self.passkeys.clone(),
+        }
+    }
+
+    /// The approvals in `with_stops`, and those that a duplicate's denial may close.
+    fn needing_stops<'a>(&self, locked: &'a BTreeMap<ApprovalKey, Approval>) -> Vec<&'a Approval> {
+        let needs_stops = |key| !self.denied.is_empty() || self.with_stops.contains(key);
+        locked.iter().filter(|(key, _)| needs_stops(key)).map(|(_, approval)| approval).collect()
+    }
+
+    /// The passkeys of the commands, and of the verdicts of some approvals.
+    fn passkeys(&self, approvals: &BTreeMap<ApprovalKey, Approval>) -> Vec<Uuid> {
+        let open = approvals.values().filter(|approval| approval.state().is_open());
+        let verdicts = open.flat_map(|approval| &approval.status.verdicts);
+        verdicts.flat_map(|verdict| &verdict.passkeys).chain(&self.passkeys).copied().collect()
+    }
+}
+
+/// The rows that a batch depends on, read under its locks.
+#[derive(Debug)]
+pub struct BatchReads {
+    /// The last revision of each log that is locked.
+    pub heads: BTreeMap<Namespace, i64>,
+    /// The locked approvals, their series, and the time.
+    pub snapshot: Snapshot,
+    /// The approvals that are needed, but that another transaction has locked.
+    pub blocked: BTreeSet<ApprovalKey>,
+    /// The inputs of each call, in order. `None` if the batch lacks the lock of its log, or of one
+    /// of its own approvals.
+    pub inputs: Vec<Option<RequireInputs>>,
+    /// For each locked approval in `with_path`, its workspace and ancestors, nearest first.
+    pub paths: BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
+}
+
+/// Every statement that this module can send.
+pub(super) fn statements() -> [&'static str; 14] {
+    [
+        &locks::LOCK,
+        &related::LOCK,
+        &lookup::LOCKING_LOOKUP,
+        &lookup::LOOKUP,
+        counts::REQUEST_COUNTS,
+        workspaces::PATHS,
+        workspaces::PATHS_OF_APPROVALS,
+        series::READ,
+        log::HEADS_AND_TIME,
+        budgets::USAGES,
+        stops::OF_CALLS,
+        stops::SINCE,
+        removed_passkeys::REMOVED,
+        &approvals::READ,
+    ]
+}
+
+/// The reads that depend only on the commands. They share one round trip.
+pub(super) struct FirstReads {
+    heads: BTreeMap<Namespace, i64>,
+    now: Timestamp,
+    /// Whether one of the namespaces has a stop that is not over.
+    has_stops: bool,
+    locked: Locked,
+    /// One for each call.
+    inputs: Vec<RequireInputs>,
+    /// The indexes of the calls whose inputs are incomplete.
+    blocked_calls: BTreeSet<usize>,
+    /// One for each approval in `with_path`.
+    placements: Vec<Placement>,
+    series: KnownSeries,
+}
+
+impl FirstReads {
+    /// Sends all statements when it is first polled.
+    pub(super) async fn read(
+        tx: &Transaction,
+        subjects: &Subjects<'_>,
+    ) -> Result<Self, StoreError> {
+        let calls = &subjects.calls[..];
+        let logs = subjects.logs();
+        // The time is read last: an approval that was counted as pending must not have expired
+        // before it. Not `try_join!`, because only the first failure says why the others failed.
+        let (named, related, of_calls, placements, series, heads, usages) = tokio::join!(
+            biased;
+            locks::lock_approvals(tx, &subjects.named),
+            related::lock_related(tx, calls, &subjects.denied),
+            inputs_of_calls(tx, calls),
+            workspaces::placements_of_approvals(tx, &subjects.with_path),
+            KnownSeries::of_calls(tx, calls),
+            log::heads_and_time(tx, &logs),
+            budgets::usages_of(tx, calls),
+        );
+        let mut locked = named?.merge(related?);
+        let (mut inputs, blocked) = of_calls?;
+        for own in inputs.iter().flat_map(|one| [&one.open, &one.consumed_with_key]).flatten() {
+            locked.approvals.insert(own.key(), own.clone());
+        }
+        let mut blocked_calls = BTreeSet::new();
+        for (index, id) in blocked {
+            blocked_calls.insert(index);
+            locked.blocked.insert((calls[index].namespace.clone(), id));
+        }
+        let placements = placements?;
+        let series = series?;
+        let (heads, mut now, has_stops) = heads?;
+        if let Some(usages) = usages? {
+            now = usages.now;
+            for (inputs, usages) in inputs.iter_mut().zip(usages.of_calls) {
+                inputs.usages = usages;
+            }
+        }
+        Ok(Self { heads, now, has_stops, locked, inputs, blocked_calls, placements, series })
+    }
+
+    pub(super) fn has_all_logs(&self, subjects: &Subjects<'_>) -> bool {
+        self.heads.len() == subjects.namespaces.len()
+    }
+
+    /// Adds the reads that depend on the first ones. Most batches need none of them, and the others
+    /// need one more round trip. The first reads were for the subjects in the `locked_logs`.
+    pub(super) async fn finish(
+        self,
+        tx: &Lease,
+        all_subjects: &Subjects<'_>,
+        locked_logs: &BTreeSet<Namespace>,
+    ) -> Result<BatchReads, StoreError> {
+        let Self {
+            mut heads,
+            now,
+            has_stops,
+            locked,
+            mut inputs,
+            blocked_calls,
+            placements,
+            mut series,
+        } = self;
+        let Locked { approvals, lifted_denials, blocked } = locked;
+        let subjects = all_subjects.within(locked_logs);
+        let (stopped_calls, stopped_approvals) = if has_stops {
+            (&subjects.calls[..], subjects.needing_stops(&approvals))
+        } else {
+            (&[][..], Vec::new())
+        };
+        let denial_keys = Vec::from_iter(inputs.iter().filter_map(denial_of_named));
+        let (call_stops, retry_stops, stops, removed_passkeys, denials, ()) = tokio::try_join!(
+            biased;
+            stops::of_calls(tx, stopped_calls),
+            stops::of_retries(tx, &subjects.calls, &inputs),
+            stops::of_approvals(tx, &stopped_approvals),
+            removed_passkeys::among(tx, subjects.passkeys(&approvals)),
+            approvals::find(tx, &denial_keys),
+            series.read_for_approvals(tx, &approvals),
+        )?;
+        for (index, stop) in call_stops.into_iter().chain(retry_stops) {
+            inputs[index].stops.push(stop);
+        }
+        for inputs in &mut inputs {
+            let denial = denial_of_named(inputs).and_then(|key| denials.get(&key));
+            inputs.denial_of_named = denial.map(|view| view.approval.clone());
+        }
+
+        let mut paths = BTreeMap::new();
+        for (key, placement) in subjects.with_path.into_iter().zip(placements) {
+            if let Some(approval) = approvals.get(&key) {
+                let workspace = &approval.request.operation.workspace_id;
+                paths.insert(key, workspaces::into_path(placement, workspace));
+            }
+        }
+        let mut unassigned = inputs.into_iter().enumerate();
+        let inputs_of = |call: &&Require| {
+            if !locked_logs.contains(&call.namespace) {
+                return None;
+            }
+            let (index, inputs) = unassigned.next()?;
+            (!blocked_calls.contains(&index)).then_some(inputs)
+        };
+        let inputs = all_subjects.calls.iter().map(inputs_of).collect();
+        heads.retain(|namespace, _| locked_logs.contains(namespace));
+        let series = series.by_key;
+        let snapshot = Snapshot { approvals, series, stops, removed_passkeys, lifted_denials, now };
+        Ok(BatchReads { heads, snapshot, blocked, inputs, paths })
+    }
+}
+
+/// Like [`lookup::look_up_and_lock`], with the inputs that only a batch needs.
+async fn inputs_of_calls(
+    tx: &Lease,
+    calls: &[&Require],
+) -> Result<(Vec<RequireInputs>, Vec<(usize, Uuid)>), StoreError> {
+    let (looked_up, variants, counts, placements) = tokio::join!(
+        biased;
+        lookup::look_up_and_lock(tx, calls),
+        lookup::path_variants(tx, calls),
+        counts::request_counts(tx, calls),
+        placements_of_calls(tx, calls),
+    );
+    let (mut inputs, blocked) = looked_up?;
+    for (index, variant) in variants? {
+        let inputs = &mut inputs[index];
+        let cooldown_end = variant.denial.and_then(|denial| denial.status.cooldown_end);
+        inputs.other_cooldown_end = inputs.other_cooldown_end.max(cooldown_end);
+        inputs.other_block_start = inputs.other_block_start.max(variant.block_start);
+    }
+    for (inputs, counts) in inputs.iter_mut().zip(counts?) {
+        inputs.parent = counts.parent;
+        inputs.pending = counts.pending;
+        inputs.recent_denials = counts.recent_denials;
+    }
+    for (index, placement) in placements? {
+        inputs[index].placement = placement;
+    }
+    Ok((inputs, blocked))
+}
+
+/// Reads the placements again that the calls' terms were chosen for, each with its call's index.
+async fn placements_of_calls(
+    tx: &Lease,
+    calls: &[&Require],
+) -> Result<Vec<(usize, Placement)>, StoreError> {
+    let dependent = calls.iter().enumerate().filter(|(_, call)| call.terms.placement.is_some());
+    let (indexes, keys): (Vec<_>, Vec<_>) = dependent
+        .map(|(index, call)| (index, (&call.namespace, &call.operation.workspace_id)))
+        .unzip();
+    Ok(indexes.into_iter().zip(workspaces::placements(tx, &keys).await?).collect())
+}
+
+/// The denial that has cancelled the request which a call names.
+fn denial_of_named(inputs: &RequireInputs) -> Option<ApprovalKey> {
+    let named = inputs.named.as_ref()?;
+    Some((named.request.namespace.clone(), named.cancellation()?.denial_id()?))
+}
