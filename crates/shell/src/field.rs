@@ -136,7 +136,7 @@ fn analyze_in<'a, 'r>(
     let moves: Vec<String> =
         directories.map(|path| format!("cd '{}'\n", path.replace('\'', r"'\''"))).collect();
     let moves = moves.concat();
-    let mut analysis = rules.analyze(&format!("{moves}{source}")).ok()?;
+    let mut analysis = rules.analyze_once(&format!("{moves}{source}")).ok()?;
     analysis.commands.retain(|span| span.start >= moves.len());
     let matches = analysis.matches.iter_mut().map(|found| &mut found.span);
     for span in analysis.commands.iter_mut().chain(matches) {

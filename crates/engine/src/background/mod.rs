@@ -15,10 +15,12 @@ mod deadlines;
 mod distrust;
 mod pending_count;
 mod retention;
+mod shell_analyses;
 pub mod signer;
 pub mod stops;
 
 pub use distrust::revoke_distrusted;
+pub use shell_analyses::forget_unused_analyses;
 
 /// The periodic jobs that need only the database.
 pub struct BackgroundJobs {

@@ -8,6 +8,7 @@ use approval_api::{
 };
 use approval_core::approval::Operation;
 use approval_routes::{InvalidValue, REQUEST_FIELD};
+use approval_shell::RuleSet;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -221,6 +222,14 @@ impl Policy {
         };
         let commands = shell_fields(&rule.fields).map(analyse).collect();
         Description { operation, title: self.title_of(operation), rule, commands }
+    }
+
+    /// Forgets the analyses of shell commands that nobody has needed since the last call.
+    pub fn forget_unused_analyses(&self) {
+        // A request's page marks its commands by the built-in rules.
+        for rules in [&*self.defaults.shell_rules, RuleSet::built_in()] {
+            rules.forget_unused_analyses();
+        }
     }
 
     /// Like `title`, but without the values in the query of `{request}` and the text of a shell

@@ -1,5 +1,6 @@
 //! The rules of `rules.toml`, which explains their patterns.
 
+mod cache;
 mod code;
 mod exception;
 mod format;

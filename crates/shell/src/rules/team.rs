@@ -6,6 +6,7 @@ use toml::{Table, Value};
 
 use super::{
     RULES, Rule, SETS, any_glob,
+    cache::AnalysisCache,
     format::{Reader, array, string},
 };
 
@@ -20,6 +21,7 @@ pub struct RuleSet {
     /// An entry with the id of a built-in rule has only exceptions.
     pub(crate) own: Vec<Rule>,
     pub(crate) examples: Vec<Example>,
+    pub(super) cache: AnalysisCache,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +45,8 @@ impl std::error::Error for InvalidRules {}
 
 impl RuleSet {
     pub fn built_in() -> &'static Self {
-        static BUILT_IN: RuleSet = RuleSet { own: Vec::new(), examples: Vec::new() };
+        static BUILT_IN: RuleSet =
+            RuleSet { own: Vec::new(), examples: Vec::new(), cache: AnalysisCache::new() };
         &BUILT_IN
     }
 

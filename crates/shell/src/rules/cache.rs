@@ -1,0 +1,215 @@
+//! Remembers the analyses of lines. An awkward line takes milliseconds, and every view of a request
+//! needs its analysis, so an agent could otherwise slow down its approver.
+//!
+//! The cache holds no text of a line, only its SHA-256 and offsets. Nobody views the line of an
+//! erased request, so [`RuleSet::forget_unused_analyses`] removes even those.
+
+use std::{
+    collections::BTreeMap,
+    fmt, mem,
+    ops::Range,
+    ptr,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use sha2::{Digest, Sha256};
+
+use crate::{Analysis, Match, ParseError, RuleSet};
+
+/// The approximate memory limit. The cache is cleared when it is full.
+const MAX_CACHE_BYTES: usize = 8 * 1024 * 1024;
+
+/// The memory overhead of an entry.
+const ENTRY_BYTES: usize = 192;
+
+/// An [`Analysis`] that names its rules by their position in the rule set.
+struct StoredAnalysis {
+    commands: Vec<Range<usize>>,
+    matches: Vec<StoredMatch>,
+    changes_directory: bool,
+}
+
+struct StoredMatch {
+    rule: usize,
+    words: String,
+    span: Range<usize>,
+}
+
+struct Entry {
+    result: Result<StoredAnalysis, ParseError>,
+    bytes: usize,
+    /// Whether it was needed since the unused entries were last removed.
+    is_used: bool,
+}
+
+struct Entries {
+    by_digest: BTreeMap<[u8; 32], Entry>,
+    bytes: usize,
+}
+
+/// The analyses under one rule set. A policy has its own rule set, so a reload drops them.
+pub(super) struct AnalysisCache(Mutex<Entries>);
+
+impl AnalysisCache {
+    pub(super) const fn new() -> Self {
+        Self(Mutex::new(Entries { by_digest: BTreeMap::new(), bytes: 0 }))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Entries> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn insert(&self, digest: [u8; 32], result: Result<StoredAnalysis, ParseError>) {
+        let bytes = ENTRY_BYTES + result.as_ref().map_or(0, StoredAnalysis::bytes);
+        let mut entries = self.lock();
+        if entries.bytes + bytes > MAX_CACHE_BYTES {
+            *entries = Entries { by_digest: BTreeMap::new(), bytes: 0 };
+        }
+        entries.bytes += bytes;
+        entries.by_digest.insert(digest, Entry { result, bytes, is_used: true });
+    }
+}
+
+impl StoredAnalysis {
+    /// `None` if a rule is not in the set.
+    fn of(analysis: &Analysis<'_>, rules: &RuleSet) -> Option<Self> {
+        let store = |found: &Match<'_>| {
+            let rule = rules.iter().position(|rule| ptr::eq(rule, found.rule))?;
+            Some(StoredMatch { rule, words: found.words.clone(), span: found.span.clone() })
+        };
+        Some(Self {
+            commands: analysis.commands.clone(),
+            matches: analysis.matches.iter().map(store).collect::<Option<_>>()?,
+            changes_directory: analysis.changes_directory,
+        })
+    }
+
+    /// `None` if a rule is not in the set.
+    fn restore<'r>(&self, rules: &'r RuleSet) -> Option<Analysis<'r>> {
+        let restore = |StoredMatch { rule, words, span }: &StoredMatch| {
+            Some(Match { rule: rules.iter().nth(*rule)?, words: words.clone(), span: span.clone() })
+        };
+        Some(Analysis {
+            commands: self.commands.clone(),
+            matches: self.matches.iter().map(restore).collect::<Option<_>>()?,
+            changes_directory: self.changes_directory,
+        })
+    }
+
+    fn bytes(&self) -> usize {
+        let words: usize = self.matches.iter().map(|found| found.words.len()).sum();
+        size_of_val(&*self.commands) + size_of_val(&*self.matches) + words
+    }
+}
+
+impl RuleSet {
+    /// Like [`Self::analyze`], but it analyses each line only once.
+    pub(crate) fn analyze_once(&self, line: &str) -> Result<Analysis<'_>, ParseError> {
+        let digest = Sha256::digest(line).into();
+        let known = self.cache.lock().by_digest.get_mut(&digest).and_then(|entry| {
+            entry.is_used = true;
+            match &entry.result {
+                Ok(stored) => stored.restore(self).map(Ok),
+                Err(error) => Some(Err(*error)),
+            }
+        });
+        if let Some(known) = known {
+            return known;
+        }
+        let analysis = self.analyze(line);
+        let stored = match &analysis {
+            Ok(analysis) => StoredAnalysis::of(analysis, self).map(Ok),
+            Err(error) => Some(Err(*error)),
+        };
+        if let Some(stored) = stored {
+            self.cache.insert(digest, stored);
+        }
+        analysis
+    }
+
+    /// Forgets the analyses that nobody has needed since the last call of this method.
+    pub fn forget_unused_analyses(&self) {
+        let mut entries = self.cache.lock();
+        entries.by_digest.retain(|_, entry| mem::take(&mut entry.is_used));
+        entries.bytes = entries.by_digest.values().map(|entry| entry.bytes).sum();
+    }
+}
+
+impl Default for AnalysisCache {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// A copy starts empty.
+impl Clone for AnalysisCache {
+    fn clone(&self) -> Self {
+        Self::new()
+    }
+}
+
+/// The cache is no part of a rule set's value.
+impl PartialEq for AnalysisCache {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for AnalysisCache {}
+
+impl fmt::Debug for AnalysisCache {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("AnalysisCache")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Map, json};
+
+    use super::*;
+    use crate::field::ShellLine;
+
+    const TEAM_RULES: &str =
+        "[[rule]]\nid = 'wipe'\nmessage = 'Wipes data'\ncommands = ['wipe all']\n";
+
+    #[test]
+    fn repeated_line_gets_the_same_analysis_under_each_rule_set() {
+        let rule_sets = [RuleSet::default(), RuleSet::parse(TEAM_RULES).unwrap()];
+        for line in ["cd /; wipe all; dropdb x", "cd /; wipe all; dropdb y ", "ls", "if"] {
+            for rules in [&rule_sets[0], &rule_sets[1]].repeat(2) {
+                let expected = format!("{:?}", rules.analyze(line));
+                assert_eq!(format!("{:?}", rules.analyze_once(line)), expected, "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn field_is_analysed_only_once() {
+        let rules = RuleSet::default();
+        let context = Map::from_iter([("command".to_owned(), json!("ls"))]);
+        assert!(ShellLine::parse_with(&context, "command", &rules).is_some());
+        rules.cache.lock().by_digest.values_mut().next().unwrap().result = Err(ParseError::Syntax);
+        assert!(ShellLine::parse_with(&context, "command", &rules).is_none());
+    }
+
+    #[test]
+    fn unused_analysis_is_forgotten() {
+        let rules = RuleSet::default();
+        rules.analyze_once("dropdb erased").unwrap();
+        for expected in [2, 1, 1] {
+            rules.analyze_once("dropdb viewed").unwrap();
+            rules.forget_unused_analyses();
+            assert_eq!(rules.cache.lock().by_digest.len(), expected);
+        }
+    }
+
+    #[test]
+    fn full_cache_is_cleared() {
+        let cache = AnalysisCache::new();
+        for number in 0..=MAX_CACHE_BYTES / ENTRY_BYTES {
+            cache.insert(Sha256::digest(number.to_string()).into(), Err(ParseError::Syntax));
+        }
+        assert_eq!(cache.lock().by_digest.len(), 1);
+    }
+}
