@@ -289,7 +289,7 @@ impl Bench {
 impl Deployment {
     /// Returns the path of the configuration.
     pub fn write(&self, dir: &Path, url: &str) -> PathBuf {
-        let entries = ["backend", "alice", "flood", "viewer"].map(|subject| {
+        let entries = ["backend", "alice", "flood", "viewer", "lead", "team"].map(|subject| {
             tokens::entry(subject, &format!("{subject}-token-for-benches"), &[]).expect("a subject")
         });
         let url = toml::Value::from(url);

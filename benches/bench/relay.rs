@@ -26,6 +26,8 @@ const STATEMENT_TYPES: [u8; 2] = *b"QE";
 pub struct Relay {
     round_trip: Duration,
     statements: Arc<AtomicUsize>,
+    /// The URL through the relay, without a user.
+    pub url: String,
 }
 
 impl Bench {
@@ -36,7 +38,8 @@ impl Bench {
         let socket = dir.join(".s.PGSQL.5432");
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = listener.local_addr().unwrap().port();
-        let relay = Relay { round_trip, statements: Arc::default() };
+        let url = format!("host=127.0.0.1 port={port} dbname=bench");
+        let relay = Relay { round_trip, statements: Arc::default(), url };
         let accepting = relay.clone();
         thread::spawn(move || -> io::Result<()> {
             loop {
@@ -45,7 +48,7 @@ impl Bench {
         });
 
         let direct = toml::Value::from(self.cluster.url_as("service", "bench")).to_string();
-        let relayed = format!("\"host=127.0.0.1 port={port} user=service dbname=bench\"");
+        let relayed = format!("\"{} user=service\"", relay.url);
         let config = fs::read_to_string(&self.config).unwrap();
         assert!(config.contains(&direct), "the server is behind a relay already");
         fs::write(&self.config, config.replace(&direct, &relayed)).unwrap();

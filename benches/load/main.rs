@@ -4,7 +4,8 @@
 //! With `BASELINE=path/to/approval-authority`, it compares this build with another one instead.
 //! An argument such as `cycle` or `cycle-256` then selects the work and the number of callers.
 //! `remote` selects the rows with several servers and a database that is 2 ms away, and `counts`
-//! those that count round trips, transactions and buffers.
+//! those that count round trips, transactions and buffers. `real` selects calls with tags, team
+//! leads, budgets, series and stops.
 //!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
 
@@ -20,6 +21,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 #[path = "../bench/mod.rs"]
 mod bench;
 mod counts;
+mod real_calls;
 mod remote;
 mod sizing;
 
@@ -59,6 +61,9 @@ async fn main() {
     if let Some(baseline) = bench::path_from_env("BASELINE") {
         if is_selected("counts") {
             counts::compare(&baseline).await;
+        }
+        if is_selected("real") {
+            real_calls::compare(&baseline).await;
         }
         if is_selected("remote") {
             remote::compare(&baseline).await;

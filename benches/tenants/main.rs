@@ -25,5 +25,6 @@ async fn main() {
     table.add("stop-memory", stops::measure_memory).await;
     table.add("subtrees", reads::measure_subtrees).await;
     table.add("inbox", reads::measure_inbox).await;
+    table.add("commands", reads::measure_commands).await;
     table.add("streams", reads::measure_streams).await;
 }

@@ -7,14 +7,15 @@ use std::{
 };
 
 use approval_client::proto::{
-    GetStatusRequest, ListWorkspacesRequest, WatchApprovalsRequest, WatchStart,
-    approval_service_client::ApprovalServiceClient,
+    GetStatusRequest, ListWorkspacesRequest, RequireApprovalRequest, WatchApprovalsRequest,
+    WatchStart, approval_service_client::ApprovalServiceClient,
     workspace_service_client::WorkspaceServiceClient,
 };
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures_util::future::join_all;
 use jiff::Timestamp;
+use prost_types::{Struct, Value, value::Kind};
 use serde_json::json;
 use tonic::{
     Request,
@@ -34,7 +35,11 @@ const ATTEMPTS: usize = 7;
 
 const STREAMS_PER_CONNECTION: usize = 50;
 
-const LEADS: &str = r#"
+const POLICY: &str = r#"
+[actions.run_command]
+title = "{command}, for {workspace}"
+fields = { command = "shell" }
+
 [[bindings]]
 role = "approver"
 groups = ["app:lead/{namespace}/{workspace}"]
@@ -111,18 +116,45 @@ pub async fn measure_inbox(program: &Path) -> Vec<Row> {
         backend.require(namespace, "w1").await;
     }
     let browser = reqwest::Client::builder().no_proxy().build().unwrap();
-    let read_page = async || {
-        let page = browser.get(format!("{}/?namespace=acme", site.inbox_url));
-        let page = page.header("cookie", "session=bench").send().await.expect("a page");
-        let text = page.text().await.expect("a page");
-        assert!(text.contains("1 request to review"), "{text}");
-    };
+    let read_page = async || site.read_inbox(&browser, "1 request to review").await;
     let few = site.buffers(&read_page).await;
     let add_tenants = "INSERT INTO approval_authority.logs (namespace, epoch)
         SELECT 'tenant-' || n, gen_random_uuid() FROM generate_series(4, 20000) AS n";
     site.execute(add_tenants).await;
     let many = site.buffers(&read_page).await;
     vec![Row::ratio("buffers of one tenant's inbox page: 20,000 tenants / 3", many, few, "buffers")]
+}
+
+/// The server's processor time for a repeated view of an inbox with 32 shell commands.
+pub async fn measure_commands(program: &Path) -> Vec<Row> {
+    const VIEWS: u32 = 10;
+    let awkward = format!("a='{}'; psql -c \"{}\"", "(".repeat(600), "$a ".repeat(170));
+    let mut milliseconds = Vec::new();
+    for line in [&awkward[..], "psql -c 'DROP TABLE orders'"] {
+        let site = Site::start(program).await;
+        site.execute(INSERT_SESSION).await;
+        let mut backend = site.bench.caller("backend").await;
+        for number in 0..32 {
+            let command = Value { kind: Some(Kind::StringValue(format!("{line} # {number}"))) };
+            let call = RequireApprovalRequest {
+                namespace: "acme".to_owned(),
+                workspace_id: "w1".to_owned(),
+                action: "run_command".to_owned(),
+                context: Some(Struct { fields: [("command".to_owned(), command)].into() }.into()),
+                ..Default::default()
+            };
+            backend.0.require_approval(call).await.expect("held");
+        }
+        let browser = reqwest::Client::builder().no_proxy().build().unwrap();
+        site.read_inbox(&browser, "32 requests to review").await;
+        let before = site.bench.server_cpu();
+        for _ in 0..VIEWS {
+            site.read_inbox(&browser, "32 requests to review").await;
+        }
+        milliseconds.push(((site.bench.server_cpu() - before) / VIEWS).as_secs_f64() * 1e3);
+    }
+    let work = "processor time of an inbox with 32 shell commands: awkward / plain";
+    vec![Row::ratio(work, milliseconds[0], milliseconds[1], "ms")]
 }
 
 pub async fn measure_streams(program: &Path) -> Vec<Row> {
@@ -150,7 +182,7 @@ impl Site {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let inbox_url = format!("http://{address}");
         let mut deployment = Deployment::default();
-        deployment.policy.push_str(LEADS);
+        deployment.policy.push_str(POLICY);
         deployment.config += &format!(
             "{ISSUER}[inbox]\nlisten = '{address}'\npublic_url = '{inbox_url}'\nlogin = 'app'\n\
              client_id = 'approvals'\n"
@@ -169,6 +201,13 @@ impl Site {
     async fn log_plans(&mut self) {
         self.execute(LOG_PLANS).await;
         self.bench.restart_server().await;
+    }
+
+    async fn read_inbox(&self, browser: &reqwest::Client, expected: &str) {
+        let page = browser.get(format!("{}/?namespace=acme", self.inbox_url));
+        let page = page.header("cookie", "session=bench").send().await.expect("a page");
+        let text = page.text().await.expect("a page");
+        assert!(text.contains(expected), "{text}");
     }
 
     async fn connect(&self) -> Channel {
