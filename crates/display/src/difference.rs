@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use approval_api::proto::Approval;
+use approval_api::{escape::exact, proto::Approval};
 
-use super::groups::Fields;
+use super::groups::{Fields, WORKSPACE_FIELD};
 
 /// The maximum length of a name or a value. The request itself shows all of it.
 const MAX_CHARS: usize = 60;
@@ -18,7 +18,7 @@ const LEAD_CHARS: usize = 20;
 
 /// For each item, the first parameter that differs among those with its title, on one line:
 /// `role: admin (+2 more)`. Empty if the title is unique, if the operations are the same, or if the
-/// approval was erased.
+/// approval was erased. The workspace comes first, because a title can shorten its id.
 ///
 /// `fields` is called only for items that share a title. `isolate` wraps each piece of the
 /// requester's text, which is already escaped.
@@ -36,7 +36,12 @@ pub fn differences<T>(
     }
     let mut texts = vec![String::new(); items.len()];
     for same in by_title.into_values().filter(|same| same.len() > 1) {
-        let all: Vec<Fields> = same.iter().map(|at| fields(&items[*at])).collect();
+        let with_workspace = |item: &T| {
+            let mut fields = fields(item);
+            fields.insert(WORKSPACE_FIELD.to_owned(), exact(&approval(item).workspace_id));
+            fields
+        };
+        let all: Vec<Fields> = same.iter().map(|at| with_workspace(&items[*at])).collect();
         for (at, text) in same.into_iter().zip(describe(&all, isolate)) {
             texts[at] = text;
         }
@@ -57,7 +62,10 @@ fn describe(all: &[Fields], isolate: fn(&str) -> String) -> Vec<String> {
     let values: Vec<&str> =
         all.iter().filter_map(|one| one.get(name)).map(String::as_str).collect();
     let position = first_difference(&values);
-    let label = isolate(&excerpt(name, 0));
+    let label = match name {
+        WORKSPACE_FIELD => "workspace id".to_owned(),
+        name => isolate(&excerpt(name, 0)),
+    };
     let text = |one: &Fields| match one.get(name) {
         Some(value) => format!("{label}: {}{more}", isolate(&excerpt(value, position))),
         None => format!("no {label}{more}"),

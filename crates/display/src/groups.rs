@@ -22,7 +22,7 @@ const OUTLIER_FACTOR: f64 = 10.0;
 const MIN_HEX_ID_CHARS: usize = 4;
 
 /// Stands for the workspace among the fields. No parameter is displayed with an empty name.
-const WORKSPACE_FIELD: &str = "";
+pub(crate) const WORKSPACE_FIELD: &str = "";
 
 /// Precedes each line of a multi-line string, which could otherwise pass for a field.
 const VERBATIM_MARK: &str = "| ";
@@ -192,7 +192,8 @@ fn scalar_magnitude(value: &str) -> Option<f64> {
 }
 
 /// Whether a title cuts off the digits of one of its [`fields`]. Money is cut off, or quoted,
-/// unless it is a plain number.
+/// unless it is a plain number. The title must be without the workspace's name, beside which a UUID
+/// has an ellipsis too.
 pub fn is_cut_amount(title: &str, (name, value): (&str, &str), rule: &ActionPolicy) -> bool {
     if rule.money.contains_key(name) {
         return value.starts_with('"');

@@ -70,13 +70,14 @@ impl Inbox {
         self.service.find(&user.caller, &user.namespace, search, before, size).await
     }
 
-    /// The requests that `matches` selects among the next [`MAX_PENDING`]. The store ends a page
-    /// early if its requests are large, so this can take several.
+    /// The requests among the next [`MAX_PENDING`] that contain the words, and that `matches`
+    /// selects. The store ends a page early if its requests are large, so this can take several.
     pub(super) async fn find_pending(
         &self,
         user: &CurrentUser,
         search: ApprovalQuery,
         before: Option<Uuid>,
+        words: &str,
         matches: impl Fn(&Approval) -> bool,
     ) -> Result<PendingRequests, Error> {
         let mut left = MAX_PENDING;
@@ -85,6 +86,7 @@ impl Inbox {
         loop {
             let count = page.approvals.len();
             left -= count;
+            self.retain_matching(user, &mut page.approvals, words).await?;
             found.add(page.approvals.into_iter().filter(|one| matches(one)), user.caller.policy());
             found.rest = page.rest;
             if found.rest.is_none() || left == 0 || count == 0 {
@@ -129,7 +131,7 @@ impl Inbox {
     /// that shows them in its sidebar is useful without them.
     pub(super) async fn queue(&self, user: &CurrentUser) -> Queue {
         let search = ApprovalQuery { states: vec![State::Pending], ..ApprovalQuery::default() };
-        let Ok(found) = self.find_pending(user, search, None, |_| true).await else {
+        let Ok(found) = self.find_pending(user, search, None, "", |_| true).await else {
             return Queue::default();
         };
         let mut cards = self.pending_cards(user, found.approvals).await.unwrap_or_default();

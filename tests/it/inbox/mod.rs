@@ -19,6 +19,7 @@ pub mod provider;
 mod reading;
 mod recipes;
 mod sessions;
+mod uuids;
 
 use std::{
     net::{Ipv4Addr, SocketAddr},

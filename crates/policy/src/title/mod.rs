@@ -11,6 +11,7 @@ use approval_routes::{InvalidValue, REQUEST_FIELD};
 use approval_shell::RuleSet;
 use serde::Deserialize;
 use serde_json::Value;
+use uuid::{Uuid, Version, fmt::Hyphenated};
 
 pub use self::request::RequestLine;
 use self::shell::ShellField;
@@ -30,6 +31,9 @@ pub(super) const MAX_TITLE_CHARS: usize = 100;
 
 /// Maximum length of a value in a title. The page shows the complete value.
 const MAX_VALUE_CHARS: usize = 60;
+
+/// How many digits of a UUID a title shows beside the workspace's name.
+const SHORT_UUID_DIGITS: usize = 8;
 
 /// How much of an operation a title shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -181,7 +185,19 @@ fn workspace(id: &str, display_name: &str, name: fn(&str) -> String) -> String {
     if display_name.is_empty() || display_name == id {
         return name(id);
     }
-    format!("{} ({})", name(id), abbreviate(display_name, MAX_VALUE_CHARS, name))
+    let id = short_uuid(id).map_or_else(|| name(id), |short| name(&short));
+    format!("{id} ({})", abbreviate(display_name, MAX_VALUE_CHARS, name))
+}
+
+/// `…` and the last digits of a UUID, because those of version 7 begin alike. `None` for any other
+/// id, and for UUIDs that may end alike: versions 1 and 6 end with the address of their machine
+/// (RFC 9562, section 5).
+fn short_uuid(id: &str) -> Option<String> {
+    let version =
+        Uuid::try_parse(id).ok().filter(|_| id.len() == Hyphenated::LENGTH)?.get_version();
+    let has_random_end =
+        matches!(version?, Version::Md5 | Version::Random | Version::Sha1 | Version::SortRand);
+    has_random_end.then(|| format!("…{}", &id[id.len() - SHORT_UUID_DIGITS..]))
 }
 
 /// Shortens a long value in the middle. Two thirds go to its end, because commands and paths often
@@ -328,6 +344,17 @@ mod tests {
             &"{workspace}".repeat(10),
         ] {
             assert!(Title::try_from(refused.to_owned()).is_err(), "{refused:?}");
+        }
+    }
+
+    #[test]
+    fn uuid_is_shortened_only_beside_a_name_and_if_its_end_is_random() {
+        let random = "0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a4";
+        assert_eq!(workspace(random, "Payments", quoted), "…5c21d8a4 (Payments)");
+        assert_eq!(workspace(random, "", quoted), random);
+        let of_version_1 = "c232ab00-9414-11ec-b3c8-9f6bdeced846";
+        for whole in [of_version_1, &format!("{{{random}}}"), &format!("{random}-eu")] {
+            assert_eq!(workspace(whole, "Payments", quoted), format!("{whole} (Payments)"));
         }
     }
 

@@ -3,6 +3,8 @@
 //! The form carries the id and the hash of each displayed request, never a filter, so it cannot
 //! decide a request that arrived later. It names no last run, so it cannot approve a stale one.
 
+use std::collections::{HashMap, HashSet};
+
 use approval_api::{escape::exact, proto::ActionPolicy};
 use approval_display::{
     groups::{self, Fields},
@@ -108,6 +110,7 @@ pub(super) fn render_page(
     if length(&common) > MAX_COMMON_CHARS {
         common.clear();
     }
+    mark_ambiguous_titles(&mut cards);
     let lines = cards
         .into_iter()
         .zip(all)
@@ -142,6 +145,17 @@ pub(super) fn render_page(
     render(StatusCode::OK, &page)
 }
 
+/// A title does not identify its workspace if another one has the same name and shortened id.
+fn mark_ambiguous_titles(cards: &mut [Card]) {
+    let mut workspaces: HashMap<String, HashSet<String>> = HashMap::new();
+    for card in &*cards {
+        workspaces.entry(card.title.clone()).or_default().insert(card.summary.workspace_id.clone());
+    }
+    for card in cards {
+        card.title_has_workspace &= workspaces[&card.title].len() == 1;
+    }
+}
+
 impl RequestLine {
     fn new(
         mut card: Card,
@@ -152,12 +166,13 @@ impl RequestLine {
     ) -> Self {
         let missing = common.keys().filter(|name| !fields.contains_key(*name));
         let missing: Vec<_> = missing.map(|name| (format!("no {name}"), String::new())).collect();
+        let title = &card.title_without_name;
         let has_cut_amount = in_title.iter().any(|name| {
-            let is_cut = |value: &String| groups::is_cut_amount(&card.title, (name, value), rule);
+            let is_cut = |value: &String| groups::is_cut_amount(title, (name, value), rule);
             fields.get(*name).is_some_and(is_cut)
         });
         // A title abbreviates long values.
-        let is_complete = !has_cut_amount && !card.title.contains('…');
+        let is_complete = !has_cut_amount && !title.contains('…');
         // It may name only one command of a line, or shorten its placeholders.
         let is_shell = |name: &str| rule.fields.get(name).is_some_and(|kind| kind == "shell");
         let is_whole = |name: &str| card.whole_commands.iter().any(|field| field == name);

@@ -24,7 +24,7 @@ use crate::{
     Inbox,
     auth::session::CurrentUser,
     form::FormFields,
-    search::{matches, matches_use},
+    search::matches_use,
     view::{
         budget_use::BudgetUseRow,
         card::Card,
@@ -150,7 +150,7 @@ pub(crate) async fn page(
     let size = if words.is_empty() { PAGE_SIZE } else { SEARCH_SIZE };
     let mut found = inbox.find(&user, search, before, size).await.map_err(problem)?;
     let policy = user.caller.policy();
-    found.approvals.retain(|approval| matches(approval, policy, words));
+    inbox.retain_matching(&user, &mut found.approvals, words).await.map_err(problem)?;
     found.uses.retain(|event| matches_use(event, policy, words));
     let mut rows = Vec::new();
     let cards = inbox.cards(&user, &found.approvals).await.map_err(problem)?;

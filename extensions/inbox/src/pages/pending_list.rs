@@ -68,10 +68,8 @@ pub(crate) async fn page(
     let (filter, before) =
         history::search(&query, vec![ApprovalState::Pending]).map_err(problem)?;
     let other_namespaces = inbox.other_namespaces(&user).await.map_err(problem)?;
-    let matches = |one: &Approval| {
-        is_of_requester(one, &query) && search::matches(one, policy, query.get("words"))
-    };
-    let found = match inbox.find_pending(&user, filter, before, matches).await {
+    let matches = |one: &Approval| is_of_requester(one, &query);
+    let found = match inbox.find_pending(&user, filter, before, query.get("words"), matches).await {
         Ok(found) => found,
         Err(Error::RoleMissing) if !other_namespaces.is_empty() => {
             return Ok(redirect(&other_namespaces[0].1));

@@ -16,7 +16,7 @@ use approval_display::{
 use approval_policy::{
     Policy, Rule,
     severity::Severity,
-    title::{Title, words},
+    title::{Style, Title, words},
     unshown::Unshown,
 };
 use approval_service::{
@@ -50,6 +50,8 @@ pub(crate) struct Card {
     pub(crate) link: String,
     /// The plain title, for window titles and labels.
     pub(crate) title: String,
+    /// The title without the workspace's name, so an ellipsis in it means that a value was cut.
+    pub(crate) title_without_name: String,
     /// Whether the title names values of the context, such as a command.
     pub(crate) title_has_values: bool,
     pub(crate) title_has_workspace: bool,
@@ -196,6 +198,10 @@ impl Card {
             id: summary.id.clone(),
             hash: summary.request_hash.clone(),
             title: summary.title.clone(),
+            title_without_name: match reader.workspace_name(approval) {
+                "" => summary.title.clone(),
+                _ => description.title("", Style::PLAIN),
+            },
             summary,
             buttons,
         }

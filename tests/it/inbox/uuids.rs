@@ -1,0 +1,105 @@
+//! Workspaces whose ids are UUIDs, and which people know by their names.
+
+use approval_client::proto::{PutWorkspaceRequest, Workspace};
+use serde_json::json;
+
+use super::{
+    Site,
+    browser::{Browser, PHONE},
+    reading::{Reader, check},
+};
+use crate::harness::{id, request_with};
+
+const PAYMENTS: &str = "0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a4";
+const SEARCH: &str = "0193b6f2-7c1f-7a02-8c3b-91d47be06f13";
+
+async fn name(site: &Site, id: &str, display_name: &str) {
+    let workspace = Workspace {
+        id: id.to_owned(),
+        display_name: display_name.to_owned(),
+        ..Default::default()
+    };
+    let request = PutWorkspaceRequest { workspace: Some(workspace) };
+    site.process.caller("admin").await.workspaces.put_workspace(request).await.expect("named");
+}
+
+#[tokio::test]
+async fn search_finds_the_name_and_the_whole_id() {
+    let site = Site::new().await;
+    name(&site, PAYMENTS, "Payments").await;
+    name(&site, SEARCH, "Search").await;
+    let held = site.request(PAYMENTS, "delete_workspace").await;
+    site.request(SEARCH, "delete_workspace").await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let title = "Delete workspace <bdi>…5c21d8a4</bdi> (<bdi>Payments</bdi>)";
+    check(&alice.read(&format!("/approvals/{held}")).await, &[title, PAYMENTS], &[]);
+
+    for page in ["/", "/history"] {
+        for words in ["payments", PAYMENTS] {
+            check(&alice.read(&format!("{page}?words={words}")).await, &[title], &["7be06f13"]);
+        }
+        if page == "/" {
+            site.process.caller("bob").await.deny(&held).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn workspace_that_imitates_another_is_listed_with_its_whole_id() {
+    let site = Site::new().await;
+    let imitation = "11111111-1111-7111-9111-11115c21d8a4";
+    for workspace in [PAYMENTS, imitation] {
+        name(&site, workspace, "Payments").await;
+        site.request(workspace, "delete_workspace").await;
+    }
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let page = alice.read("/").await;
+    for workspace in [PAYMENTS, imitation] {
+        check(&page, &[&format!("workspace id: <bdi>{workspace}</bdi>")], &[]);
+    }
+    // Three requests form a group.
+    name(&site, SEARCH, "Search").await;
+    site.request(SEARCH, "delete_workspace").await;
+    let page = alice.read("/?action=delete_workspace&requester=tokens:backend").await;
+    assert_eq!([PAYMENTS, imitation, SEARCH].map(|id| page.contains(id)), [true, true, false]);
+}
+
+#[tokio::test]
+async fn shortened_id_is_not_taken_for_a_cut_amount() {
+    let rules = r#"
+        [actions.refund]
+        title = "Refund {amount} in {workspace}"
+        fields = { amount = "string" }
+"#;
+    let site = Site::with_policy(rules).await;
+    name(&site, PAYMENTS, "Payments").await;
+    let padded = format!("{}19", "0".repeat(70));
+    let mut ids = Vec::new();
+    for amount in ["10", "11", "12", &padded] {
+        let context = json!({ "amount": amount });
+        ids.push(id(&site.ask(request_with(PAYMENTS, "refund", context)).await));
+    }
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let page = alice.read("/?action=refund&requester=tokens:backend&select=all").await;
+    let is_selected =
+        |id: &String| page.lines().any(|line| line.contains(id) && line.contains(" checked>"));
+    assert_eq!(ids.iter().map(is_selected).collect::<Vec<_>>(), [true, true, true, false]);
+    assert_eq!(page.matches(">amount<").count(), 1, "only the cut one is repeated: {page}");
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn heading_with_a_uuid_takes_two_lines_of_a_phone() {
+    let Some(mut phone) = Browser::with(PHONE, json!({ "deviceScaleFactor": 2 })).await else {
+        return;
+    };
+    let site = Site::new().await;
+    name(&site, PAYMENTS, "Payments").await;
+    let held = site.request(PAYMENTS, "delete_workspace").await;
+    site.log_in(&mut phone, "alice", &format!("/approvals/{held}")).await;
+    phone.see("…5c21d8a4 (Payments)").await;
+    phone.picture("uuid-390").await;
+    let lines = "return await page.locator('.question').evaluate((heading) =>
+        Math.round(heading.clientHeight / parseFloat(getComputedStyle(heading).lineHeight)))";
+    assert_eq!(phone.run(lines).await, 2);
+}
