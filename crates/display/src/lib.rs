@@ -315,16 +315,6 @@ pub fn title_names_user(approval: &Approval) -> bool {
         && approval.title.ends_with(&format!(" for {}", quoted(user)))
 }
 
-/// A warning about recent denials of the same workspace and action. Empty if there were none.
-pub fn denials(approval: &Approval) -> String {
-    let times = match approval.recent_denials {
-        ..1 => return String::new(),
-        1 => "once".to_owned(),
-        count => format!("{count} times"),
-    };
-    format!("The same action was denied here {times} in the 24 hours before this request")
-}
-
 /// How many lines of the context contain one of the action's `highlight` strings. The approval
 /// need not have its context.
 pub fn highlight_count(approval: &Approval) -> usize {

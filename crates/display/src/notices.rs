@@ -1,4 +1,4 @@
-//! Notices at the top of a request: dangerous commands, earlier runs, budget limits and erasure.
+//! Notices at the top of a request: dangerous commands, denials, earlier runs, budgets and erasure.
 
 use approval_api::{
     escape::{Sentence, Visible, prose},
@@ -111,6 +111,7 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
         .chain(stale)
         .chain(may_have_run(approval).or(restored))
         .chain(excess.map(beyond_budget))
+        .chain(recent_denials(approval))
         .chain(already_ran(approval))
         .chain(earlier)
         .chain(raw_values)
@@ -140,6 +141,18 @@ fn command(warning: &proto::ShellWarning) -> Notice {
     };
     let before = format!("{}: {}{others}", Sentence(&warning.message), Sentence(&warning.command));
     Notice::warning(NoticeKind::DangerousCommand, before)
+}
+
+/// Warns that the same action was denied in the same workspace, with any context.
+fn recent_denials(approval: &Approval) -> Option<Notice> {
+    let times = match approval.recent_denials {
+        ..1 => return None,
+        1 => "once".to_owned(),
+        count => format!("{count} times"),
+    };
+    let message =
+        format!("The same action was denied here {times} in the 24 hours before this request.");
+    Some(Notice::warning(NoticeKind::RecentDenials, message))
 }
 
 /// Says that a pending request repeats an operation. That is routine only for a shell command.

@@ -374,9 +374,12 @@ impl EndpointWorker {
             let _ = decided.try_send(FollowUp::Clear(sequence_id));
         }
         let policy = self.policy.get();
-        // An unsent message must have the warning.
-        let is_outdated =
-            event.kind == EventKind::MarkedStale && digest.notices.contains_key(&approval.id());
+        // An unsent message must have the current warnings and count of approvals.
+        let changes_notice = matches!(
+            event.kind,
+            EventKind::MarkedStale | EventKind::Reviewed | EventKind::VerdictVoided
+        );
+        let is_outdated = changes_notice && digest.notices.contains_key(&approval.id());
         let recipient = self.endpoint.recipient.as_ref();
         let is_wanted = self.endpoint.subscribes_to(event, logged)
             && recipient.is_none_or(|person| {

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use super::{
     delivery::{SEND_TIMEOUT, SendError},
     escape::escape_and_truncate,
-    message::{Message, Style},
+    message::{Message, Notice, Style},
 };
 
 /// How long a server may take for a message (RFC 5321 section 4.5.3.2.6). If we gave up earlier, a
@@ -129,7 +129,11 @@ impl Mailer {
         for recipient in &self.to {
             mail = mail.to(recipient.clone());
         }
-        mail.body(format!("{}\n", message.text(now, &STYLE)))
+        let mut body = message.text(now, &STYLE) + "\n";
+        if message.notices.iter().any(Notice::is_pending) {
+            body += "\nReplying to this mail does not approve or deny anything.\n";
+        }
+        mail.body(body)
     }
 }
 

@@ -187,9 +187,6 @@ impl<'a> Reader<'a> {
         if let Some(why) = self.caller.policy().blocked_reason(approval, self.path(approval)) {
             warn(NoticeKind::TooFewApprovers, &format!("This cannot be approved: {why}"));
         }
-        if self.may_list(approval) {
-            warn(NoticeKind::RecentDenials, &display::denials(summary));
-        }
         if let Some(unshown) = Unshown::of(&approval.request.operation.context) {
             warn(NoticeKind::NotShown, unshown.warning());
         }

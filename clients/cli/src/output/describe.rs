@@ -67,7 +67,6 @@ pub(crate) fn full(
     for reason in display::reasons(approval) {
         lines.add("reason", &prose(reason));
     }
-    lines.add("warning", &display::denials(approval));
     lines.add("note", &display::notices::sent(approval, NoticeKind::PreviousDenial));
     lines.add("warning", &display::notices::sent(approval, NoticeKind::TooFewApprovers));
     if let (ApprovalState::Pending, Some(view)) = (approval.state(), &approval.reader_view) {

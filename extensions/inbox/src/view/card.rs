@@ -71,7 +71,6 @@ pub(crate) struct Card {
     pub(crate) reason: String,
     pub(crate) reasons: Vec<String>,
     pub(crate) request_time: ProtoTimestamp,
-    pub(crate) denials: String,
     /// The requester's previous request, if it was denied without a cooldown.
     pub(crate) previous_denial: Option<proto::Approval>,
     pub(crate) notices: Vec<Notice>,
@@ -152,7 +151,6 @@ impl Card {
             },
             reasons,
             request_time: summary.create_time.unwrap_or_default(),
-            denials: display::denials(&summary),
             previous_denial: None,
             notices: notices(&summary),
             is_stale: summary.stale_time().is_some(),

@@ -7,6 +7,7 @@ use tempfile::TempDir;
 
 use crate::server::{Process, ServerBuilder, TestServer};
 
+mod chats;
 mod commands;
 mod failures;
 mod load;

@@ -1,0 +1,77 @@
+//! What a chat says about a request matches its state, although messages are delayed.
+
+use super::{Endpoint, Receiver, SHORT_DELAYS, programs::until_followed};
+use crate::{
+    database::Database,
+    harness::{Caller, id},
+    server::{ServerBuilder, TestServer, policy_text},
+};
+
+const ACTIONS: &str = "
+[actions.launch]
+approvals_required = 3
+
+[actions.drop_database]
+severity = 'high'
+";
+
+/// A chat whose message interval never ends.
+struct Chat {
+    receiver: Receiver,
+    backend: Caller,
+    alice: Caller,
+    server: TestServer,
+    _endpoint: Endpoint,
+    _database: Database,
+}
+
+impl Chat {
+    async fn new() -> Self {
+        let database = Database::new().await;
+        let receiver = Receiver::new().await;
+        let url = format!("http://{}/x", receiver.address);
+        let endpoint = Endpoint::new("chat", "slack", &url, "events = ['REQUESTED']");
+        let server = ServerBuilder::new(&database.url).policy(&(policy_text() + ACTIONS));
+        let server = server.notify(&endpoint.config, SHORT_DELAYS).start().await;
+        until_followed(&database, "chat").await;
+        let backend = server.caller("backend").await;
+        let alice = server.caller("alice").await;
+        Self { receiver, backend, alice, server, _endpoint: endpoint, _database: database }
+    }
+
+    async fn next_text(&mut self) -> String {
+        self.receiver.next().await.json()["text"].as_str().expect("a text").to_owned()
+    }
+
+    /// Requests the deletion of a workspace. Returns its id and the chat's next message.
+    async fn request(&mut self, workspace: &str) -> (String, String) {
+        let held = id(&self.backend.require(workspace, "delete_workspace").await);
+        (held, self.next_text().await)
+    }
+}
+
+#[tokio::test]
+async fn message_warns_that_the_action_was_just_denied() {
+    let mut chat = Chat::new().await;
+    let (held, text) = chat.request("w1").await;
+    assert!(!text.contains("Warning"), "{text}");
+    chat.alice.deny(&held).await;
+    chat.next_text().await;
+    let again = crate::harness::request_with("w1", "delete_workspace", serde_json::json!({"a": 1}));
+    chat.backend.ask(again).await.expect("held");
+    let text = chat.next_text().await;
+    assert!(text.contains("Warning: `The same action was denied here once"), "{text}");
+}
+
+#[tokio::test]
+async fn delayed_message_has_the_current_count_of_approvals() {
+    let mut chat = Chat::new().await;
+    // While this is undecided, only a request of high severity releases the next message.
+    chat.request("w1").await;
+    let launch = id(&chat.backend.require("w2", "launch").await);
+    chat.alice.approve(&launch).await;
+    chat.server.caller("bob").await.approve(&launch).await;
+    chat.backend.require("w3", "drop_database").await;
+    let text = chat.next_text().await;
+    assert!(text.contains("2 of 3 approvals"), "{text}");
+}
