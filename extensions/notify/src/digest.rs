@@ -17,7 +17,7 @@ use approval_service::extension::{
     log_retry,
 };
 use jiff::Timestamp;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
@@ -25,6 +25,7 @@ use super::{
     announced::Announced,
     delivery::Backoff,
     endpoint::Channel,
+    follow_ups::FollowUps,
     message::{Message, Notice},
     source::{Source, reread_erased},
     stop_queue::StopQueue,
@@ -33,14 +34,6 @@ use super::{
 
 /// The maximum number of approvals in one message. The others are in the next one.
 const MAX_NOTICES_PER_MESSAGE: usize = 1_000;
-
-/// Corrects an earlier message.
-enum FollowUp {
-    /// Tells a chat what became of a request.
-    Decision(Box<Notice>, Source),
-    /// Clears the ntfy notification with this sequence id.
-    Clear(Uuid),
-}
 
 /// The events since the last message.
 #[derive(Default)]
@@ -91,74 +84,26 @@ impl EndpointWorker {
         lease: &EndpointLease,
         channel: &Channel,
     ) -> Result<(), Error> {
-        let (decided, decisions) = mpsc::channel(MAX_NOTICES_PER_MESSAGE);
+        let (mut follow_ups, queue) = FollowUps::new();
         // Run concurrently, so that no request waits for the message about a decision.
         tokio::select! {
-            done = self.run_digest_loop(lease, channel, &decided) => done,
-            () = self.send_follow_ups(channel, decisions) => Ok(()),
+            done = self.run_digest_loop(lease, channel, &mut follow_ups) => done,
+            () = self.send_follow_ups(channel, queue) => Ok(()),
         }
-    }
-
-    /// Each follow-up gets one attempt.
-    async fn send_follow_ups(&self, channel: &Channel, mut queue: mpsc::Receiver<FollowUp>) {
-        let mut follow_ups = Vec::new();
-        while queue.recv_many(&mut follow_ups, MAX_NOTICES_PER_MESSAGE).await > 0 {
-            let mut decisions = Vec::new();
-            for follow_up in mem::take(&mut follow_ups) {
-                match follow_up {
-                    FollowUp::Decision(notice, source) => decisions.push((*notice, source)),
-                    FollowUp::Clear(sequence_id) => {
-                        // An older server cannot clear, which is not an outage.
-                        if let Channel::Ntfy(topic) = channel
-                            && let Err(error) = topic.clear(sequence_id).await
-                        {
-                            tracing::debug!(%error, "cannot clear a notification");
-                        }
-                    }
-                }
-            }
-            let notices = self.refresh_decisions(decisions).await.unwrap_or_else(|error| {
-                log_retry(&error, "cannot check follow-ups for erasures, so they are dropped");
-                Vec::new()
-            });
-            if notices.is_empty() {
-                continue;
-            }
-            let message = Message::about(notices, None);
-            let _ = self.send_message(&mut Backoff::default(), channel, &message).await;
-            // More messages would use up the chat's rate limit, and requests need it.
-            self.sleep_unless_draining(self.delays.message_interval).await;
-        }
-    }
-
-    /// Like [`Self::refresh_erased`], for queued follow-ups.
-    async fn refresh_decisions(
-        &self,
-        decisions: Vec<(Notice, Source)>,
-    ) -> Result<Vec<Notice>, Error> {
-        let (mut notices, mut sources): (Vec<Notice>, Vec<Source>) = decisions.into_iter().unzip();
-        let events = reread_erased(&self.store, sources.iter_mut().collect()).await?;
-        let policy = self.policy.get();
-        for (notice, logged) in notices.iter_mut().zip(events) {
-            let Some(logged) = logged else { continue };
-            let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
-            *notice = Notice::of_decision(event, &logged.annotations, &policy);
-        }
-        Ok(notices)
     }
 
     async fn run_digest_loop(
         &self,
         lease: &EndpointLease,
         channel: &Channel,
-        decided: &mpsc::Sender<FollowUp>,
+        follow_ups: &mut FollowUps,
     ) -> Result<(), Error> {
         let mut digest = Digest::default();
         let mut backoff = Backoff::default();
         let mut last_message: Option<Instant> = None;
         let mut skips_stop = false;
         while !self.draining.is_cancelled() {
-            self.read_new_events(lease, &mut digest, decided).await?;
+            self.read_new_events(lease, &mut digest, follow_ups).await?;
             // Only one in each pass, so that many stops do not delay the requests.
             let sends_stop = !mem::take(&mut skips_stop) && !digest.stops.is_empty();
             let mut sent = Ok(());
@@ -167,7 +112,7 @@ impl EndpointWorker {
             }
             if sent.is_ok() && digest.is_due(last_message, self.delays) {
                 self.refresh_erased(&mut digest).await?;
-                sent = self.send_notices(&mut backoff, channel, &mut digest).await;
+                sent = self.send_notices(&mut backoff, channel, &mut digest, follow_ups).await;
                 if sent.is_ok() {
                     last_message = Some(Instant::now());
                 }
@@ -185,6 +130,9 @@ impl EndpointWorker {
                     return Ok(());
                 }
                 digest.since = None;
+            }
+            if digest.notices.is_empty() && digest.stops.is_empty() {
+                follow_ups.send_if_due(self.delays.message_interval);
             }
             self.report_oldest_event(&digest);
             if digest.stops.is_empty() {
@@ -223,12 +171,14 @@ impl EndpointWorker {
         backoff: &mut Backoff,
         channel: &Channel,
         digest: &mut Digest,
+        follow_ups: &mut FollowUps,
     ) -> Result<(), Duration> {
         if digest.notices.is_empty() {
             return Ok(());
         }
         let notices = digest.notices.values().cloned().collect();
-        let message = Message::about(notices, self.public_url.as_ref());
+        let decisions = self.without_erased_data(follow_ups.overtake()).await;
+        let message = Message::with_decisions(notices, &decisions, self.public_url.as_ref());
         self.send_message(backoff, channel, &message).await?;
         let waiting = digest.notices.iter().filter(|(_, notice)| notice.is_pending());
         digest.undecided = waiting.map(|(id, _)| *id).collect();
@@ -254,7 +204,7 @@ impl EndpointWorker {
 
     /// Makes one attempt to send a message. If its content may be why that fails, people get one of
     /// its [fallbacks](Message::fallbacks), so that later messages are not blocked.
-    async fn send_message(
+    pub(super) async fn send_message(
         &self,
         backoff: &mut Backoff,
         channel: &Channel,
@@ -292,7 +242,7 @@ impl EndpointWorker {
         &self,
         lease: &EndpointLease,
         digest: &mut Digest,
-        decided: &mpsc::Sender<FollowUp>,
+        follow_ups: &mut FollowUps,
     ) -> Result<(), Error> {
         let mut unread = VecDeque::from(self.undelivered_logs(lease).await?);
         for (namespace, cursor) in &mut unread {
@@ -317,7 +267,7 @@ impl EndpointWorker {
                     }
                 };
                 for logged in &page.events {
-                    self.add_event(digest, &namespace, erasures, logged, decided).await?;
+                    self.add_event(digest, &namespace, erasures, logged, follow_ups).await?;
                 }
                 let end = page.events.last().map_or(page.start, LoggedEvent::position);
                 digest.positions.insert(namespace.clone(), end);
@@ -344,7 +294,7 @@ impl EndpointWorker {
         namespace: &Namespace,
         erasures: i64,
         logged: &LoggedEvent,
-        decided: &mpsc::Sender<FollowUp>,
+        follow_ups: &mut FollowUps,
     ) -> Result<(), Error> {
         let source = Source { namespace: namespace.clone(), after: logged.previous(), erasures };
         let event = match &logged.entry {
@@ -371,7 +321,7 @@ impl EndpointWorker {
         }
         let needs_follow_up = digest.announced.update_chat(approval.id(), approval.state());
         for sequence_id in digest.announced.update_notifications(approval.id(), approval.state()) {
-            let _ = decided.try_send(FollowUp::Clear(sequence_id));
+            follow_ups.clear_notification(sequence_id);
         }
         let policy = self.policy.get();
         // An unsent message must have the current warnings and count of approvals.
@@ -387,9 +337,7 @@ impl EndpointWorker {
             });
         if !is_wanted && !is_outdated {
             if needs_follow_up {
-                let notice = Notice::of_decision(event, &logged.annotations, &policy);
-                // If the queue is full, the chat is not notified of this decision.
-                let _ = decided.try_send(FollowUp::Decision(Box::new(notice), source));
+                follow_ups.add(Notice::of_decision(event, &logged.annotations, &policy), source);
             }
             return Ok(());
         }

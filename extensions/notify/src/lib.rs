@@ -13,6 +13,7 @@
 //! | `worker` | the lease of an endpoint, attempts and delays |
 //! | `webhook_worker`, `schedule` | send every event to a webhook; namespaces take turns |
 //! | `digest` | batches events into digests for people |
+//! | `follow_ups` | tells a chat what became of a request, and clears ntfy notifications |
 //! | `stop_queue` | the order in which people are notified of stops |
 //! | `new_passkeys` | announces each new passkey |
 //! | `message`, `escape` | message content and escaping |
@@ -39,6 +40,7 @@ mod digest;
 mod email;
 mod endpoint;
 mod escape;
+mod follow_ups;
 mod message;
 mod new_passkeys;
 mod ntfy;

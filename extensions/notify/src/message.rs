@@ -1,6 +1,8 @@
 //! The content of notifications: who wants what, where and why, how much time is left, and where to
 //! decide. Neither a message nor opening its link decides anything.
 
+use std::collections::HashSet;
+
 use approval_api::{
     digest::Context,
     escape::quoted,
@@ -43,6 +45,8 @@ pub struct Message {
     details: LabeledFields,
     /// One for each approval or group, the oldest first.
     pub(super) notices: Vec<Notice>,
+    /// What became of the requests of earlier messages. Empty if there is no news.
+    decisions: String,
     /// The page with all of them. `None` if there is no inbox page.
     pub(super) link: Option<String>,
     /// Whether it is about a request of high severity, and should ring loudest.
@@ -226,6 +230,10 @@ impl Notice {
         [vec![group], warned].concat()
     }
 
+    pub(super) fn approval_id(&self) -> &str {
+        &self.approval.id
+    }
+
     /// Whether it asks for a decision.
     pub(super) fn is_pending(&self) -> bool {
         self.approval.state() == ApprovalState::Pending
@@ -316,6 +324,7 @@ impl Message {
             subject,
             fixed_subject,
             details: Vec::new(),
+            decisions: String::new(),
             notices,
             link,
             is_severe: severe > 0,
@@ -323,19 +332,33 @@ impl Message {
         }
     }
 
-    /// Shorter versions for a receiver that rejects it: first without requester input, and then
-    /// also without the link, which contains a namespace's name.
+    /// A message about some approvals that also says what became of earlier requests. It leaves out
+    /// those with the title of a new request, which would seem to be decided already.
+    pub(super) fn with_decisions(
+        notices: Vec<Notice>,
+        decisions: &[Notice],
+        public_url: Option<&PublicUrl>,
+    ) -> Self {
+        let titles: HashSet<&String> = notices.iter().map(|new| &new.approval.title).collect();
+        let others = decisions.iter().filter(|old| !titles.contains(&old.approval.title));
+        let decisions = abridged(others.map(|old| old.heading.clone()).collect());
+        Self { decisions, ..Self::about(notices, public_url) }
+    }
+
+    /// Shorter versions for a receiver that rejects it: without earlier requests, without requester
+    /// input, and then also without the link, which contains a namespace's name.
     pub(super) fn fallbacks(&self) -> Vec<Self> {
         let fixed = Self {
             subject: self.fixed_subject.clone(),
             details: Vec::new(),
+            decisions: String::new(),
             notices: Vec::new(),
             ..self.clone()
         };
-        match self.link {
-            Some(_) => vec![fixed.clone(), Self { link: None, ..fixed }],
-            None => vec![fixed],
-        }
+        let alone =
+            (!self.decisions.is_empty()).then(|| Self { decisions: String::new(), ..self.clone() });
+        let without_link = self.link.as_ref().map(|_| Self { link: None, ..fixed.clone() });
+        alone.into_iter().chain([fixed]).chain(without_link).collect()
     }
 
     /// A test message.
@@ -346,6 +369,7 @@ impl Message {
             subject,
             fixed_subject,
             details: Vec::new(),
+            decisions: String::new(),
             notices: Vec::new(),
             link: None,
             is_severe: false,
@@ -364,6 +388,7 @@ impl Message {
             subject: format!("New passkey for {}", escape(key.principal.subject())),
             fixed_subject: "New passkey".to_owned(),
             details,
+            decisions: String::new(),
             notices: Vec::new(),
             link: None,
             is_severe: false,
@@ -407,6 +432,7 @@ impl Message {
             subject,
             fixed_subject,
             details,
+            decisions: String::new(),
             notices: Vec::new(),
             link,
             is_severe: false,
@@ -444,6 +470,9 @@ impl Message {
             }
             text.push_str(&next);
         }
-        text
+        let decisions = vec![("Earlier requests", self.decisions.clone())];
+        let decisions = detail_lines(&decisions, style, max_bytes).join("\n");
+        let both = format!("{text}\n\n{decisions}");
+        if !decisions.is_empty() && (style.is_within_limit)(&both) { both } else { text }
     }
 }

@@ -1,9 +1,14 @@
 //! What a chat says about a request matches its state, although messages are delayed.
 
+use std::time::Duration;
+
+use approval_client::proto::RevokeApprovalRequest;
+use serde_json::json;
+
 use super::{Endpoint, Receiver, SHORT_DELAYS, programs::until_followed};
 use crate::{
     database::Database,
-    harness::{Caller, id},
+    harness::{Caller, id, request_with},
     server::{ServerBuilder, TestServer, policy_text},
 };
 
@@ -57,7 +62,7 @@ async fn message_warns_that_the_action_was_just_denied() {
     assert!(!text.contains("Warning"), "{text}");
     chat.alice.deny(&held).await;
     chat.next_text().await;
-    let again = crate::harness::request_with("w1", "delete_workspace", serde_json::json!({"a": 1}));
+    let again = request_with("w1", "delete_workspace", json!({"a": 1}));
     chat.backend.ask(again).await.expect("held");
     let text = chat.next_text().await;
     assert!(text.contains("Warning: `The same action was denied here once"), "{text}");
@@ -74,4 +79,46 @@ async fn delayed_message_has_the_current_count_of_approvals() {
     chat.backend.require("w3", "drop_database").await;
     let text = chat.next_text().await;
     assert!(text.contains("2 of 3 approvals"), "{text}");
+}
+
+#[tokio::test]
+async fn waiting_follow_up_is_sent_with_the_next_request() {
+    let mut chat = Chat::new().await;
+    let (first, _) = chat.request("w1").await;
+    chat.alice.approve(&first).await;
+    // Later follow-ups wait for the interval.
+    assert!(chat.next_text().await.starts_with("`Approved: Delete workspace w1`"));
+    let (second, _) = chat.request("w2").await;
+    chat.alice.approve(&second).await;
+
+    let (third, text) = chat.request("w3").await;
+    assert!(text.starts_with("`Approval needed: Delete workspace w3`"), "{text}");
+    assert!(text.ends_with("Earlier requests: `Approved: Delete workspace w2`"), "{text}");
+
+    // It is used, and requested again.
+    chat.alice.approve(&third).await;
+    chat.backend.require("w3", "delete_workspace").await;
+    let (fourth, text) = chat.request("w3").await;
+    assert!(text.starts_with("`Approval needed") && !text.contains("Approved"), "{text}");
+
+    chat.alice.approve(&fourth).await;
+    let reason = "a mistake".to_owned();
+    let revoke = RevokeApprovalRequest { approval_id: fourth, reason, ..Default::default() };
+    chat.alice.approvals.revoke_approval(revoke).await.expect("revoked");
+    let (_, text) = chat.request("w4").await;
+    assert!(text.ends_with("Earlier requests: `Revoked: Delete workspace w3`"), "{text}");
+}
+
+#[tokio::test]
+async fn hanging_follow_up_does_not_delay_a_request() {
+    let mut chat = Chat::new().await;
+    let (first, _) = chat.request("w1").await;
+    chat.receiver.hangs_once();
+    chat.alice.approve(&first).await;
+    let follow_up = chat.receiver.next().await;
+    chat.backend.require("w2", "delete_workspace").await;
+    let request = chat.receiver.next().await;
+    // The follow-up would time out after 15 s.
+    assert!(request.time - follow_up.time < Duration::from_secs(14));
+    assert!(request.json()["text"].to_string().contains("Approval needed: Delete workspace w2"));
 }
