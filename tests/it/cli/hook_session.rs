@@ -338,9 +338,9 @@ async fn result_is_reported_only_if_the_agent_states_one() {
         ("codex", shell("one"), success, response("output".into()), Unspecified),
         ("kimi", shell("one"), success, json!({}), Unspecified),
         ("codex", write(), success, json!({}), Succeeded),
-        ("codex", write(), success, response(json!({ "isError": true })), Failed),
+        ("codex", write(), success, response(json!({ "isError": true })), Unknown),
         ("gemini", shell("one"), "AfterTool", json!({}), Unspecified),
-        ("gemini", write(), "AfterTool", response(json!({ "error": {} })), Failed),
+        ("gemini", write(), "AfterTool", response(json!({ "error": {} })), Unknown),
         ("claude", shell("one"), success, json!({ "tool_use_id": "c2" }), Unspecified),
     ] {
         let id = session.hold(&call).await;

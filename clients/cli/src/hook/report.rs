@@ -69,7 +69,9 @@ fn stated_result(
         "AfterTool" => has_field("error"),
         _ => return None,
     };
-    if event.is_interrupt == Some(true) {
+    // An MCP tool reports any exception as an error, even one after its work was done. Not every
+    // agent's names tell such tools from its own.
+    if event.is_interrupt == Some(true) || has_failed && call.command.is_none() {
         return Some(proto::OperationResult::Unknown);
     }
     if has_failed {

@@ -71,8 +71,8 @@ fn tool_result(result: &Object) -> proto::OperationResult {
     // has not finished (MCP 2026-07-28).
     let is_final = !result.contains_key("task")
         && field::<String>(result, "resultType").is_none_or(|r| r.is_ok_and(|r| r == "complete"));
+    // SDKs turn any exception into `isError`, so such a tool may have done its work first.
     match field(result, "isError") {
-        Some(Ok(true)) if is_final => proto::OperationResult::Failed,
         Some(Ok(false)) | None if is_final => proto::OperationResult::Succeeded,
         _ => proto::OperationResult::Unknown,
     }
@@ -223,7 +223,7 @@ mod tests {
             ("", None),
             (r#"{"id":1,"method":"roots/list"}"#, None),
             (r#"{"method":"notifications/message"}"#, None),
-            ("{ \"id\": 1, \"result\": {\"isError\": true} }\r", Some(Failed)),
+            ("{ \"id\": 1, \"result\": {\"isError\": true} }\r", Some(Unknown)),
             (r#"{"id":1,"result":{"resultType":"complete"}}"#, Some(Succeeded)),
             (r#"{"id":1,"result":{"resultType":"input_required"}}"#, Some(Unknown)),
             (r#"{"id":1,"result":{"task":{"status":"working"}}}"#, Some(Unknown)),

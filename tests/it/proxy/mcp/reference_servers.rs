@@ -84,7 +84,7 @@ async fn held_call_returns_the_real_result_after_the_approval() {
     client.send(write(5, &dir.path().join("missing/b.txt"))).await;
     let approval = scene.alice.approve(&scene.pending("b.txt").await.id).await;
     assert_eq!(client.receive().await["result"]["isError"], true);
-    assert_eq!(scene.result(&approval).await, proto::OperationResult::Failed);
+    assert_eq!(scene.result(&approval).await, proto::OperationResult::Unknown);
 }
 
 #[tokio::test]
