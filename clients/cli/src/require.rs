@@ -23,7 +23,7 @@ use super::{
     authority::{Authority, CommonArgs},
     exit::{CommandFailure, Exit},
     output::{
-        describe::{after, operation},
+        describe::{after, operation_for_requester},
         print_stderr, times,
     },
 };
@@ -219,7 +219,7 @@ fn pending(approval: &Approval, blocked_reason: &str) -> String {
         "" => format!("it needs approval{}", after("; ", &display::progress(approval))),
         blocked_reason => format!("it cannot be approved: {}", Visible(blocked_reason)),
     };
-    format!("{}; {then}", operation(approval))
+    format!("{}; {then}", operation_for_requester(approval))
 }
 
 /// A line for each note that an approver has added.
@@ -234,7 +234,7 @@ pub(super) fn describe_outcome(
     replayed: bool,
     blocked_reason: &str,
 ) -> (Option<Exit>, String) {
-    let allowed = |approval: &Approval| format!("allowed: {}", operation(approval));
+    let allowed = |approval: &Approval| format!("allowed: {}", operation_for_requester(approval));
     let already = "this attempt was allowed before, and may have been executed";
     match answer {
         Answer::Permitted(None) if replayed => (None, format!("allowed: {already}\n")),
@@ -250,14 +250,14 @@ pub(super) fn describe_outcome(
             (Some(Exit::Held), format!("held: {}{denial}\n", pending(&approval, blocked_reason)))
         }
         Answer::Denied(denied) => {
-            let what = operation(&denied.approval);
+            let what = operation_for_requester(&denied.approval);
             let why = after(": ", &Visible(denied.reason()).to_string());
             let end = Timestamp::now().as_second() + denied.retry_after.as_secs().cast_signed();
             let end = times::moment(Some(prost_types::Timestamp { seconds: end, nanos: 0 }));
             let text = if denied.retry_after.is_zero() {
                 format!("denied: {what}{why}; you can ask again\n")
             } else {
-                format!("denied: {what}{why}; you can ask again after {end}\n")
+                format!("denied: {what}{why}; you can ask again from {end}\n")
             };
             (Some(Exit::Refused), text)
         }

@@ -96,7 +96,7 @@ async fn a_script_continues_only_with_an_approval() {
     let alice = server.caller("alice").await;
     let listed = alice.list(Default::default()).await.expect("a list");
     let approval = &listed.approvals[0];
-    assert!(held.out.starts_with("held: ") && held.out.contains(short(approval)), "{held:?}");
+    assert!(held.out.starts_with(&format!("held: {}  ", approval.id)), "{held:?}");
     alice.approve(&approval.id).await;
 
     let key = [&ask[..], &["--idempotency-key", "one"]].concat();
@@ -108,6 +108,33 @@ async fn a_script_continues_only_with_an_approval() {
         assert!(through.out.contains(words), "{through:?}");
     }
     assert_eq!(backend.runs(&ask).await.code, Some(3), "once");
+}
+
+#[tokio::test]
+async fn requester_can_use_the_id_that_it_was_given() {
+    let (_database, server) = TestServer::new().await;
+    let backend = Person::of("backend", server.address);
+    let alice = server.caller("alice").await;
+    let id = |text: &str| text.split(' ').nth(1).expect("an id").to_owned();
+    let require = ["require", "w1", "delete_workspace"];
+
+    let held = id(&backend.runs(&require).await.out);
+    let withdrawn = backend.runs(&["withdraw", &held, "--reason", "a mistake"]).await;
+    assert_eq!(withdrawn.code, Some(0), "{withdrawn:?}");
+
+    alice.approve(&id(&backend.runs(&require).await.out)).await;
+    let allowed = id(&backend.runs(&require).await.out);
+    let reported = backend.runs(&["report-result", &allowed, "succeeded"]).await;
+    assert_eq!(reported.code, Some(0), "{reported:?}");
+
+    let run = ["run", "w1", "delete_workspace", "--wait", "0s", "--", "true"];
+    let held = id(&backend.runs(&run).await.err);
+    alice.approve(&held).await;
+    assert_eq!(id(&backend.runs(&run).await.err), held);
+
+    alice.deny(&id(&backend.runs(&require).await.out)).await;
+    let denied = backend.runs(&require).await;
+    assert!(denied.out.contains("; you can ask again from "), "{denied:?}");
 }
 
 #[tokio::test]

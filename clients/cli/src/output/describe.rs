@@ -137,6 +137,12 @@ pub(crate) fn operation(approval: &Approval) -> String {
     format!("{}  {}{}", short_id(&approval.id), severity(approval), title(approval))
 }
 
+/// An operation after its approval's full id. A requester needs that, because it may not list
+/// approvals to look up a short one.
+pub(crate) fn operation_for_requester(approval: &Approval) -> String {
+    format!("{}  {}{}", Visible(&approval.id), severity(approval), title(approval))
+}
+
 /// The confirmation prompt for an approval. It repeats the important values, since the text above
 /// may have scrolled away.
 pub(crate) fn question(approval: &Approval, rule: &ActionPolicy) -> Result<String, CommandFailure> {

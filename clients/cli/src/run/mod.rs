@@ -124,7 +124,11 @@ async fn ask(
             Ok(None)
         }
         Answer::Permitted(Some(approval)) => {
-            let text = format!("allowed: {}\n{}", describe::operation(&approval), notes(&approval));
+            let text = format!(
+                "allowed: {}\n{}",
+                describe::operation_for_requester(&approval),
+                notes(&approval)
+            );
             print_stderr(text.trim_end());
             Ok(Some(approval))
         }

@@ -40,15 +40,18 @@ fn shell(dev: &Dev, script: &str) -> Terminal {
     Terminal::start(bash)
 }
 
-/// Numbers the short ids by their first appearance, so that the pages' ids compare with real ones.
+/// Numbers the ids by their first appearance, so that the pages' ids compare with real ones.
 fn with_numbered_ids(text: &str) -> String {
     let mut ids = HashMap::new();
     let words = text.split(' ').map(|word| {
-        if word.len() != 8 || !word.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return word.to_owned();
-        }
+        let is_id = word.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+        let kind = match word.len() {
+            8 if is_id => "short-id",
+            36 if is_id => "id",
+            _ => return word.to_owned(),
+        };
         let next = ids.len();
-        format!("id-{}", ids.entry(word).or_insert(next))
+        format!("{kind}-{}", ids.entry(&word[word.len() - 8..]).or_insert(next))
     });
     words.collect::<Vec<_>>().join(" ")
 }
