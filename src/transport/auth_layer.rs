@@ -37,7 +37,10 @@ use super::{
     limits::{CallKind, CallLimits, CallSlot},
     timeout_header,
 };
-use crate::{proto::grpc_status::to_status, transport::bodies};
+use crate::{
+    proto::grpc_status::{is_role_missing, to_status, to_status_for},
+    transport::bodies,
+};
 
 /// The policy and credentials, and the limits. It trusts the client certificate in a
 /// request's extensions, so it must stay private to this crate.
@@ -80,7 +83,8 @@ impl AuthLayer {
         refuse: impl Fn(Error) -> http::Response<Body>,
     ) -> http::Response<Body> {
         let (head, body) = request.into_parts();
-        let mut authenticated = match self.authenticate(&head).await {
+        let caller = self.authenticate(&head).await;
+        let mut authenticated = match caller.and_then(|caller| self.admit(caller, &head)) {
             Ok(authenticated) => authenticated,
             Err(error) => {
                 log_refused(&head, &error);
@@ -125,14 +129,23 @@ impl AuthLayer {
         Ok(body)
     }
 
-    /// Checks the credential and the role, and takes a slot within the limits.
-    async fn authenticate(&self, call: &http::request::Parts) -> Result<AuthenticatedCall, Error> {
+    /// Checks the credential.
+    async fn authenticate(&self, call: &http::request::Parts) -> Result<Caller, Error> {
         let peer = call.extensions.get::<Peer>().ok_or(Error::Unauthenticated)?;
         let bearer = bearer_token(&call.headers)?;
         let credentials = Credentials { bearer, certificate: peer.certificate.as_ref() };
         let access = self.access.borrow().clone();
         let grants = grants_for(call.uri.path());
-        let caller = access.authenticate(credentials, grants, Timestamp::now()).await?;
+        access.authenticate(credentials, grants, Timestamp::now()).await
+    }
+
+    /// Checks the role, and takes a slot within the limits.
+    fn admit(
+        &self,
+        caller: Caller,
+        call: &http::request::Parts,
+    ) -> Result<AuthenticatedCall, Error> {
+        let peer = call.extensions.get::<Peer>().ok_or(Error::Unauthenticated)?;
         let caller = require_role(caller)?;
         let is_stream = call.uri.path() == Rpc::WatchApprovals.path();
         let kind = if is_stream { CallKind::Stream } else { CallKind::Unary };
@@ -219,7 +232,13 @@ where
         Box::pin(async move {
             let (mut head, body) = request.into_parts();
             let protocol = head.extensions.remove::<Protocol>().unwrap_or_default();
-            let mut authenticated = match layer.authenticate(&head).await {
+            let caller = layer.authenticate(&head).await;
+            let identity = caller.as_ref().ok().map(|it| (it.principal().clone(), it.grants()));
+            let status = |error| match &identity {
+                Some((principal, grants)) => to_status_for(error, principal, grants),
+                None => to_status(error),
+            };
+            let mut authenticated = match caller.and_then(|caller| layer.admit(caller, &head)) {
                 Ok(authenticated) => authenticated,
                 Err(error) => {
                     log_refused(&head, &error);
@@ -227,7 +246,7 @@ where
                     let limits = &layer.call_limits;
                     // Boxed, so that authenticated calls do not copy its state.
                     return Ok(Box::pin(protocol.refuse_unauthenticated(
-                        to_status(error),
+                        status(error),
                         request,
                         limits,
                     ))
@@ -238,7 +257,7 @@ where
                 Ok(body) => body,
                 Err(error) => {
                     return Ok(bodies::hold_slot(
-                        protocol.error_response(to_status(error)),
+                        protocol.error_response(status(error)),
                         authenticated.slot,
                     ));
                 }
@@ -246,25 +265,28 @@ where
             let mut request = http::Request::from_parts(head, body);
             let slot = authenticated.slot.clone();
             request.extensions_mut().insert(authenticated);
-            let response = map_transport_error(service.call(request).await?);
+            let response = map_error(service.call(request).await?, status);
             let response = protocol.response(response, &slot).await;
             Ok(bodies::hold_slot(response, slot))
         })
     }
 }
 
-/// Maps transport errors to the API's codes. The transport refuses malformed requests itself, with
-/// codes that have a different meaning in the API. Our own errors have details and pass unchanged.
-fn map_transport_error(response: http::Response<Body>) -> http::Response<Body> {
-    match Status::from_header_map(response.headers()) {
-        Some(status) if status.details().is_empty() => match status.code() {
-            Code::Internal | Code::OutOfRange => {
-                let why = "cannot be decoded, or exceeds the message size limit";
-                to_status(Error::invalid("request", why)).into_http()
-            }
-            _ => response,
-        },
-        Some(_) | None => response,
+/// Maps transport errors to the API's codes, and explains a missing role in the same way for every
+/// handler. The transport refuses malformed requests itself, with codes that have a different
+/// meaning in the API. Our own errors have details.
+fn map_error(
+    response: http::Response<Body>,
+    status: impl Fn(Error) -> Status,
+) -> http::Response<Body> {
+    let Some(sent) = Status::from_header_map(response.headers()) else { return response };
+    match sent.code() {
+        Code::Internal | Code::OutOfRange if sent.details().is_empty() => {
+            let why = "cannot be decoded, or exceeds the message size limit";
+            status(Error::invalid("request", why)).into_http()
+        }
+        _ if is_role_missing(&sent) => status(Error::RoleMissing).into_http(),
+        _ => response,
     }
 }
 

@@ -255,12 +255,8 @@ impl Authority {
             let workspaces: Vec<String> =
                 roles.flat_map(|binding| &binding.workspace_ids).map(|id| quoted(id)).collect();
             if !workspaces.is_empty() && workspaces.iter().all(|id| *id != quoted("*")) {
-                let why = format!(
-                    "none of your roles allows this request; check the workspace: this \
-                     credential can request in {}",
-                    workspaces.join(", ")
-                );
-                return CommandFailure::new(Exit::Refused, why);
+                let advice = format!("this credential can request in {}", workspaces.join(", "));
+                return CommandFailure::from(error).with_advice(&advice);
             }
         }
         CommandFailure::from(error).at(&self.server)

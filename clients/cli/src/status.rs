@@ -72,13 +72,7 @@ fn explain(failure: CommandFailure, server: &str, credential: &str) -> CommandFa
         Exit::Credential => {
             failure.about(&format!("{server} is reachable, but rejects {credential}"))
         }
-        Exit::Refused => CommandFailure::new(
-            Exit::Refused,
-            format!(
-                "{server} accepts {credential}, but its policy gives you no role; ask the operator \
-                 to add a binding for the principal that the server logs with \"no role for the call\""
-            ),
-        ),
+        Exit::Refused => failure.about(&format!("{server} accepts {credential}")),
         _ => failure.about(&format!("{server} is reachable")),
     }
 }

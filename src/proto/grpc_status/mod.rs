@@ -2,7 +2,9 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use approval_api::{escape::quoted, names::Principal};
 use approval_core::error::{Error, ErrorKind, Violation};
+use approval_engine::auth::permissions::Grant;
 use approval_runtime::telemetry::traces;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
@@ -17,17 +19,41 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The status has an `ErrorInfo`, a `RetryInfo` if a retry can succeed, and a `BadRequest` that
 /// names the invalid fields.
 pub fn to_status(error: Error) -> Status {
+    with_message(&error, message(&error))
+}
+
+/// Like [`to_status`], for a caller and the grants of its method. A missing role is explained by
+/// these two alone. The cause could reveal whether a workspace exists, or where it is.
+pub(crate) fn to_status_for(error: Error, principal: &Principal, grants: &[Grant]) -> Status {
+    let roles: Vec<&str> = grants.iter().map(|(role, _)| role.as_str()).collect();
+    let roles = match (&error, &roles[..]) {
+        (Error::RoleMissing, [only]) => (*only).to_owned(),
+        (Error::RoleMissing, [others @ .., last]) => format!("{} or {last}", others.join(", ")),
+        _ => return to_status(error),
+    };
+    let principal = quoted(principal.as_str());
+    with_message(&error, format!("{error}: you are {principal}, and it needs the role {roles}"))
+}
+
+/// Whether a status is that of [`Error::RoleMissing`].
+pub(crate) fn is_role_missing(status: &Status) -> bool {
+    let (kind, reason) = Error::RoleMissing.kind_and_reason();
+    status.code() == code(kind)
+        && status.get_details_error_info().is_some_and(|info| info.reason == reason)
+}
+
+fn with_message(error: &Error, message: String) -> Status {
     let (kind, reason) = error.kind_and_reason();
     let mut details = ErrorDetails::new();
     let metadata = error.metadata().map(|(key, value)| (key.to_owned(), value));
     details.set_error_info(reason, DOMAIN, HashMap::from_iter(metadata));
-    if kind == ErrorKind::Unavailable || error == Error::TooManyCalls {
+    if kind == ErrorKind::Unavailable || *error == Error::TooManyCalls {
         details.set_retry_info(Some(RETRY_AFTER));
     }
-    for Violation { field, description } in violations(&error) {
+    for Violation { field, description } in violations(error) {
         details.add_bad_request_violation(field, description);
     }
-    Status::with_error_details(code(kind), message(&error), details)
+    Status::with_error_details(code(kind), message, details)
 }
 
 /// The error message for clients. An internal error is logged, and clients get only the trace id,

@@ -14,10 +14,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
 
 use crate::{
-    proto::grpc_status::to_status,
     rpc::watch::{Update, Watch},
     transport::limits::{CallSlot, ReservedMemory},
 };
@@ -37,7 +35,7 @@ pub(crate) fn stream(
     slot: Arc<CallSlot>,
     write_timeout: Duration,
     draining: CancellationToken,
-) -> impl Stream<Item = Result<WatchApprovalsResponse, Status>> {
+) -> impl Stream<Item = Result<WatchApprovalsResponse, Error>> {
     // A small buffer is enough, because the table has the remaining events.
     let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let (end, ended) = oneshot::channel();
@@ -55,7 +53,7 @@ pub(crate) fn stream(
     let delivery = UpdateReceiver { receiver, ended, error: None };
     stream::unfold(delivery, |mut delivery| async move {
         let message = delivery.next().await?;
-        Some((message.map_err(to_status), delivery))
+        Some((message, delivery))
     })
 }
 

@@ -20,7 +20,7 @@ use approval_store::{
     approvals::listing::Selection,
     log::{Log, Position, events::LoggedEvent},
 };
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
@@ -30,7 +30,7 @@ pub use self::query::WatchQuery;
 use self::{ancestors::Ancestors, filter::EventFilter};
 use super::{ApprovalService, renewed_caller::RenewedCaller};
 use crate::{
-    proto::convert,
+    proto::{convert, grpc_status::to_status_for},
     rpc::scope::selection,
     transport::{
         auth_layer::{self, AuthenticatedCall},
@@ -56,6 +56,7 @@ pub(super) async fn watch_approvals(
 ) -> Result<impl Stream<Item = Result<WatchApprovalsResponse, Status>>, Error> {
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
+    let (principal, grants) = (caller.principal().clone(), caller.grants());
     let write_timeout = service.write_timeout;
     let draining = service.draining.clone();
     let start =
@@ -64,7 +65,8 @@ pub(super) async fn watch_approvals(
         );
     let on_timeout = OnTimeout::Continue(Error::TimedOut);
     let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), on_timeout, start).await?;
-    Ok(delivery::stream(watch, slot, write_timeout, draining))
+    let messages = delivery::stream(watch, slot, write_timeout, draining);
+    Ok(messages.map_err(move |error| to_status_for(error, &principal, grants)))
 }
 
 /// A message before its conversion. A converted context takes more memory.

@@ -82,7 +82,12 @@ async fn status_says_what_to_do_about_a_problem() {
             4,
             "is reachable, but rejects the token in APPROVAL_AUTHORITY_TOKEN",
         ),
-        ("stranger-token-for-tests", &*address, 5, "its policy gives you no role"),
+        (
+            "stranger-token-for-tests",
+            &*address,
+            5,
+            "you are tokens:stranger, and it needs the role",
+        ),
         ("acme-only-token-for-tests", &*address, 5, "check --namespace"),
     ] {
         let ran = with_token(token, server).await;

@@ -128,8 +128,7 @@ impl Put {
                 Exit::Refused,
                 format!("the parent {parent} was deleted; `workspace put` brings it back"),
             ),
-            "ROLE_MISSING" => CommandFailure::new(
-                Exit::Refused,
+            "ROLE_MISSING" => CommandFailure::from(error).with_advice(
                 "you need the admin role for the workspace and, to move it, for both parents. A \
                  new workspace needs it for the new id, and a root or a change of tags for *",
             ),

@@ -58,6 +58,7 @@ async fn stream_ends_as_soon_as_its_permission_is_removed() {
     server.reload(&without("tokens:viewer"), &without_the_admins).await;
     let ended = next(&mut loses_its_role).await.expect_err("no role");
     assert_eq!(refusal(&ended), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
+    assert!(ended.message().contains("you are tokens:viewer"), "{ended:?}");
     let ended = next(&mut loses_its_token).await.expect_err("another's token");
     assert_eq!(refusal(&ended), (Code::Unauthenticated, "UNAUTHENTICATED".to_owned()));
     server.caller("backend").await.require("w1", "delete_workspace").await;
