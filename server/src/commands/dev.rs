@@ -157,7 +157,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
             let principal = Principal::new(PASSKEYS, FIRST_APPROVER).map_err(Error::msg)?;
             print_invitation(&OwnerStore::new(&config, None)?.store, url, &principal).await?;
         }
-        welcome(address, &dir, &environment);
+        welcome(&dir, &environment);
         Ok(())
     };
     let serving = async {
@@ -238,6 +238,7 @@ actions = ["*"]
 
 [[bindings]]
 role = "admin"
+principals = ["tokens:{BACKEND}"]
 groups = ["tokens:{APPROVER_GROUP}"]
 namespaces = ["*"]
 workspaces = ["*"]
@@ -317,11 +318,12 @@ fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
     let text = format!(
         "export PATH={}:$PATH\nexport APPROVAL_AUTHORITY_SERVER={address}\n\
          export APPROVAL_AUTHORITY_TOKEN_FILE={}\nexport BACKEND_TOKEN_FILE={}\n\
-         export APPROVAL_AUTHORITY_DEV_CONFIG={}\n\
+         export AGENT_TOKEN_FILE={}\nexport APPROVAL_AUTHORITY_DEV_CONFIG={}\n\
          export BACKEND={backend}\nexport PERSON={person}",
         quoted(bin_dir),
         quoted(&secret_file(dir, FIRST_APPROVER)),
         quoted(&secret_file(dir, BACKEND)),
+        quoted(&secret_file(dir, AGENT)),
         quoted(&dir.join(DEV_CONFIG_FILE)),
     );
     let file = dir.join("env");
@@ -330,39 +332,25 @@ fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
 }
 
 /// Prints the next steps.
-fn welcome(address: SocketAddr, dir: &Path, environment: &Path) {
-    // The hook's commands also work in a terminal without the environment file.
-    let sibling = config::executable_path().with_file_name(Program::Ctl.name());
-    let ctl = if sibling.exists() {
-        quoted(&sibling)
-    } else {
+fn welcome(dir: &Path, environment: &Path) {
+    if !config::executable_path().with_file_name(Program::Ctl.name()).exists() {
         println!("\nThe commands below need approvalctl. Install it if it is not on your PATH.");
-        Program::Ctl.to_string()
-    };
+    }
     println!(
         r#"
-To act as the backend, paste this line into another terminal:
+Paste this line into another terminal, to use approvalctl as {FIRST_APPROVER}:
 
 . {environment}
 
-The backend asks and is held. {FIRST_APPROVER} approves, on the page or here. The backend asks again and is allowed, once:
+Then ask as the backend, approve as {FIRST_APPROVER}, and ask again:
 
 approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 approvalctl approve w1
 approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 
-To hold Claude Code's dangerous commands, such as git reset --hard, run this. For other agents, see docs/guides/coding-agents.md.
-
-{ctl} hook install claude --server {address} --token-file {token} --workspace w1
-
-The hook applies to all your projects, and refuses those commands while this server is stopped. To remove it:
-
-{ctl} hook uninstall claude
-
-The policy is {dir}/policy.toml. Unless you have changed it, it gates every action, and org_token_mint needs two approvers, {FIRST_APPROVER} and {SECOND_APPROVER}.
+The policy is {policy}.
 Ctrl-C stops the server; the data is kept."#,
-        dir = dir.display(),
         environment = quoted(environment),
-        token = quoted(&secret_file(dir, AGENT)),
+        policy = dir.join(POLICY_FILE).display(),
     );
 }
