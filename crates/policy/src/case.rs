@@ -36,6 +36,14 @@ pub struct CaseBudget {
 }
 
 impl CaseBudget {
+    /// `amount up to 50 in 100 calls within 1h`.
+    pub fn limits(&self) -> String {
+        let Budget { name: _, max_sum, max_calls, window } = &self.budget;
+        let sum = self.sum.as_ref().zip(max_sum.as_ref());
+        let sum = sum.map(|(field, max_sum)| format!("{field} up to {max_sum} in "));
+        format!("{}{max_calls} calls within {window:#}", sum.unwrap_or_default())
+    }
+
     /// `None` if the value is not an [`Amount`]. A negative value would refill the budget.
     fn charge(&self, context: &Map<String, Value>) -> Option<Charge> {
         let amount = match &self.sum {
@@ -48,12 +56,7 @@ impl CaseBudget {
 
 impl std::fmt::Display for CaseBudget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Budget { name, max_sum, max_calls, window } = &self.budget;
-        write!(f, "budget {name:?}: ")?;
-        if let Some((sum, max_sum)) = self.sum.as_ref().zip(max_sum.as_ref()) {
-            write!(f, "{sum} up to {max_sum} in ")?;
-        }
-        write!(f, "{max_calls} calls within {window:#}")
+        write!(f, "budget {:?}: {}", self.budget.name, self.limits())
     }
 }
 

@@ -15,10 +15,14 @@ use crate::{
 const WHILE_IT_LASTS: &str = "no approval while the budget lasts, then 1 approval";
 
 async fn compare(server: &TestServer, actions: &str, options: &[&str]) -> String {
+    compare_as("alice", server, actions, options).await
+}
+
+async fn compare_as(name: &str, server: &TestServer, actions: &str, options: &[&str]) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, policy_text() + actions).unwrap();
     let arguments = [&["policy", "compare", file.path().to_str().unwrap()], options].concat();
-    let ran = Person::of("alice", server.address).runs(&arguments).await;
+    let ran = Person::of(name, server.address).runs(&arguments).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
     ran.out
 }
@@ -41,6 +45,29 @@ async fn requests_that_were_over_budget_never_count_as_unchanged() {
         assert!(out.contains(summary), "{out}");
         assert_eq!(out.contains("not counting 3 over budget"), summary.contains("of 2"), "{out}");
     }
+}
+
+#[tokio::test]
+async fn changed_limits_of_a_budget_are_named() {
+    let (_database, server, _backend) = start().await;
+    let unchanged = compare_as("admin", &server, REFUNDS, &[]).await;
+    assert!(
+        !unchanged.contains("The budget") && !unchanged.contains("not compared"),
+        "{unchanged}"
+    );
+
+    let larger = REFUNDS.replace("= 50", "= 25000");
+    let out = compare_as("admin", &server, &larger, &[]).await;
+    let change = out.lines().find(|line| line.starts_with("The budget refunds of refund changes"));
+    let is_complete = |line: &str| line.contains("from amount up to 50 ") && line.contains("25000");
+    assert!(change.is_some_and(is_complete), "{out}");
+
+    // A new name starts an unused budget.
+    let out = compare_as("admin", &server, &REFUNDS.replace("refunds", "small"), &[]).await;
+    assert!(out.contains("refunds of refund is removed") && out.contains("small of refund is new"));
+
+    let out = compare(&server, &larger, &[]).await;
+    assert!(out.contains("The limits of budgets are not compared"), "{out}");
 }
 
 #[tokio::test]

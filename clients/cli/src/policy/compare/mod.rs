@@ -28,6 +28,7 @@ use crate::{
     output::{paged, table::Table, times},
 };
 
+mod budgets;
 mod treatment;
 
 #[derive(Args)]
@@ -48,9 +49,9 @@ pub(crate) struct Compare {
 
 impl Compare {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
+        let parse = |text: &str| file::parse_with(text, &files::named_by(&self.file));
         let policy =
-            files::read(&self.file, |text| file::parse_with(text, &files::named_by(&self.file)))
-                .map_err(|why| CommandFailure::new(Exit::Usage, why))?;
+            files::read(&self.file, parse).map_err(|why| CommandFailure::new(Exit::Usage, why))?;
         let authority = self.connection.open().await?;
         let reads_tree = policy.actions().keys().any(|action| policy.reads_placement(action));
         let workspaces = if reads_tree { authority.workspaces().await? } else { Vec::new() };
@@ -96,6 +97,16 @@ impl Compare {
         let has_rows = counts.different + counts.over_budget > 0;
         let mut text = if has_rows { format!("{table}\n") } else { String::new() };
         text += &counts.to_string();
+        let current = authority.policy().await?.text;
+        text += &match (current.as_str(), parse(&current)) {
+            ("", _) => "The limits of budgets are not compared, because that needs the role \
+                        viewer or admin for all namespaces and workspaces.\n"
+                .to_owned(),
+            (_, Ok(current)) => budgets::changes(&current, &policy),
+            (_, Err(_)) => "The limits of budgets are not compared, because the server's policy \
+                            cannot be parsed here; put the files that it names beside the new one.\n"
+                .to_owned(),
+        };
         let namespace = match authority.namespace.as_str() {
             "" => "default",
             namespace => namespace,
