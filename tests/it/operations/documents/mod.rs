@@ -8,6 +8,7 @@ use std::{
 
 use approval_core::approval::{EventKind, State};
 
+mod auditing;
 mod pipeline;
 mod production;
 mod tutorials;
