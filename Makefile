@@ -10,7 +10,7 @@ debug := $(or $(CARGO_TARGET_DIR),target)/debug
 checks := fmt ruff biome shellcheck gofmt check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny
 
 .DEFAULT_GOAL := run
-.PHONY: run check test test-all test-extended update-snapshots docs update-docs pictures update-api-image fixtures agent-test deep-models mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) list-checks binary linker postgres help
+.PHONY: run check test test-all test-extended update-snapshots docs update-docs pictures update-api-image fixtures agent-test deep-models fuzz mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) list-checks binary linker postgres help
 
 run: postgres binary ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin $(debug)/approval-authority dev $(ARGS)
@@ -55,6 +55,12 @@ agent-test: linker ## run the tests that need large downloads: CrewAI, smolagent
 deep-models: linker ## run the model checks at their full depth
 	DEEP_MODELS=1 cargo test --locked --config=profile.dev.package.approval-core.opt-level=1 \
 		--package approval-core --lib model_tests -- --include-ignored
+
+fuzz: linker ## run the fuzz tests at depth, CASES=25000; SEED=NUMBER repeats a run
+	export PROPTEST_CASES=$(or $(CASES),25000) PROPTEST_RNG_SEED=$(or $(SEED),$$(date +%s)); \
+	cargo test --locked --workspace --tests --no-fail-fast -- fuzz_tests --include-ignored && \
+	cargo test --locked --package approval-shell -- --include-ignored || \
+	{ echo "to repeat this run: make fuzz CASES=$$PROPTEST_CASES SEED=$$PROPTEST_RNG_SEED" >&2; exit 1; }
 
 mutants: linker ## check that the unit tests notice changes to the core's rules; ARGS=--iterate repeats only the survivors
 	mutants=$$(scripts/tool cargo-mutants) && mkdir -p target && CARGO_INCREMENTAL=1 \

@@ -17,6 +17,7 @@ jobs:
           - make agent-test
           - make deep-models
           - make failover
+          - make fuzz
           - make mutants
           - make bench
           # The query plans, on ten million approvals.

@@ -2,19 +2,22 @@
 //! runner that counts outcomes. Each test is next to the code that it tests, and checks more than
 //! that nothing panics.
 //!
-//! `PROPTEST_CASES=25000 cargo test --release --workspace --lib fuzz -- --include-ignored` runs
-//! 200,000 cases of each.
+//! `make fuzz` runs 200,000 cases of each.
 
 #![allow(clippy::unwrap_used)]
 
-use std::{cell::RefCell, collections::BTreeMap};
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    hash::{BuildHasher, RandomState},
+};
 
 use approval_api::escape::Sentence;
 use proptest::{
     collection::vec,
     prelude::*,
     sample::{Index, select},
-    test_runner::TestRunner,
+    test_runner::{RngSeed, TestRunner},
 };
 use serde_json::Value;
 
@@ -34,8 +37,15 @@ pub fn run<S: Strategy>(
     check: impl Fn(S::Value) -> CaseResult,
 ) {
     let standard = ProptestConfig::default();
+    let seed = match standard.rng_seed {
+        RngSeed::Fixed(seed) => seed,
+        RngSeed::Random => RandomState::new().hash_one(what),
+    };
+    // Printed first, because a stack overflow or a timeout leaves no chance to print it later.
+    println!("to repeat this, set PROPTEST_RNG_SEED={seed} PROPTEST_CASES={}", standard.cases);
     let config = ProptestConfig {
         cases: standard.cases * CASES_MULTIPLIER,
+        rng_seed: RngSeed::Fixed(seed),
         failure_persistence: None,
         ..standard
     };
