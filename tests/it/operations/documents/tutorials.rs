@@ -73,40 +73,32 @@ async fn confirm(terminal: &mut Terminal, output: &[&str]) {
     }
 }
 
-/// The quick start has two ways to approve, and the reader skips one of these blocks.
-fn readme_without(command: &str) -> String {
+#[tokio::test]
+async fn quick_start_works_with_only_approvalctl() {
     let page = read("README.md");
-    let block = page.split("```").find(|block| block.contains(command)).expect(command);
-    page.replace(block, "\n")
-}
-
-async fn follow_quick_start(page: &str) {
+    let (script, output) = transcript(&page);
+    let is_plain = |line: &str| line.starts_with("approvalctl ") && !line.contains(['|', '(']);
+    assert!(script.lines().all(is_plain), "{script}");
     let dev = Dev::start_fresh().await;
-    let (script, output) = transcript(page);
     // The last command runs until it is interrupted. With `exec`, dropping the terminal kills it.
     let (steps, watch) = script.trim_end().rsplit_once('\n').expect("several commands");
     let mut terminal = shell(&dev, &format!("export NO_COLOR=1\n{steps}\nexec {watch}"));
     confirm(&mut terminal, &output).await;
-    terminal.shows("  used  ").await;
-    if !terminal.screen.ends_with('\n') {
-        terminal.shows("\n").await;
-    }
+    terminal.shows("w1  to team").await;
     assert_shown_in_order(&terminal.screen, &output);
 }
 
-#[tokio::test]
-async fn quick_start_works_with_only_approvalctl() {
-    let page = readme_without("ApprovalService/Decide");
-    let (script, _) = transcript(&page);
-    let is_plain = |line: &str| line.starts_with("approvalctl ") && !line.contains(['|', '(']);
-    assert!(script.lines().all(is_plain), "{script}");
-    follow_quick_start(&page).await;
-}
-
-#[tokio::test]
-#[ignore = "needs grpcurl and jq"]
-async fn quick_start_works_with_grpcurl() {
-    follow_quick_start(&readme_without("$ approvalctl approve")).await;
+#[test]
+fn readme_shows_a_valid_policy_and_the_tested_handler() {
+    let page = read("README.md");
+    let block = |language: &str| {
+        let mut blocks = page.split("```").filter_map(|block| block.strip_prefix(language));
+        blocks.next().expect(language)
+    };
+    let policy = approval_policy::file::parse(block("toml\n")).expect("a valid policy");
+    assert_eq!(policy.actions().len(), 4);
+    let tested = read("examples/gin/client_test.go").replace('\t', "");
+    assert!(tested.contains(&block("go\n").replace('\t', "")));
 }
 
 #[tokio::test]
