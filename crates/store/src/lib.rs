@@ -3,6 +3,9 @@
 //!
 //! No public type gives access to a connection, so other crates can run only the statements that
 //! are written here.
+//!
+//! `OFFSET 0` in a lateral subquery is an optimisation fence that keeps it one index lookup for
+//! each key. Without it, PostgreSQL may reorder the join so that it starts from the large table.
 
 use std::{
     collections::{HashMap, HashSet},
