@@ -1509,7 +1509,8 @@ DECLARE
 BEGIN
     SELECT n.id INTO id_ FROM new_approvals AS n
     WHERE (
-        SELECT e.verdicts = n.verdicts
+        SELECT e.state = n.state
+            AND e.verdicts = n.verdicts
             AND e.cooldown_end IS NOT DISTINCT FROM n.cooldown_end
             AND e.stale_time IS NOT DISTINCT FROM n.stale_time
             AND e.cancellation IS NOT DISTINCT FROM n.cancellation
@@ -1525,7 +1526,7 @@ BEGIN
     LIMIT 1;
     IF FOUND THEN
         RAISE EXCEPTION
-            'check_verdicts: approval % lacks an event with its verdicts and cooldown, '
+            'check_verdicts: approval % lacks an event with its state, verdicts and cooldown, '
             'or has too few verdicts', id_
             USING ERRCODE = 'insufficient_privilege';
     END IF;
@@ -1533,8 +1534,8 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION approval_authority.check_verdicts() IS
-    'Checks that the last event of a changed approval shows the same verdicts and cooldown, '
-    'and that the verdicts are enough for an approval';
+    'Checks that the last event of a changed approval shows the same state, verdicts and '
+    'cooldown, and that the verdicts are enough for an approval';
 CREATE TRIGGER approvals_verdicts AFTER UPDATE ON approval_authority.approvals
     REFERENCING NEW TABLE AS new_approvals
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.check_verdicts();

@@ -194,6 +194,9 @@ const UNLOGGED_CHANGES: &[&str] = &[
             gen_random_uuid() FROM a",
     "UPDATE approval_authority.approvals SET state = 'CONSUMED', decide_time = create_time,
         consume_time = create_time, consumed_by = 'tokens:backend', consumed_key = 'k' WHERE workspace_id = 'w1'",
+    "UPDATE approval_authority.approvals SET state = 'CONSUMED', consume_time = decide_time,
+        consumed_by = 'tokens:backend' WHERE workspace_id = 'w2'",
+    "UPDATE approval_authority.approvals SET state = 'WITHDRAWN' WHERE workspace_id = 'w1'",
     "UPDATE approval_authority.approvals SET expire_time = expire_time + interval '1 year' WHERE workspace_id = 'w2'",
     "UPDATE approval_authority.approvals SET state = 'APPROVED', consume_time = NULL, consumed_by = NULL
         WHERE workspace_id = 'w3'",
