@@ -67,8 +67,8 @@ impl RenewedCaller {
 
     /// Checks the permissions again.
     ///
-    /// [`Error::Unauthenticated`] if the credential is no longer valid, [`Error::RoleMissing`] if
-    /// no role permits the call any more.
+    /// Fails as [`Caller::renewed`] does, or with [`Error::RoleMissing`] if no role permits the
+    /// call any more.
     pub(crate) fn read_scope(&mut self) -> Result<ReadScope, Error> {
         let access = self.access.borrow_and_update().clone();
         let caller = self.caller.renewed(&access, Timestamp::now())?;

@@ -27,7 +27,9 @@ use approval_engine::{
     background::stops::StopSubject,
 };
 use approval_policy::{Requirement, groups_in};
-use approval_runtime::telemetry::metrics::METRICS;
+use approval_runtime::{certificate::Certificate, telemetry::metrics::METRICS};
+use futures_util::future::OptionFuture;
+use jiff::Timestamp;
 use prometheus::IntCounter;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -95,7 +97,14 @@ async fn parse_and_answer(
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     let call = adjust(ParsedRequire::parse(request.into_inner(), &caller)?);
+    let expires = caller.certificate().map(|certificate| certificate.not_after);
     let response = service.answer_within_deadline(deadline, &slot, caller, call).await?;
+    let has_expired = expires.is_some_and(|expires| expires <= Timestamp::now());
+    if has_expired && response.outcome() == proto::Outcome::Pending {
+        // The client then waits for the rest of its time on a new connection. An extension gets the
+        // pending outcome, as during a shutdown, because an error would end its held call.
+        return Err(Error::CertificateExpired);
+    }
     slot.complete();
     Ok(response)
 }
@@ -336,7 +345,11 @@ impl ApprovalService {
         };
         let ask = || async move { self.repeat_until_done(self.renewed(caller)?, once).await };
         let released = async {
-            self.draining.run_until_cancelled(disconnected.cancelled()).await;
+            tokio::select! {
+                () = self.draining.cancelled() => {}
+                () = disconnected.cancelled() => {}
+                Some(()) = OptionFuture::from(caller.certificate().map(Certificate::expired)) => {}
+            }
         };
         let ParsedRequire { namespace, operation, consumes, .. } = parsed;
         WaitingCall { namespace, operation, consumes: *consumes, until }

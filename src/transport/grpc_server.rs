@@ -12,8 +12,11 @@ use std::{
     time::Duration,
 };
 
-use approval_runtime::listener::{ClientConnection, Listener};
-use futures_util::FutureExt;
+use approval_runtime::{
+    certificate::Certificate,
+    listener::{ClientConnection, Listener},
+};
+use futures_util::{FutureExt, future::OptionFuture};
 use hyper::{
     body::Incoming,
     rt::Executor,
@@ -115,9 +118,17 @@ async fn serve_one<S>(
         request.extensions_mut().insert(peer.clone());
         service.clone().oneshot(request)
     });
+    let certificate = connection.peer().certificate.clone();
+    let stopping = async {
+        tokio::select! {
+            () = draining.cancelled() => {}
+            // Only a new handshake can present the renewed certificate.
+            Some(()) = OptionFuture::from(certificate.as_deref().map(Certificate::expired)) => {}
+        }
+    };
     let ended = if connection.is_http2() {
         let serving = builder.serve_connection(TokioIo::new(connection), service);
-        run(serving, http2::Connection::graceful_shutdown, draining, burst, started_calls).await
+        run(serving, http2::Connection::graceful_shutdown, stopping, burst, started_calls).await
     } else {
         let mut builder = http1::Builder::new();
         builder
@@ -129,23 +140,23 @@ async fn serve_one<S>(
         // hyper only borrows the socket. Otherwise it closes the socket before it cancels the call,
         // and the call can consume an approval in between.
         let serving = builder.serve_connection(TokioIo::new(&mut connection), service);
-        run(serving, http1::Connection::graceful_shutdown, draining, burst, started_calls).await
+        run(serving, http1::Connection::graceful_shutdown, stopping, burst, started_calls).await
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection ended early");
     }
 }
 
-/// Runs a connection until it closes. Once `draining` is cancelled, it accepts no new calls.
+/// Runs a connection until it closes. Once `stopping` is ready, it accepts no new calls.
 async fn run<C: Future<Output = hyper::Result<()>>>(
     connection: C,
     graceful_shutdown: fn(Pin<&mut C>),
-    draining: CancellationToken,
+    stopping: impl Future<Output = ()>,
     mut burst: Burst,
     started_calls: Arc<AtomicUsize>,
 ) -> hyper::Result<()> {
     let mut serving = Box::pin(connection);
-    let mut stopping = pin!(draining.cancelled());
+    let mut stopping = pin!(stopping);
     let mut is_stopping = false;
     poll_fn(|cx| {
         if !is_stopping && stopping.as_mut().poll(cx).is_ready() {

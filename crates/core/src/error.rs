@@ -61,6 +61,10 @@ errors! {
     /// No credential, or one that is unknown, expired or not yet valid.
     #[error("a valid credential is required")]
     Unauthenticated => Unauthenticated, "UNAUTHENTICATED";
+    /// The client certificate has expired since the handshake. A new connection can present a
+    /// renewed one.
+    #[error("the connection's client certificate has expired; reconnect with a renewed one")]
+    CertificateExpired => Unavailable, "CERTIFICATE_EXPIRED";
     /// No role of the caller allows the call here.
     #[error("none of your roles allows this call here")]
     RoleMissing => PermissionDenied, "ROLE_MISSING";

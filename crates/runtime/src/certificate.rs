@@ -1,11 +1,16 @@
 //! The parts of an X.509 certificate that authentication and reloading need.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use x509_cert::{
     Certificate as X509,
     der::{self, Decode},
     ext::pkix::{SubjectAltName, name::GeneralName},
 };
+
+/// How soon a wait for the expiry notices that the clock was set.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The names in a certificate, and its expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +28,13 @@ impl Certificate {
             tracing::info!(%error, "a certificate cannot be read");
         }
         read.ok()
+    }
+
+    /// Waits until the certificate has expired.
+    pub async fn expired(&self) {
+        while let Ok(left) = Duration::try_from(self.not_after.duration_since(Timestamp::now())) {
+            tokio::time::sleep(left.min(CLOCK_CHECK_INTERVAL)).await;
+        }
     }
 
     fn decode(der: &[u8]) -> der::Result<Self> {

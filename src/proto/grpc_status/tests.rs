@@ -151,6 +151,8 @@ table! {
         => Unavailable, "DRAINING", None, true;
     Error::SubscriberTooSlow, Error::SubscriberTooSlow
         => Unavailable, "SUBSCRIBER_TOO_SLOW", None, true;
+    Error::CertificateExpired, Error::CertificateExpired
+        => Unavailable, "CERTIFICATE_EXPIRED", None, true;
     Error::Internal(_), Error::internal("a fault")
         => Internal, "INTERNAL", None, false;
 }

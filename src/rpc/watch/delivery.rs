@@ -75,7 +75,9 @@ impl UpdateReceiver {
         if self.error.is_none() {
             self.error = self.ended.try_recv().ok();
         }
-        if let Some(Error::Unauthenticated | Error::RoleMissing) = self.error {
+        if let Some(Error::Unauthenticated | Error::CertificateExpired | Error::RoleMissing) =
+            self.error
+        {
             // The message was prepared under permissions that the caller no longer has.
             self.receiver.close();
             while self.receiver.try_recv().is_ok() {}

@@ -35,6 +35,7 @@ const OTHER_REASONS: [(ErrorReason, &str); 22] = [
     (ErrorReason::ApprovalStale, "the tests of series have it"),
     (ErrorReason::OperationMismatch, "the tests of paused agents have it"),
     (ErrorReason::RefusedAfterUse, "the tests of refusals have it"),
+    (ErrorReason::CertificateExpired, "api::credentials::tls causes it"),
     (ErrorReason::OwnStop, "the tests of stops have it"),
 ];
 

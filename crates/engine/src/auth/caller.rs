@@ -12,6 +12,7 @@ use approval_core::{
     error::Error,
 };
 use approval_policy::{Binding, Confirmation, Policy};
+use approval_runtime::certificate::Certificate;
 use jiff::Timestamp;
 use uuid::Uuid;
 
@@ -114,6 +115,14 @@ impl Caller {
         self.expires
     }
 
+    /// The client certificate, if that is its credential.
+    pub fn certificate(&self) -> Option<&Certificate> {
+        match &self.credential {
+            Credential::Certificate(certificate) => Some(certificate),
+            Credential::Token(_) | Credential::Jwt(_) | Credential::Session(_) => None,
+        }
+    }
+
     /// The value of the issuer's `alias_claim`.
     pub fn alias(&self) -> Option<&Alias> {
         self.alias.as_ref()
@@ -164,7 +173,7 @@ impl Caller {
     /// # Errors
     ///
     /// Fails with [`Error::Unauthenticated`] if its credential is invalid or belongs to another
-    /// principal.
+    /// principal, and with [`Error::CertificateExpired`] if its certificate has expired.
     pub fn renewed(&self, access: &Access, now: Timestamp) -> Result<Self, Error> {
         let identity = access.identify(&self.credential, now)?;
         let renewed = Self::new(access, self.credential.clone(), identity, self.grants);

@@ -106,6 +106,8 @@ pub struct CommitPermissions {
     commits: Commits,
     /// When the credential expires.
     expires: Option<Timestamp>,
+    /// Whether the credential is a client certificate, which a new connection can renew.
+    is_certificate: bool,
     /// Checks the permissions for the command's approval. `None` if they apply to every approval.
     pub(crate) scope_check: Option<ScopeCheck>,
     /// See [`Self::with_terms_check`].
@@ -121,6 +123,7 @@ impl Caller {
             people: self.policy().people().clone(),
             commits: self.commits().clone(),
             expires: self.expires(),
+            is_certificate: self.certificate().is_some(),
             scope_check: None,
             terms_check: None,
             call: self.call().clone(),
@@ -142,7 +145,7 @@ impl Caller {
     ///
     /// # Errors
     ///
-    /// Fails with [`Error::PolicyReloaded`] or [`Error::Unauthenticated`].
+    /// Fails with [`Error::PolicyReloaded`], or as [`CommitPermissions::check`] does.
     pub fn check_again(&self) -> Result<(), Error> {
         self.commit_permissions().check()?.or_fail().map(drop)
     }
@@ -157,6 +160,7 @@ impl CommitPermissions {
             people: Arc::default(),
             commits: Commits::default(),
             expires: None,
+            is_certificate: false,
             scope_check: None,
             terms_check: None,
             call: CallState::default(),
@@ -206,7 +210,7 @@ impl CommitPermissions {
     ///
     /// # Errors
     ///
-    /// [`Error::Unauthenticated`] if the credential has expired.
+    /// [`Error::CertificateExpired`] or [`Error::Unauthenticated`] if the credential has expired.
     pub fn check(&self) -> Result<Attempt<Commit>, Error> {
         // Take the token first: `close` then either waits for it or has already closed the tracker.
         let commit = self.commits.0.token();
@@ -214,7 +218,11 @@ impl CommitPermissions {
             return Ok(Attempt::Again(RetryCause::PolicyReloaded));
         }
         if self.expires.is_some_and(|expires| expires <= Timestamp::now()) {
-            return Err(Error::Unauthenticated);
+            return Err(if self.is_certificate {
+                Error::CertificateExpired
+            } else {
+                Error::Unauthenticated
+            });
         }
         Ok(Attempt::Done(commit))
     }
@@ -244,5 +252,7 @@ mod tests {
         let permissions =
             CommitPermissions { expires: Some(Timestamp::now()), ..CommitPermissions::unchecked() };
         assert_eq!(permissions.begin_commit().err(), Some(Error::Unauthenticated));
+        let permissions = CommitPermissions { is_certificate: true, ..permissions };
+        assert_eq!(permissions.begin_commit().err(), Some(Error::CertificateExpired));
     }
 }

@@ -135,7 +135,8 @@ impl Access {
     ///
     /// # Errors
     ///
-    /// [`Error::Unauthenticated`] if the call does not have exactly one valid credential.
+    /// [`Error::Unauthenticated`] if the call does not have exactly one valid credential, and
+    /// [`Error::CertificateExpired`] if that has expired since the handshake.
     pub async fn authenticate(
         &self,
         credentials: Credentials<'_>,

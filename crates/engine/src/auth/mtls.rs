@@ -53,12 +53,13 @@ impl SubjectKind {
     ///
     /// # Errors
     ///
-    /// [`Error::Unauthenticated`] if the certificate has no subject, or has expired.
+    /// [`Error::Unauthenticated`] if the certificate has no subject, and
+    /// [`Error::CertificateExpired`] if it has expired.
     pub fn holder(self, certificate: &Certificate, now: Timestamp) -> Result<Identity, Error> {
         let principal = self.principal(certificate).ok_or(Error::Unauthenticated)?;
         if certificate.not_after <= now {
             tracing::info!(%principal, "refused an expired certificate");
-            return Err(Error::Unauthenticated);
+            return Err(Error::CertificateExpired);
         }
         Ok(Identity::new(principal, Some(certificate.not_after)))
     }
@@ -116,7 +117,7 @@ mod tests {
         };
         let end = "2030-01-01T00:00:00Z".parse().expect("a time");
         assert_eq!(at("2029-12-31T23:59:59Z").expect("good"), Some(end));
-        assert!(matches!(at("2030-01-01T00:00:00Z"), Err(Error::Unauthenticated)));
+        assert!(matches!(at("2030-01-01T00:00:00Z"), Err(Error::CertificateExpired)));
     }
 
     #[test]

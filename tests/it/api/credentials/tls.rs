@@ -262,7 +262,7 @@ async fn two_credentials_are_refused() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_stream_ends_when_its_certificate_expires() {
+async fn connection_and_its_calls_end_when_its_certificate_expires() {
     let secured = TlsServer::new("uri").await;
     let short = ending_in(Duration::from_secs(6));
     let shown = secured.clients.certify_with(&[BACKEND], short);
@@ -279,11 +279,19 @@ async fn a_stream_ends_when_its_certificate_expires() {
             }
         }
     });
-    let ended = ended.await.expect("it ends");
-    assert_eq!(refusal(&ended), unauthenticated());
-    // On the same connection.
-    let refused = caller.ask(request("w1", "secret_write")).await.expect_err("expired");
-    assert_eq!(refusal(&refused), unauthenticated());
+    let mut waiting = request("w1", "secret_write");
+    waiting.wait = Duration::from_secs(60).try_into().ok();
+    let (ended, waited) =
+        tokio::join!(ended, timeout(Duration::from_secs(45), caller.ask(waiting)));
+    let expired = (Code::Unavailable, "CERTIFICATE_EXPIRED".to_owned());
+    assert_eq!(refusal(&ended.expect("it ends")), expired);
+    assert_eq!(refusal(&waited.expect("it ends").expect_err("expired")), expired);
+    // Only a new connection can fail its handshake.
+    let ask = async || caller.ask(request("w1", "secret_write")).await.expect_err("expired");
+    while refusal(&ask().await) == expired {
+        crate::poll::pause().await;
+    }
+    assert_kept_out(Err(ask().await), "an expired certificate");
 }
 
 #[tokio::test]
