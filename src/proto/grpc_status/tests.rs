@@ -153,6 +153,8 @@ table! {
         => Unavailable, "SUBSCRIBER_TOO_SLOW", None, true;
     Error::CertificateExpired, Error::CertificateExpired
         => Unavailable, "CERTIFICATE_EXPIRED", None, true;
+    Error::IssuerKeysUnavailable, Error::IssuerKeysUnavailable
+        => Unavailable, "ISSUER_KEYS_UNAVAILABLE", None, true;
     Error::Internal(_), Error::internal("a fault")
         => Internal, "INTERNAL", None, false;
 }

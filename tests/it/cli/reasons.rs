@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The reasons that this test does not cause, and why.
-const OTHER_REASONS: [(ErrorReason, &str); 22] = [
+const OTHER_REASONS: [(ErrorReason, &str); 23] = [
     (ErrorReason::Unspecified, "no server gives it"),
     (ErrorReason::TermsOutdated, "guarantees::stricter_policy causes it"),
     (ErrorReason::AlreadyCounted, "guarantees::duplicate_requests causes it"),
@@ -36,6 +36,7 @@ const OTHER_REASONS: [(ErrorReason, &str); 22] = [
     (ErrorReason::OperationMismatch, "the tests of paused agents have it"),
     (ErrorReason::RefusedAfterUse, "the tests of refusals have it"),
     (ErrorReason::CertificateExpired, "api::credentials::tls causes it"),
+    (ErrorReason::IssuerKeysUnavailable, "api::credentials::jwt causes it"),
     (ErrorReason::OwnStop, "the tests of stops have it"),
 ];
 

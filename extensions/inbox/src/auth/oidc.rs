@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use approval_core::error::Error;
 use approval_runtime::telemetry::outage::Outage;
 use approval_service::{
     extension::{
@@ -212,7 +213,13 @@ impl OidcProvider {
         let login =
             ExpectedLogin { issuer: &self.issuer, client_id: &self.client_id, nonce: &nonce };
         let identity = issuers.verify_login(&id_token, &login, Timestamp::now()).await;
-        let mut identity = identity.map_err(|_| LoginError::Invalid(self.name.clone()))?;
+        let mut identity = identity.map_err(|error| match error {
+            Error::IssuerKeysUnavailable => LoginError::Unreachable(
+                self.name.clone(),
+                "its keys could not be fetched".to_owned(),
+            ),
+            _ => LoginError::Invalid(self.name.clone()),
+        })?;
         let lacks_names = identity.no_groups.is_some() || !identity.may_approve;
         if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
             match self.fetch::<Value>(self.client.get(url).bearer_auth(token)).await {

@@ -50,7 +50,8 @@ impl Default for RefreshPolicy {
 /// Keys from a URL. A task refreshes them until this is dropped.
 #[derive(Clone)]
 pub struct RemoteKeys {
-    keys: watch::Receiver<Arc<KeySet>>,
+    /// `None` until the first fetch succeeds.
+    keys: watch::Receiver<Option<Arc<KeySet>>>,
     unknown_keys: mpsc::Sender<Done>,
     refresh: mpsc::Sender<Done>,
 }
@@ -63,7 +64,7 @@ impl RemoteKeys {
     pub fn start(issuer: &str, url: Url, policy: RefreshPolicy) -> Result<Self> {
         let client = http_client::new(&url)
             .with_context(|| format!("auth.jwt.{issuer}: cannot set up TLS"))?;
-        let (publish, keys) = watch::channel(Arc::default());
+        let (publish, keys) = watch::channel(None);
         let (unknown_keys, requests) = mpsc::channel(MAX_WAITING_CALLS);
         let (refresh, refreshes) = mpsc::channel(1);
         let outage = Outage::of("jwks", format!("fetching the keys of the issuer {issuer}").into());
@@ -74,7 +75,12 @@ impl RemoteKeys {
 
     /// The keys from the last successful fetch.
     pub fn current(&self) -> Arc<KeySet> {
-        self.keys.borrow().clone()
+        self.keys.borrow().clone().unwrap_or_default()
+    }
+
+    /// Whether a fetch has succeeded, even one without a usable key.
+    pub fn were_fetched(&self) -> bool {
+        self.keys.borrow().is_some()
     }
 
     /// Fetches the keys because a token names an unknown one, at most once in
@@ -115,7 +121,7 @@ struct Refresher {
 impl Refresher {
     async fn run(
         self,
-        publish: watch::Sender<Arc<KeySet>>,
+        publish: watch::Sender<Option<Arc<KeySet>>>,
         mut requests: mpsc::Receiver<Done>,
         mut refreshes: mpsc::Receiver<Done>,
     ) {
@@ -149,7 +155,7 @@ impl Refresher {
     }
 
     /// Fetches the keys. Returns the time of the next fetch.
-    async fn renew(&self, publish: &watch::Sender<Arc<KeySet>>) -> Instant {
+    async fn renew(&self, publish: &watch::Sender<Option<Arc<KeySet>>>) -> Instant {
         let issuer = &self.issuer;
         let next = match self.fetch().await {
             Ok((keys, lifetime)) => {
@@ -159,7 +165,7 @@ impl Refresher {
                     self.outage.record_success();
                     tracing::debug!(issuer, ?keys, "fetched the issuer's keys");
                 }
-                publish.send_replace(Arc::new(keys));
+                publish.send_replace(Some(Arc::new(keys)));
                 // Refresh before the keys expire, to leave time for retries.
                 lifetime
                     .unwrap_or(self.policy.default_ttl)
@@ -168,7 +174,7 @@ impl Refresher {
                     / 5
             }
             Err(error) => {
-                if publish.borrow().is_empty() {
+                if publish.borrow().as_ref().is_none_or(|keys| keys.is_empty()) {
                     self.outage.record_refusal(format!("{error:#}; its tokens are rejected"))
                 } else {
                     self.outage.record_failure(format!("{error:#}; keeping the cached keys"))

@@ -172,6 +172,14 @@ impl Keys {
         }
     }
 
+    /// False until the first fetch of remote keys has succeeded.
+    pub fn are_loaded(&self) -> bool {
+        match self {
+            Self::Static(_) => true,
+            Self::Remote(fetched) => fetched.were_fetched(),
+        }
+    }
+
     /// Refetches remote keys, unless they were fetched very recently.
     pub async fn refresh_for_unknown_key(&self) {
         match self {

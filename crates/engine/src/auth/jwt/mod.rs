@@ -49,7 +49,10 @@ pub enum TokenError {
     /// No issuer of that name is configured.
     #[error("no issuer {0:?} is configured")]
     UnknownIssuer(String),
-    /// The issuer's keys were not fetched yet, or it has none.
+    /// No fetch of the issuer's keys has succeeded yet.
+    #[error("the issuer's keys have not been fetched yet")]
+    KeysNotFetched,
+    /// The issuer has no usable key.
     #[error("the issuer has no known keys")]
     NoKeys,
     /// The issuer has no key with this id.
@@ -173,6 +176,9 @@ impl Issuer {
         let key = match verify(token, &self.keys.current()) {
             Err(TokenError::UnknownKey(_) | TokenError::NoKeys) => {
                 self.keys.refresh_for_unknown_key().await;
+                if !self.keys.are_loaded() {
+                    return Err(TokenError::KeysNotFetched);
+                }
                 verify(token, &self.keys.current())
             }
             key => key,
@@ -408,7 +414,7 @@ impl Issuers {
     ///
     /// # Errors
     ///
-    /// [`Error::Unauthenticated`] if the token is invalid or has expired.
+    /// As for [`authenticate`](Self::authenticate).
     pub async fn verify_login(
         &self,
         token: &str,
@@ -446,7 +452,8 @@ impl Issuers {
     ///
     /// # Errors
     ///
-    /// [`Error::Unauthenticated`] if the token is invalid or has expired.
+    /// [`Error::Unauthenticated`] if the token is invalid or has expired, and
+    /// [`Error::IssuerKeysUnavailable`] if its issuer's keys have never been fetched.
     pub async fn authenticate(&self, token: &str, now: Timestamp) -> Result<Arc<Verified>, Error> {
         let digest = Sha256::digest(token).into();
         if let Some(verified) = self.verified.get(&digest).filter(|one| self.is_valid(one, now)) {
@@ -465,7 +472,10 @@ impl Issuers {
             if let Some(unsaid) = self.refusals.try_log(Instant::now()) {
                 tracing::info!(issuer, %why, unsaid, "refused a JWT");
             }
-            Error::Unauthenticated
+            match why {
+                TokenError::KeysNotFetched => Error::IssuerKeysUnavailable,
+                _ => Error::Unauthenticated,
+            }
         };
         let token = Unverified::parse(token).map_err(|why| refused(None, why))?;
         let issuer = self.of(&token).map_err(|why| refused(None, why))?;

@@ -252,8 +252,13 @@ async fn a_server_starts_without_its_issuer() {
     let token = key.token("k", &claims("corp", "alice", &[]));
     let alice = Caller::with_token(server.address, &token).await;
     let refused = alice.ask(request("w1", "secret_write")).await.expect_err("no key is known");
-    assert_eq!(refused.code(), Code::Unauthenticated);
+    assert_eq!(refusal(&refused), (Code::Unavailable, "ISSUER_KEYS_UNAVAILABLE".to_owned()));
     server.caller("backend").await.require("w1", "secret_write").await;
+
+    keys.publish(&[]);
+    keys.fetched_again(3).await;
+    let refused = alice.ask(request("w1", "secret_write")).await.expect_err("it has no key");
+    assert_eq!(refused.code(), Code::Unauthenticated);
 
     keys.publish(&[key.jwk("k")]);
     keys.fetched_again(3).await;
