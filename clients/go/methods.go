@@ -64,13 +64,13 @@ func (g *Gate) GetApproval(ctx context.Context, request *pb.GetApprovalRequest) 
 }
 
 // WithdrawApproval withdraws a pending request or an unused approval. Only the principal that
-// requested it can. It is refused with NOT_PENDING if the approval is already closed.
+// requested it can. It is refused with NOT_PENDING if it was closed in another way.
 func (g *Gate) WithdrawApproval(ctx context.Context, request *pb.WithdrawApprovalRequest) (*pb.Approval, error) {
 	return g.callForApproval(ctx, request, &pb.WithdrawApprovalResponse{})
 }
 
 // RevokeApproval revokes an approved, unused request. It needs the approver role and a reason, and
-// is refused with NOT_APPROVED in any other state.
+// is refused with NOT_APPROVED if the request is pending, or was closed in another way.
 func (g *Gate) RevokeApproval(ctx context.Context, request *pb.RevokeApprovalRequest) (*pb.Approval, error) {
 	return g.callForApproval(ctx, request, &pb.RevokeApprovalResponse{})
 }

@@ -147,7 +147,7 @@ impl ApprovalChange {
         reason: Option<String>,
         common: CommonArgs,
     ) -> Result<(), CommandFailure> {
-        use ApprovalState::{Approved, Consumed, Denied, Pending};
+        use ApprovalState::{Approved, Consumed, Denied, Pending, Revoked, Withdrawn};
         let (before, question, done): (&[ApprovalState], _, _) = match self {
             Self::Revoke => (&[Approved], "Reason to revoke it:", "revoked"),
             Self::Withdraw => (&[Pending, Approved], "Reason to withdraw it:", "withdrawn"),
@@ -159,10 +159,9 @@ impl ApprovalChange {
         for_each_approval(approvals, async |_, target| {
             let found = authority.find(target, before).await?;
             let reason = reason.or_ask(&format!("{}\n{question} ", describe::operation(&found)))?;
-            let (approval, already) = match self.call(&authority, found.id.clone(), reason).await {
-                Ok(approval) => (approval, ""),
-                Err(failure) => (self.recover(&authority, &found.id, failure).await?, " already"),
-            };
+            let approval = self.call(&authority, found.id.clone(), reason).await?;
+            let was_done = matches!(found.state(), Revoked | Withdrawn);
+            let already = if was_done { " already" } else { "" };
             let text = format!("{done}{already}: {}\n", describe::operation(&approval));
             // The responses of all four calls have the same JSON.
             Ok(common.output.print(&GetApprovalResponse { approval: Some(approval) }, || text)?)
@@ -188,7 +187,12 @@ impl ApprovalChange {
                 let request = WithdrawApprovalRequest { namespace, approval_id, reason };
                 let call =
                     authority.call(request, async |mut api, it| api.withdraw_approval(it).await);
-                call.await?.approval
+                let advice = "only the requester can withdraw it; an approver can deny it instead";
+                let advise = |failure: CommandFailure| match failure.exit {
+                    Exit::Refused => failure.with_advice(advice),
+                    _ => failure,
+                };
+                call.await.map_err(advise)?.approval
             }
             Self::LiftDenial => {
                 let request = LiftDenialRequest { namespace, approval_id, reason };
@@ -206,25 +210,5 @@ impl ApprovalChange {
                 call.await?.approval
             }
         })
-    }
-
-    /// If the response to the first call is lost, the second call is refused because the approval
-    /// has changed already. That counts as success.
-    async fn recover(
-        self,
-        authority: &Authority,
-        id: &str,
-        failure: CommandFailure,
-    ) -> Result<Approval, CommandFailure> {
-        let wanted = match (self, failure.exit) {
-            (Self::Revoke, Exit::StateChanged) => ApprovalState::Revoked,
-            (Self::Withdraw, Exit::StateChanged) => ApprovalState::Withdrawn,
-            (Self::Withdraw, Exit::Refused) => {
-                let advice = "only the requester can withdraw it; an approver can deny it instead";
-                return Err(failure.with_advice(advice));
-            }
-            _ => return Err(failure),
-        };
-        authority.get(id).await.ok().filter(|approval| approval.state() == wanted).ok_or(failure)
     }
 }

@@ -8,6 +8,7 @@ use approval_client::proto::{
 use approval_display as display;
 use approval_display::short_id;
 use clap::Args;
+use uuid::Uuid;
 
 use super::{
     ask::Reason,
@@ -96,11 +97,15 @@ impl Resume {
         let reason = Reason::new(self.reason)?;
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
-        let stop = authority.stop(&self.stop).await?;
-        let what = display::stopped(&stop.workspace_id, &stop.requester);
+        let (stop_id, what) = match authority.stop(&self.stop).await? {
+            Some(stop) => (stop.id, display::stopped(&stop.workspace_id, &stop.requester)),
+            // An earlier run may have resumed it, which only the authority knows.
+            None if Uuid::parse_str(&self.stop).is_ok() => (self.stop.clone(), self.stop),
+            None => return Err(CommandFailure::new(Exit::Failure, "no such stop is active")),
+        };
         let request = ResumeRequest {
             namespace: authority.namespace.clone(),
-            stop_id: stop.id,
+            stop_id,
             reason: reason.or_ask(&format!("Reason to resume {what}: "))?,
         };
         let resumed =
@@ -181,13 +186,12 @@ impl Authority {
         }
     }
 
-    /// The only stop whose id has this prefix or suffix.
-    async fn stop(&self, id: &str) -> Result<Stopped, CommandFailure> {
+    /// The only active stop whose id has this prefix or suffix, if there is one.
+    async fn stop(&self, id: &str) -> Result<Option<Stopped>, CommandFailure> {
         let mut found = self.stops().await?.stops;
         found.retain(|stop| stop.id.starts_with(id) || stop.id.ends_with(id));
         match found.len() {
-            1 => Ok(found.remove(0)),
-            0 => Err(CommandFailure::new(Exit::Failure, "no such stop is active")),
+            0 | 1 => Ok(found.pop()),
             _ => {
                 let why = format!("several stops are active; specify one:\n{}", table(&found));
                 Err(CommandFailure::new(Exit::Usage, why))

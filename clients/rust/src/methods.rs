@@ -56,7 +56,7 @@ impl Gate {
     ///
     /// # Errors
     ///
-    /// `NOT_PENDING` if it is already closed.
+    /// `NOT_PENDING` if it was closed in another way.
     pub async fn withdraw_approval(
         &self,
         request: proto::WithdrawApprovalRequest,
@@ -69,7 +69,7 @@ impl Gate {
     ///
     /// # Errors
     ///
-    /// `NOT_APPROVED` if it is still pending or already closed.
+    /// `NOT_APPROVED` if it is still pending, or was closed in another way.
     pub async fn revoke_approval(
         &self,
         request: proto::RevokeApprovalRequest,
@@ -118,7 +118,7 @@ impl Gate {
     ///
     /// # Errors
     ///
-    /// `STOP_NOT_FOUND` if it is not active, and `OWN_STOP` if it applies to the caller.
+    /// `STOP_NOT_FOUND` if there is no such stop, and `OWN_STOP` if it applies to the caller.
     pub async fn resume(&self, request: proto::ResumeRequest) -> Result<(), Error> {
         self.call(request, rpc!(ApprovalServiceClient::resume)).await.map(drop)
     }

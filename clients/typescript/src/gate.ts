@@ -248,7 +248,7 @@ export class Gate {
 
   /**
    * Revokes an approved, unused request. Needs the approver role and a `reason`. Throws `Closed`
-   * in any other state.
+   * if it is pending, or was closed in another way.
    */
   async revokeApproval(request: Fields<typeof proto.RevokeApprovalRequestSchema>): Promise<Approval> {
     const response = await this.call((approvals, options) => approvals.revokeApproval(request, options));
@@ -282,7 +282,7 @@ export class Gate {
     return this.call((approvals, options) => approvals.stop(request, options));
   }
 
-  /** Ends a stop. Needs a `reason`. Throws `Refused` with STOP_NOT_FOUND if it is not active. */
+  /** Ends a stop. Needs a `reason`. Throws `Refused` with STOP_NOT_FOUND if it does not exist. */
   async resume(request: Fields<typeof proto.ResumeRequestSchema>): Promise<void> {
     await this.call((approvals, options) => approvals.resume(request, options));
   }

@@ -174,7 +174,7 @@ errors! {
     /// The stop was merged from others, and one of those may have been the caller's.
     #[error("a move merged several stops into this one, so you cannot resume it while another stop applies to you")]
     OwnMergedStop => PermissionDenied, "OWN_STOP";
-    /// No such stop, or it is no longer active.
+    /// No such stop. The store also returns it for one that is no longer active.
     #[error("no such stop is active")]
     StopNotFound => NotFound, "STOP_NOT_FOUND";
     /// A stop is still waiting for the log's lock. The server keeps retrying for a while.

@@ -113,7 +113,7 @@ impl ApprovalService {
         Ok(proto::ResumeResponse {})
     }
 
-    /// Ends an active stop if the caller may.
+    /// Ends a stop if the caller may. If it has already ended, this succeeds and changes nothing.
     pub async fn resume_stop(
         &self,
         caller: &Caller,
@@ -126,8 +126,8 @@ impl ApprovalService {
         }
         // A caller who may not resume any stop must not learn which ones exist.
         let scope = caller.scope_for(Rpc::Resume, namespace).ok_or(Error::RoleMissing)?;
+        let stop = &self.store.stop_by_id(namespace, id).await?.ok_or(Error::StopNotFound)?;
         let stops = self.store.active_stops_in(namespace).await?;
-        let stop = stops.iter().find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
         self.check_scope(caller, Rpc::Resume, stop).await.map_err(|error| match error {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
@@ -155,8 +155,12 @@ impl ApprovalService {
                 permit,
             )
         };
-        commit(&self.store, namespace, caller, resume).await?;
-        tracing::warn!(actor = %caller.principal(), %namespace, "operations resumed");
+        match commit(&self.store, namespace, caller, resume).await {
+            Ok(()) => tracing::warn!(actor = %caller.principal(), %namespace, "operations resumed"),
+            // The stop exists, so an earlier call has resumed it.
+            Err(Error::StopNotFound) => {}
+            Err(error) => return Err(error),
+        }
         self.read_stops().await;
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The reasons that this test does not cause, and why.
-const OTHER_REASONS: [(ErrorReason, &str); 23] = [
+const OTHER_REASONS: [(ErrorReason, &str); 22] = [
     (ErrorReason::Unspecified, "no server gives it"),
     (ErrorReason::TermsOutdated, "guarantees::stricter_policy causes it"),
     (ErrorReason::AlreadyCounted, "guarantees::duplicate_requests causes it"),
@@ -23,7 +23,6 @@ const OTHER_REASONS: [(ErrorReason, &str); 23] = [
     (ErrorReason::TreeTooDeep, "and this one"),
     (ErrorReason::ParentNotFound, "api::permissions::workspaces causes it"),
     (ErrorReason::WorkspaceCycle, "and this one"),
-    (ErrorReason::StopNotFound, "`resume` looks for the stop itself"),
     (ErrorReason::Draining, "each run makes a connection, and a server that drains takes none"),
     (ErrorReason::SubscriberTooSlow, "`watch` connects again, and goes on where it was"),
     (ErrorReason::StoreUnavailable, "the tests of outages have it"),
@@ -104,6 +103,7 @@ async fn each_error_reason_has_its_exit_code() {
         (Reason::Unauthenticated, 4, "nobody", &["pending"], "a valid credential is required"),
         (Reason::RoleMissing, 5, "stranger", &["pending"], "none of your roles"),
         (Reason::ApprovalNotFound, 1, "alice", &["show", nobody], "no such approval"),
+        (Reason::StopNotFound, 1, "admin", &["resume", nobody, "-r", "x"], "`approvalctl stops`"),
         (Reason::NotAnApprover, 5, "viewer", &approve, "you have no approver role"),
         (Reason::SelfApproval, 5, "alice", &approve_own, "a request made on your behalf"),
         (Reason::LoginRequired, 4, "alice", &confirm, "run `approvalctl login --again`"),

@@ -57,8 +57,8 @@ class Methods(ABC):
         return approval_of(self.call(request))
 
     def revoke_approval(self, approval_id: str, *, reason: str, namespace: str = "default") -> proto.Approval:
-        """Revokes an approved, unused request. Needs the approver role. Raises Closed in any other
-        state.
+        """Revokes an approved, unused request. Needs the approver role. Raises Closed if it is
+        pending, or was closed in another way.
         """
         request = proto.RevokeApprovalRequest(namespace=namespace, approval_id=approval_id, reason=reason)
         return approval_of(self.call(request))
@@ -93,7 +93,7 @@ class Methods(ABC):
         return response
 
     def resume(self, stop_id: str, *, reason: str, namespace: str = "default") -> None:
-        """Ends a stop. Raises Refused with STOP_NOT_FOUND if it is not active."""
+        """Ends a stop. Raises Refused with STOP_NOT_FOUND if there is no such stop."""
         self.call(proto.ResumeRequest(namespace=namespace, stop_id=stop_id, reason=reason))
 
     def list_stops(

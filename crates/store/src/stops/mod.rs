@@ -54,6 +54,13 @@ SELECT /* active_stops_in() */ ",
 WHERE s.namespace = $1 AND s.resume_time IS NULL ORDER BY s.stop_time"
 );
 
+const BY_ID: &str = concat!(
+    "\
+SELECT /* stop_by_id() */ ",
+    stop!(),
+    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND s.id = $2"
+);
+
 /// The active stops after a position.
 const PAGE: &str = concat!(
     "\
@@ -136,6 +143,17 @@ impl Store {
     /// The stops of a namespace that have not been resumed, oldest first.
     pub async fn active_stops_in(&self, namespace: &Namespace) -> Result<Vec<Stop>, StoreError> {
         active_in(&self.reading_connection().await?, namespace).await
+    }
+
+    /// A stop, even if it has been resumed.
+    pub async fn stop_by_id(
+        &self,
+        namespace: &Namespace,
+        id: Uuid,
+    ) -> Result<Option<Stop>, StoreError> {
+        let rows =
+            self.reading_connection().await?.rows(BY_ID, &[&namespace.as_str(), &id]).await?;
+        rows.first().map(|row| stop(&Columns::of(row))).transpose()
     }
 
     /// At most `limit` active stops, in order of time and id, after the stop with this time and id.

@@ -60,9 +60,11 @@ async fn only_its_requester_withdraws_a_request_and_only_once() {
 
     let withdrawn = withdraw(&backend, &held).await.expect("its own");
     assert_eq!(withdrawn.state(), ApprovalState::Withdrawn);
-    let again = withdraw(&backend, &held).await.expect_err("settled");
-    assert_eq!(refusal(&again), precondition("NOT_PENDING"));
-    assert_eq!(again.get_error_details().error_info().unwrap().metadata["state"], "WITHDRAWN");
+    assert_eq!(withdraw(&backend, &held).await.expect("repeated"), withdrawn);
+    withdraw(&server.caller("backend-2").await, &held).await.expect_err("still another's");
+    let revoked = revoke(&alice, &held, "too late").await.expect_err("closed in another way");
+    assert_eq!(refusal(&revoked), precondition("NOT_APPROVED"));
+    assert_eq!(revoked.get_error_details().error_info().unwrap().metadata["state"], "WITHDRAWN");
     assert_ne!(id(&backend.require("w1", "secret_write").await), held, "asked anew");
 }
 
@@ -105,6 +107,10 @@ async fn an_approval_can_be_revoked_until_it_is_consumed() {
     let bob = server.caller("bob").await;
     let revoked = revoke(&bob, &held, "second thoughts").await.expect("revoked");
     assert_eq!(revoked.state(), ApprovalState::Revoked);
+    for approver in [&bob, &alice] {
+        assert_eq!(revoke(approver, &held, "again").await.expect("repeated"), revoked);
+    }
+    revoke(&backend, &held, "mine").await.expect_err("still no approver");
     assert_eq!(backend.require("w1", "secret_write").await.outcome(), Outcome::Pending);
 }
 

@@ -152,8 +152,14 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     is_stopped_after_use(backend.ask(attempt.clone()).await);
     let anew = RequireApprovalRequest { idempotency_key: "anew".to_owned(), ..attempt };
     assert_eq!(backend.ask(anew).await.expect("held").outcome(), Outcome::Pending);
-    let twice = resume(&admin, &stopped).await.expect_err("it is lifted");
-    assert_eq!(refusal(&twice), (Code::NotFound, "STOP_NOT_FOUND".to_owned()));
+    let count_events =
+        async || database.count("SELECT count(*) FROM approval_authority.events").await;
+    let events = count_events().await;
+    resume(&admin, &stopped).await.expect("a repeated call succeeds");
+    assert_eq!(count_events().await, events);
+    assert_eq!(refusal(&resume(&backend, &stopped).await.unwrap_err()).1, "ROLE_MISSING");
+    let unknown = resume(&admin, &uuid::Uuid::new_v4().to_string()).await.unwrap_err();
+    assert_eq!(refusal(&unknown), (Code::NotFound, "STOP_NOT_FOUND".to_owned()));
 
     // The log records who did what.
     let mut stream = alice_of(&there).await.watch(watch::from(WatchStart::Oldest)).await.unwrap();

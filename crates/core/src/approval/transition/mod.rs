@@ -249,6 +249,10 @@ fn withdraw(
     if approval.request.operation.requested_by != *requester {
         return Err(Error::RoleMissing);
     }
+    // The response to the first call may have been lost.
+    if approval.state() == State::Withdrawn {
+        return Ok(None);
+    }
     if !approval.state().is_open() {
         return Err(Error::NotPending(approval.state()));
     }
@@ -268,6 +272,10 @@ fn revoke(
     reason: &Text,
     now: Timestamp,
 ) -> Result<Option<Event>, Error> {
+    // Whoever revoked it, the caller has what they asked for.
+    if approval.state() == State::Revoked {
+        return Ok(None);
+    }
     if approval.state() != State::Approved {
         return Err(Error::NotApproved(approval.state()));
     }

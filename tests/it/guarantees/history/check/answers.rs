@@ -99,13 +99,14 @@ fn log_confirms(indexed: &IndexedHistory, call: &Call, shown: &Event) -> bool {
         },
         // It also succeeds if the cooldown is already over.
         Ask::Lift { approval } => *approval == shown.approval && shown.state == State::Denied,
+        // It also succeeds if somebody else has revoked it.
+        Ask::Revoke { approval } => *approval == shown.approval && shown.state == State::Revoked,
         // The caller's denial of a duplicate has closed it.
         Ask::Decide { approval, decision: Decision::Deny } if shown.state == State::Cancelled => {
             *approval == shown.approval && shown.actor.as_ref() == Some(&call.by)
         }
         Ask::Decide { approval, .. }
         | Ask::Withdraw { approval }
-        | Ask::Revoke { approval }
         | Ask::Report { approval, .. } => *approval == shown.approval && happened,
     }
 }
@@ -224,12 +225,11 @@ pub fn log_order_matches_real_time(indexed: &IndexedHistory) -> Vec<String> {
     let revision = |seen: Seen| indexed.event(seen.approval, seen.version).map(|e| e.revision);
     let shown = |call: &Call| call.answer.seen().and_then(revision);
     let changed = |call: &Call| match (&call.ask, &call.answer) {
-        (_, Answer::LetThrough { replayed: false, .. })
-        | (Ask::Withdraw { .. } | Ask::Revoke { .. }, Answer::Done(_)) => shown(call),
+        (_, Answer::LetThrough { replayed: false, .. }) => shown(call),
         // The denial of its duplicate made the change.
         (Ask::Decide { .. }, Answer::Done(seen)) if seen.state == State::Cancelled => None,
-        // Somebody else may have lifted it.
-        (Ask::Lift { .. }, _) => None,
+        // Somebody else may have lifted or revoked it.
+        (Ask::Lift { .. } | Ask::Revoke { .. }, _) => None,
         // A repeated call may have changed nothing, and shows the earlier change.
         (_, Answer::Done(_)) if asked[&(call.by.as_str(), &call.ask)] == 1 => shown(call),
         _ => None,

@@ -34,15 +34,16 @@ fn in_time(state: State, command: &Command) -> Row {
             Approved | Denied | Consumed | Expired | Withdrawn | Revoked | Cancelled,
         ) => refused(Error::NotPending(state)),
         (Command::Withdraw { .. }, Pending | Approved) => moves(Withdrawn, EventKind::Withdrawn),
-        (
-            Command::Withdraw { .. },
-            Denied | Consumed | Expired | Withdrawn | Revoked | Cancelled,
-        ) => refused(Error::NotPending(state)),
+        (Command::Withdraw { .. }, Withdrawn) | (Command::Revoke { .. }, Revoked) => {
+            (state, vec![], Ok(()))
+        }
+        (Command::Withdraw { .. }, Denied | Consumed | Expired | Revoked | Cancelled) => {
+            refused(Error::NotPending(state))
+        }
         (Command::Revoke { .. }, Approved) => moves(Revoked, EventKind::Revoked),
-        (
-            Command::Revoke { .. },
-            Pending | Denied | Consumed | Expired | Withdrawn | Revoked | Cancelled,
-        ) => refused(Error::NotApproved(state)),
+        (Command::Revoke { .. }, Pending | Denied | Consumed | Expired | Withdrawn | Cancelled) => {
+            refused(Error::NotApproved(state))
+        }
         // Its cooldown is over.
         (Command::LiftDenial { .. }, Denied) => (state, vec![], Ok(())),
         (
