@@ -20,7 +20,7 @@ use approval_engine::{
 };
 use approval_runtime::{
     admin::Readiness,
-    connections::MAX_UNAUTHENTICATED_CALLS,
+    connections::UnauthenticatedKind,
     listener::{Listener, Tls},
 };
 use approval_store::Store;
@@ -248,7 +248,7 @@ fn with_open_services(
 ) -> MetricsService<Routes> {
     let health = health.max_decoding_message_size(unauthenticated::MAX_REQUEST_BYTES);
     let mut routes = services.add_service(UnauthenticatedService::new(
-        MAX_UNAUTHENTICATED_CALLS,
+        UnauthenticatedKind::Health,
         HEALTH_CALL_BYTES,
         call_limits,
         health,
@@ -263,9 +263,13 @@ fn with_open_services(
     MetricsService::new(routes.prepare(), &descriptors)
 }
 
-/// Clients may try both versions, so a connection must allow two calls.
 fn reflecting<S>(call_limits: &CallLimits, service: S) -> UnauthenticatedService<S> {
-    UnauthenticatedService::new(2, REFLECTION_CALL_BYTES, call_limits, service)
+    UnauthenticatedService::new(
+        UnauthenticatedKind::Reflection,
+        REFLECTION_CALL_BYTES,
+        call_limits,
+        service,
+    )
 }
 
 mod reflection {

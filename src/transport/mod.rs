@@ -10,7 +10,7 @@
 //! | 20 cancelled calls, 256 calls with protocol errors (`grpc_server`) | calls that end before they begin (CVE-2023-44487) | `frames` |
 //! | 16 KiB of headers, 1,024 streams, 64 KiB on a stream (`grpc_server`) | endless headers and requests | `frames` |
 //! | 1,000 calls that have not begun (`grpc_server`), and their memory ([`limits`]) | calls faster than the server can refuse them | `memory` |
-//! | 16 calls without a credential on a connection (`unauthenticated`) | floods of anonymous calls | `answers` |
+//! | 16 health calls and 32 reflection calls on a connection (`unauthenticated`) | floods of anonymous calls | `answers` |
 //! | `limits.calls`, `limits.calls_per_principal` ([`limits`]) | one principal that makes all the calls | `calls` |
 //! | half of those calls may wait (`wait_quota`) | one tenant whose waiting calls take all slots | `tests/it/api/permissions/stuck_tenant.rs` |
 //! | `limits.streams`, `limits.streams_per_principal`, and their connections (`quota`) | subscribers that leave no room for decisions | `streams` |

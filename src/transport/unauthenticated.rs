@@ -8,7 +8,7 @@ use std::{
 };
 
 use approval_core::error::Error;
-use approval_runtime::{connections::MAX_UNAUTHENTICATED_CALLS, listener::Peer};
+use approval_runtime::{connections::UnauthenticatedKind, listener::Peer};
 use tonic::{
     body::Body,
     codegen::{Service, http},
@@ -26,26 +26,19 @@ pub(crate) const MAX_REQUEST_BYTES: usize = 4 * 1024;
 pub(crate) struct UnauthenticatedService<S> {
     service: S,
     call_limits: CallLimits,
-    /// The share of a connection's limit that one call uses.
-    share: usize,
+    kind: UnauthenticatedKind,
     /// Memory that a call uses until it ends, without its responses.
     bytes: usize,
 }
 
 impl<S> UnauthenticatedService<S> {
-    /// A service that may have this many calls on a connection.
     pub(crate) fn new(
-        max_calls: usize,
+        kind: UnauthenticatedKind,
         bytes: usize,
         call_limits: &CallLimits,
         service: S,
     ) -> Self {
-        Self {
-            service,
-            call_limits: call_limits.clone(),
-            share: MAX_UNAUTHENTICATED_CALLS / max_calls,
-            bytes,
-        }
+        Self { service, call_limits: call_limits.clone(), kind, bytes }
     }
 }
 
@@ -64,7 +57,7 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let peer = request.extensions().get::<Peer>();
-        match peer.and_then(|peer| peer.connection.unauthenticated_call(self.share)) {
+        match peer.and_then(|peer| peer.connection.unauthenticated_call(self.kind)) {
             Some(call) => {
                 let slot = self.call_limits.take_unauthenticated(call, self.bytes);
                 let response = self.service.call(request);

@@ -15,8 +15,25 @@ use std::{
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// The maximum number of calls without a credential on one connection. Some of them are streams.
-pub const MAX_UNAUTHENTICATED_CALLS: usize = 16;
+/// The calls without a credential. A load balancer puts many clients on one connection, so each
+/// kind has its own limit there, and cannot block the others.
+#[derive(Clone, Copy, Debug)]
+pub enum UnauthenticatedKind {
+    Health,
+    /// grpcurl keeps such a stream open for as long as it runs.
+    Reflection,
+    /// A refused call over plain HTTP, until its error has been sent.
+    Refusal,
+}
+
+impl UnauthenticatedKind {
+    fn max_calls_per_connection(self) -> usize {
+        match self {
+            Self::Health | Self::Refusal => 16,
+            Self::Reflection => 32,
+        }
+    }
+}
 
 #[derive(Debug)]
 pub struct Connections {
@@ -53,12 +70,11 @@ impl Connections {
         let rank = open.mark_idle(false, &closing);
         let usage = Mutex::new(Usage { calls: 0, is_authenticated: false, rank });
         let connections = self.clone();
-        let unauthenticated_calls = AtomicUsize::new(0);
         Some(ConnectionSlot(Arc::new(ConnectionHandle {
             connections,
             closing,
             usage,
-            unauthenticated_calls,
+            unauthenticated_calls: Default::default(),
         })))
     }
 
@@ -109,7 +125,8 @@ pub struct ConnectionHandle {
     connections: Arc<Connections>,
     closing: CancellationToken,
     usage: Mutex<Usage>,
-    unauthenticated_calls: AtomicUsize,
+    /// By [`UnauthenticatedKind`].
+    unauthenticated_calls: [AtomicUsize; 3],
 }
 
 #[derive(Debug)]
@@ -149,10 +166,13 @@ impl ConnectionHandle {
     }
 
     /// Counts a call without a credential. `None` if the connection has too many.
-    pub fn unauthenticated_call(self: &Arc<Self>, share: usize) -> Option<UnauthenticatedCall> {
-        let call = UnauthenticatedCall { connection: self.clone(), share };
-        let others = self.unauthenticated_calls.fetch_add(share, Ordering::Relaxed);
-        (others + share <= MAX_UNAUTHENTICATED_CALLS).then_some(call)
+    pub fn unauthenticated_call(
+        self: &Arc<Self>,
+        kind: UnauthenticatedKind,
+    ) -> Option<UnauthenticatedCall> {
+        let call = UnauthenticatedCall { connection: self.clone(), kind };
+        let others = self.unauthenticated_calls[kind as usize].fetch_add(1, Ordering::Relaxed);
+        (others < kind.max_calls_per_connection()).then_some(call)
     }
 }
 
@@ -175,7 +195,7 @@ impl Drop for BusyGuard {
 #[derive(Debug)]
 pub struct UnauthenticatedCall {
     connection: Arc<ConnectionHandle>,
-    share: usize,
+    kind: UnauthenticatedKind,
 }
 
 impl UnauthenticatedCall {
@@ -186,13 +206,13 @@ impl UnauthenticatedCall {
 
 impl Drop for UnauthenticatedCall {
     fn drop(&mut self) {
-        self.connection.unauthenticated_calls.fetch_sub(self.share, Ordering::Relaxed);
+        self.connection.unauthenticated_calls[self.kind as usize].fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{UnauthenticatedKind::Health, *};
 
     fn is_closed(slot: &ConnectionSlot) -> bool {
         slot.connection().closing().is_cancelled()
@@ -246,13 +266,13 @@ mod tests {
     fn unauthenticated_calls_are_limited_per_connection() {
         let connections = Connections::new(2);
         let [one, other] = [(); 2].map(|()| connections.slot().expect("room"));
-        let mut calls: Vec<UnauthenticatedCall> = (0..MAX_UNAUTHENTICATED_CALLS)
-            .map(|_| one.connection().unauthenticated_call(1).expect("a few"))
+        let mut calls: Vec<UnauthenticatedCall> = (0..Health.max_calls_per_connection())
+            .map(|_| one.connection().unauthenticated_call(Health).expect("a few"))
             .collect();
-        assert!(one.connection().unauthenticated_call(1).is_none());
-        assert!(one.connection().unauthenticated_call(1).is_none(), "a refusal takes no slot");
-        assert!(other.connection().unauthenticated_call(1).is_some());
+        assert!(one.connection().unauthenticated_call(Health).is_none());
+        assert!(one.connection().unauthenticated_call(Health).is_none(), "a refusal takes no slot");
+        assert!(other.connection().unauthenticated_call(Health).is_some());
         calls.pop();
-        assert!(one.connection().unauthenticated_call(1).is_some());
+        assert!(one.connection().unauthenticated_call(Health).is_some());
     }
 }

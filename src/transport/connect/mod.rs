@@ -18,7 +18,7 @@ use std::{
 
 use approval_core::error::Error;
 use approval_engine::auth::permissions::grants_for;
-use approval_runtime::listener::Peer;
+use approval_runtime::{connections::UnauthenticatedKind, listener::Peer};
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use flate2::read::GzDecoder;
 use futures_util::future::{BoxFuture, Either};
@@ -119,7 +119,7 @@ pub(super) async fn respond_unauthenticated(
     call_limits: &CallLimits,
 ) -> http::Response<Body> {
     let peer = request.extensions().get::<Peer>().cloned();
-    match peer.and_then(|peer| peer.connection.unauthenticated_call(1)) {
+    match peer.and_then(|peer| peer.connection.unauthenticated_call(UnauthenticatedKind::Refusal)) {
         Some(call) => {
             bodies::discard(request).await;
             let slot = call_limits.take_unauthenticated(call, REFUSAL_BYTES);

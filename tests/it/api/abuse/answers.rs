@@ -9,7 +9,10 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 use super::{
     assert_others_are_served,
-    peer::{DATA, END_HEADERS, END_STREAM, HEADERS, INITIAL_WINDOW_SIZE, Peer, frame, headers},
+    peer::{
+        DATA, EMPTY_MESSAGE, END_HEADERS, END_STREAM, HEADERS, INITIAL_WINDOW_SIZE, Peer, frame,
+        headers,
+    },
     until,
 };
 use crate::{
@@ -151,6 +154,7 @@ async fn unauthenticated_requests_have_a_small_size_limit() {
 #[tokio::test]
 async fn unauthenticated_calls_are_limited_per_connection() {
     const STREAMS: usize = 16;
+    const REFLECTION_CALLS: usize = 32;
     let (_database, server) = server(LIMITS.write_timeout).await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
     let mut health = HealthClient::new(endpoint.connect().await.expect("connected"));
@@ -165,19 +169,29 @@ async fn unauthenticated_calls_are_limited_per_connection() {
     assert_others_are_served(server.address).await;
     drop(streams);
     let mut peer = Peer::new(server.address, &[]).await;
-    for stream in [1, 3, 5] {
+    for stream in (1..).step_by(2).take(REFLECTION_CALLS + 1) {
         let path = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
         let block = headers(path, None);
         peer.send(&frame(HEADERS, END_HEADERS, stream, &block)).await.expect("sent");
     }
     // The other calls start to get responses.
     let mut ended = async || loop {
-        let answer = peer.read_to(HEADERS).await.expect("the third ends at once");
+        let answer = peer.read_to(HEADERS).await.expect("the last ends at once");
         if answer.flags & END_STREAM != 0 {
             return answer.stream;
         }
     };
-    assert_eq!(ended().await, 5);
+    assert_eq!(ended().await, 65);
+    // Behind a load balancer, health checks share the connection with reflection.
+    let check = frame(HEADERS, END_HEADERS, 67, &headers("/grpc.health.v1.Health/Check", None));
+    peer.send(&[check, frame(DATA, END_STREAM, 67, &EMPTY_MESSAGE)].concat()).await.expect("sent");
+    let answer = loop {
+        let answer = peer.read_to(HEADERS).await.expect("a response");
+        if answer.stream == 67 {
+            break answer;
+        }
+    };
+    assert_eq!(answer.flags & END_STREAM, 0, "an error would end the stream at once");
     let again = async || health.clone().watch(HealthCheckRequest::default()).await.is_ok();
     until("there is room again", again).await;
 }
