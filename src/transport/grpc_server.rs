@@ -31,7 +31,10 @@ use tonic::{
 };
 use tower::ServiceExt;
 
-use super::limits::{Burst, CallLimits};
+use super::{
+    limits::{Burst, CallLimits},
+    write_timeout,
+};
 
 /// The largest headers, in bytes. Most of it is for a JWT.
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
@@ -192,7 +195,7 @@ where
     F::Output: Send + 'static,
 {
     fn execute(&self, call: F) {
-        let mut call = Box::pin(call);
+        let mut call = Box::pin(write_timeout::abortable(call).map(drop));
         // A panic aborts this call, but no others on the connection.
         let finished = AssertUnwindSafe(call.as_mut()).catch_unwind().now_or_never();
         if finished.is_none() {

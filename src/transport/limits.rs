@@ -15,6 +15,7 @@ use approval_runtime::{
     connections::{BusyGuard, ConnectionHandle, UnauthenticatedCall},
     telemetry::metrics::METRICS,
 };
+use futures_util::future::AbortHandle;
 use parking_lot::Mutex;
 
 use super::{
@@ -150,6 +151,7 @@ impl CallLimits {
             released: AtomicBool::new(false),
             held: Mutex::default(),
             unread: OnceLock::new(),
+            task: (kind == CallKind::Stream).then(write_timeout::current_task).flatten(),
             _busy: busy,
             _unauthenticated: unauthenticated,
         })
@@ -181,6 +183,8 @@ pub struct CallSlot {
     /// Memory, in bytes.
     held: Mutex<usize>,
     unread: OnceLock<write_timeout::UnreadResponse>,
+    /// The task that sends a stream.
+    task: Option<AbortHandle>,
     _busy: Option<BusyGuard>,
     _unauthenticated: Option<UnauthenticatedCall>,
 }
@@ -229,7 +233,8 @@ impl CallSlot {
 
     /// Marks the response as complete. From now on, the client must read it in time.
     pub fn complete(&self) {
-        self.unread.get_or_init(|| self.call_limits.unread.add(&self.connection));
+        self.unread
+            .get_or_init(|| self.call_limits.unread.add(&self.connection, self.task.clone()));
     }
 
     /// Frees the slot before the response has been sent.

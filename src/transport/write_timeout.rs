@@ -1,11 +1,33 @@
 //! Closes connections whose client does not read a response in time. Otherwise the transport would
 //! buffer the response indefinitely.
+//!
+//! A subscription is reset first, because a load balancer puts other clients on its connection.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use approval_runtime::connections::ConnectionHandle;
+use futures_util::future::{AbortHandle, Abortable};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
+
+/// How long the transport may keep the bytes of a stream after its task was aborted.
+const RESET_TIMEOUT: Duration = Duration::from_secs(10);
+
+tokio::task_local! {
+    static CALL_TASK: AbortHandle;
+}
+
+/// Lets [`current_task`] abort an HTTP/2 call. That resets its stream, which a response body cannot
+/// do, because hyper does not poll it while the client's window is full.
+pub(super) fn abortable(call: impl Future) -> impl Future {
+    let (task, registration) = AbortHandle::new_pair();
+    CALL_TASK.scope(task, Abortable::new(call, registration))
+}
+
+/// The task of the running call. `None` over HTTP/1.1.
+pub(super) fn current_task() -> Option<AbortHandle> {
+    CALL_TASK.try_with(AbortHandle::clone).ok()
+}
 
 /// The unread responses of a server. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -19,7 +41,16 @@ pub(crate) struct UnreadTracker {
 struct Responses {
     last_id: u64,
     /// By id, so the oldest comes first.
-    due: BTreeMap<u64, (Instant, Arc<ConnectionHandle>)>,
+    unread: BTreeMap<u64, Deadline>,
+    /// Those whose task was aborted, in the same order.
+    aborted: BTreeMap<u64, Deadline>,
+}
+
+#[derive(Debug)]
+struct Deadline {
+    due: Instant,
+    connection: Arc<ConnectionHandle>,
+    task: Option<AbortHandle>,
 }
 
 /// A response that is unread until this is dropped.
@@ -34,41 +65,56 @@ impl UnreadTracker {
         Self { timeout, responses: Arc::default() }
     }
 
-    /// Adds a response that the client must read from now on.
-    pub(crate) fn add(&self, connection: &Arc<ConnectionHandle>) -> UnreadResponse {
+    /// Adds a response that the client must read from now on. If it does not, `task` is aborted
+    /// before the connection is closed.
+    pub(crate) fn add(
+        &self,
+        connection: &Arc<ConnectionHandle>,
+        task: Option<AbortHandle>,
+    ) -> UnreadResponse {
         let mut responses = self.responses.lock();
         responses.last_id += 1;
         let id = responses.last_id;
-        responses.due.insert(id, (Instant::now() + self.timeout, connection.clone()));
+        let due = Instant::now() + self.timeout;
+        responses.unread.insert(id, Deadline { due, connection: connection.clone(), task });
         UnreadResponse { unread: self.clone(), id }
     }
 
     /// Closes overdue connections until it is dropped.
     pub(crate) async fn close_overdue(self) {
         loop {
-            // Later responses are due later.
-            let next = self.close_due().unwrap_or_else(|| Instant::now() + self.timeout);
-            sleep_until(next).await;
+            sleep_until(self.close_due()).await;
         }
     }
 
-    /// Returns when the next response is due.
-    fn close_due(&self) -> Option<Instant> {
-        let mut responses = self.responses.lock();
-        while let Some(oldest) = responses.due.first_entry() {
-            if oldest.get().0 > Instant::now() {
-                return Some(oldest.get().0);
+    /// Returns when the next response can be due.
+    fn close_due(&self) -> Instant {
+        let now = Instant::now();
+        let Responses { unread, aborted, .. } = &mut *self.responses.lock();
+        while let Some((id, overdue)) = pop_due(unread, now).or_else(|| pop_due(aborted, now)) {
+            if let Some(task) = overdue.task {
+                tracing::info!("reset a stream whose client did not read it");
+                task.abort();
+                aborted.insert(id, Deadline { due: now + RESET_TIMEOUT, task: None, ..overdue });
+            } else {
+                tracing::info!("closed a connection whose client did not read a response");
+                overdue.connection.close();
             }
-            tracing::info!("closed a connection whose client did not read a response");
-            oldest.remove().1.close();
         }
-        None
+        let oldest = [unread, aborted].into_iter().filter_map(|all| Some(all.values().next()?.due));
+        oldest.fold(now + self.timeout, Instant::min)
     }
+}
+
+fn pop_due(responses: &mut BTreeMap<u64, Deadline>, now: Instant) -> Option<(u64, Deadline)> {
+    Some(responses.first_entry().filter(|oldest| oldest.get().due <= now)?.remove_entry())
 }
 
 impl Drop for UnreadResponse {
     fn drop(&mut self) {
-        self.unread.responses.lock().due.remove(&self.id);
+        let mut responses = self.unread.responses.lock();
+        responses.unread.remove(&self.id);
+        responses.aborted.remove(&self.id);
     }
 }
 
@@ -89,10 +135,10 @@ mod tests {
             closing.close_overdue().await;
         }));
         tokio::time::sleep(LIMIT / 2).await;
-        let forgotten = unread.add(stalls.connection());
+        let forgotten = unread.add(stalls.connection(), None);
         tokio::time::sleep(LIMIT / 2).await;
-        let read = unread.add(reads.connection());
-        let _later = unread.add(stalls.connection());
+        let read = unread.add(reads.connection(), None);
+        let _later = unread.add(stalls.connection(), None);
         tokio::time::sleep(LIMIT / 2 - Duration::from_millis(1)).await;
         assert!(!stalls.connection().closing().is_cancelled());
         tokio::time::sleep(Duration::from_millis(2)).await;
@@ -100,6 +146,26 @@ mod tests {
         drop((read, forgotten));
         tokio::time::sleep(LIMIT).await;
         assert!(!reads.connection().closing().is_cancelled());
-        assert!(unread.responses.lock().due.is_empty());
+        assert!(unread.responses.lock().unread.is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connection_is_closed_only_if_an_aborted_stream_keeps_its_bytes() {
+        let connections = Connections::new(2);
+        let [frees, keeps] = [(); 2].map(|()| connections.slot().unwrap());
+        let is_closed = || [&frees, &keeps].map(|slot| slot.connection().closing().is_cancelled());
+        let unread = UnreadTracker::new(Duration::from_secs(60));
+        let (task, _) = AbortHandle::new_pair();
+        let [freed, _kept] =
+            [&frees, &keeps].map(|slot| unread.add(slot.connection(), Some(task.clone())));
+        sleep_until(unread.close_due()).await;
+        assert!(!task.is_aborted());
+        let next = unread.close_due();
+        assert!(task.is_aborted());
+        assert_eq!((is_closed(), next), ([false, false], Instant::now() + RESET_TIMEOUT));
+        drop(freed);
+        sleep_until(next).await;
+        unread.close_due();
+        assert_eq!(is_closed(), [false, true]);
     }
 }

@@ -29,7 +29,7 @@ const CHANNEL_CAPACITY: usize = 16;
 
 /// The messages of a subscription, followed by the error that closes it. The client has
 /// `write_timeout` to read each message. After an error it has the same time again to read the
-/// rest, and then the connection is closed.
+/// rest, and then its stream is reset.
 pub(crate) fn stream(
     watch: Watch,
     slot: Arc<CallSlot>,

@@ -1,6 +1,6 @@
 //! Clients that don't read their responses.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest};
 use approval_service::transport::limits::Limits;
@@ -10,8 +10,8 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use super::{
     assert_others_are_served,
     peer::{
-        DATA, EMPTY_MESSAGE, END_HEADERS, END_STREAM, HEADERS, INITIAL_WINDOW_SIZE, Peer, frame,
-        headers,
+        CANCEL, DATA, EMPTY_MESSAGE, END_HEADERS, END_STREAM, HEADERS, INITIAL_WINDOW_SIZE, Peer,
+        RST_STREAM, WINDOW_UPDATE, frame, headers,
     },
     until,
 };
@@ -90,21 +90,27 @@ async fn connection_with_unread_responses_is_closed() {
     until("places are free", async || list(&server.caller("viewer").await).await.is_ok()).await;
 }
 
-/// The server also frees what remains of a closed stream that nobody reads.
+/// Behind a load balancer, the streams of different clients share a connection.
 #[tokio::test]
 #[ignore = "slow"]
-async fn connection_with_an_unread_closed_stream_is_closed() {
+async fn stalled_subscriber_is_reset_and_its_connection_stays_open() {
     let (_database, server) = server(Duration::from_secs(1)).await;
-    record(&server).await;
-    let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, 0)]).await;
+    let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, 1)]).await;
     peer.call(1, "WatchApprovals", "viewer").await;
-    peer.read_to(HEADERS).await.expect("the beginning of the stream");
+    peer.read_to(DATA).await.expect("the beginning of the stream");
     // Exceed the stream's read-ahead buffer.
     let backend = server.caller("backend").await;
     for number in 0..40 {
         backend.require(&format!("w{number}"), "delete_workspace").await;
     }
-    peer.read_to_the_end().await;
+    assert_eq!(peer.read_to(RST_STREAM).await.expect("a reset").code(), CANCEL);
+    // The second bookmark comes after the time for which a reset stream may keep its bytes.
+    peer.call(3, "WatchApprovals", "viewer").await;
+    peer.send(&frame(WINDOW_UPDATE, 0, 3, &10_000_u32.to_be_bytes())).await.expect("sent");
+    let start = Instant::now();
+    while start.elapsed() < Duration::from_secs(12) {
+        peer.read_to(DATA).await.expect("the connection stays open");
+    }
 }
 
 /// A stream that is read lives on however short the write timeout is.
