@@ -29,6 +29,10 @@ type Config struct {
 	Token TokenSource
 	// TLS verifies the servers and identifies the client. Default: the operating system's root CAs.
 	TLS *tls.Config
+	// CAFile, CertificateFile and KeyFile are in PEM, and override those parts of TLS. They are read
+	// for each new connection: to renew a certificate, replace its files. While they are invalid or
+	// don't match, the last valid ones apply.
+	CAFile, CertificateFile, KeyFile string
 	// AllowPlaintext allows endpoints without TLS on other hosts, for a service mesh that encrypts the
 	// connection.
 	AllowPlaintext bool
@@ -49,6 +53,8 @@ func (c *Config) check() error {
 		return errors.New("Endpoints: at least one server is required")
 	case c.Token != nil && c.TokenFile != "":
 		return errors.New("set either Token or TokenFile")
+	case (c.CertificateFile == "") != (c.KeyFile == ""):
+		return errors.New("set both CertificateFile and KeyFile")
 	case c.Deadline < 0 || c.Deadline > time.Hour:
 		return errors.New("Deadline: must be at most an hour")
 	case c.Wait < 0 || c.Wait >= c.Deadline || c.Wait > time.Minute:
@@ -58,7 +64,7 @@ func (c *Config) check() error {
 }
 
 // connect returns a lazy connection to one endpoint.
-func (c *Config) connect(endpoint string) (*grpc.ClientConn, error) {
+func (c *Config) connect(endpoint string, secure credentials.TransportCredentials) (*grpc.ClientConn, error) {
 	at, err := url.Parse(endpoint)
 	if err != nil || at.Hostname() == "" || strings.Trim(at.Path, "/") != "" || at.Scheme != "https" && at.Scheme != "http" {
 		return nil, fmt.Errorf("%s: must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine", endpoint)
@@ -67,9 +73,9 @@ func (c *Config) connect(endpoint string) (*grpc.ClientConn, error) {
 	transport := insecure.NewCredentials()
 	switch {
 	case at.Scheme == "https":
-		transport = credentials.NewTLS(c.TLS)
+		transport = secure
 		port = cmp.Or(port, "443")
-	case c.TLS != nil:
+	case c.hasTLS():
 		return nil, fmt.Errorf("%s: is not an https URL", endpoint)
 	case !c.AllowPlaintext && !isLoopback(host):
 		return nil, fmt.Errorf("%s: is a remote address without TLS; use https, or set AllowPlaintext", endpoint)

@@ -34,6 +34,7 @@ var isName = regexp.MustCompile("^[A-Za-z0-9_-]*$")
 // servers are the servers of one authority.
 type servers struct {
 	config      Config
+	tls         *reloadingTLS
 	connections []*grpc.ClientConn
 	// preferred is the server that answered last.
 	preferred *atomic.Int64
@@ -44,7 +45,11 @@ func newServers(config Config) (*servers, error) {
 	if err := config.check(); err != nil {
 		return nil, err
 	}
-	s := &servers{config: config, preferred: new(atomic.Int64), lifetime: newLifetime(nil)}
+	tls, err := newReloadingTLS(config)
+	if err != nil {
+		return nil, err
+	}
+	s := &servers{config: config, tls: tls, preferred: new(atomic.Int64), lifetime: newLifetime(nil)}
 	if config.TokenFile != "" {
 		token, err := fileToken(config.TokenFile)
 		if err != nil {
@@ -53,7 +58,7 @@ func newServers(config Config) (*servers, error) {
 		s.config.Token = token
 	}
 	for _, endpoint := range config.Endpoints {
-		connection, err := config.connect(endpoint)
+		connection, err := config.connect(endpoint, tls)
 		if err != nil {
 			s.close()
 			return nil, err

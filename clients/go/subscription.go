@@ -150,7 +150,7 @@ func (s *Subscription) open(ctx context.Context) error {
 		return status.Error(codes.Unauthenticated, err.Error())
 	}
 	endpoints := s.servers.config.Endpoints
-	connection, err := s.servers.config.connect(endpoints[s.attempts%len(endpoints)])
+	connection, err := s.servers.config.connect(endpoints[s.attempts%len(endpoints)], s.servers.tls)
 	if err != nil {
 		return err
 	}

@@ -3,7 +3,7 @@
 use std::{
     fs,
     os::unix::fs::MetadataExt,
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::{Duration, Instant},
 };
 
@@ -143,7 +143,7 @@ impl ConnectionArgs {
             gate = gate.allow_plaintext();
         }
         if let Some(ca) = self.ca {
-            gate = gate.ca_certificates(read(&ca)?);
+            gate = gate.ca_file(ca);
         }
         let token = match (&self.cert, self.token_file, environment::token()) {
             // A token from the environment may belong to another deployment.
@@ -159,7 +159,7 @@ impl ConnectionArgs {
             gate = gate.token(token);
         }
         if let (Some(certificate), Some(key)) = (self.cert, self.key) {
-            gate = gate.identity(read(&certificate)?, read(&key)?);
+            gate = gate.identity_files(certificate, key);
         }
         let gate = gate.connect().await.map_err(|error| {
             // The gate's error names a method of its builder, not the option.
@@ -199,11 +199,6 @@ async fn open(file: PathBuf) -> Result<Token, CommandFailure> {
 /// Whether a file's mode lets other users read or write it.
 fn is_open_to_others(mode: u32) -> bool {
     mode & 0o006 != 0
-}
-
-fn read(file: &Path) -> Result<Vec<u8>, CommandFailure> {
-    fs::read(file)
-        .map_err(|error| CommandFailure::new(Exit::Usage, format!("{}: {error}", file.display())))
 }
 
 /// Returns the approval of a response, which must have one.

@@ -3,12 +3,15 @@
 use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use http::{Uri, uri::InvalidUri};
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
+use rustls::pki_types::ServerName;
+use tonic::transport::Endpoint;
 
-use super::{ConfigError, Gate, servers::Servers, token::Token};
-
-/// The connection timeout, including the TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+use super::{
+    ConfigError, Gate,
+    servers::{Server, Servers},
+    tls::{CONNECT_TIMEOUT, Connector, Pem, Tls, TlsSettings},
+    token::Token,
+};
 
 /// The time without data after which a connection is pinged, and the time to answer the ping. Idle
 /// connections are pinged too, so that the next call does not hit a dead one.
@@ -34,8 +37,7 @@ pub struct Builder {
     endpoints: Vec<String>,
     token_file: Option<PathBuf>,
     token: Option<Token>,
-    ca_certificates: Option<Certificate>,
-    identity: Option<Identity>,
+    tls: TlsSettings,
     server_name: Option<String>,
     allow_plaintext: bool,
     deadline: Duration,
@@ -48,8 +50,7 @@ impl Builder {
             endpoints: vec![endpoint],
             token_file: None,
             token: None,
-            ca_certificates: None,
-            identity: None,
+            tls: TlsSettings::default(),
             server_name: None,
             allow_plaintext: false,
             deadline: Duration::from_secs(10),
@@ -79,13 +80,27 @@ impl Builder {
     /// The CA certificates that verify the server, in PEM. Default: the operating
     /// system's.
     pub fn ca_certificates(mut self, pem: impl AsRef<[u8]>) -> Self {
-        self.ca_certificates = Some(Certificate::from_pem(pem));
+        self.tls.ca_certificates = Some(Pem::Fixed(pem.as_ref().to_vec()));
+        self
+    }
+
+    /// Like [`Self::ca_certificates`], from a file that is read for each new connection.
+    pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.tls.ca_certificates = Some(Pem::File(path.into()));
         self
     }
 
     /// A client certificate with its chain, and its key, in PEM.
     pub fn identity(mut self, chain: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
-        self.identity = Some(Identity::from_pem(chain, key));
+        self.tls.identity =
+            Some((Pem::Fixed(chain.as_ref().to_vec()), Pem::Fixed(key.as_ref().to_vec())));
+        self
+    }
+
+    /// Like [`Self::identity`], from files that are read for each new connection. To renew the
+    /// certificate, replace them. While they are invalid or don't match, the last valid ones apply.
+    pub fn identity_files(mut self, chain: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        self.tls.identity = Some((Pem::File(chain.into()), Pem::File(key.into())));
         self
     }
 
@@ -119,7 +134,7 @@ impl Builder {
     ///
     /// # Errors
     ///
-    /// Fails if a setting is invalid or the file holds no token.
+    /// Fails if a setting is invalid, or a file is unreadable or invalid.
     pub async fn connect(self) -> Result<Gate, ConfigError> {
         if self.deadline > MAX_DEADLINE {
             return Err(ConfigError("deadline: must be at most an hour".into()));
@@ -132,69 +147,72 @@ impl Builder {
         let endpoints: Result<Vec<_>, _> =
             self.endpoints.iter().map(|url| self.build_endpoint(url)).collect();
         let endpoints = endpoints?;
+        let tls = if endpoints.iter().any(|(_, name)| name.is_some()) {
+            Some(Tls::new(self.tls).await?)
+        } else {
+            None
+        };
+        let servers = self.endpoints.into_iter().zip(endpoints).map(|(url, (endpoint, name))| {
+            let connector =
+                tls.clone().zip(name).map(|(tls, server_name)| Connector { tls, server_name });
+            Server { url, endpoint, connector }
+        });
+        let servers = servers.collect();
         let token = match self.token_file {
             Some(path) => {
                 Some(Token::open(path).await.map_err(|error| ConfigError(error.to_string()))?)
             }
             None => self.token,
         };
-        let servers = Arc::new(Servers::new(endpoints, token, self.deadline, self.wait));
+        let servers = Arc::new(Servers::new(servers, token, self.deadline, self.wait));
         Ok(Gate { servers, fake: None })
     }
 
-    fn build_endpoint(&self, url: &str) -> Result<Endpoint, ConfigError> {
+    /// The endpoint of a URL, and the name in the server's certificate if it has TLS.
+    fn build_endpoint(
+        &self,
+        url: &str,
+    ) -> Result<(Endpoint, Option<ServerName<'static>>), ConfigError> {
         let config_error = |why: &str| ConfigError(format!("{url}: {why}"));
         let invalid = |_| config_error(EXPECTED_URL);
         let uri: Uri = url.parse().map_err(invalid)?;
         let endpoint = Endpoint::from(address(&uri).map_err(invalid)?)
             .origin(uri.clone())
-            .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         match (uri.scheme_str(), uri.host()) {
-            (Some("https"), Some(_)) => {}
-            (Some("http"), Some(host)) if self.allow_plaintext || is_loopback(host) => {
-                let tls = self.ca_certificates.is_some() || self.identity.is_some();
-                return if tls { Err(config_error("is not an https URL")) } else { Ok(endpoint) };
+            (Some("https"), Some(host)) => {
+                let name = self.server_name.as_deref().unwrap_or(host).trim_matches(['[', ']']);
+                let name = ServerName::try_from(name.to_owned());
+                Ok((
+                    endpoint,
+                    Some(name.map_err(|_| config_error("the server's name is invalid"))?),
+                ))
             }
-            (Some("http"), Some(_)) => {
-                return Err(config_error(
-                    "is a remote address without TLS; use https, or set allow_plaintext",
-                ));
+            (Some("http"), Some(host)) if !self.allow_plaintext && !is_loopback(host) => Err(
+                config_error("is a remote address without TLS; use https, or set allow_plaintext"),
+            ),
+            (Some("http"), Some(_)) if self.tls.is_set() => {
+                Err(config_error("is not an https URL"))
             }
-            _ => return Err(config_error(EXPECTED_URL)),
+            (Some("http"), Some(_)) => Ok((endpoint.connect_timeout(CONNECT_TIMEOUT), None)),
+            _ => Err(config_error(EXPECTED_URL)),
         }
-        let mut tls = ClientTlsConfig::new().timeout(CONNECT_TIMEOUT);
-        tls = match &self.ca_certificates {
-            Some(ca_certificates) => tls.ca_certificate(ca_certificates.clone()),
-            None => tls.with_native_roots(),
-        };
-        if let Some(identity) = &self.identity {
-            tls = tls.identity(identity.clone());
-        }
-        if let Some(name) = self.server_name.as_deref().or(uri.host()) {
-            tls = tls.domain_name(name.trim_matches(['[', ']']));
-        }
-        endpoint.tls_config(tls).map_err(|error| {
-            let source = std::error::Error::source(&error);
-            config_error(&source.map_or_else(|| error.to_string(), ToString::to_string))
-        })
     }
 }
 
-/// The address of a URL. `localhost` becomes 127.0.0.1: many systems try `::1` first, where another
-/// user of the machine could listen.
+/// The TCP address of a URL. Its scheme is always `http`, or tonic would add its own TLS.
+///
+/// `localhost` becomes 127.0.0.1: many systems try `::1` first, where another user of the machine
+/// could listen.
 fn address(url: &Uri) -> Result<Uri, InvalidUri> {
-    match (url.scheme_str(), url.host()) {
-        (Some(scheme), Some(host)) if host.eq_ignore_ascii_case("localhost") => {
-            let port = url.port().map_or_else(String::new, |port| format!(":{port}"));
-            format!("{scheme}://127.0.0.1{port}").parse()
-        }
-        _ => Ok(url.clone()),
-    }
+    let host = url.host().unwrap_or_default();
+    let host = if host.eq_ignore_ascii_case("localhost") { "127.0.0.1" } else { host };
+    let default_port = if url.scheme_str() == Some("https") { 443 } else { 80 };
+    format!("http://{host}:{}", url.port_u16().unwrap_or(default_port)).parse()
 }
 
 /// Whether a URL's host is this machine: `localhost` or a loopback address.
@@ -219,11 +237,11 @@ mod tests {
     fn localhost_resolves_to_ipv4_loopback_only() {
         for (url, expected) in [
             ("http://localhost:50051", "http://127.0.0.1:50051/"),
-            ("https://LocalHost", "https://127.0.0.1/"),
+            ("https://LocalHost", "http://127.0.0.1:443/"),
             ("http://[::1]:50051", "http://[::1]:50051/"),
-            ("https://localhost.example.com:1", "https://localhost.example.com:1/"),
+            ("https://localhost.example.com:1", "http://localhost.example.com:1/"),
         ] {
-            let connected = Gate::builder(url).build_endpoint(url).expect("good");
+            let (connected, _) = Gate::builder(url).build_endpoint(url).expect("good");
             assert_eq!(connected.uri().to_string(), expected);
         }
     }
@@ -240,6 +258,8 @@ mod tests {
             Gate::builder("https://a:1").endpoint("http://b:1"),
             Gate::builder("http://127.0.0.1:1").ca_certificates("no PEM"),
             Gate::builder("https://a:1").identity("no PEM", "no PEM"),
+            Gate::builder("https://a:1").identity_files("/nowhere/chain", "/nowhere/key"),
+            Gate::builder("https://a:1").ca_file("/dev/null"),
             Gate::builder("https://a:1").token_file("/nowhere/token"),
             Gate::builder("https://a:1").wait(seconds(10)),
             Gate::builder("https://a:1").wait(seconds(61)).deadline(seconds(90)),

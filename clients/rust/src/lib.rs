@@ -69,6 +69,7 @@ mod secret;
 mod servers;
 pub mod subscribe;
 pub mod testing;
+mod tls;
 mod token;
 mod workspaces;
 

@@ -22,6 +22,7 @@ use tonic_types::StatusExt;
 
 use super::{
     Error, reason,
+    tls::Connector,
     token::{Credential, Token},
 };
 use crate::proto::{NAMESPACE_KEY, Namespaced};
@@ -32,7 +33,7 @@ const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The servers of one authority.
 #[derive(Clone)]
 pub struct Servers {
-    endpoints: Arc<[Endpoint]>,
+    endpoints: Arc<[Server]>,
     channels: Vec<Channel>,
     /// The server that answered last.
     preferred: Arc<AtomicUsize>,
@@ -53,8 +54,20 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Cancell
     }
 }
 
-fn connect(endpoint: &Endpoint, closed: &CancellationToken) -> Channel {
-    endpoint.clone().executor(CancellableExecutor(closed.clone())).connect_lazy()
+/// How to connect to one server.
+pub(super) struct Server {
+    pub(super) url: String,
+    pub(super) endpoint: Endpoint,
+    /// `None` without TLS.
+    pub(super) connector: Option<Connector>,
+}
+
+fn connect(server: &Server, closed: &CancellationToken) -> Channel {
+    let endpoint = server.endpoint.clone().executor(CancellableExecutor(closed.clone()));
+    match &server.connector {
+        Some(connector) => endpoint.connect_with_connector_lazy(connector.clone()),
+        None => endpoint.connect_lazy(),
+    }
 }
 
 fn gate_closed() -> Status {
@@ -63,7 +76,7 @@ fn gate_closed() -> Status {
 
 impl Servers {
     pub(super) fn new(
-        endpoints: Vec<Endpoint>,
+        endpoints: Vec<Server>,
         token: Option<Token>,
         deadline: Duration,
         wait: Duration,
@@ -258,8 +271,7 @@ impl Servers {
 
 impl fmt::Debug for Servers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let urls = self.endpoints.iter().map(|endpoint| endpoint.uri().to_string());
-        f.debug_list().entries(urls).finish()
+        f.debug_list().entries(self.endpoints.iter().map(|server| &server.url)).finish()
     }
 }
 

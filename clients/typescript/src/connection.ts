@@ -25,14 +25,14 @@ const IDLE_TIMEOUT_MS = 15 * 60_000;
  * only the calls that it affects.
  */
 export class SessionManager {
-  readonly #tls: ConnectionOptions;
+  readonly #tls: () => ConnectionOptions;
   /** The current session, and earlier ones that are finishing their calls after a GOAWAY. */
   #sessions: Session[] = [];
   #isClosed = false;
 
   constructor(
     readonly authority: string,
-    tls: ConnectionOptions,
+    tls: () => ConnectionOptions,
   ) {
     this.#tls = tls;
   }
@@ -41,7 +41,7 @@ export class SessionManager {
     if (this.#isClosed) throw new ConnectError("the connection is closed", Code.Canceled);
     let session = this.#sessions.at(-1);
     if (!session?.isUsable) {
-      session = new Session(new URL(this.authority), this.#tls);
+      session = new Session(new URL(this.authority), this.#tls());
       this.#sessions = [...this.#sessions.filter(({ isDestroyed }) => !isDestroyed), session];
     }
     return session.request({ ...headers, ":method": method, ":path": path });

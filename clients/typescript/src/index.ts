@@ -22,4 +22,5 @@ export { type DecideOptions, ROOT, type ShownApproval, type WorkspaceInput } fro
 export { type Secret, secretDigest } from "./secret.js";
 export type { GateOptions } from "./servers.js";
 export { Subscription, SubscriptionError, type SubscriptionItem } from "./subscription.js";
+export type { TlsFiles } from "./tls.js";
 export type { Token } from "./token.js";

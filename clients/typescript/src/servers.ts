@@ -12,6 +12,7 @@ import { SessionManager } from "./connection.js";
 import { Closed, InvalidOperation, Refused, Unauthenticated, Unavailable } from "./errors.js";
 import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
 import { ApprovalService, WorkspaceService } from "./proto.js";
+import { reloadingTls, type TlsFiles } from "./tls.js";
 import { credential, type Token } from "./token.js";
 
 /** The shortest timeout of an attempt in milliseconds, unless the deadline is nearer. */
@@ -27,6 +28,8 @@ export interface GateOptions {
   readonly token?: Token;
   /** How to verify the servers and identify the client: `ca`, `cert`, `key` and `servername`. */
   readonly tls?: ConnectionOptions;
+  /** Reads `ca`, `cert` and `key` from files instead, so that they can be renewed. */
+  readonly tlsFiles?: TlsFiles;
   /** Allows URLs without TLS to other hosts, for a service mesh that encrypts the connection. */
   readonly allowPlaintext?: boolean;
   /** The maximum duration of a call in seconds, including retries. Default: 10. */
@@ -50,20 +53,20 @@ export class Servers {
   readonly wait: number;
   readonly #urls: string[];
   readonly #connections: Connection[];
-  readonly #tls: ConnectionOptions;
+  readonly #tls: () => ConnectionOptions;
   readonly #deadline: number;
   /** The server that answered last. */
   #preferred = 0;
 
   constructor(urls: string | readonly string[], options: GateOptions) {
-    const { tls, allowPlaintext = false, deadline = 10, wait = 0 } = options;
+    const { tls, tlsFiles, allowPlaintext = false, deadline = 10, wait = 0 } = options;
     if (!(deadline > 0 && deadline <= 3600)) throw new TypeError("deadline: must be at most an hour");
     if (!(wait >= 0 && wait < deadline && wait <= 60)) {
       throw new TypeError("wait: must be less than the deadline, and at most 60 s");
     }
-    this.#urls = [urls].flat().map((url) => validateUrl(url, tls !== undefined, allowPlaintext));
+    this.#urls = [urls].flat().map((url) => validateUrl(url, (tls ?? tlsFiles) !== undefined, allowPlaintext));
     if (this.#urls.length === 0) throw new TypeError("at least one server is required");
-    this.#tls = tls ?? {};
+    this.#tls = reloadingTls(tls ?? {}, tlsFiles ?? {});
     this.#deadline = deadline * 1000;
     this.wait = wait * 1000;
     this.#connections = this.#urls.map((_, server) => this.connect(server));

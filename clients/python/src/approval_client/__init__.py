@@ -18,8 +18,8 @@ from .listing import AsyncListing, Listing
 from .operation import NOBODY, Nobody, Operation
 from .requests import ROOT, Decision, OperationResult, Root, ShownApproval
 from .secret import secret_digest
-from .servers import Tls
 from .subscription import AsyncSubscription, Message, Subscription, SubscriptionError
+from .tls import Tls
 
 __all__ = [
     "NOBODY",

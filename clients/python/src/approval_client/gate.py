@@ -19,12 +19,14 @@ from google.protobuf.message import Message
 from . import proto, tokens
 from .answer import check_operation, validate_response
 from .async_methods import AsyncMethods
+from .channels import Channels
 from .errors import ApprovalError, Closed, InvalidOperation
 from .methods import Methods
 from .operation import Operation, approval_request_for, request_for
 from .requests import RESULTS, OperationResult
-from .servers import METHODS, Attempts, Servers, Tls
+from .servers import METHODS, Attempts, Servers
 from .subscription import AsyncSubscription, Subscription, close_channel
+from .tls import Tls
 
 log = logging.getLogger(__package__)
 
@@ -62,7 +64,7 @@ class _Gate:
         elif token_file is not None:
             token = tokens.TokenFile(token_file)
         self._servers = Servers(urls, token, tls=tls, allow_plaintext=allow_plaintext, deadline=deadline, wait=wait)
-        self._channels: dict[asyncio.AbstractEventLoop | None, dict[int, Any]] = {}
+        self._channels: dict[asyncio.AbstractEventLoop | None, Channels] = {}
         self._subscriptions: WeakSet[Any] = WeakSet()
         # The gates that this one was made from, and the `closed` events of those made from it.
         self._origins: tuple[_Gate, ...] = ()
@@ -95,11 +97,14 @@ class _Gate:
             if loop not in self._channels:
                 for closed in [other for other in tuple(self._channels) if other and other.is_closed()]:
                     self._channels.pop(closed, None)
-            channels = self._channels.setdefault(loop, {})
-            if server not in channels:
-                channels[server] = self._servers.channel(api, server)
+            channel = self._channels.setdefault(loop, Channels(api)).get(self._servers, server)
             path, response = METHODS[request.DESCRIPTOR.full_name]
-            return channels[server].unary_unary(path, type(request).SerializeToString, response.FromString)
+            return channel.unary_unary(path, type(request).SerializeToString, response.FromString)
+
+    def _take_unused_channels(self, loop: asyncio.AbstractEventLoop | None = None) -> list[Any]:
+        with self._lock:
+            channels = self._channels.get(loop)
+            return channels.take_unused() if channels else []
 
     def _track(self, subscription: Subscription | AsyncSubscription) -> None:
         with self._lock:
@@ -286,6 +291,8 @@ class Gate(_Gate, Methods):
         return subscription
 
     def _call(self, request: Message, wait: float) -> Any:
+        for channel in self._take_unused_channels():
+            channel.close()
         attempts = Attempts(self._servers, wait)
         while True:
             try:
@@ -311,7 +318,7 @@ class Gate(_Gate, Methods):
             subscription.close()
         if self._origins:
             return
-        for channel in self._channels.pop(None, {}).values():
+        for channel in self._channels.pop(None, Channels(grpc)).all():
             channel.close()
 
 
@@ -352,6 +359,8 @@ class AsyncGate(_Gate, AsyncMethods):
         return subscription
 
     async def _call(self, request: Message, wait: float) -> Any:
+        for channel in self._take_unused_channels(asyncio.get_running_loop()):
+            await channel.close()
         attempts = Attempts(self._servers, wait)
         while True:
             try:
@@ -372,5 +381,5 @@ class AsyncGate(_Gate, AsyncMethods):
             return
         while self._channels:
             loop, channels = self._channels.popitem()
-            for channel in channels.values():
+            for channel in channels.all():
                 await close_channel(channel, loop)

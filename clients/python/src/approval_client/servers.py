@@ -18,6 +18,7 @@ from google.rpc import error_details_pb2, status_pb2
 from . import proto, tokens
 from .errors import Closed, InvalidOperation, Refused, Unauthenticated, Unavailable
 from .proto import approval_service_pb2, workspaces_pb2
+from .tls import ReloadingTls, Tls
 
 TEMPORARY_CODES = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 SERVER_FAILURE_CODES = {grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN, grpc.StatusCode.DATA_LOSS}
@@ -53,20 +54,6 @@ METHODS = {
 """The method path and the response type for each request type."""
 
 
-@dataclass(frozen=True, kw_only=True)
-class Tls:
-    """How to verify the server and to identify the client. All are PEM."""
-
-    ca_certificates: bytes | None = None
-    """The CA certificates that verify the server. Default: those that gRPC ships with."""
-    certificate: bytes | None = None
-    """The client's certificate with its chain."""
-    key: bytes | None = None
-    """The key of the client's certificate."""
-    server_name: str | None = None
-    """The name in the server's certificate. Default: the URL's host."""
-
-
 @dataclass
 class _Preferred:
     """The server that answered last. Gates that differ only in their token share it."""
@@ -96,7 +83,7 @@ class Servers:
             raise ValueError("at least one server is required")
         self.addresses = [_address(url, tls, allow_plaintext) for url in urls]
         self.token = token
-        self.tls, self.deadline, self.wait = tls or Tls(), deadline, wait
+        self.tls, self.deadline, self.wait = ReloadingTls(tls or Tls()), deadline, wait
         self.preferred = _Preferred()
         self.closed = threading.Event()
 
@@ -104,13 +91,12 @@ class Servers:
         if self.closed.is_set():
             raise Unavailable("the gate is closed")
 
-    def channel(self, api: Any, server: int) -> Any:
+    def channel(self, api: Any, server: int, tls: Tls) -> Any:
         """A lazy `grpc` or `grpc.aio` channel to one of the servers, in rotation."""
         secure, address = self.addresses[server % len(self.addresses)]
         if not secure:
             # gRPC sends even loopback calls to `http_proxy`, which could read the token.
             return api.insecure_channel(address, [*CHANNEL_OPTIONS, ("grpc.enable_http_proxy", 0)])
-        tls = self.tls
         name = [("grpc.ssl_target_name_override", tls.server_name)] if tls.server_name else []
         credentials = grpc.ssl_channel_credentials(tls.ca_certificates, tls.key, tls.certificate)
         return api.secure_channel(address, credentials, [*CHANNEL_OPTIONS, *name])

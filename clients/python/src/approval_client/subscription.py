@@ -69,7 +69,7 @@ class _Subscription:
         """A new connection to the next server, and the stream on it, with a fresh token."""
         self._was_accepted = False
         metadata = self._servers.metadata(self._request)
-        channel = self._servers.channel(api, self._attempts)
+        channel = self._servers.channel(api, self._attempts, self._servers.tls())
         self._attempts += 1
         self.snapshot_count += self._request.start == proto.WATCH_START_PENDING
         path, response = METHODS[self._request.DESCRIPTOR.full_name]

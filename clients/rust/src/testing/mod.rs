@@ -14,7 +14,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 use crate::{
     Gate,
     proto::{Approval, DecideRequest, Decision},
-    servers::Servers,
+    servers::{Server, Servers},
 };
 
 mod approvals;
@@ -35,7 +35,9 @@ impl FakeGate {
     ///
     /// Outside a Tokio runtime.
     pub fn gate(&self) -> Gate {
-        let nowhere = vec![Endpoint::from_static("http://127.0.0.1:0")];
+        let url = "http://127.0.0.1:0";
+        let endpoint = Endpoint::from_static(url);
+        let nowhere = vec![Server { url: url.to_owned(), endpoint, connector: None }];
         let servers = Servers::new(nowhere, None, Duration::ZERO, Duration::ZERO);
         Gate { servers: Arc::new(servers), fake: Some(self.0.clone()) }
     }

@@ -1,0 +1,68 @@
+// The certificates of a gate, and their renewal.
+
+import { createPrivateKey, X509Certificate } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { type ConnectionOptions, createSecureContext } from "node:tls";
+
+/**
+ * The paths of PEM files. They are read for each new connection: to renew a certificate, replace
+ * its files. While they are invalid or don't match, the last valid ones apply.
+ */
+export interface TlsFiles {
+  /** The CA certificates that verify the servers. */
+  readonly ca?: string;
+  /** The client's certificate with its chain. */
+  readonly cert?: string;
+  /** The key of the client's certificate. */
+  readonly key?: string;
+}
+
+/** Returns the options of the next connection. Throws if the files are invalid now. */
+export function reloadingTls(options: ConnectionOptions, files: TlsFiles): () => ConnectionOptions {
+  if ((files.cert === undefined) !== (files.key === undefined)) throw new TypeError("tlsFiles: set both cert and key");
+  let lastValid = load(options, files);
+  return () => {
+    try {
+      lastValid = load(options, files);
+    } catch (error) {
+      // A renewal replaces the files one by one, so they may not match.
+      process.emitWarning(`keeping the previous certificates: ${(error as Error).message}`);
+    }
+    return lastValid;
+  };
+}
+
+function load(options: ConnectionOptions, files: TlsFiles): ConnectionOptions {
+  const loaded = { ...options };
+  if (files.ca !== undefined) loaded.ca = readCertificates(files.ca);
+  if (files.cert !== undefined && files.key !== undefined) {
+    const cert = readCertificates(files.cert);
+    const key = readFileSync(files.key);
+    if (!isPair(cert, key, options.passphrase)) {
+      throw new TypeError(`${files.cert} and ${files.key}: not a matching pair in PEM`);
+    }
+    Object.assign(loaded, { cert, key });
+  }
+  return loaded;
+}
+
+function readCertificates(file: string): Buffer {
+  const pem = readFileSync(file);
+  try {
+    // Node.js would accept any text as `ca`, and then trust nobody.
+    new X509Certificate(pem);
+  } catch (cause) {
+    throw new TypeError(`${file}: expected certificates in PEM`, { cause });
+  }
+  return pem;
+}
+
+function isPair(cert: Buffer, key: Buffer, passphrase = ""): boolean {
+  try {
+    // This reads the whole chain, but accepts any key of another algorithm than the certificate's.
+    createSecureContext({ cert, key, passphrase });
+    return new X509Certificate(cert).checkPrivateKey(createPrivateKey({ key, passphrase }));
+  } catch {
+    return false;
+  }
+}
