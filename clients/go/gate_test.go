@@ -11,7 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/metadata"
+
 	"example.com/approvals"
+	pb "example.com/approvals/approvalsv1"
 )
 
 // fields are those of an operation in the cases. Fields that a case does not set keep their values.
@@ -207,5 +210,27 @@ func TestGatePausesWhenTheServerIgnoresItsWait(t *testing.T) {
 	errorOfType[*approvals.Pending](t, err)
 	if elapsed := time.Since(started); elapsed < time.Second {
 		t.Error(elapsed)
+	}
+}
+
+func TestErrorBeforeSendingIsNotRetried(t *testing.T) {
+	// A retry would outlast the test.
+	gate := gateWith(t, approvals.Config{Endpoints: []string{run.Authority}, TokenFile: run.Tokens.Backend, Deadline: time.Hour})
+	invalid := operation("go-utf8")
+	invalid.Reason = "caf\xe9"
+	_, required := gate.Require(ctx, invalid)
+	_, withdrawn := gate.WithdrawApproval(ctx, &pb.WithdrawApprovalRequest{Reason: invalid.Reason})
+	for _, err := range []error{required, withdrawn} {
+		if !errors.As(err, new(*approvals.InvalidOperation)) {
+			t.Error(err)
+		}
+	}
+	_, err := gate.Subscribe(&pb.WatchApprovalsRequest{WorkspaceIds: []string{invalid.Reason}}).Next(ctx)
+	if !errors.As(err, new(*approvals.SubscriptionError)) {
+		t.Error(err)
+	}
+	_, err = gate.Require(metadata.AppendToOutgoingContext(ctx, "user", "\n"), operation("go-utf8"))
+	if !errors.As(err, new(*approvals.Unavailable)) {
+		t.Error(err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"math/rand"
 	"regexp"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -25,9 +27,8 @@ const minAttemptTimeout = 500 * time.Millisecond
 
 var serverFailureCodes = []codes.Code{codes.Internal, codes.Unknown, codes.DataLoss}
 
-// gRPC reports HTTP 431 only in its message. If it knows the server's limit, it does not even send
-// the call.
-var oversizedHeaders = regexp.MustCompile("^(unexpected HTTP status code received from server: 431|header list size to send violates)")
+// gRPC reports the HTTP status of a response that is not gRPC only in its message.
+var httpClientError = regexp.MustCompile(`^unexpected HTTP status code received from server: (4\d\d)`)
 
 var isName = regexp.MustCompile("^[A-Za-z0-9_-]*$")
 
@@ -109,6 +110,9 @@ func (s *servers) call(
 	if err != nil {
 		return invalidOperation("%v", err)
 	}
+	if err := checkEncoding(message(wait)); err != nil {
+		return err
+	}
 	if s.lifetime.hasEnded() {
 		return &Unavailable{message: "the gate is closed"}
 	}
@@ -134,13 +138,18 @@ func (s *servers) call(
 		timeout := max(waitLeft+(left-waitLeft)/2, minAttemptTimeout)
 		request := message(waitLeft)
 		attempt, cancel := context.WithTimeout(withMetadata(ctx, token, request), timeout)
-		err = s.connections[server].Invoke(attempt, method, request, response)
+		var reached peer.Peer
+		err = s.connections[server].Invoke(attempt, method, request, response, grpc.Peer(&reached))
 		cancel()
 		if err == nil {
 			s.preferred.Store(int64(server))
 			return nil
 		}
 		details := detailsOf(err)
+		if details.code == codes.Internal && reached.Addr == nil {
+			// gRPC refused to send the call, for example because the context's metadata is invalid.
+			details.isTemporary = false
+		}
 		if details.code == codes.Unauthenticated && !hasRenewedToken {
 			// Only once, because a source may sign a new token every time.
 			hasRenewedToken = true
@@ -158,11 +167,13 @@ func (s *servers) call(
 		if details.code == codes.InvalidArgument {
 			return &InvalidOperation{details.reason, "the authority refused the call: " + details.message}
 		}
-		if details.hasOversizedHeaders() || !details.isTemporary && !slices.Contains(serverFailureCodes, details.code) {
+		if details.isRejectedByHTTP() || !details.isTemporary && !slices.Contains(serverFailureCodes, details.code) {
 			return &Refused{details.reason, details.state, details.message}
 		}
+		// If the deadline has cut this attempt short, a load balancer's earlier answer says more.
+		isCutShort := outage != nil && outage.Reason == "" && details.reason == "" && time.Until(end) <= 0
 		// A later error describes only its own attempt.
-		if !isOutcomeUnknown {
+		if !isOutcomeUnknown && !isCutShort {
 			outage = &Unavailable{Reason: details.reason, message: details.message}
 		}
 		server = (server + 1) % len(s.connections)
@@ -226,13 +237,33 @@ func detailsOf(err error) errorDetails {
 		details.isTemporary = true
 	case codes.ResourceExhausted:
 		details.isTemporary = hasRetry
+	case codes.Internal, codes.Unknown:
+		// The authority's own errors have a reason, so this is a load balancer's.
+		details.isTemporary = details.reason == "" && !details.isRejectedByHTTP()
 	}
 	return details
 }
 
-// hasOversizedHeaders usually means that the token is too long.
-func (d errorDetails) hasOversizedHeaders() bool {
-	return slices.Contains(serverFailureCodes, d.code) && oversizedHeaders.MatchString(d.message)
+// isRejectedByHTTP is true for an HTTP 4xx that a retry would get again, such as 431 for a long
+// token.
+func (d errorDetails) isRejectedByHTTP() bool {
+	if d.reason != "" || !slices.Contains(serverFailureCodes, d.code) {
+		return false
+	}
+	if match := httpClientError.FindStringSubmatch(d.message); match != nil {
+		return match[1] != "408" && match[1] != "429"
+	}
+	// If gRPC knows the server's limit, it does not even send the call.
+	return strings.HasPrefix(d.message, "header list size to send violates")
+}
+
+// checkEncoding rejects a request with a string that is not UTF-8. gRPC would report it like an
+// outage.
+func checkEncoding(request proto.Message) error {
+	if _, err := proto.Marshal(request); err != nil {
+		return invalidOperation("the request is invalid: %v", err)
+	}
+	return nil
 }
 
 // retryBackoff is exponential up to 5 s, with jitter so that callers do not all retry at once.

@@ -141,6 +141,9 @@ func (s *Subscription) open(ctx context.Context) error {
 	streamCtx, cancel := s.lifetime.bind(context.Background())
 	s.cancel = cancel
 	s.hasReceived = false
+	if err := checkEncoding(s.request); err != nil {
+		return status.Error(codes.InvalidArgument, err.Error())
+	}
 	defer context.AfterFunc(ctx, cancel)()
 	if !sleep(streamCtx, time.Until(s.notBefore)) {
 		return streamCtx.Err()
@@ -194,7 +197,7 @@ func (s *Subscription) interrupted(err error) error {
 	}
 	// A running stream has an old token, and the next one may have the role.
 	lacksRole := details.code == codes.PermissionDenied && !s.hasReceived
-	isInvalid := details.code == codes.InvalidArgument || details.code == codes.Unimplemented || details.hasOversizedHeaders()
+	isInvalid := details.code == codes.InvalidArgument || details.code == codes.Unimplemented || details.isRejectedByHTTP()
 	if lacksRole || isInvalid || details.reason == "CURSOR_EXPIRED" || details.reason == "HISTORY_CHANGED" {
 		return &SubscriptionError{details.reason, details.message}
 	}

@@ -21,7 +21,7 @@ func TestSubscriptionConformanceCases(t *testing.T) {
 			Request        json.RawMessage
 			Cursors        []string
 			SnapshotCounts []int `json:"snapshot_counts"`
-			Ends           string
+			Ends           *string
 		}
 	}
 	for _, c := range cases[subscriptions]("subscription.json").Cases {
@@ -45,11 +45,11 @@ func TestSubscriptionConformanceCases(t *testing.T) {
 					t.Fatalf("%d: %d", i, subscription.SnapshotCount)
 				}
 			}
-			if c.Ends == "" {
+			if c.Ends == nil {
 				return
 			}
 			var ended *approvals.SubscriptionError
-			if _, err := subscription.Next(ctx); !errors.As(err, &ended) || ended.Reason != c.Ends {
+			if _, err := subscription.Next(ctx); !errors.As(err, &ended) || ended.Reason != *c.Ends {
 				t.Fatal(err)
 			}
 		})

@@ -192,8 +192,9 @@ impl From<Status> for CommandFailure {
             Some((exit, advice)) => Self::new(exit, format!("{message}; {advice}")),
             // The error is not from the authority, or from a newer version.
             None if approval_client::is_temporary(&status) => {
-                if let Some(code) = gateway_error(&status) {
-                    let why = format!("the authority cannot be reached: its proxy returned {code}");
+                if let Some(code) = approval_client::http_status(&status) {
+                    let why =
+                        format!("the authority cannot be reached: its proxy returned HTTP {code}");
                     let unreachable = Some(ConnectionProblem::NotRunning);
                     return Self { unreachable, ..Self::new(Exit::TryAgain, why) };
                 }
@@ -205,12 +206,6 @@ impl From<Status> for CommandFailure {
             None => Self::new(Exit::Failure, message),
         }
     }
-}
-
-/// The HTTP status of a proxy that has no upstream. tonic reports it only in its message.
-fn gateway_error(status: &Status) -> Option<&'static str> {
-    let (_, code) = status.message().split_once("mapped from HTTP status code ")?;
-    ["502", "503", "504"].into_iter().find(|known| code.starts_with(*known))
 }
 
 /// The root cause of a failed connection.

@@ -38,8 +38,6 @@ use std::{sync::Arc, time::Duration};
 pub use approval_api::{digest, escape, json, names};
 use tonic::{Status, transport::Channel};
 
-#[doc(hidden)]
-pub use self::operation::ValidOperation;
 pub use self::{
     builder::{Builder, is_loopback},
     decide::{ShownApproval, Verdict},
@@ -48,10 +46,12 @@ pub use self::{
     proto::Approval,
     require::{OperationResult, Permit, Require},
     secret::secret_digest,
-    servers::is_temporary,
+    status::is_temporary,
     token::{Token, TokenError},
     workspaces::{Parent, WorkspaceSpec},
 };
+#[doc(hidden)]
+pub use self::{operation::ValidOperation, status::http_status};
 use self::{proto::Namespaced, servers::Servers, testing::FakeAuthority};
 
 #[doc(hidden)]
@@ -67,6 +67,7 @@ pub mod proto;
 mod require;
 mod secret;
 mod servers;
+mod status;
 pub mod subscribe;
 pub mod testing;
 mod tls;

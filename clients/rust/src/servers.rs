@@ -1,7 +1,6 @@
 //! Calls to the authority, with retries, within one deadline.
 
 use std::{
-    error::Error as _,
     fmt,
     pin::pin,
     sync::{
@@ -12,6 +11,7 @@ use std::{
 };
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use futures_util::TryFutureExt;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{
@@ -22,6 +22,7 @@ use tonic_types::StatusExt;
 
 use super::{
     Error, reason,
+    status::{explain_error_page, is_refusal, is_temporary},
     tls::Connector,
     token::{Credential, Token},
 };
@@ -127,6 +128,7 @@ impl Servers {
         let mut backoff = Backoff::default();
         let mut tried = 0;
         let mut unknown_outcome = None;
+        let mut foreign_error = None;
         loop {
             let now = Instant::now();
             let wait = waited.saturating_duration_since(now);
@@ -174,9 +176,13 @@ impl Servers {
                 // Another server may be able to answer.
                 _ => Duration::ZERO,
             };
+            let is_foreign = reason(&status).is_empty();
+            // The deadline has cut this attempt short, so the previous one says more.
+            let earlier = foreign_error.filter(|_| is_foreign && Instant::now() >= end);
             if !is_temporary(&status) || Instant::now() + delay >= end {
-                return Err(Error::Unavailable(unknown_outcome.unwrap_or(status)));
+                return Err(Error::Unavailable(unknown_outcome.or(earlier).unwrap_or(status)));
             }
+            foreign_error = is_foreign.then_some(status);
             self.closed.run_until_cancelled(sleep(delay)).await;
         }
     }
@@ -228,6 +234,7 @@ impl Servers {
     where
         Fut: Future<Output = Result<Resp, Status>>,
     {
+        let send = |credential| send(credential).map_err(explain_error_page);
         match send(credential.clone()).await {
             Err(status) if status.code() == Code::Unauthenticated => {
                 let newer = self.credential().await?;
@@ -275,32 +282,6 @@ impl fmt::Debug for Servers {
     }
 }
 
-/// Whether a retry may succeed.
-pub fn is_temporary(status: &Status) -> bool {
-    match status.code() {
-        Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => true,
-        Code::ResourceExhausted => status.get_details_retry_info().is_some(),
-        // An error with a source comes from the connection, not from a server.
-        _ => status.source().is_some(),
-    }
-}
-
-/// Whether the server rejected the call. A server failure is an outage, although not retried.
-fn is_refusal(status: &Status) -> bool {
-    let is_failure = matches!(status.code(), Code::Internal | Code::Unknown | Code::DataLoss);
-    has_oversized_headers(status) || !(is_temporary(status) || is_failure)
-}
-
-/// Whether the response was HTTP 431, usually because the token is too long. tonic reports the HTTP
-/// status only in its message, which depends on whether the response has a body.
-pub(super) fn has_oversized_headers(status: &Status) -> bool {
-    match status.code() {
-        Code::Unknown => status.message().ends_with("mapped from HTTP status code 431"),
-        Code::Internal => status.message().contains("receiving response with status: 431"),
-        _ => false,
-    }
-}
-
 /// The retry delay that the server asks for, at most a minute.
 pub(super) fn server_retry_delay(status: &Status) -> Duration {
     let asked = status.get_details_retry_info().and_then(|info| info.retry_delay);
@@ -334,30 +315,17 @@ impl Default for Backoff {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use tonic_types::ErrorDetails;
 
     use super::*;
 
     #[test]
-    fn only_temporary_errors_are_retried() {
-        for number in 1..=16 {
-            let code = Code::from(number);
-            let expected =
-                matches!(code, Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled);
-            assert_eq!(is_temporary(&Status::new(code, "")), expected, "{code:?}");
+    fn server_can_ask_for_a_delay_of_at_most_a_minute() {
+        for (asked, expected) in [(Duration::from_secs(3), 3), (Duration::MAX, 60)] {
+            let details = ErrorDetails::with_retry_info(Some(asked));
+            let status = Status::with_error_details(Code::Unavailable, "", details);
+            assert_eq!(server_retry_delay(&status), Duration::from_secs(expected));
         }
-        let later = ErrorDetails::with_retry_info(Some(Duration::from_secs(3)));
-        let later = Status::with_error_details(Code::ResourceExhausted, "", later);
-        assert!(is_temporary(&later));
-        assert_eq!(server_retry_delay(&later), Duration::from_secs(3));
-        let never = ErrorDetails::with_retry_info(Some(Duration::MAX));
-        let never = Status::with_error_details(Code::Unavailable, "", never);
-        assert_eq!(server_retry_delay(&never), Duration::from_secs(60));
-        let mut broken = Status::unknown("transport error");
-        broken.set_source(Arc::new(std::io::Error::other("reset")));
-        assert!(is_temporary(&broken));
     }
 
     #[test]

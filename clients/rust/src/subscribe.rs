@@ -36,7 +36,8 @@ use tonic::{Code, Status, Streaming};
 
 use super::{
     Gate, reason,
-    servers::{Backoff, has_oversized_headers, server_retry_delay},
+    servers::{Backoff, server_retry_delay},
+    status::{explain_error_page, is_rejected_by_http},
     testing::unsupported,
 };
 pub use crate::proto::{
@@ -206,7 +207,7 @@ impl Subscription {
                 }
                 // An unknown kind of message. The next message moves the cursor past it.
                 Ok(_) => continue,
-                Err(status) => status,
+                Err(status) => explain_error_page(status),
             };
             self.stream = StreamState::Closed;
             if let Some(error) = self.terminal_error(&failure) {
@@ -240,7 +241,7 @@ impl Subscription {
                 let since = self.unauthenticated_since.insert(since.unwrap_or_else(Instant::now));
                 (since.elapsed() >= AUTHENTICATION_TIMEOUT).then(refused)
             }
-            _ => has_oversized_headers(status).then(refused),
+            _ => is_rejected_by_http(status).then(refused),
         }
     }
 

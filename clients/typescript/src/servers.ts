@@ -20,8 +20,6 @@ const MIN_ATTEMPT_TIMEOUT_MS = 500;
 const TEMPORARY_CODES = [Code.Unavailable, Code.DeadlineExceeded, Code.Canceled];
 const SERVER_FAILURE_CODES = [Code.Internal, Code.Unknown, Code.DataLoss];
 
-export const HEADERS_TOO_LARGE = "the headers are too large (HTTP 431): use a shorter token";
-
 /** The options of a gate. */
 export interface GateOptions {
   /** The bearer token, if there is no token file. */
@@ -122,6 +120,7 @@ export class Servers {
     const backoff = new Backoff();
     let server = this.#preferred;
     let unknownOutcome: Unavailable | undefined;
+    let foreignError: Unavailable | undefined;
     let hasRenewedToken = false;
     const throwIfCancelled = () => {
       if (!signal.aborted) return;
@@ -166,14 +165,20 @@ export class Servers {
         const message = `the authority rejected the credential: ${error.rawMessage}`;
         throw unknownOutcome ?? new Unauthenticated(message, reason, options);
       }
-      if (hasOversizedHeaders(error)) throw unknownOutcome ?? new Refused(HEADERS_TOO_LARGE, "", options);
+      const rejection = httpRejection(error);
+      if (rejection) throw unknownOutcome ?? new Refused(rejection, "", options);
+      if (isUnencodable(error)) throw new InvalidOperation(`the request is invalid: ${error.rawMessage}`, "", options);
       if (!isTemporary && !SERVER_FAILURE_CODES.includes(error.code)) {
         const message = `the authority refused the call: ${error.rawMessage}`;
         if (error.code === Code.InvalidArgument) throw new InvalidOperation(message, reason, options);
         // Errors about an approval include its state.
         throw state ? new Closed(message, reason, state, options) : new Refused(message, reason, options);
       }
-      const outage = new Unavailable(`the authority is unavailable: ${error.rawMessage}`, reason, options);
+      let outage = new Unavailable(`the authority is unavailable: ${error.rawMessage}`, reason, options);
+      // The deadline has cut this attempt short, so the previous one says more. Timers can fire a
+      // millisecond early.
+      if (foreignError && !reason && performance.now() + 1 >= end) outage = foreignError;
+      foreignError = reason ? undefined : outage;
       // A later error describes only its own attempt.
       if (reason === "OUTCOME_UNKNOWN") unknownOutcome = outage;
       server = (server + 1) % this.#urls.length;
@@ -200,15 +205,26 @@ export function errorDetails(error: ConnectError): {
   const isTemporary =
     TEMPORARY_CODES.includes(error.code) ||
     (error.code === Code.ResourceExhausted && retry !== undefined) ||
+    // The authority's own errors have a reason, so this is a load balancer's.
+    ([Code.Internal, Code.Unknown].includes(error.code) && !info?.reason) ||
     // An error with a cause comes from the connection, not from a server.
     error.cause !== undefined;
   const retryAfter = retry?.retryDelay ? Math.min(Math.max(durationMs(retry.retryDelay), 0), 60_000) : 0;
   return { reason: info?.reason ?? "", state: info?.metadata.state ?? "", retryAfter, isTemporary };
 }
 
-/** Whether the response was HTTP 431. Connect has an HTTP status only in the message. */
-export function hasOversizedHeaders(error: ConnectError): boolean {
-  return error.code === Code.Unknown && error.rawMessage === "HTTP 431";
+/** The message for an HTTP 4xx that a retry would get again, unless it has a code of its own. */
+export function httpRejection(error: ConnectError): string | undefined {
+  // Connect has an HTTP status only in the message.
+  const [, status] = /^HTTP (4\d\d)$/.exec(error.rawMessage) ?? [];
+  if (!status || ["408", "429"].includes(status) || !SERVER_FAILURE_CODES.includes(error.code)) return undefined;
+  if (status === "431") return "the headers are too large (HTTP 431): use a shorter token";
+  return `the server or its load balancer answered HTTP ${status}`;
+}
+
+/** Whether the request was never sent, because a field has a value that its type cannot hold. */
+function isUnencodable(error: ConnectError): boolean {
+  return error.code === Code.Internal && error.rawMessage.startsWith("serialize binary: ");
 }
 
 /** Sends the namespace of each call as metadata too. Streams do this themselves. */

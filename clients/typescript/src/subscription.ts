@@ -11,7 +11,7 @@ import {
   type WatchApprovalsResponse,
   WatchStart,
 } from "./proto.js";
-import { errorDetails, HEADERS_TOO_LARGE, hasOversizedHeaders, namespaceHeader, type Servers } from "./servers.js";
+import { errorDetails, httpRejection, namespaceHeader, type Servers } from "./servers.js";
 import { credential, type Token } from "./token.js";
 
 /**
@@ -189,7 +189,8 @@ class Retries {
   #check(error: ConnectError): void {
     const { reason } = errorDetails(error);
     const options = { cause: error };
-    if (hasOversizedHeaders(error)) throw new SubscriptionError("", HEADERS_TOO_LARGE, options);
+    const rejection = httpRejection(error);
+    if (rejection) throw new SubscriptionError("", rejection, options);
     const isFinal =
       [Code.InvalidArgument, Code.Unimplemented].includes(error.code) ||
       ["CURSOR_EXPIRED", "HISTORY_CHANGED"].includes(reason) ||

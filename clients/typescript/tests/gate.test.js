@@ -124,3 +124,9 @@ test("a gate pauses when the server ignores its wait", async () => {
   await assert.rejects(gate.require(operation({ name: "the approval is pending" })), Pending);
   assert.ok(performance.now() - started > 900);
 });
+
+test("a request that cannot be encoded is not retried", { timeout: 60_000 }, async (t) => {
+  const gate = new Gate(run.authority, run.tokens.backend, { deadline: 3600 });
+  t.after(() => gate.close());
+  await assert.rejects(gate.listApprovals({ pageSize: 1.5 }).toArray(), { name: "InvalidOperation" });
+});

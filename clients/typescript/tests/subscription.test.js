@@ -18,7 +18,7 @@ for (const { name, request, cursors, snapshot_counts: counts, ends } of cases("s
       assert.equal((await messages.next()).value.cursor, cursor);
       if (counts) assert.equal(subscription.snapshotCount, counts[at]);
     }
-    if (ends)
+    if (ends !== undefined)
       await assert.rejects(messages.next(), (error) => error instanceof SubscriptionError && error.reason === ends);
     await messages.return();
     assert.deepEqual(asked, before, "the request is unchanged");

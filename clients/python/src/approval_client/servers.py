@@ -23,7 +23,6 @@ from .tls import ReloadingTls, Tls
 TEMPORARY_CODES = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 SERVER_FAILURE_CODES = {grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN, grpc.StatusCode.DATA_LOSS}
 MIN_ATTEMPT_TIMEOUT_SECONDS = 0.5
-HEADERS_TOO_LARGE = "the headers are too large (HTTP 431): use a shorter token"
 
 CHANNEL_OPTIONS = [
     # A gate and its subscriptions use separate connections, so that a slowly read stream cannot
@@ -120,6 +119,7 @@ class Attempts:
         self.failures, self.backoff = 0, Backoff()
         self.has_renewed_token = False
         self.unknown_outcome: Unavailable | None = None
+        self.foreign_error: Unavailable | None = None
 
     def begin(self, request: Message) -> dict[str, Any]:
         """The timeout and the credential of the next attempt. Sets how long the authority may still
@@ -157,10 +157,13 @@ class Attempts:
                 return 0
         if code == grpc.StatusCode.UNAUTHENTICATED:
             raise self.unknown_outcome or Unauthenticated(f"the authority rejected the credential: {details}", reason)
-        if has_oversized_headers(error):
-            raise self.unknown_outcome or Refused(HEADERS_TOO_LARGE)
-        is_temporary = code in TEMPORARY_CODES or (
-            code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None
+        if rejection := http_rejection(error):
+            raise self.unknown_outcome or Refused(rejection)
+        is_temporary = (
+            code in TEMPORARY_CODES
+            or (code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None)
+            # The authority's own errors have a reason, so this is a load balancer's.
+            or (code in (grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN) and not reason)
         )
         if not is_temporary and code not in SERVER_FAILURE_CODES:
             message = f"the authority refused the call: {details}"
@@ -169,6 +172,10 @@ class Attempts:
             # Errors about an approval include its state.
             raise Closed(message, reason, state) if state else Refused(message, reason)
         outage = Unavailable(f"the authority is unavailable: {details}", reason)
+        if self.foreign_error and not reason and time.monotonic() >= self.end:
+            # The deadline has cut this attempt short, so the previous one says more.
+            outage = self.foreign_error
+        self.foreign_error = None if reason else outage
         # A later error describes only its own attempt.
         if reason == "OUTCOME_UNKNOWN":
             self.unknown_outcome = outage
@@ -210,9 +217,17 @@ def error_details(error: grpc.RpcError) -> tuple[str, str, float | None]:
     return reason, state, retry_after
 
 
-def has_oversized_headers(error: grpc.RpcError) -> bool:
-    """Whether the response was HTTP 431. gRPC has an HTTP status only in the message."""
-    return error.code() == grpc.StatusCode.UNKNOWN and "http2 header with status: 431" in (error.details() or "")
+def http_rejection(error: grpc.RpcError) -> str | None:
+    """The message for an HTTP 4xx that a retry would get again, unless it has a code of its own."""
+    if error.code() not in SERVER_FAILURE_CODES or error_details(error)[0]:
+        return None
+    # gRPC has an HTTP status only in the message.
+    match = re.search(r"http2 header with status: (4\d\d)", error.details() or "")
+    if not match or match[1] in ("408", "429"):
+        return None
+    if match[1] == "431":
+        return "the headers are too large (HTTP 431): use a shorter token"
+    return f"the server or its load balancer answered HTTP {match[1]}"
 
 
 def _namespace(request: Message) -> list[tuple[str, str]]:

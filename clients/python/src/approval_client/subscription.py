@@ -13,7 +13,7 @@ import grpc.aio
 
 from . import proto
 from .errors import ApprovalError, Unavailable
-from .servers import HEADERS_TOO_LARGE, METHODS, Backoff, Servers, error_details, has_oversized_headers
+from .servers import METHODS, Backoff, Servers, error_details, http_rejection
 
 log = logging.getLogger(__package__)
 
@@ -116,8 +116,8 @@ class _Subscription:
         log.warning("resuming the stream of approvals: %s", message)
 
     def _check_failure(self, error: grpc.RpcError, reason: str) -> None:
-        if has_oversized_headers(error):
-            raise SubscriptionError("", HEADERS_TOO_LARGE) from error
+        if rejection := http_rejection(error):
+            raise SubscriptionError("", rejection) from error
         if (
             error.code() in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.UNIMPLEMENTED)
             or reason in ("CURSOR_EXPIRED", "HISTORY_CHANGED")

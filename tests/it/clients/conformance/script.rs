@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::{
-    clients::rust::fake::{Fake, LOST, SILENCE, approved_response},
+    clients::rust::fake::{Fake, LOST, SILENCE, approved_response, error_page},
     operations::documents::read,
 };
 
@@ -90,6 +90,10 @@ enum Step {
         retry_after: Option<String>,
         message: Option<String>,
     },
+    /// A load balancer answers with this HTTP status and a text.
+    Page(u16),
+    /// The same without a body.
+    EmptyPage(u16),
     /// The call stays open.
     Silence,
     /// The connection breaks.
@@ -185,6 +189,8 @@ impl Step {
     fn status(&self) -> Status {
         match self {
             Self::Response(_) | Self::End => Status::ok(""),
+            Self::Page(http) => error_page(*http, "<html>an error page</html>"),
+            Self::EmptyPage(http) => error_page(*http, ""),
             Self::Silence => Status::unavailable(SILENCE),
             Self::Lost => Status::unavailable(LOST),
             Self::Error { code, reason, retry_after, message } => {

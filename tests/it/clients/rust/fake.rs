@@ -36,6 +36,24 @@ pub const SILENCE: &str = "silence";
 /// The message of a status that stands for a connection that breaks before the answer.
 pub const LOST: &str = "lost";
 
+/// A status that stands for the error page of a load balancer.
+pub fn error_page(http: u16, body: &str) -> Status {
+    let mut status = Status::unknown(body);
+    status.metadata_mut().insert(PAGE_KEY, http.into());
+    status
+}
+
+const PAGE_KEY: &str = "error-page";
+
+/// Replaces a response with the [`error_page`] that it stands for.
+fn render_page(response: http::Response<Body>) -> http::Response<Body> {
+    let Some(http) = response.headers().get(PAGE_KEY) else { return response };
+    let body = Status::from_header_map(response.headers()).unwrap().message().to_owned();
+    let page =
+        http::Response::builder().status(http.as_bytes()).header("content-type", "text/html");
+    page.body(Body::new(body)).unwrap()
+}
+
 /// It answers RequireApproval and WatchApprovals, and remembers the former.
 #[derive(Clone)]
 pub struct Fake {
@@ -191,6 +209,9 @@ impl ServerStreamingService<WatchApprovalsRequest> for Fake {
             Ok(()) => self.shared.streams.lock()(request.get_ref()),
             Err(refused) => (Vec::new(), refused),
         };
+        if end.metadata().contains_key(PAGE_KEY) {
+            return Box::pin(async { Err(end) });
+        }
         let end = stream::once(async move {
             match end.code() {
                 tonic::Code::Ok => None,
@@ -218,7 +239,7 @@ impl Service<http::Request<Body>> for Fake {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let fake = self.clone();
         Box::pin(async move {
-            Ok(match request.uri().path().rsplit('/').next() {
+            Ok(render_page(match request.uri().path().rsplit('/').next() {
                 Some("RequireApproval") => {
                     Grpc::new(ProstCodec::default()).unary(fake, request).await
                 }
@@ -226,7 +247,7 @@ impl Service<http::Request<Body>> for Fake {
                     Grpc::new(ProstCodec::default()).server_streaming(fake, request).await
                 }
                 _ => Status::unimplemented("").into_http(),
-            })
+            }))
         })
     }
 }
