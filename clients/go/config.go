@@ -22,6 +22,9 @@ type Config struct {
 	// Endpoints are the servers of one authority, such as https://approvals.example.com:50051. They
 	// need not be running yet.
 	Endpoints []string
+	// KeepOrder tries the endpoints in the given order. By default the gate shuffles them once, so
+	// that gates spread their load.
+	KeepOrder bool
 	// TokenFile holds the bearer token. It is read for each call: to renew the token, replace the
 	// file.
 	TokenFile string

@@ -122,7 +122,7 @@ func TestConformanceCases(t *testing.T) {
 			if c.Deadline == 0 {
 				deadline = time.Duration(all.Deadline) * time.Second
 			}
-			gate := gateWith(t, approvals.Config{Endpoints: urls, TokenFile: run.Tokens.Backend, Deadline: deadline})
+			gate := gateWith(t, approvals.Config{Endpoints: urls, KeepOrder: true, TokenFile: run.Tokens.Backend, Deadline: deadline})
 			operation := c.Operation.over(all.Operation.over(approvals.Operation{WorkspaceID: c.Name}))
 			var options []approvals.RequireOption
 			if c.ApprovalID != "" {
@@ -233,4 +233,15 @@ func TestErrorBeforeSendingIsNotRetried(t *testing.T) {
 	if !errors.As(err, new(*approvals.Unavailable)) {
 		t.Error(err)
 	}
+}
+
+// Without a token, the authority rejects a call that the scripted server allows.
+func TestGatesStartWithDifferentServers(t *testing.T) {
+	isAllowed := map[bool]bool{}
+	for attempt := 0; attempt < 40 && len(isAllowed) < 2; attempt++ {
+		gate := gateWith(t, approvals.Config{Endpoints: []string{run.Authority, run.Endpoints["server"]}})
+		_, err := gate.Require(ctx, operation("an approval is consumed"))
+		isAllowed[err == nil] = true
+	}
+	equal(t, len(isAllowed), 2)
 }

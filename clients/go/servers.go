@@ -46,6 +46,11 @@ func newServers(config Config) (*servers, error) {
 	if err := config.check(); err != nil {
 		return nil, err
 	}
+	config.Endpoints = slices.Clone(config.Endpoints)
+	if !config.KeepOrder {
+		endpoints := config.Endpoints
+		rand.Shuffle(len(endpoints), func(i, j int) { endpoints[i], endpoints[j] = endpoints[j], endpoints[i] })
+	}
 	tls, err := newReloadingTLS(config)
 	if err != nil {
 		return nil, err

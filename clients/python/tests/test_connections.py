@@ -1,10 +1,14 @@
 """The options of the gRPC channels."""
 
+import math
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from types import SimpleNamespace
 
-from approval_client import Gate
+import pytest
+
+from approval_client import ApprovalError, Gate, Tls
 
 HTTP2_SETTINGS_AND_ACK = bytes.fromhex("000000 04 00 00000000  000000 04 01 00000000")
 
@@ -31,3 +35,36 @@ def test_connection_is_closed_if_the_server_ignores_pings():
             connection.sendall(HTTP2_SETTINGS_AND_ACK)
             while connection.recv(4096):
                 pass
+
+
+def test_gates_start_with_different_servers(run):
+    def reason():
+        """Only the authority gives a reason for its error."""
+        with (
+            closing(Gate([run["authority"], run["endpoints"]["server"]])) as gate,
+            pytest.raises(ApprovalError) as error,
+        ):
+            gate.get_status()
+        return error.value.reason
+
+    first = reason()
+    assert any(reason() != first for _ in range(40))
+
+
+def test_channel_with_old_certificates_is_closed_after_its_calls(run, tmp_path, monkeypatch):
+    secure, ca_file = run["secure"], tmp_path / "ca.pem"
+    ca_file.write_text(secure["ca_certificates"])
+    tls = Tls(ca_file=ca_file, server_name=secure["name"])
+    with closing(Gate(secure["url"], run["tokens"]["backend"], tls=tls, deadline=60)) as gate:
+
+        def channels_after(ca_certificates):
+            ca_file.write_text(ca_certificates)
+            gate.get_status()
+            return gate._channels[None].all()
+
+        [old] = channels_after("half a file")
+        assert len(channels_after(secure["ca_certificates"] * 2)) == 2
+        monkeypatch.setattr("approval_client.channels.time", SimpleNamespace(monotonic=lambda: math.inf))
+        assert old not in channels_after(secure["ca_certificates"] * 2)
+        with pytest.raises(ValueError, match="closed channel"):
+            old.unary_unary("/any")(b"")

@@ -36,7 +36,8 @@ def operation(case):
 
 def settings(run, case):
     urls = [run["endpoints"][name] for name in case.get("endpoints", ["server"])]
-    return {"urls": urls, "token_file": run["tokens"]["backend"], "deadline": case.get("deadline", GATES["deadline"])}
+    deadline = case.get("deadline", GATES["deadline"])
+    return {"urls": urls, "keep_order": True, "token_file": run["tokens"]["backend"], "deadline": deadline}
 
 
 def describe_outcome(outcome):

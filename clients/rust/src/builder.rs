@@ -35,6 +35,7 @@ pub(super) const MAX_WAIT: Duration = Duration::from_secs(60);
 /// The configuration of a gate, from [`Gate::builder`].
 pub struct Builder {
     endpoints: Vec<String>,
+    keep_order: bool,
     token_file: Option<PathBuf>,
     token: Option<Token>,
     tls: TlsSettings,
@@ -48,6 +49,7 @@ impl Builder {
     pub(super) fn new(endpoint: String) -> Self {
         Self {
             endpoints: vec![endpoint],
+            keep_order: false,
             token_file: None,
             token: None,
             tls: TlsSettings::default(),
@@ -62,6 +64,13 @@ impl Builder {
     /// next.
     pub fn endpoint(mut self, url: impl Into<String>) -> Self {
         self.endpoints.push(url.into());
+        self
+    }
+
+    /// Tries the servers in the order in which they were added. By default the gate shuffles them
+    /// once, so that gates spread their load.
+    pub fn keep_order(mut self) -> Self {
+        self.keep_order = true;
         self
     }
 
@@ -157,7 +166,10 @@ impl Builder {
                 tls.clone().zip(name).map(|(tls, server_name)| Connector { tls, server_name });
             Server { url, endpoint, connector }
         });
-        let servers = servers.collect();
+        let mut servers: Vec<_> = servers.collect();
+        if !self.keep_order {
+            fastrand::shuffle(&mut servers);
+        }
         let token = match self.token_file {
             Some(path) => {
                 Some(Token::open(path).await.map_err(|error| ConfigError(error.to_string()))?)

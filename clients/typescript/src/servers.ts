@@ -30,6 +30,8 @@ export interface GateOptions {
   readonly tlsFiles?: TlsFiles;
   /** Allows URLs without TLS to other hosts, for a service mesh that encrypts the connection. */
   readonly allowPlaintext?: boolean;
+  /** Tries the URLs in the given order. By default they are shuffled once, to spread the load. */
+  readonly keepOrder?: boolean;
   /** The maximum duration of a call in seconds, including retries. Default: 10. */
   readonly deadline?: number;
   /** How many of these seconds the authority may wait for a decision. At most 60. Default: 0. */
@@ -64,6 +66,7 @@ export class Servers {
     }
     this.#urls = [urls].flat().map((url) => validateUrl(url, (tls ?? tlsFiles) !== undefined, allowPlaintext));
     if (this.#urls.length === 0) throw new TypeError("at least one server is required");
+    if (!options.keepOrder) this.#urls = shuffled(this.#urls);
     this.#tls = reloadingTls(tls ?? {}, tlsFiles ?? {});
     this.#deadline = deadline * 1000;
     this.wait = wait * 1000;
@@ -256,6 +259,11 @@ async function withTimeout<Response>(milliseconds: number, response: Promise<Res
   } finally {
     settled.abort();
   }
+}
+
+function shuffled(urls: readonly string[]): string[] {
+  const ranked = urls.map((url) => ({ url, rank: Math.random() }));
+  return ranked.sort((a, b) => a.rank - b.rank).map(({ url }) => url);
 }
 
 /** A URL for the transport. Throws if it would send the token in the clear. */

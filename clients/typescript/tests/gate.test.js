@@ -53,7 +53,7 @@ test("conformance cases", { concurrency: true }, async (t) => {
   const tests = gates.cases.map((each) =>
     t.test(each.name, async () => {
       const urls = (each.endpoints ?? ["server"]).map((name) => run.endpoints[name]);
-      const gate = new Gate(urls, run.tokens.backend, { deadline: each.deadline ?? gates.deadline });
+      const gate = new Gate(urls, run.tokens.backend, { keepOrder: true, deadline: each.deadline ?? gates.deadline });
       t.after(() => gate.close());
       const options = { approvalId: each.approval_id, idempotencyKey: each.own_key && randomUUID() };
       for (let attempt = 0; attempt < (each.attempts ?? 1); attempt++) {
@@ -129,4 +129,15 @@ test("a request that cannot be encoded is not retried", { timeout: 60_000 }, asy
   const gate = new Gate(run.authority, run.tokens.backend, { deadline: 3600 });
   t.after(() => gate.close());
   await assert.rejects(gate.listApprovals({ pageSize: 1.5 }).toArray(), { name: "InvalidOperation" });
+});
+
+test("gates start with different servers", async () => {
+  // Only the authority gives a reason for its error.
+  const reasons = new Set();
+  for (let attempt = 0; attempt < 40 && reasons.size < 2; attempt++) {
+    const gate = new Gate([run.authority, run.endpoints.server]);
+    reasons.add((await gate.getStatus().catch((error) => error)).reason);
+    gate.close();
+  }
+  assert.equal(reasons.size, 2);
 });

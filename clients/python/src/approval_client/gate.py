@@ -44,6 +44,7 @@ class _Gate:
         token: tokens.Token | None = None,
         tls: Tls | None = None,
         allow_plaintext: bool = False,
+        keep_order: bool = False,
         deadline: float = 10.0,
         wait: float = 0.0,
     ) -> None:
@@ -55,7 +56,8 @@ class _Gate:
         `allow_plaintext` allows non-TLS URLs to other hosts, for a service mesh that encrypts
         the connection. `deadline` is the maximum duration of a call in seconds, including
         retries. `wait` is how many of those seconds the authority may wait for a decision, at
-        most 60.
+        most 60. The gate shuffles `urls` once, so that gates spread their load, unless `keep_order`
+        is set.
         """
         if token is not None and token_file is not None:
             raise ValueError("pass either token or token_file")
@@ -63,7 +65,9 @@ class _Gate:
             token = tokens.checked(token)
         elif token_file is not None:
             token = tokens.TokenFile(token_file)
-        self._servers = Servers(urls, token, tls=tls, allow_plaintext=allow_plaintext, deadline=deadline, wait=wait)
+        self._servers = Servers(
+            urls, token, tls=tls, allow_plaintext=allow_plaintext, keep_order=keep_order, deadline=deadline, wait=wait
+        )
         self._channels: dict[asyncio.AbstractEventLoop | None, Channels] = {}
         self._subscriptions: WeakSet[Any] = WeakSet()
         # The gates that this one was made from, and the `closed` events of those made from it.

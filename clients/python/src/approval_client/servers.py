@@ -70,6 +70,7 @@ class Servers:
         *,
         tls: Tls | None,
         allow_plaintext: bool,
+        keep_order: bool,
         deadline: float,
         wait: float,
     ) -> None:
@@ -81,6 +82,9 @@ class Servers:
         if not urls:
             raise ValueError("at least one server is required")
         self.addresses = [_address(url, tls, allow_plaintext) for url in urls]
+        if not keep_order:
+            # An application may have seeded the global generator alike in all its processes.
+            random.SystemRandom().shuffle(self.addresses)
         self.token = token
         self.tls, self.deadline, self.wait = ReloadingTls(tls or Tls()), deadline, wait
         self.preferred = _Preferred()

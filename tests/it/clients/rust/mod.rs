@@ -53,11 +53,13 @@ impl Token {
     }
 }
 
-/// A gate to some servers.
+/// A gate to some servers, which it tries in this order.
 pub fn to(servers: &[SocketAddr], token: &Token) -> Builder {
     let urls: Vec<String> = servers.iter().map(|address| format!("http://{address}")).collect();
     let (first, others) = urls.split_first().expect("a server");
-    others.iter().fold(Gate::builder(first).token_file(token.path()), Builder::endpoint)
+    others
+        .iter()
+        .fold(Gate::builder(first).token_file(token.path()).keep_order(), Builder::endpoint)
 }
 
 /// A subject's gate with custom settings. It keeps working after its token file is deleted.

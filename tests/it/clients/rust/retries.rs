@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use approval_client::Error;
+use approval_client::{Error, Gate};
 use tonic::Status;
 
 use super::{
@@ -68,4 +68,15 @@ async fn a_replaced_token_is_tried_at_once() {
     let_through(gate.require(operation("w1")).await);
     let keys = fake.keys();
     assert!(keys.len() == 2 && keys[0] == keys[1], "{keys:?}");
+}
+
+#[tokio::test]
+async fn gates_start_with_different_servers() {
+    let servers = [refusing(0, Status::ok("")).await, refusing(0, Status::ok("")).await];
+    let [one, two] = servers.each_ref().map(|server| format!("http://{}", server.address));
+    while servers.iter().any(|server| server.keys().is_empty()) {
+        let gate = Gate::builder(&one).endpoint(&two).connect().await.unwrap();
+        let_through(gate.require(operation("w1")).await);
+        assert!(servers.iter().all(|server| server.keys().len() < 40), "always the same");
+    }
 }
