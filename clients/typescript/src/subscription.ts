@@ -115,7 +115,9 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
       for (let server = 0; !signal.aborted; server++) {
         let error: ConnectError | undefined;
         try {
-          for await (const { message, cursor } of this.#stream(server, signal)) {
+          const stream = this.#stream(server, signal);
+          const hasSnapshot = this.#request.start === WatchStart.PENDING;
+          for await (const { message, cursor } of hasSnapshot ? readSnapshotFirst(stream) : stream) {
             if (signal.aborted) return;
             retries.received();
             // An unknown kind of message. The next message moves the cursor past it.
@@ -162,6 +164,27 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
       attempt.abort();
     }
   }
+}
+
+/**
+ * Reads all pending approvals before it yields the first. Node.js reads 64 KiB at once, so the
+ * server would see no progress while a slow subscriber handles them, and end the stream. A snapshot
+ * has no cursors, so it would then start again, for ever.
+ */
+async function* readSnapshotFirst(
+  stream: AsyncIterable<WatchApprovalsResponse>,
+): AsyncGenerator<WatchApprovalsResponse, void, void> {
+  const snapshot: WatchApprovalsResponse[] = [];
+  try {
+    for await (const response of stream) {
+      snapshot.push(response);
+      if (response.cursor !== "") yield* snapshot.splice(0);
+    }
+  } catch (error) {
+    yield* snapshot;
+    throw error;
+  }
+  yield* snapshot;
 }
 
 /** Decides whether and when to open the next stream. */

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:http2";
 import { test } from "node:test";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
-import { ApprovalService, Gate } from "approval-client";
+import { ApprovalService, Gate, WatchStart } from "approval-client";
 
 test("calls share a connection, and finish on it when the server drains", { timeout: 120_000 }, async (t) => {
   const sessions = [];
@@ -31,4 +31,35 @@ test("calls share a connection, and finish on it when the server drains", { time
   assert.equal(await connection(), "connection 2");
   gate.close();
   await once(sessions[1], "close");
+});
+
+test("a slow subscriber gets the whole snapshot, even if its stream ends meanwhile", async (t) => {
+  const PENDING = 400;
+  const sessions = [];
+  async function* watchApprovals({ afterCursor }) {
+    if (afterCursor === "") {
+      // Much more than the stream's flow-control window.
+      const value = { reason: "x".repeat(2000) };
+      for (let sent = 0; sent < PENDING; sent++) yield { message: { case: "pendingApproval", value } };
+    }
+    yield { message: { case: "bookmark", value: {} }, cursor: `${afterCursor}c` };
+  }
+  const routes = (router) => router.service(ApprovalService, { watchApprovals });
+  const adapter = connectNodeAdapter({ routes, acceptCompression: [] });
+  const server = createServer(adapter).on("session", (session) => sessions.push(session));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const gate = new Gate(`http://127.0.0.1:${server.address().port}`);
+  t.after(() => {
+    gate.close();
+    server.close();
+  });
+
+  const subscription = gate.subscribe({ start: WatchStart.PENDING });
+  const cursors = [];
+  for await (const { cursor } of subscription) {
+    if (cursors.push(cursor) === 1) sessions[0].destroy();
+    if (cursor === "cc") break;
+  }
+  assert.equal(subscription.snapshotCount, 1);
+  assert.deepEqual(cursors, [...Array(PENDING).fill(""), "c", "cc"]);
 });
