@@ -1,4 +1,5 @@
 //! The client libraries: the conformance suite of all languages, and the Rust client in detail.
 
-pub mod conformance;
+mod balancers;
+mod conformance;
 pub mod rust;

@@ -21,7 +21,7 @@ mod rust_endings;
 mod script;
 
 /// The exit code of a suite whose language is not available on this machine.
-const SKIPPED_EXIT_CODE: i32 = 77;
+pub const SKIPPED_EXIT_CODE: i32 = 77;
 
 /// The name in the certificate of the server with TLS.
 const SERVER_NAME: &str = "approvals.test";
