@@ -169,10 +169,14 @@ func (s *servers) call(
 			}
 			return &Unauthenticated{details.reason, details.message}
 		}
-		if details.code == codes.InvalidArgument {
-			return &InvalidOperation{details.reason, "the authority refused the call: " + details.message}
-		}
 		if details.isRejectedByHTTP() || !details.isTemporary && !slices.Contains(serverFailureCodes, details.code) {
+			// Only the authority can say what became of an earlier attempt.
+			if isOutcomeUnknown && details.reason == "" {
+				return outage
+			}
+			if details.code == codes.InvalidArgument {
+				return &InvalidOperation{details.reason, "the authority refused the call: " + details.message}
+			}
 			return &Refused{details.reason, details.state, details.message}
 		}
 		// If the deadline has cut this attempt short, a load balancer's earlier answer says more.

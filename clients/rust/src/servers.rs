@@ -166,8 +166,11 @@ impl Servers {
                     unknown_outcome.map_or(Error::Unauthenticated(status), Error::Unavailable)
                 );
             }
+            let is_foreign = reason(&status).is_empty();
             if is_refusal(&status) {
-                return Err(Error::Refused(status));
+                // Only the authority can say what became of an earlier attempt.
+                let unknown_outcome = unknown_outcome.filter(|_| is_foreign);
+                return Err(unknown_outcome.map_or(Error::Refused(status), Error::Unavailable));
             }
             tried += 1;
             server = (server + 1) % self.channels.len();
@@ -176,7 +179,6 @@ impl Servers {
                 // Another server may be able to answer.
                 _ => Duration::ZERO,
             };
-            let is_foreign = reason(&status).is_empty();
             // The deadline has cut this attempt short, so the previous one says more.
             let earlier = foreign_error.filter(|_| is_foreign && Instant::now() >= end);
             if !is_temporary(&status) || Instant::now() + delay >= end {

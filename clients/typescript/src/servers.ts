@@ -172,6 +172,8 @@ export class Servers {
       if (rejection) throw unknownOutcome ?? new Refused(rejection, "", options);
       if (isUnencodable(error)) throw new InvalidOperation(`the request is invalid: ${error.rawMessage}`, "", options);
       if (!isTemporary && !SERVER_FAILURE_CODES.includes(error.code)) {
+        // Only the authority can say what became of an earlier attempt.
+        if (unknownOutcome && !reason) throw unknownOutcome;
         const message = `the authority refused the call: ${error.rawMessage}`;
         if (error.code === Code.InvalidArgument) throw new InvalidOperation(message, reason, options);
         // Errors about an approval include its state.

@@ -170,6 +170,9 @@ class Attempts:
             or (code in (grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN) and not reason)
         )
         if not is_temporary and code not in SERVER_FAILURE_CODES:
+            # Only the authority can say what became of an earlier attempt.
+            if self.unknown_outcome and not reason:
+                raise self.unknown_outcome
             message = f"the authority refused the call: {details}"
             if code == grpc.StatusCode.INVALID_ARGUMENT:
                 raise InvalidOperation(message, reason)
