@@ -266,7 +266,8 @@ impl Store {
         };
         let parameters: [&(dyn ToSql + Sync); 3] = [&stop.namespace.as_str(), &stop.id, &time];
         if tx.with_timeout(tx.execute(RESUME, &parameters)).await? == 0 {
-            log.tx.rollback().await?;
+            // The caller will report success, so the standby must have the earlier resume.
+            log.tx.commit().await?;
             return Err(Error::StopNotFound);
         }
         let event = stop.resume_event(actor.clone(), reason, time);
