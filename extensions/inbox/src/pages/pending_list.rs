@@ -19,7 +19,6 @@ use crate::{
     Inbox,
     auth::session::CurrentUser,
     form::FormFields,
-    search,
     view::{
         layout::{Layout, Problem, redirect, render},
         queue::{self, ListRow},
