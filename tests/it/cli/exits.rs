@@ -4,7 +4,7 @@ use std::{os::unix::fs::PermissionsExt, process::Stdio, time::Duration};
 
 use approval_client::proto::RequireApprovalResponse;
 
-use super::{Person, bare, pending, run, short};
+use super::{Person, bare, pending, run};
 use crate::{
     clients::rust::{
         Token,
