@@ -9,10 +9,11 @@ from decimal import Decimal
 from typing import Any
 
 import pytest
-from pydantic import BaseModel, SecretStr
+from pydantic import AliasPath, BaseModel, Field, SecretStr, create_model
 
 import models
 from approval_client import AsyncGate, Gate, Operation, Pending, proto, tools
+from approval_client.arguments import model_arguments
 
 
 def test_tools(run):
@@ -101,6 +102,27 @@ def test_context_has_the_models_arguments(run):
 
     secret = tools.gated(gate, operation)(log_in)("an approval is consumed", Login(password="one"))
     assert "login is a Login, which JSON cannot represent completely" in secret and len(asked) == 1
+
+
+@pytest.mark.parametrize("serialize_by_alias", [False, True])
+@pytest.mark.parametrize(
+    ("field", "sent"),
+    [
+        (Field(alias="from"), {"from": "sam"}),
+        (Field("nobody", alias="from"), {"from": "sam"}),
+        (Field(validation_alias=AliasPath("from", 0)), {"from": ["sam"]}),
+        (Field(serialization_alias="from"), {"sender": "sam"}),
+    ],
+)
+def test_model_with_an_alias_is_accepted_unless_it_masks_a_secret(field, sent, serialize_by_alias):
+    def context(kind):
+        config = {"serialize_by_alias": serialize_by_alias}
+        mail = create_model("Mail", __config__=config, sender=(kind, field), subject=(str, "none"))
+        return model_arguments({"mail": mail(**sent)}, {"mail": mail})
+
+    assert context(str) == {"mail": {"sender": "sam", "subject": "none"}}
+    with pytest.raises(ValueError, match="^mail is a Mail, which JSON cannot represent completely$"):
+        context(SecretStr)
 
 
 def test_injected_argument_is_not_in_the_context(run):

@@ -154,10 +154,11 @@ def _from_pydantic(value: object, declared: Any) -> object:
     from pydantic import TypeAdapter
 
     adapter: TypeAdapter[Any] = TypeAdapter(type(value) if declared in (None, Any) else declared)
-    serialised = adapter.dump_json(value)
+    # By field name, because a field can have different aliases for reading and for writing.
+    serialised = adapter.dump_json(value, by_alias=False)
     # Two values can have the same JSON, for example two models with different secrets. The approval
     # is for one of them.
-    parsed = adapter.validate_json(serialised)
+    parsed = adapter.validate_json(serialised, by_alias=False, by_name=True)
     if type(parsed) is not type(value) or parsed != value:
         raise ValueError("the value changes in a round trip through JSON")
     return json.loads(serialised)
