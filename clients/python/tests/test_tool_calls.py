@@ -133,18 +133,18 @@ def test_mcp_result_is_reported(run_tool, is_error):
         return {"content": [], "isError": is_error}
 
     _, result = approve_during_call(run_tool, delete)
-    assert result == (proto.OPERATION_RESULT_FAILED if is_error else proto.OPERATION_RESULT_SUCCEEDED)
+    assert result == (proto.OPERATION_RESULT_UNKNOWN if is_error else proto.OPERATION_RESULT_SUCCEEDED)
 
 
-def test_error_formats_of_frameworks_are_not_successes():
+def test_error_formats_of_frameworks_have_an_unknown_result():
     messages = pytest.importorskip("langchain_core.messages")
     types = pytest.importorskip("mcp.types")
     for output, result in [
-        (types.CallToolResult(content=[], is_error=True), "failed"),
+        (types.CallToolResult(content=[], is_error=True), "unknown"),
         (types.CallToolResult(content=[]), "succeeded"),
-        ({"content": [], "is_error": True}, "failed"),
-        ({"content": [], "status": "error"}, "failed"),
-        (messages.ToolMessage("locked", tool_call_id="c", status="error"), "failed"),
+        ({"content": [], "is_error": True}, "unknown"),
+        ({"content": [], "status": "error"}, "unknown"),
+        (messages.ToolMessage("locked", tool_call_id="c", status="error"), "unknown"),
         (messages.ToolMessage("deleted", tool_call_id="c"), "succeeded"),
         (types.InputRequiredResult(request_state="1"), "unknown"),
         ({"deleted_job": 7, "status": "error"}, "succeeded"),

@@ -122,7 +122,7 @@ export function gated<Tools extends ToolSet>(
         }
         return permit.run(async () => {
           const output = await last(await execute(input as never, options));
-          if (isMcpError(output)) await permit.tryReport("failed");
+          if (isMcpError(output)) await permit.tryReport("unknown");
           return output;
         });
       },
@@ -240,7 +240,7 @@ function resumedApprovalId(messages: readonly ModelMessage[], toolCallId: string
   return request?.type === "tool-approval-request" ? parsePause(request.reason)?.approval || undefined : undefined;
 }
 
-/** The tools of an MCP server return their errors instead of throwing them. */
+/** An MCP server returns any exception in this form, even a timeout after the tool's effect. */
 function isMcpError(output: unknown): boolean {
   return typeof output === "object" && output !== null && "isError" in output && output.isError === true;
 }

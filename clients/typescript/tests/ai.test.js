@@ -115,12 +115,12 @@ test("a tool does not run if its input changes during the wait", async () => {
   }
 });
 
-test("an MCP result with isError is reported as a failure", async () => {
+test("an MCP result with isError is reported as unknown", async () => {
   for (const isError of [true, false]) {
     const output = { content: [], isError };
     const call = await approvedCall({ before: new Date(0) }, {}, () => output);
     assert.equal(await call.execute(), output);
-    assert.equal(await call.result(), isError ? OperationResult.FAILED : OperationResult.SUCCEEDED);
+    assert.equal(await call.result(), isError ? OperationResult.UNKNOWN : OperationResult.SUCCEEDED);
   }
 });
 

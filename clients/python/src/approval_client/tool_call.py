@@ -53,7 +53,11 @@ class ToolCall:
 
 
 def result_of(output: object) -> OperationResult:
-    """The result to report for a tool's output, which can be an error in its framework's format."""
+    """The result to report for a tool's output, which can be an error in its framework's format.
+
+    Such an error is "unknown", because frameworks turn any exception into one, even a timeout after
+    the tool has had its effect.
+    """
 
     def has(name: str, expected: object) -> bool:
         value = field(name)
@@ -64,10 +68,10 @@ def result_of(output: object) -> OperationResult:
 
     # MCP and the Claude Agent SDK.
     if has("isError", True) or has("is_error", True):
-        return "failed"
+        return "unknown"
     # LangChain's ToolMessage and Strands' ToolResult.
     if has("status", "error") and field("content") is not None:
-        return "failed"
+        return "unknown"
     # An MCP tool that asks its client a question has not finished.
     return "unknown" if has("result_type", "input_required") else "succeeded"
 
