@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"log"
 	"net/http"
 
@@ -34,6 +35,11 @@ func (s *server) execute(c *gin.Context, operation approvals.Operation, change f
 	if caller.isAgent {
 		permit, err := s.gate.Require(ctx, operation)
 		if err != nil {
+			var pending *approvals.Pending
+			if errors.As(err, &pending) {
+				// Our users cannot sign in to the authority's inbox. If you have a page, link to it here.
+				pending.URL = ""
+			}
 			approvals.WriteError(c.Writer, err)
 			c.Abort()
 			return false
@@ -59,7 +65,7 @@ func (s *server) listWorkspaces(c *gin.Context) {
 
 func (s *server) deleteWorkspace(c *gin.Context) {
 	id := c.Param("id")
-	if id == rootID {
+	if id == rootIDs[callerOf(c).tenant] {
 		c.AbortWithStatusJSON(http.StatusConflict, gin.H{"error": "the root cannot be deleted"})
 		return
 	}
@@ -117,7 +123,7 @@ func (s *server) mintToken(c *gin.Context) {
 	}
 	token := hex.EncodeToString(random)
 	operation := approvals.Operation{
-		WorkspaceID: rootID, Action: "org_token_mint", Context: map[string]any{"scopes": body.Scopes},
+		WorkspaceID: rootIDs[callerOf(c).tenant], Action: "org_token_mint", Context: map[string]any{"scopes": body.Scopes},
 	}
 	if s.execute(c, operation, func(w *workspace) { w.scopesByToken[token] = body.Scopes }) {
 		c.JSON(http.StatusOK, gin.H{"status": "minted", "token": token})

@@ -9,11 +9,16 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-const rootID = "org"
+// rootIDs has the top workspace of each tenant.
+var rootIDs = map[string]string{
+	"acme":   "019b6e2b-0a35-7c91-8f27-d4e0b6a81c59",
+	"globex": "019b6e2b-1b80-74de-92a6-08c3f7d5e12a",
+}
 
 var errNoWorkspace = errors.New("there is no such workspace")
 
 type workspace struct {
+	name          string
 	isDeleted     bool
 	isRunning     bool
 	secrets       map[string]string
@@ -21,9 +26,10 @@ type workspace struct {
 }
 
 type summary struct {
-	IsRunning   bool `json:"running"`
-	SecretCount int  `json:"secrets"`
-	TokenCount  int  `json:"tokens"`
+	Name        string `json:"name"`
+	IsRunning   bool   `json:"running"`
+	SecretCount int    `json:"secrets"`
+	TokenCount  int    `json:"tokens"`
 }
 
 // store stands in for a real product's database.
@@ -36,18 +42,17 @@ type store struct {
 // sampleStore creates each tenant's workspaces, and registers them with the authority.
 func sampleStore(ctx context.Context, gate *approvals.Gate) (*store, error) {
 	workspaces := map[string]map[string]*workspace{"acme": {}, "globex": {}}
-	for tenant := range workspaces {
-		for _, sample := range []*pb.Workspace{
-			{Namespace: tenant, Id: rootID, ParentId: approvals.Root},
-			{Namespace: tenant, Id: "w1", ParentId: rootID, DisplayName: "Payments"},
-			{Namespace: tenant, Id: "w2", ParentId: rootID, DisplayName: "Analytics"},
-		} {
-			if _, err := gate.PutWorkspace(ctx, sample); err != nil {
-				return nil, err
-			}
-			workspaces[tenant][sample.Id] = &workspace{
-				isRunning: true, secrets: map[string]string{}, scopesByToken: map[string][]string{},
-			}
+	for _, sample := range []*pb.Workspace{
+		{Namespace: "acme", Id: rootIDs["acme"], ParentId: approvals.Root, DisplayName: "Acme"},
+		{Namespace: "acme", Id: "019b6e2b-2c4f-7a18-b3d6-6f925d1e7a42", ParentId: rootIDs["acme"], DisplayName: "Payments"},
+		{Namespace: "acme", Id: "019b6e2b-3e07-7f52-a981-2b7ce8c4903d", ParentId: rootIDs["acme"], DisplayName: "Analytics"},
+		{Namespace: "globex", Id: rootIDs["globex"], ParentId: approvals.Root, DisplayName: "Globex"},
+	} {
+		if _, err := gate.PutWorkspace(ctx, sample); err != nil {
+			return nil, err
+		}
+		workspaces[sample.Namespace][sample.Id] = &workspace{
+			name: sample.DisplayName, isRunning: true, secrets: map[string]string{}, scopesByToken: map[string][]string{},
 		}
 	}
 	return &store{workspaces: workspaces}, nil
@@ -59,7 +64,7 @@ func (s *store) list(tenant string) map[string]summary {
 	summaries := map[string]summary{}
 	for id, w := range s.workspaces[tenant] {
 		if !w.isDeleted {
-			summaries[id] = summary{w.isRunning, len(w.secrets), len(w.scopesByToken)}
+			summaries[id] = summary{w.name, w.isRunning, len(w.secrets), len(w.scopesByToken)}
 		}
 	}
 	return summaries

@@ -25,11 +25,13 @@ use crate::{
 /// As in `clients/go/test`, so that the compiled modules are shared.
 const GO_FLAGS: &str = "'-gcflags=all=-N -l -dwarf=false' -ldflags=-w";
 
+const MINT: &str = "POST /tokens";
+const DELETE: &str = "DELETE /workspaces/019b6e2b-3e07-7f52-a981-2b7ce8c4903d";
 const ROUTES: [&str; 4] = [
-    "POST /tokens",
-    "PUT /workspaces/w2/secrets/DB_PASSWORD",
-    "POST /workspaces/w2/deprovision",
-    "DELETE /workspaces/w2",
+    MINT,
+    "PUT /workspaces/019b6e2b-3e07-7f52-a981-2b7ce8c4903d/secrets/DB_PASSWORD",
+    "POST /workspaces/019b6e2b-3e07-7f52-a981-2b7ce8c4903d/deprovision",
+    DELETE,
 ];
 
 struct Example {
@@ -123,8 +125,11 @@ async fn readme_works_and_its_events_arrive_live() {
     let commands: Vec<&str> = readme.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
     let output = Command::new("bash").arg("-ec").arg(commands.join("\n")).output().await.unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
+    let mut unread: &str = &printed;
     for line in readme.lines().filter(|line| line.starts_with(['{', '"'])) {
-        assert!(line.split('…').all(|part| printed.contains(part)), "{line}: {output:?}");
+        for part in line.split('…') {
+            unread = unread.split_once(part).unwrap_or_else(|| panic!("{line}: {output:?}")).1;
+        }
     }
 
     let received = read_until(&mut events, "WORKSPACE_DELETED").await;
@@ -140,6 +145,11 @@ async fn readme_works_and_its_events_arrive_live() {
 async fn each_action_runs_only_after_a_signed_in_approver_agrees() {
     let example = Example::start().await;
     for route in ROUTES {
+        let body = json!({"value": "hunter2", "scopes": ["read"]});
+        assert_eq!(example.send("olivia-agent-key", route, body).await.status(), 202);
+        let status = example.decide("olivia-session", "approve").await;
+        assert_eq!(status, if route == MINT { 403 } else { 200 }, "her own agent: {route}");
+
         example.assert_agent_gets(route, 202).await;
         for credential in ["olivia-agent-key", "sam-agent-key", "sam-session", "gustav-session"] {
             assert_eq!(example.decide(credential, "approve").await, 403, "{credential}");
@@ -148,8 +158,8 @@ async fn each_action_runs_only_after_a_signed_in_approver_agrees() {
         assert_eq!(example.decide("olivia-session", "approve").await, 200);
         example.assert_agent_gets(route, 200).await;
     }
-    example.assert_agent_gets("DELETE /workspaces/w2", 404).await;
-    example.assert_agent_gets("POST /tokens", 202).await;
+    example.assert_agent_gets(DELETE, 404).await;
+    example.assert_agent_gets(MINT, 202).await;
 }
 
 #[tokio::test]
@@ -170,6 +180,6 @@ async fn no_action_runs_after_a_denial_or_during_an_outage() {
     let [mint, write, deprovision, delete] =
         ROUTES.map(|route| example.assert_agent_gets(route, 503));
     tokio::join!(mint, write, deprovision, delete);
-    let by_person = example.send("sam-session", "DELETE /workspaces/w2", json!({})).await;
+    let by_person = example.send("sam-session", DELETE, json!({})).await;
     assert_eq!(by_person.status(), 200, "people are not gated");
 }
