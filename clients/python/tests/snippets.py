@@ -1,7 +1,9 @@
 """Runs the snippets of a framework verbatim, in one session like that of `python -m asyncio`.
 Before the last one, it approves the call.
 
-usage: snippets.py HEADING FRAMEWORK     (FRAMEWORK names the scripted model)
+usage: snippets.py HEADING FRAMEWORK [CODE]
+
+FRAMEWORK names the scripted model, which calls the tool once. CODE runs while that call waits.
 """
 
 import ast
@@ -14,11 +16,9 @@ import pages
 from approval_client import proto
 from servers import Approver
 
-heading, framework = sys.argv[1:]
-names = {
-    "__name__": "__main__",
-    "model": getattr(models, framework)(lambda _: {"c": ("delete_workspace", {"workspace": "w1"})}),
-}
+heading, framework, *during_wait = sys.argv[1:]
+calls = iter([{"c": ("delete_workspace", {"workspace": "w1"})}])
+names = {"__name__": "__main__", "model": getattr(models, framework)(lambda _: next(calls, {}))}
 
 
 async def paste(snippet: str) -> None:
@@ -31,6 +31,11 @@ async def main() -> None:
     (gate,), (start, resume) = pages.snippets(pages.FRAMEWORKS), pages.snippets(pages.FRAMEWORKS, heading)
     await paste(gate)
     await paste(start)
+    for code in during_wait:
+        try:
+            await paste(code)
+        except Exception as error:
+            print("\nraised", type(error).__name__, flush=True)
     approver = Approver()
     approver.decide_newest("w1")
     await paste(resume)

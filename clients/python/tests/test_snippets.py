@@ -11,22 +11,44 @@ from fastapi.testclient import TestClient
 
 import pages
 
+HEADINGS = {
+    "langgraph": "LangChain",
+    "pydantic_ai": "Pydantic AI",
+    "openai_agents": "OpenAI Agents SDK",
+    "google_adk": "Google ADK",
+    "strands": "Strands Agents",
+    "agent_framework": "Agent Framework",
+}
 
-@pytest.mark.parametrize(
-    ("heading", "framework"),
-    {
-        "LangChain": "langgraph",
-        "Pydantic AI": "pydantic_ai",
-        "OpenAI Agents SDK": "openai_agents",
-        "Google ADK": "google_adk",
-        "Strands Agents": "strands",
-        "Agent Framework": "agent_framework",
-    }.items(),
-)
-def test_framework_snippets_run(heading, framework, forks, tmp_path):
+
+def run_snippets(framework, forks, directory, *during_wait):
+    heading, program = HEADINGS[framework], Path(__file__).with_name("snippets.py")
     code = "".join(pages.snippets(pages.FRAMEWORKS, heading))
-    with forks(framework).start(code, tmp_path, Path(__file__).with_name("snippets.py"), heading, framework) as lines:
-        assert "result OPERATION_RESULT_SUCCEEDED" in lines
+    # Strands stores its session in the home directory.
+    with forks(framework).start(code, directory, program, heading, framework, *during_wait, HOME=directory) as lines:
+        return list(lines)
+
+
+@pytest.mark.parametrize("framework", HEADINGS)
+def test_framework_snippets_run(framework, forks, tmp_path):
+    assert "result OPERATION_RESULT_SUCCEEDED" in run_snippets(framework, forks, tmp_path)
+
+
+# LangChain drops the pause: see test_dropped_pauses.py.
+@pytest.mark.parametrize(
+    ("framework", "send_message", "error"),
+    [
+        ("pydantic_ai", "await agent.run('Any news?', message_history=paused.all_messages())", "UserError"),
+        ("openai_agents", "await Runner.run(agent, [*paused.to_input_list(), {'role': 'user', 'content': '?'}])", None),
+        ("google_adk", "await runner.run_debug('Any news?', user_id='sam', session_id=session.id)", None),
+        ("strands", "await agent.invoke_async('Any news?')", "TypeError"),
+        ("agent_framework", "await agent.run('Any news?', session=session)", None),
+    ],
+)
+def test_pause_survives_a_new_message(framework, send_message, error, forks, tmp_path):
+    lines = run_snippets(framework, forks, tmp_path, send_message)
+    assert [line for line in lines if line.startswith("raised ")] == ([f"raised {error}"] if error else [])
+    assert "result OPERATION_RESULT_SUCCEEDED" in lines
 
 
 def readme(heading):

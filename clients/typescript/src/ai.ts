@@ -60,6 +60,11 @@ export interface OtherPause {
   readonly reason?: string | undefined;
 }
 
+/** A new message arrived while a tool call waited, so the SDK will never run it. */
+export class PauseDropped extends ApprovalError {
+  override readonly name = "PauseDropped";
+}
+
 /**
  * The tools with a gate, and how the SDK pauses for them:
  * `generateText({ model, messages, ...gated(gate, tools, operations) })`.
@@ -157,7 +162,8 @@ async function appStatus(tool: Tool, rule: AppRules[string], input: unknown, cal
 
 /**
  * Answers the gate's pauses in a stored run. `operations` are those that `gated` got. Throws
- * `ApprovalError` if it cannot read an approval.
+ * `PauseDropped` if nothing waits because a new message follows a call whose approval is pending or
+ * unused, and another `ApprovalError` if it cannot read an approval.
  *
  * `others` are the calls that wait for the app. Append a tool message with your answers to
  * `messages`, and call this again. It never changes your answers.
@@ -204,9 +210,33 @@ export async function prepareResume(
     if (pause?.approval && answer?.approved !== false) isPending ||= await waitsForApprovers(gate, pause);
   }
   const hasEnded = !waiting.some((call) => requests.some(({ toolCallId }) => toolCallId === call.toolCallId));
+  // An old call must not keep the app from resuming a newer one.
+  if (hasEnded && others.length === 0) await checkDroppedPauses(gate, operations, messages);
   if (hasEnded || isPending || others.length > 0) return { others };
   // The SDK reads answers only from the last message.
   return { resumed: [...messages.slice(0, end), { role: "tool", content: [...replies, ...answers] }], others };
+}
+
+/** Throws `PauseDropped` for a pause of the gate that the app has neither resumed nor given up. */
+async function checkDroppedPauses(gate: Gate, operations: Operations, messages: readonly ModelMessage[]) {
+  const parts = messages.flatMap(({ content }) => (typeof content === "string" ? [] : [...content]));
+  for (const [index, request] of parts.entries()) {
+    if (request.type !== "tool-approval-request") continue;
+    // Some models reuse tool call ids, so only the nearest parts with this id belong to the request.
+    const withId = (some: typeof parts) =>
+      some.filter((part) => "toolCallId" in part && part.toolCallId === request.toolCallId);
+    const call = withId(parts.slice(0, index)).at(-1);
+    if (call?.type !== "tool-call" || !Object.hasOwn(operations, call.toolName)) continue;
+    const pause = parsePause(request.reason);
+    if (!pause?.approval || withId(parts.slice(index + 1))[0]?.type === "tool-result") continue;
+    const { state } = await gate.getApproval({ namespace: pause.namespace, approvalId: pause.approval });
+    if (state === ApprovalState.PENDING || state === ApprovalState.APPROVED) {
+      throw new PauseDropped(
+        `a new message arrived while ${call.toolName} waited for approval ${pause.approval}, so the AI SDK ` +
+          "will not run it: resume without the later messages, and hold back new messages while a call waits",
+      );
+    }
+  }
 }
 
 async function waitsForApprovers(gate: Gate, { namespace, approval: approvalId }: Pause): Promise<boolean> {

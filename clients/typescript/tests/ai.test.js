@@ -124,6 +124,16 @@ test("an MCP result with isError is reported as unknown", async () => {
   }
 });
 
+test("a tool with a Date in its input needs its own context", async () => {
+  const input = { before: new Date(0) };
+  const remove = tool({ inputSchema: jsonSchema({}), execute: () => "removed" });
+  const operation = { workspaceId: randomUUID(), action: "delete_workspace", onBehalfOf: NOBODY };
+  const { tools } = gated(gate, { remove }, { remove: () => operation });
+  await assert.rejects(tools.remove.execute(input, { messages: [], toolCallId: "c" }), /contains a Date/);
+  const call = await approvedCall(input, { before: input.before.toISOString() }, remove.execute);
+  assert.equal(await call.execute(), "removed");
+});
+
 test("an unknown tool name is rejected", () => {
   const remove = tool({ inputSchema: jsonSchema({}), execute: () => assert.fail("nobody was asked") });
   assert.throws(() => gated(gate, { remove }, { removes: assert.fail }), /removes is not a tool/);

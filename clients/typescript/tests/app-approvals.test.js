@@ -6,7 +6,7 @@ import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { generateText, isStepCount, jsonSchema } from "ai";
 import { Decision, Gate, NOBODY } from "approval-client";
-import { gated, prepareResume } from "approval-client/ai";
+import { gated, PauseDropped, prepareResume } from "approval-client/ai";
 import { model } from "./model.js";
 import { run } from "./run.js";
 import { approver } from "./steps.js";
@@ -115,6 +115,35 @@ test("a pause that matches two calls is left to the app", async () => {
   const { content } = agent.messages[1];
   content.push({ ...content[0] });
   assert.deepEqual(names(await agent.resume()), ["deleteWorkspace", "deleteWorkspace"]);
+});
+
+const news = { role: "user", content: "Any news?" };
+
+test("a new message during the wait is an error until the app holds it back", async () => {
+  const agent = await start();
+  const { approval } = JSON.parse(agent.request.reason);
+  agent.messages.push(news);
+  await assert.rejects(agent.resume(), PauseDropped);
+  await agent.approve();
+  await assert.rejects(agent.resume(), new RegExp(`while deleteWorkspace waited for approval ${approval}`));
+  agent.messages.pop();
+  await agent.resume();
+  assert.deepEqual(agent.executed, ["wire", "deleteWorkspace"]);
+  agent.messages.push(news);
+  assert.deepEqual(await agent.resume(), []);
+});
+
+test("a new message is no error once the call is withdrawn or has a result", async () => {
+  const withdrawn = await start();
+  await gate.withdrawApproval({ namespace, approvalId: JSON.parse(withdrawn.request.reason).approval });
+  withdrawn.messages.push(news);
+  assert.deepEqual(await withdrawn.resume(), []);
+
+  const { messages, request, resume } = await start();
+  const output = { type: "text", value: "cancelled" };
+  const result = { type: "tool-result", toolCallId: request.toolCallId, toolName: "deleteWorkspace", output };
+  messages.push({ role: "tool", content: [result] }, news);
+  assert.deepEqual(await resume(), []);
 });
 
 test.after(() => {

@@ -1,16 +1,21 @@
 """Gates the tools of a LangGraph agent. While approvers decide, the graph is interrupted."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
+from langchain_core.messages import AIMessage, HumanMessage, ToolCall, ToolMessage
 from langgraph.config import get_config
 from langgraph.func import task
 from langgraph.types import Interrupt, StateSnapshot, interrupt
 
-from .errors import Closed, Pending
+from .errors import ApprovalError, Closed, Pending
 from .gate import AsyncGate, AsyncPermit, Gate, Permit
 from .operation import Operation
 from .tools import gated_with, is_gate_pause, message_for_model, pending_details
+
+
+class PauseDropped(ApprovalError):
+    """A new message arrived while a tool call waited, so resuming the graph will never run it."""
 
 
 def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callable[[Callable[..., Any]], Any]:
@@ -68,6 +73,9 @@ def resume_answers(state: StateSnapshot) -> tuple[dict[str, Any], list[Interrupt
 
     Add your own answers by interrupt id. Interrupts without one keep waiting. The gate's answers
     approve nothing: whatever their value, the tool asks the authority again.
+
+    Raises PauseDropped if nothing waits because a new message has replaced a tool call in the
+    state's `messages`. The state does not say whether that tool is gated.
     """
     answers: dict[str, Any] = {}
     others = []
@@ -77,7 +85,34 @@ def resume_answers(state: StateSnapshot) -> tuple[dict[str, Any], list[Interrupt
                 answers[pause.id] = True
             else:
                 others.append(pause)
+    # An old call must not keep the app from resuming a newer one.
+    if not answers and not others and (dropped := _dropped_calls(state)):
+        calls = ", ".join(f"{call['name']} (call {call['id']})" for call in dropped)
+        raise PauseDropped(
+            f"a new message arrived while {calls} waited, so LangGraph will not run it: withdraw its approval, "
+            "add a ToolMessage for the call, and hold back new messages while a call waits"
+        )
     return answers, others
+
+
+def _dropped_calls(state: StateSnapshot) -> list[ToolCall]:
+    """The tool calls that a user's message follows, and that have no result and were not repeated."""
+    messages = state.values.get("messages") if isinstance(state.values, Mapping) else None
+    dropped: list[ToolCall] = []
+    waiting: list[ToolCall] = []
+    for message in messages if isinstance(messages, list) else ():
+        if isinstance(message, HumanMessage):
+            dropped += waiting
+            waiting = []
+        elif isinstance(message, AIMessage):
+            repeated = [(call["name"], call["args"]) for call in message.tool_calls]
+            dropped = [call for call in dropped if (call["name"], call["args"]) not in repeated]
+            waiting += message.tool_calls
+        elif isinstance(message, ToolMessage):
+            # Some models reuse tool call ids, so a result is for the newest call with its id.
+            calls = waiting if any(call["id"] == message.tool_call_id for call in waiting) else dropped
+            calls[:] = [call for call in calls if call["id"] != message.tool_call_id]
+    return dropped
 
 
 def _details(pending: Pending) -> dict[str, str]:
