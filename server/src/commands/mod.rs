@@ -211,7 +211,7 @@ enum TokenCommand {
     #[command(after_help = "\
 Examples:
   approval-authority token new workspace-server
-  approval-authority token new alice --group org-admins --token-file alice.token >>tokens.toml")]
+  approval-authority token new alice --group org-admins --token-file alice.token")]
     New {
         /// The owner of the token. The principal is tokens:SUBJECT.
         subject: String,
