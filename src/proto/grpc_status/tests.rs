@@ -311,6 +311,8 @@ fn errors_with_different_remedies_have_different_reasons() {
             Error::RequestedForCaller,
             Error::LiftedByCaller,
         ],
+        // Somebody else must resume.
+        vec![Error::OwnStop, Error::OwnMergedStop],
         // Nothing was used or decided, so retry.
         vec![
             Error::StoreUnavailable,
