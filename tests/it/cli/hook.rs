@@ -329,16 +329,18 @@ async fn without_a_valid_answer_the_command_is_blocked() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn the_hook_that_dev_prints_works_and_its_token_cannot_approve() {
+async fn guides_hook_works_with_dev_and_its_token_cannot_approve() {
     let dev = Dev::start_fresh().await;
-    let install = dev.output.lines().find(|line| line.contains(" hook install ")).expect("printed");
+    let guide = read("docs/guides/coding-agents.md");
+    let install = guide.lines().find(|line| line.contains("$AGENT_TOKEN_FILE")).expect("a command");
+    let environment = dev.environment();
     let home = tempfile::tempdir().expect("a directory");
     let shell = |line: &str| {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", line]).env_clear().env("HOME", home.path());
         shell
     };
-    let installed = run(shell(&format!("{install} --wait 0s"))).await;
+    let installed = run(shell(&format!("{environment}; {install} --wait 0s"))).await;
     assert_eq!((installed.code, installed.err.as_str()), (Some(0), ""));
     let settings = std::fs::read(home.path().join(".claude/settings.json")).unwrap();
     let settings: Value = serde_json::from_slice(&settings).expect("JSON");
@@ -356,8 +358,8 @@ async fn the_hook_that_dev_prints_works_and_its_token_cannot_approve() {
     assert_eq!(ask("t2").await.code, Some(0));
 
     assert_eq!(hook(shell(line), &call("ls", "t3")).await.code, Some(0));
-    let uninstall = dev.output.lines().find(|line| line.contains(" hook uninstall "));
-    assert!(run(shell(uninstall.expect("printed"))).await.out.starts_with("Removed"));
+    let uninstall = format!("{environment}; approvalctl hook uninstall claude");
+    assert!(run(shell(&uninstall)).await.out.starts_with("Removed"));
 }
 
 #[tokio::test]

@@ -114,22 +114,6 @@ async fn first_tutorial_works() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn dev_has_the_tokens_that_the_guides_need() {
-    let dev = Dev::start_fresh().await;
-    dev.caller("workspace-server").await.put_workspace("w1", "").await.expect("the backend may");
-
-    let page = read("docs/guides/coding-agents.md");
-    let (script, _) = transcript(page.split("\n## ").nth(1).expect("the first section"));
-    let home = tempfile::tempdir().unwrap();
-    let isolated =
-        format!("unset CLAUDE_CONFIG_DIR XDG_CONFIG_HOME; HOME={}", home.path().display());
-    let (_, screen) = shell(&dev, &format!("{isolated}\n{script}")).ends().await;
-    let settings = std::fs::read_to_string(home.path().join(".claude/settings.json"));
-    assert!(settings.is_ok_and(|text| text.contains("coding-agent.token")), "{screen}");
-}
-
-#[tokio::test]
-#[ignore = "slow"]
 async fn workspace_guide_works() {
     let page = read("docs/guides/workspaces.md");
     let dev = Dev::start_fresh().await;
@@ -137,6 +121,8 @@ async fn workspace_guide_works() {
     let mut terminal = shell(&dev, &script);
     terminal.shows("deleted: w1").await;
     assert_shown_in_order(&terminal.screen, &output);
+    let backend = dev.caller("workspace-server").await;
+    backend.put_workspace("w9", "").await.expect("the guide has the backend mirror its tree");
 }
 
 #[tokio::test]
