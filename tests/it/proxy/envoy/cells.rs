@@ -108,7 +108,7 @@ async fn envoy_routes_each_namespace_to_its_cell() {
 
 /// The lines without the ids of approvals.
 fn without_ids(output: &str) -> Vec<String> {
-    let is_id = |word: &&str| word.len() == 8 && word.chars().all(|c| c.is_ascii_hexdigit());
+    let is_id = |word: &&str| word.parse::<uuid::Uuid>().is_ok();
     let lines = output.lines().map(|line| line.split(' ').filter(|word| !is_id(word)));
     lines.map(|words| words.collect::<Vec<_>>().join(" ")).collect()
 }
