@@ -41,9 +41,16 @@ impl Postgres {
         Self { dir, cluster }
     }
 
+    /// The servers retry after a deadlock, so only the log shows it. Each start empties the log.
+    pub fn assert_no_deadlock(&self) {
+        let log = std::fs::read_to_string(self.dir.join("postgres.log")).expect("a log");
+        assert!(!log.contains("deadlock detected"), "{log}");
+    }
+
     /// Does what `pg_ctl stop -m immediate` does, and starts it again. The last start removes the
     /// data at the end.
     async fn crash(self, keep: Keep) -> Self {
+        self.assert_no_deadlock();
         let Self { dir, cluster } = self;
         signal(&processes(&cluster)[..1], Signal::SIGQUIT);
         while cluster.pid().is_some() {

@@ -160,6 +160,7 @@ async fn run(mut rng: Rng) -> (History, Vec<String>, Figures) {
     figures.lost = replicas.iter().map(Replica::lost).sum();
     let url = postgres.cluster.url(DATABASE);
     let (history, mut found) = traffic.end(replicas, &url, terms()).await;
+    postgres.assert_no_deadlock();
     let history = History { strict_periods, ..history };
     found.extend(violations(&history));
     figures.count(&history);
