@@ -124,7 +124,8 @@ async fn requester_can_use_the_id_that_it_was_given() {
 
     alice.approve(&id(&backend.runs(&require).await.out)).await;
     let allowed = id(&backend.runs(&require).await.out);
-    let reported = backend.runs(&["report-result", &allowed, "--result", "succeeded"]).await;
+    let report = ["report-result", &allowed, "--result", "succeeded", "--reason", "checked"];
+    let reported = backend.runs(&report).await;
     assert_eq!(reported.code, Some(0), "{reported:?}");
 
     let run = ["run", "w1", "delete_workspace", "--wait", "0s", "--", "true"];
