@@ -7,6 +7,7 @@ use super::{
     Site,
     browser::{Browser, PHONE},
     reading::{Reader, check},
+    request_with_reason,
 };
 use crate::harness::{id, request_with};
 
@@ -95,7 +96,8 @@ async fn heading_with_a_uuid_takes_two_lines_of_a_phone() {
     };
     let site = Site::new().await;
     name(&site, PAYMENTS, "Payments").await;
-    let held = site.request(PAYMENTS, "delete_workspace").await;
+    let reason = "Its services have moved to the new cluster.";
+    let held = id(&site.ask(request_with_reason(PAYMENTS, "delete_workspace", reason)).await);
     site.log_in(&mut phone, "alice", &format!("/approvals/{held}")).await;
     phone.see("…5c21d8a4 (Payments)").await;
     phone.picture("uuid-390").await;
