@@ -128,10 +128,14 @@ async fn requester_can_use_the_id_that_it_was_given() {
     let reported = backend.runs(&report).await;
     assert_eq!(reported.code, Some(0), "{reported:?}");
 
-    let run = ["run", "w1", "delete_workspace", "--wait", "0s", "--", "true"];
-    let held = id(&backend.runs(&run).await.err);
+    let job = async || {
+        let mut command = backend.command(&["run", "w1", "delete_workspace"]);
+        command.args(["--", "true"]);
+        id(&run(command).await.err)
+    };
+    let held = job().await;
     alice.approve(&held).await;
-    assert_eq!(id(&backend.runs(&run).await.err), held);
+    assert_eq!(job().await, held);
 
     alice.deny(&id(&backend.runs(&require).await.out)).await;
     let denied = backend.runs(&require).await;
