@@ -1,5 +1,5 @@
 //! The transaction of a batch of commands. It usually takes two round trips: one locks the logs and
-//! [reads](reads), and one writes and commits.
+//! reads, and one writes and commits.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
