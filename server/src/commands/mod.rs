@@ -1,7 +1,10 @@
 //! The commands of `approval-authority`: those that need the database, or the server's
 //! configuration and keys.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use approval_api::names::Namespace;
 use approval_command::{
@@ -287,7 +290,9 @@ pub fn main() -> ExitCode {
 fn default_config(command: &Command) -> PathBuf {
     let file = match command {
         Command::Reload => reload::find_config(),
-        Command::Receipt(_) | Command::Audit(_) => config::dev_config_file(),
+        Command::Receipt(_) | Command::Audit(_) if !Path::new(CONFIG_FILE).exists() => {
+            config::dev_config_file()
+        }
         _ => None,
     };
     file.unwrap_or_else(|| CONFIG_FILE.into())

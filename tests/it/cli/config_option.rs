@@ -31,6 +31,16 @@ async fn command_that_changes_data_never_uses_the_configuration_of_dev() {
 }
 
 #[tokio::test]
+async fn audit_prefers_the_configuration_in_its_directory_to_that_of_dev() {
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::write(dir.path().join("approval-authority.toml"), "not TOML").unwrap();
+    let mut command = bare_server(&["audit"]);
+    command.current_dir(dir.path()).env("APPROVAL_AUTHORITY_DEV_CONFIG", "of-dev.toml");
+    let ran = run(command).await;
+    assert!(ran.err.contains("approval-authority.toml"), "{ran:?}");
+}
+
+#[tokio::test]
 async fn commands_that_write_their_own_configuration_refuse_config() {
     let dir = tempfile::tempdir().expect("a directory");
     for typed in ["init https://approvals.example.com --approver alice", "dev --data-dir /dev/null"]
