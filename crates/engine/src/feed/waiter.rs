@@ -36,9 +36,14 @@ impl Waiter {
     }
 
     /// Waits until the tailer has found the log's end. From then on, no event is missed.
-    pub async fn ready(&self) {
+    ///
+    /// Ask the gate afterwards. That answer covers all earlier changes, so they wake nobody.
+    pub async fn ready(&mut self) {
         // This waiter holds the sender, so the channel never closes.
         let _ = self.tail.reads.subscribe().wait_for(|reads| reads.completed > 0).await;
+        if let Some(woken) = &mut self.woken {
+            woken.mark_unchanged();
+        }
     }
 
     /// Whether an approval of the request was withdrawn or revoked since the call began to wait.
