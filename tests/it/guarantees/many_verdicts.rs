@@ -12,13 +12,16 @@ use approval_store::{
     approvals::listing::{Filter, Selection},
     log::{Log, events::LoggedEvent},
 };
+use futures_util::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
 use prost::Message as _;
+use serde_json::json;
 use tonic::Code;
 
 use crate::{
     database::Database,
-    harness::{TestServer, id, refusal},
+    harness::{TestServer, id, refusal, request_with},
+    poll,
     server::{ServerBuilder, bare_server, policy_text},
     service::principal,
     watch::{from, next},
@@ -159,4 +162,38 @@ async fn reads_of_large_approvals_are_short_but_skip_nothing() {
         let message = next(&mut stream).await.message;
         assert!(matches!(message, Some(Message::PendingApproval(approval)) if approval.id == id));
     }
+}
+
+/// Contexts count like verdicts, and are quicker to create. 69 of these fit into a chunk.
+#[tokio::test]
+#[ignore = "slow"]
+async fn move_expiry_and_restore_close_large_approvals_in_chunks() {
+    let (database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let admin = server.caller("admin").await;
+    let closes_in_chunks = async |cause: &str, close: BoxFuture<'_, ()>| {
+        for number in 0..80 {
+            let context = json!({ "number": number, "data": "x".repeat(60_000) });
+            backend.ask(request_with("w1", "delete_workspace", context)).await.unwrap();
+        }
+        close.await;
+        let open = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'PENDING'";
+        while database.count(open).await > 0 {
+            poll::pause().await;
+        }
+        let largest = "SELECT count(*) FROM approval_authority.events
+            GROUP BY batch_id ORDER BY 1 DESC LIMIT 1";
+        assert!(database.count(largest).await <= 69, "{cause}");
+    };
+    for (workspace, parent) in [("old", ""), ("new", ""), ("w1", "old")] {
+        admin.put_workspace(workspace, parent).await.unwrap();
+    }
+    let moved = async { admin.put_workspace("w1", "new").await.unwrap() };
+    closes_in_chunks("a move", moved.boxed()).await;
+    closes_in_chunks("expiry", database.move_clock("2 days").boxed()).await;
+    let restored = async {
+        let executor = Executor::new(database.owners_store());
+        executor.begin_histories(&[Namespace::default_namespace()]).await.unwrap();
+    };
+    closes_in_chunks("a restore", restored.boxed()).await;
 }

@@ -27,10 +27,17 @@ impl Executor {
                 if open.is_empty() {
                     break;
                 }
-                let commands = open.iter().map(|(namespace, id)| {
-                    self.own_command(namespace, *id, cancel.clone(), CommitPermissions::unchecked())
-                });
-                cancelled += try_join_all(commands).await?.len();
+                for chunk in self.shared.store.split_by_size(&open).await? {
+                    let commands = chunk.iter().map(|(namespace, id)| {
+                        self.own_command(
+                            namespace,
+                            *id,
+                            cancel.clone(),
+                            CommitPermissions::unchecked(),
+                        )
+                    });
+                    cancelled += try_join_all(commands).await?.len();
+                }
             }
         }
         Ok(cancelled)

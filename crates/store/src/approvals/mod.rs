@@ -23,6 +23,7 @@ pub(super) mod locks;
 pub(super) mod newest;
 pub(super) mod pending;
 pub mod runs;
+pub(super) mod sizes;
 pub mod stats;
 pub mod uses;
 

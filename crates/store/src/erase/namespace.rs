@@ -9,11 +9,12 @@ use uuid::Uuid;
 use super::{erase_approvals, plain_private_hash};
 use crate::{
     Store, StoreError,
+    approvals::sizes::{self, HISTORY_SIZES},
     client::rows::Columns,
     evidence::leaves::{self, PLAIN_EVENTS_BETWEEN},
 };
 
-/// The approvals or revisions in one transaction. Each can have 64 KiB of context.
+/// The maximum number of approvals or revisions in one transaction.
 const CHUNK_SIZE: i64 = 100;
 
 /// A budget use can outlive its event.
@@ -172,9 +173,11 @@ impl Store {
 
         let mut after = Uuid::nil();
         let mut done = 0;
-        while let Some(last) = self.erase_approvals_after(name, after).await? {
-            after = last;
-            done = contents.approvals.min(done + CHUNK_SIZE);
+        loop {
+            let erased = self.erase_approvals_after(name, after).await?;
+            let Some(last) = erased.last() else { break };
+            after = *last;
+            done += erased.len() as i64;
             report(Progress::Approvals { done, total: contents.approvals });
         }
 
@@ -201,21 +204,23 @@ impl Store {
         Ok(())
     }
 
-    /// Erases one chunk, and returns its last id. `None` if no approval is left.
+    /// Erases one chunk, and returns its ids. There are none if no approval is left.
     async fn erase_approvals_after(
         &self,
         namespace: &str,
         after: Uuid,
-    ) -> Result<Option<Uuid>, StoreError> {
+    ) -> Result<Vec<Uuid>, StoreError> {
         let tx = self.begin_erasure(namespace).await?;
         let rows = tx.rows(LOCK_APPROVALS, &[&namespace, &after, &CHUNK_SIZE]).await?;
-        let ids: Vec<Uuid> =
-            rows.iter().map(|row| Columns::of(row).get::<Uuid>("id")).collect::<Result<_, _>>()?;
-        if let Some(first) = ids.first() {
-            erase_approvals(&tx, namespace, *first, CHUNK_SIZE).await?;
+        let mut ids = Vec::new();
+        if let Some(row) = rows.first() {
+            let first: Uuid = Columns::of(row).get("id")?;
+            let histories = tx.rows(HISTORY_SIZES, &[&namespace, &first, &CHUNK_SIZE]).await?;
+            ids = sizes::first_chunk(&histories)?;
+            erase_approvals(&tx, namespace, first, ids.len() as i64).await?;
         }
         tx.commit().await?;
-        Ok(ids.last().copied())
+        Ok(ids)
     }
 
     /// The permanent stop keeps its actor and its reason, as the record of the erasure.

@@ -25,8 +25,12 @@ use super::{
     tables,
     trees::Tree,
 };
-use crate::{Store, StoreError};
+use crate::{
+    Store, StoreError,
+    approvals::sizes::{self, HISTORY_SIZES},
+};
 
+/// The maximum number of approvals that an audit reads at once.
 const CHUNK_SIZE: i64 = 2_000;
 
 /// How many connections read concurrently. While the database sends to some, the events of the
@@ -265,15 +269,14 @@ impl AuditReader {
         let name = self.namespace.as_str();
         let mut next = self.next.lock().await;
         let Some(first) = *next else { return Ok(None) };
-        let approvals =
-            self.client.query(APPROVALS.as_str(), &[&name, &first, &CHUNK_SIZE]).await?;
-        let is_last = (approvals.len() as i64) < CHUNK_SIZE;
-        let last = match approvals.last() {
-            Some(row) if !is_last => row.try_get("id")?,
-            Some(_) | None => Uuid::max(),
-        };
-        *next = (!is_last).then(|| Uuid::from_u128(last.as_u128() + 1));
+        let histories = self.client.query(HISTORY_SIZES, &[&name, &first, &CHUNK_SIZE]).await?;
+        let ids = sizes::first_chunk(&histories)?;
+        // The last chunk has no approvals, but finds the events whose approval is missing.
+        let last = ids.last().copied().unwrap_or(Uuid::max());
+        *next = last.as_u128().checked_add(1).map(Uuid::from_u128);
         drop(next);
+        let count = ids.len() as i64;
+        let approvals = self.client.query(APPROVALS.as_str(), &[&name, &first, &count]).await?;
         let range: [&(dyn ToSql + Sync); 3] = [&name, &first, &last];
         let events = self.client.query(EVENTS, &range).await?;
         Ok(Some(Chunk { approvals, events }))

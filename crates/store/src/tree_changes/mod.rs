@@ -27,7 +27,7 @@ use uuid::Uuid;
 use self::reads::TreeReads;
 use crate::{
     Store, StoreError,
-    approvals::locks,
+    approvals::{locks, sizes},
     batch::{self, LockMode, series::KnownSeries},
     client::rows::column,
     log::append::{APPEND, LockedLog},
@@ -36,7 +36,7 @@ use crate::{
 
 mod reads;
 
-/// How many approvals or events are in memory at once. An approval can have 64 KiB of context.
+/// The maximum number of approvals or events that are in memory at once.
 const CHUNK_SIZE: usize = 128;
 
 /// How often a transaction starts again because another one has locked one of its approvals.
@@ -176,11 +176,12 @@ impl TreeTransaction<'_> {
         step: impl Fn(ApprovalKey) -> Step<'s>,
     ) -> Result<(), StoreError> {
         ids.sort_unstable();
-        for ids in ids.chunks(CHUNK_SIZE) {
+        let keys = column(&ids, |id| (self.log.namespace.clone(), *id));
+        let chunks = sizes::split_approvals(&self.log.tx, &keys).await?;
+        for keys in chunks.iter().flat_map(|chunk| chunk.chunks(CHUNK_SIZE)) {
             self.flush().await?;
-            let keys = column(ids, |id| (self.log.namespace.clone(), *id));
-            let snapshot = self.snapshot(&keys).await?;
-            let (_, changes) = decide(snapshot, keys.into_iter().map(&step).collect());
+            let snapshot = self.snapshot(keys).await?;
+            let (_, changes) = decide(snapshot, keys.iter().cloned().map(&step).collect());
             self.write(&changes).await?;
             let events = changes.entries.iter().filter_map(|(_, entry)| entry.of_approval());
             self.event_kinds.extend(events.map(|event| event.kind));

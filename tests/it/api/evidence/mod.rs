@@ -3,6 +3,7 @@
 mod alterations;
 mod budget_uses;
 mod erased_namespace;
+mod large_approvals;
 mod leftovers;
 mod limits;
 mod newer_server;
