@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::HashMap};
 
 use approval_api::names::Principal;
-use approval_core::approval::{Approval, ApprovalView};
+use approval_core::approval::ApprovalView;
 use approval_policy::Policy;
 use uuid::Uuid;
 
@@ -14,7 +14,7 @@ pub(super) const MAX_PENDING: usize = 1_000;
 /// A request up to this size is always listed.
 const MAX_SMALL_BYTES: usize = 4 * 1024;
 
-/// The maximum total size of the larger ones.
+/// The maximum total size of the larger ones, unless there is only one.
 const MAX_LARGE_TOTAL_BYTES: usize = 2 * 1024 * 1024;
 
 pub(super) struct PendingRequests {
@@ -43,24 +43,53 @@ impl PendingRequests {
     /// The least urgent large request of the principal that takes the most room. `None` if all fit.
     fn next_to_omit(&self, policy: &Policy) -> Option<usize> {
         let large =
-            self.approvals.iter().enumerate().filter(|(_, one)| size(one) > MAX_SMALL_BYTES);
+            self.approvals.iter().enumerate().filter(|(_, one)| one.text_bytes() > MAX_SMALL_BYTES);
         let mut totals: HashMap<&Principal, usize> = HashMap::new();
         for (_, one) in large.clone() {
-            *totals.entry(&one.request.operation.requested_by).or_default() += size(one);
+            *totals.entry(&one.request.operation.requested_by).or_default() += one.text_bytes();
         }
-        if totals.values().sum::<usize>() <= MAX_LARGE_TOTAL_BYTES {
+        if totals.values().sum::<usize>() <= MAX_LARGE_TOTAL_BYTES || large.clone().count() == 1 {
             return None;
         }
         let least_urgent = large.max_by_key(|(_, one)| {
             let total = totals[&one.request.operation.requested_by];
-            (total, Reverse(policy.severity(&one.request)), size(one), one.status.expire_time)
+            (
+                total,
+                Reverse(policy.severity(&one.request)),
+                one.text_bytes(),
+                one.status.expire_time,
+            )
         });
         least_urgent.map(|(index, _)| index)
     }
 }
 
-fn size(approval: &Approval) -> usize {
-    let reasons = approval.status.additional_reasons.iter().chain([&approval.request.reason]);
-    let reason_bytes: usize = reasons.map(|reason| reason.as_str().len()).sum();
-    approval.request.operation.context.as_str().len() + reason_bytes
+#[cfg(test)]
+mod tests {
+    use approval_api::names::Text;
+    use approval_core::approval::{Approval, Decision, Verdict};
+
+    use super::*;
+
+    #[test]
+    fn verdicts_count_towards_the_limit_but_one_request_is_always_listed() {
+        let mut approval = Approval::example();
+        let verdict = Verdict {
+            approver: Principal::parse("corp:alice").unwrap(),
+            alias: None,
+            decision: Decision::Approve,
+            reason: Text::parse("x".repeat(1024).as_str()).unwrap(),
+            time: approval.request.create_time,
+            path: Vec::new(),
+            groups: Vec::new(),
+            passkeys: Vec::new(),
+            signature: None,
+        };
+        approval.status.verdicts = vec![verdict; MAX_LARGE_TOTAL_BYTES / 1024 + 1];
+        let view = ApprovalView { approval, annotations: Default::default() };
+        let policy = approval_policy::file::parse("[actions.delete_workspace]\n").unwrap();
+        let mut pending = PendingRequests::new(String::new());
+        pending.add(std::iter::repeat_n(view, 3), &policy);
+        assert_eq!((pending.approvals.len(), pending.omitted), (1, 2));
+    }
 }

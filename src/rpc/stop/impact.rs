@@ -20,6 +20,9 @@ use crate::rpc::ApprovalService;
 
 const PAGE_SIZE: usize = 1_000;
 
+/// Once the listed approvals have this size, the others are only counted.
+const MAX_LISTED_BYTES: usize = 2 * 1024 * 1024;
+
 /// The time limit for counting. The stop is already active.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -33,8 +36,10 @@ pub struct Impact {
     pub cancelled: Option<u32>,
     /// Why the stop may not be what the approver meant. Empty if nothing seems wrong.
     pub warning: &'static str,
-    /// Those that are still open.
+    /// Those that are still open, or the newest of them if they are large.
     pub open: Vec<ApprovalView>,
+    /// Whether `open` omits approvals because of their size.
+    pub has_unlisted: bool,
 }
 
 impl ApprovalService {
@@ -56,12 +61,17 @@ impl ApprovalService {
             stop.users = store.users_of_aliases(&Target::new(name, people).keys()).await?;
         }
         let mut cancelled = BTreeSet::new();
-        let mut all_open = Vec::new();
+        let mut listed: Vec<ApprovalView> = Vec::new();
+        let mut has_unlisted = false;
         let mut before = None;
         loop {
             let (open, rest) = open_approvals(&store, &stop, people, before, PAGE_SIZE).await?;
             cancelled.extend(open.iter().map(|approval| approval.id()));
-            all_open.extend(open);
+            if listed.iter().map(|one| one.text_bytes()).sum::<usize>() < MAX_LISTED_BYTES {
+                listed.extend(open);
+            } else {
+                has_unlisted |= !open.is_empty();
+            }
             if rest.is_none() || cancelled.len() >= MAX_COUNTED_APPROVALS as usize {
                 break;
             }
@@ -73,7 +83,7 @@ impl ApprovalService {
             if cancelled.is_empty() { self.typo_warning(&stop, people).await? } else { "" };
         let cancelled = u32::try_from(cancelled.len())
             .map_or(MAX_COUNTED_APPROVALS, |cancelled| cancelled.min(MAX_COUNTED_APPROVALS));
-        Ok(Impact { cancelled: Some(cancelled), warning, open: all_open })
+        Ok(Impact { cancelled: Some(cancelled), warning, open: listed, has_unlisted })
     }
 
     /// Says which of a stop's workspace and requester is unknown. Empty if both are known.

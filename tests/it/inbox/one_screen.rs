@@ -144,6 +144,13 @@ async fn large_requests_push_no_other_out_of_the_inbox_or_its_search() {
     );
     check(&alice.read("/?words=payments").await, &[&urgent], &["not listed"]);
     check(&alice.read("/?words=file-39").await, &[&last], &["not listed"]);
+
+    for number in 40..60 {
+        let context = json!({ "name": format!("file-{number}"), "data": "x".repeat(60_000) });
+        site.ask(request_with("w1", "upload", context)).await;
+    }
+    // The preview of a stop counts them all, but lists only the newest.
+    check(&alice.read("/stop/check").await, &["62 open", "Only the newest are listed"], &[&urgent]);
 }
 
 #[tokio::test]

@@ -245,7 +245,8 @@ async fn render_confirmation(
         Ok(impact) => {
             // Approved requests come first, because closing them is more surprising.
             ending.sort_by_key(|card| card.is_pending);
-            Ok(display::reached(impact.cancelled, impact.warning))
+            let unlisted = if impact.has_unlisted { " Only the newest are listed." } else { "" };
+            Ok(display::reached(impact.cancelled, impact.warning) + unlisted)
         }
         Err(Error::NotAnApprover) => Err("Your role does not allow you to stop this.".to_owned()),
         Err(error) => Err(format!("{}.", grpc_status::message(&error))),
