@@ -51,7 +51,15 @@ impl Progress {
             let tails = store.read_tails(&logs, MAX_READ_SIZE.into()).await?;
             self.read_ahead = logs.into_iter().map(|(log, _)| log.clone()).zip(tails).collect();
         }
-        let tail = self.read_ahead.remove(&backlog.namespace);
+        let mut tail = self.read_ahead.remove(&backlog.namespace);
+        // A shared read can leave out large events, and a turn without any would end the backoff.
+        if let Some(TailPage { log, events: Ok(events) }) = &tail
+            && events.is_empty()
+            && backlog.cursor.revision < log.head
+        {
+            let alone = [(&backlog.namespace, Some(backlog.cursor))];
+            tail = store.read_tails(&alone, 1).await?.pop();
+        }
         tail.ok_or_else(|| Error::internal("a log was not read"))
     }
 

@@ -6,11 +6,12 @@ use approval_api::names::{Namespace, Principal, Text};
 use approval_client::proto::{RequireApprovalRequest, StopRequest, WithdrawApprovalRequest};
 use approval_notify::Delays;
 use axum::http::{StatusCode, header::RETRY_AFTER};
+use serde_json::json;
 
 use super::{Endpoint, Receiver, SHORT_DELAYS, programs::until_followed};
 use crate::{
     database::Database,
-    harness::{Caller, id, request},
+    harness::{Caller, id, request, request_with},
     poll,
     server::ServerBuilder,
 };
@@ -330,4 +331,35 @@ async fn wait_after_410_or_retry_after_outlasts_a_restart_but_not_an_hour() {
         let failures = "SELECT sum(failures) FROM approval_authority.endpoint_cursors";
         assert_eq!(database.count(failures).await, 0);
     }
+}
+
+/// Their first events together exceed what one read returns.
+#[tokio::test]
+#[ignore = "slow"]
+async fn tenants_with_large_events_keep_their_backoff() {
+    const TENANTS: i64 = 30;
+    let database = Database::new().await;
+    let receiver = Receiver::new().await;
+    receiver.answers(StatusCode::GONE, None);
+    let server = ServerBuilder::new(&database.url).start().await;
+    let endpoint = Endpoint::audit(&receiver);
+    let notifier = endpoint.quick_server(&database.url).await;
+    until_followed(&database, "audit").await;
+    notifier.drain().await;
+    let backend = server.caller("backend").await;
+    let large = request_with("w1", "delete_workspace", json!({ "data": "x".repeat(60_000) }));
+    for tenant in 0..TENANTS {
+        let call = RequireApprovalRequest { namespace: format!("t{tenant}"), ..large.clone() };
+        backend.ask(call).await.expect("held");
+    }
+    let have_failed = "INSERT INTO approval_authority.endpoint_cursors
+        SELECT 'audit', namespace, 0, 0, 5, now() FROM approval_authority.logs WHERE namespace ~ '^t'";
+    database.connect().await.batch_execute(have_failed).await.unwrap();
+
+    let _notifier = endpoint.quick_server(&database.url).await;
+    let tried = "SELECT count(*) FROM approval_authority.endpoint_cursors WHERE retry_time > now()";
+    while database.count(tried).await < TENANTS {
+        poll::pause().await;
+    }
+    assert_eq!(database.count(&format!("{tried} AND failures = 6")).await, TENANTS);
 }
