@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{Analysis, Match, ParseError, RuleSet};
 
-/// The approximate memory limit. The cache is cleared when it is full.
+/// The approximate memory limit.
 const MAX_CACHE_BYTES: usize = 8 * 1024 * 1024;
 
 /// The memory overhead of an entry.
@@ -62,11 +62,30 @@ impl AnalysisCache {
     fn insert(&self, digest: [u8; 32], result: Result<StoredAnalysis, ParseError>) {
         let bytes = ENTRY_BYTES + result.as_ref().map_or(0, StoredAnalysis::bytes);
         let mut entries = self.lock();
-        if entries.bytes + bytes > MAX_CACHE_BYTES {
-            *entries = Entries { by_digest: BTreeMap::new(), bytes: 0 };
+        // Another thread may have analysed the same line.
+        entries.remove(&digest);
+        // Each view reads the same lines in the same order, so evicting the oldest would make every
+        // line miss. The next digest is as good as a random choice.
+        while entries.bytes + bytes > MAX_CACHE_BYTES
+            && let Some(evicted) = entries.next_digest(digest)
+        {
+            entries.remove(&evicted);
         }
         entries.bytes += bytes;
         entries.by_digest.insert(digest, Entry { result, bytes, is_used: true });
+    }
+}
+
+impl Entries {
+    /// Wraps around. `None` if the cache is empty.
+    fn next_digest(&self, after: [u8; 32]) -> Option<[u8; 32]> {
+        self.by_digest.range(after..).chain(&self.by_digest).next().map(|(digest, _)| *digest)
+    }
+
+    fn remove(&mut self, digest: &[u8; 32]) {
+        if let Some(entry) = self.by_digest.remove(digest) {
+            self.bytes -= entry.bytes;
+        }
     }
 }
 
@@ -205,11 +224,20 @@ mod tests {
     }
 
     #[test]
-    fn full_cache_is_cleared() {
+    fn view_that_exceeds_the_cache_still_finds_most_lines() {
         let cache = AnalysisCache::new();
-        for number in 0..=MAX_CACHE_BYTES / ENTRY_BYTES {
-            cache.insert(Sha256::digest(number.to_string()).into(), Err(ParseError::Syntax));
+        let capacity = MAX_CACHE_BYTES / ENTRY_BYTES;
+        let lines = 0..capacity + capacity / 10;
+        let mut hits = 0;
+        for line in lines.clone().chain(lines.clone()) {
+            let digest = Sha256::digest(line.to_string()).into();
+            if cache.lock().by_digest.contains_key(&digest) {
+                hits += 1;
+            } else {
+                cache.insert(digest, Err(ParseError::Syntax));
+            }
         }
-        assert_eq!(cache.lock().by_digest.len(), 1);
+        assert_eq!(cache.lock().by_digest.len(), capacity);
+        assert!(hits > lines.len() * 3 / 4, "{hits} of {}", lines.len());
     }
 }
