@@ -24,6 +24,9 @@ const MIN_HEX_ID_CHARS: usize = 4;
 /// Stands for the workspace among the fields. No parameter is displayed with an empty name.
 pub(crate) const WORKSPACE_FIELD: &str = "";
 
+/// Stands for its display name. A line break in a parameter's name is escaped.
+const WORKSPACE_NAME_FIELD: &str = "\n";
+
 /// Precedes each line of a multi-line string, which could otherwise pass for a field.
 const VERBATIM_MARK: &str = "| ";
 
@@ -105,14 +108,19 @@ enum Trait<'a> {
     Prefix(&'a str),
 }
 
-/// Finds the outliers among operations, each given as a workspace and a context. An operation is an
+/// Finds the outliers among operations, each given as an approval and a context. An operation is an
 /// outlier if it lacks a value, pattern or prefix that more than half share, has a field that most
 /// lack, or has a number far above the median. So `payments-prod` stands out among `preview-1001`,
-/// but ids don't.
-pub fn unusual<'a>(operations: impl Iterator<Item = (&'a str, &'a Context)>) -> Vec<bool> {
-    let with_workspace = |(workspace, context): (&str, &Context)| {
+/// but ids don't. A workspace's id and its name both count, so a name cannot remove a mark.
+pub fn unusual<'a>(operations: impl Iterator<Item = (&'a Approval, &'a Context)>) -> Vec<bool> {
+    let with_workspace = |(approval, context): (&Approval, &Context)| {
+        let name = match approval.workspace_name() {
+            "" => &approval.workspace_id,
+            name => name,
+        };
         let mut fields = fields(context, &ActionPolicy::default());
-        fields.insert(WORKSPACE_FIELD.to_owned(), workspace.to_owned());
+        fields.insert(WORKSPACE_FIELD.to_owned(), approval.workspace_id.clone());
+        fields.insert(WORKSPACE_NAME_FIELD.to_owned(), name.to_owned());
         fields
     };
     let all: Vec<Fields> = operations.map(with_workspace).collect();
@@ -225,9 +233,19 @@ fn count<T: Eq + std::hash::Hash>(items: impl Iterator<Item = T>) -> HashMap<T, 
 
 #[cfg(test)]
 mod tests {
-    use approval_api::proto::{DisplayHints, Severity};
+    use approval_api::proto::{DisplayHints, ReaderView, Severity};
 
     use super::*;
+
+    fn unusual_contexts<'a>(contexts: impl IntoIterator<Item = &'a Context>) -> Vec<bool> {
+        let approval = Approval::default();
+        unusual(contexts.into_iter().map(|context| (&approval, context)))
+    }
+
+    fn in_workspace(id: &str, name: &str) -> Approval {
+        let view = ReaderView { workspace_display_name: name.to_owned(), ..Default::default() };
+        Approval { workspace_id: id.to_owned(), reader_view: Some(view), ..Default::default() }
+    }
 
     fn positions(marks: Vec<bool>) -> Vec<usize> {
         (0..marks.len()).filter(|at| marks[*at]).collect()
@@ -245,8 +263,13 @@ mod tests {
             (&["billing", "search", "mail"], &[]),
             (&["preview-1", "prod"], &[]),
         ] {
-            let marks = unusual(names.iter().map(|name| (*name, &context)));
-            assert_eq!(positions(marks), expected, "{names:?}");
+            let as_id = names.iter().map(|name| in_workspace(name, ""));
+            let as_name = names.iter().map(|name| in_workspace("0193b6f2", name));
+            let renamed = names.iter().map(|name| in_workspace(name, "Preview"));
+            for all in [Vec::from_iter(as_id), as_name.collect(), renamed.collect()] {
+                let marks = unusual(all.iter().map(|approval| (approval, &context)));
+                assert_eq!(positions(marks), expected, "{names:?}");
+            }
         }
     }
 
@@ -268,7 +291,7 @@ mod tests {
             (&[r#"{"amount":12.5}"#, r#"{"amount":20}"#, r#"{"amount":9000}"#], &[2]),
         ] {
             let parsed: Vec<_> = contexts.iter().map(|one| Context::from_canonical(one)).collect();
-            let marks = unusual(parsed.iter().map(|context| ("w1", context)));
+            let marks = unusual_contexts(&parsed);
             assert_eq!(positions(marks), expected, "{contexts:?}");
         }
     }
@@ -286,7 +309,7 @@ mod tests {
         ] {
             let json = amounts.map(|amount| format!(r#"{{"amount":"{amount}"}}"#));
             let contexts = json.map(|json| Context::from_canonical(&json));
-            let marks = unusual(contexts.iter().map(|context| ("w1", context)));
+            let marks = unusual_contexts(&contexts);
             assert_eq!(positions(marks), [2], "{amounts:?}");
         }
     }
@@ -296,7 +319,7 @@ mod tests {
         let amounts = ["10.00", "11.00", "90000.00", "12.00"];
         let json = amounts.map(|amount| format!(r#"{{"amounts":["1.50","{amount}"]}}"#));
         let contexts = json.map(|json| Context::from_canonical(&json));
-        assert_eq!(positions(unusual(contexts.iter().map(|context| ("w1", context)))), [2]);
+        assert_eq!(positions(unusual_contexts(&contexts)), [2]);
     }
 
     #[test]
@@ -309,7 +332,7 @@ mod tests {
             let [usual, odd] = pair.map(Context::from_canonical);
             let rule = ActionPolicy::default();
             assert_ne!(fields(&usual, &rule), fields(&odd, &rule), "{pair:?}");
-            let marks = unusual([&usual, &odd, &usual].into_iter().map(|one| ("w1", one)));
+            let marks = unusual_contexts([&usual, &odd, &usual]);
             assert_eq!(positions(marks), [1], "{pair:?}");
         }
     }

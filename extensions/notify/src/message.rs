@@ -199,8 +199,7 @@ impl Notice {
     /// Requests with a warning keep their own notices, which follow it.
     fn of_group(notices: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
         let [first, _, ..] = &notices[..] else { return notices };
-        let unusual =
-            groups::unusual(notices.iter().map(|one| (&*one.approval.workspace_id, &one.context)));
+        let unusual = groups::unusual(notices.iter().map(|one| (&one.approval, &one.context)));
         let titles = |wanted: bool| {
             let chosen =
                 notices.iter().zip(&unusual).filter(|(_, is_unusual)| **is_unusual == wanted);

@@ -24,6 +24,13 @@ async fn name(site: &Site, id: &str, display_name: &str) {
     site.process.caller("admin").await.workspaces.put_workspace(request).await.expect("named");
 }
 
+/// Whether each request is selected on a group's page.
+fn selected(page: &str, ids: &[String]) -> Vec<bool> {
+    let is_selected =
+        |id: &String| page.lines().any(|line| line.contains(id) && line.contains(" checked>"));
+    ids.iter().map(is_selected).collect()
+}
+
 #[tokio::test]
 async fn search_finds_the_name_and_the_whole_id() {
     let site = Site::new().await;
@@ -66,6 +73,20 @@ async fn workspace_that_imitates_another_is_listed_with_its_whole_id() {
 }
 
 #[tokio::test]
+async fn select_all_leaves_out_the_workspace_with_an_odd_name() {
+    let site = Site::new().await;
+    let mut ids = Vec::new();
+    for (number, shown) in ["preview-1", "preview-2", "payments-prod"].into_iter().enumerate() {
+        let workspace = format!("0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a{number}");
+        name(&site, &workspace, shown).await;
+        ids.push(site.request(&workspace, "delete_workspace").await);
+    }
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let page = alice.read("/?action=delete_workspace&requester=tokens:backend&select=all").await;
+    assert_eq!(selected(&page, &ids), [true, true, false]);
+}
+
+#[tokio::test]
 async fn shortened_id_is_not_taken_for_a_cut_amount() {
     let rules = r#"
         [actions.refund]
@@ -82,9 +103,7 @@ async fn shortened_id_is_not_taken_for_a_cut_amount() {
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read("/?action=refund&requester=tokens:backend&select=all").await;
-    let is_selected =
-        |id: &String| page.lines().any(|line| line.contains(id) && line.contains(" checked>"));
-    assert_eq!(ids.iter().map(is_selected).collect::<Vec<_>>(), [true, true, true, false]);
+    assert_eq!(selected(&page, &ids), [true, true, true, false]);
     assert_eq!(page.matches(">amount<").count(), 1, "only the cut one is repeated: {page}");
 }
 

@@ -22,7 +22,7 @@ const MAX_ORDINARY_LINES: usize = 3;
 /// The requests of a group, each with a mark or an empty string. The marked ones come first.
 pub(crate) fn marked<'a>(group: &[&'a Approval]) -> Vec<(&'a Approval, &'static str)> {
     let contexts: Vec<Context> = group.iter().copied().map(context_of).collect();
-    let unusual = groups::unusual(group.iter().map(|one| &*one.workspace_id).zip(&contexts));
+    let unusual = groups::unusual(group.iter().copied().zip(&contexts));
     let marks = unusual.into_iter().map(|is_unusual| if is_unusual { groups::UNUSUAL } else { "" });
     let mut marked: Vec<_> = group.iter().copied().zip(marks).collect();
     marked.sort_by_key(|(_, mark)| mark.is_empty());

@@ -34,6 +34,11 @@ impl Approval {
     pub fn has_high_severity(&self) -> bool {
         self.display.as_ref().is_some_and(|display| display.severity() == Severity::High)
     }
+
+    /// The workspace's display name, not escaped. Empty if it has none that the caller may see.
+    pub fn workspace_name(&self) -> &str {
+        self.reader_view.as_ref().map_or("", |view| &view.workspace_display_name)
+    }
 }
 
 impl Event {

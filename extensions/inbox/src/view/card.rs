@@ -215,7 +215,7 @@ impl Card {
     }
 
     pub(crate) fn has_workspace_name(&self) -> bool {
-        self.summary.reader_view.iter().any(|view| !view.workspace_display_name.is_empty())
+        !self.summary.workspace_name().is_empty()
     }
 
     /// Whether the operation still needs its approval.

@@ -43,7 +43,7 @@ impl Group {
         let link = first.group_link.clone();
         let age = first.age.clone();
         let expiry_warning = first.expiry_warning.clone();
-        let operations = cards.iter().map(|card| (&*card.summary.workspace_id, &card.context));
+        let operations = cards.iter().map(|card| (&card.summary, &card.context));
         let unusual = groups::unusual(operations);
         for (card, _) in cards.iter_mut().zip(unusual).filter(|(_, is_unusual)| *is_unusual) {
             card.flags.push(groups::UNUSUAL.to_owned());
