@@ -337,7 +337,7 @@ impl EndpointWorker {
             });
         if !is_wanted && !is_outdated {
             if needs_follow_up {
-                follow_ups.add(Notice::of_decision(event, &logged.annotations, &policy), source);
+                follow_ups.add(self.decision_notice(event, logged).await, source);
             }
             return Ok(());
         }

@@ -4,10 +4,10 @@
 //! A follow-up never comes after the message about a later request, or a chat's last word could be
 //! "Approved" for an operation that is waiting again.
 
-use std::{mem, time::Duration};
+use std::{mem, slice, time::Duration};
 
-use approval_core::error::Error;
-use approval_service::extension::log_retry;
+use approval_core::{approval::Event, error::Error};
+use approval_service::extension::{deliveries::LoggedEvent, log_retry};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -104,6 +104,16 @@ impl EndpointWorker {
         }
     }
 
+    pub(super) async fn decision_notice(&self, event: &Event, logged: &LoggedEvent) -> Notice {
+        let request = &event.approval.request;
+        let workspace = slice::from_ref(&request.operation.workspace_id);
+        // If this fails, the title has the whole id instead.
+        let names =
+            self.store.display_names(&request.namespace, workspace).await.unwrap_or_default();
+        let name = names.first().map_or("", String::as_str);
+        Notice::of_decision(event, &logged.annotations, name, &self.policy.get())
+    }
+
     async fn send_decisions(&self, channel: &Channel, decisions: Decisions) {
         let notices = self.without_erased_data(decisions).await;
         if !notices.is_empty() {
@@ -118,11 +128,10 @@ impl EndpointWorker {
         let (mut notices, mut sources): (Vec<Notice>, Vec<Source>) = decisions.into_iter().unzip();
         let refreshed = async {
             let events = reread_erased(&self.store, sources.iter_mut().collect()).await?;
-            let policy = self.policy.get();
             for (notice, logged) in notices.iter_mut().zip(events) {
                 let Some(logged) = logged else { continue };
                 let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
-                *notice = Notice::of_decision(event, &logged.annotations, &policy);
+                *notice = self.decision_notice(event, &logged).await;
             }
             Ok(notices)
         };

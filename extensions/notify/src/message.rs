@@ -98,10 +98,16 @@ impl Style {
 }
 
 /// An approval as a message may show it.
-fn summary(approval: &approval::Approval, annotations: &Annotations, policy: &Policy) -> Approval {
+fn summary(
+    approval: &approval::Approval,
+    annotations: &Annotations,
+    workspace_name: &str,
+    policy: &Policy,
+) -> Approval {
     let description = policy.describe(&approval.request.operation);
     let mut summary = convert::described(approval, annotations, policy, &description);
-    summary.title = description.message_title();
+    summary.title = description.message_title(workspace_name);
+    summary.reader_view.get_or_insert_default().workspace_display_name = workspace_name.to_owned();
     // A command can contain a secret that the hook did not recognise.
     let shown = summary.display.iter_mut().flat_map(|hints| &mut hints.shell_warnings);
     for (shown, warning) in shown.zip(description.shell_warnings()) {
@@ -123,7 +129,8 @@ impl Notice {
         public_url: Option<&PublicUrl>,
     ) -> Self {
         let request = &event.approval.request;
-        let mut approval = summary(&event.approval, annotations, policy);
+        let workspace_name = breadcrumbs.last().map_or("", String::as_str);
+        let mut approval = summary(&event.approval, annotations, workspace_name, policy);
         approval.reader_view.get_or_insert_default().repetition =
             earlier_runs.map(convert::repetition);
         let link = public_url.map(|url| url.join(&page_of(&request.namespace, &[request.id])));
@@ -180,8 +187,13 @@ impl Notice {
     }
 
     /// A short notice for the approvers that a request was decided or closed.
-    pub(super) fn of_decision(event: &Event, annotations: &Annotations, policy: &Policy) -> Self {
-        let approval = summary(&event.approval, annotations, policy);
+    pub(super) fn of_decision(
+        event: &Event,
+        annotations: &Annotations,
+        workspace_name: &str,
+        policy: &Policy,
+    ) -> Self {
+        let approval = summary(&event.approval, annotations, workspace_name, policy);
         let by = event.actor.as_ref().map_or("", Principal::as_str);
         Self {
             heading: format!("{}: {}", heading(event), escape(&approval.title)),
@@ -332,15 +344,21 @@ impl Message {
     }
 
     /// A message about some approvals that also says what became of earlier requests. It leaves out
-    /// those with the title of a new request, which would seem to be decided already.
+    /// those with the title or the operation of a new request, which would seem to be decided.
     pub(super) fn with_decisions(
         notices: Vec<Notice>,
         decisions: &[Notice],
         public_url: Option<&PublicUrl>,
     ) -> Self {
         let titles: HashSet<&String> = notices.iter().map(|new| &new.approval.title).collect();
-        let others = decisions.iter().filter(|old| !titles.contains(&old.approval.title));
-        let decisions = abridged(others.map(|old| old.heading.clone()).collect());
+        let hashes: HashSet<_> = notices.iter().map(|new| &new.approval.request_hash).collect();
+        let others = decisions.iter().filter(|Notice { approval, .. }| {
+            !titles.contains(&approval.title) && !hashes.contains(&approval.request_hash)
+        });
+        // A request of an earlier message may have the same title, and still be waiting.
+        let line =
+            |old: &Notice| format!("{} {}", display::short_id(old.approval_id()), old.heading);
+        let decisions = abridged(others.map(line).collect());
         Self { decisions, ..Self::about(notices, public_url) }
     }
 

@@ -72,9 +72,9 @@ impl Description<'_> {
         self.title.render(self.operation, workspace_name, Some(self), style, Detail::All)
     }
 
-    /// See [`Policy::message_title`].
-    pub fn message_title(&self) -> String {
-        self.title.render(self.operation, "", Some(self), Style::PLAIN, Detail::Message)
+    /// [`Policy::message_title`], with the workspace's display name unless that is empty.
+    pub fn message_title(&self, workspace_name: &str) -> String {
+        self.title.render(self.operation, workspace_name, Some(self), Style::PLAIN, Detail::Message)
     }
 
     /// The rules that match the shell fields, each once for a field.
@@ -251,7 +251,7 @@ impl Policy {
     /// Like `title`, but without the values in the query of `{request}` and the text of a shell
     /// command. A message leaves the service, and both can hold a secret under any name.
     pub fn message_title(&self, operation: &Operation) -> String {
-        self.describe(operation).message_title()
+        self.describe(operation).message_title("")
     }
 
     /// The title without context values, for readers who may not see the operation's parameters.

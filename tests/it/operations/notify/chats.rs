@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use approval_client::proto::RevokeApprovalRequest;
+use approval_client::proto::{PutWorkspaceRequest, RevokeApprovalRequest, Workspace};
+use approval_display::short_id;
 use serde_json::json;
 
 use super::{Endpoint, Receiver, SHORT_DELAYS, programs::until_followed};
@@ -46,6 +47,13 @@ impl Chat {
 
     async fn next_text(&mut self) -> String {
         self.receiver.next().await.json()["text"].as_str().expect("a text").to_owned()
+    }
+
+    async fn rename(&self, id: &str, name: &str) {
+        let workspace =
+            Workspace { id: id.to_owned(), display_name: name.to_owned(), ..Default::default() };
+        let request = PutWorkspaceRequest { workspace: Some(workspace) };
+        self.server.caller("admin").await.workspaces.put_workspace(request).await.expect("named");
     }
 
     /// Requests the deletion of a workspace. Returns its id and the chat's next message.
@@ -93,7 +101,9 @@ async fn waiting_follow_up_is_sent_with_the_next_request() {
 
     let (third, text) = chat.request("w3").await;
     assert!(text.starts_with("`Approval needed: Delete workspace w3`"), "{text}");
-    assert!(text.ends_with("Earlier requests: `Approved: Delete workspace w2`"), "{text}");
+    let approved =
+        format!("Earlier requests: `{} Approved: Delete workspace w2`", short_id(&second));
+    assert!(text.ends_with(&approved), "{text}");
 
     // It is used, and requested again.
     chat.alice.approve(&third).await;
@@ -106,7 +116,7 @@ async fn waiting_follow_up_is_sent_with_the_next_request() {
     let revoke = RevokeApprovalRequest { approval_id: fourth, reason, ..Default::default() };
     chat.alice.approvals.revoke_approval(revoke).await.expect("revoked");
     let (_, text) = chat.request("w4").await;
-    assert!(text.ends_with("Earlier requests: `Revoked: Delete workspace w3`"), "{text}");
+    assert!(text.ends_with(" Revoked: Delete workspace w3`"), "{text}");
 }
 
 #[tokio::test]
@@ -121,4 +131,17 @@ async fn hanging_follow_up_does_not_delay_a_request() {
     // The follow-up would time out after 15 s.
     assert!(request.time - follow_up.time < Duration::from_secs(14));
     assert!(request.json()["text"].to_string().contains("Approval needed: Delete workspace w2"));
+}
+
+#[tokio::test]
+async fn titles_have_the_name_of_a_workspace_with_a_uuid() {
+    let workspace = "0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a4";
+    let title = "Delete workspace …5c21d8a4 (Payments)";
+    let mut chat = Chat::new().await;
+    chat.rename(workspace, "Payments").await;
+    let (held, text) = chat.request(workspace).await;
+    assert!(text.starts_with(&format!("`Approval needed: {title}`")), "{text}");
+    chat.alice.approve(&held).await;
+    let text = chat.next_text().await;
+    assert!(text.starts_with(&format!("`Approved: {title}`")), "{text}");
 }
