@@ -70,7 +70,7 @@ def test_dropped_pause_is_an_error_until_the_call_has_a_result(calls_another_too
     chat = Chat()
     chat.write("Any news?", *([call("status", chat.workspace)] if calls_another_tool else []))
     approver.decide_newest(chat.workspace)
-    with pytest.raises(PauseDropped, match=r"while delete \(call c\) waited"):
+    with pytest.raises(PauseDropped, match=r"before delete \(call c\) had a result.*may have run"):
         chat.resume()
     chat.agent.update_state(CONFIG, {"messages": [ToolMessage("cancelled", tool_call_id="c")]})
     chat.resume()

@@ -75,7 +75,7 @@ def resume_answers(state: StateSnapshot) -> tuple[dict[str, Any], list[Interrupt
     approve nothing: whatever their value, the tool asks the authority again.
 
     Raises PauseDropped if nothing waits because a new message has replaced a tool call in the
-    state's `messages`. The state does not say whether that tool is gated.
+    state's `messages`. The state does not say whether that tool is gated, or whether it has run.
     """
     answers: dict[str, Any] = {}
     others = []
@@ -89,8 +89,9 @@ def resume_answers(state: StateSnapshot) -> tuple[dict[str, Any], list[Interrupt
     if not answers and not others and (dropped := _dropped_calls(state)):
         calls = ", ".join(f"{call['name']} (call {call['id']})" for call in dropped)
         raise PauseDropped(
-            f"a new message arrived while {calls} waited, so LangGraph will not run it: withdraw its approval, "
-            "add a ToolMessage for the call, and hold back new messages while a call waits"
+            f"a new message arrived before {calls} had a result, so LangGraph will not resume it. If it raised an "
+            "error, it may have run. If it was waiting, withdraw its approval. Add a ToolMessage for the call, and "
+            "hold back new messages while a call waits"
         )
     return answers, others
 
