@@ -77,19 +77,36 @@ fn private_file_beside(path: &Path, text: &str, owner: &Metadata) -> io::Result<
 
 /// Replaces no file if any of them has changed since it was read.
 pub(super) fn apply(edits: Vec<Edit>) -> Result<()> {
-    let mut locks = Vec::new();
-    for edit in &edits {
-        let not_changed = || format!("no file was replaced, because of {}", edit.path.display());
-        locks.push(edit.lock_unchanged().with_context(not_changed)?);
+    LockedEdits::new(edits)?.apply()
+}
+
+/// Edits whose files are locked, and have not changed since they were read.
+pub(super) struct LockedEdits {
+    edits: Vec<Edit>,
+    _locks: Vec<File>,
+}
+
+impl LockedEdits {
+    pub(super) fn new(edits: Vec<Edit>) -> Result<Self> {
+        let mut locks = Vec::new();
+        for edit in &edits {
+            let not_changed =
+                || format!("no file was replaced, because of {}", edit.path.display());
+            locks.extend(edit.lock_unchanged().with_context(not_changed)?);
+        }
+        Ok(Self { edits, _locks: locks })
     }
-    for Edit { path, new_file, .. } in edits {
-        let Some(file) = new_file else { continue };
-        file.persist(&path).with_context(|| format!("cannot replace {}", path.display()))?;
-        // A removed person must not return after a power failure.
-        File::open(path.parent().unwrap_or(&path))?.sync_all()?;
-        print_line!("Updated {}.", path.display());
+
+    pub(super) fn apply(self) -> Result<()> {
+        for Edit { path, new_file, .. } in self.edits {
+            let Some(file) = new_file else { continue };
+            file.persist(&path).with_context(|| format!("cannot replace {}", path.display()))?;
+            // A removed person must not return after a power failure.
+            File::open(path.parent().unwrap_or(&path))?.sync_all()?;
+            print_line!("Updated {}.", path.display());
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 /// Prints a line that the shell may append to a file which [`apply`] replaces. The shell opened it

@@ -21,7 +21,7 @@ use approval_policy::Role;
 use approval_store::Store;
 
 use super::{
-    edit::{CHANGED_MEANWHILE, Edit, apply, toml_text},
+    edit::{CHANGED_MEANWHILE, Edit, LockedEdits, apply, toml_text},
     files::read_policy,
     init::{names::Approver, print_setup, templates},
     installation::{Installation, NOT_RELOADED, NewTopic},
@@ -100,10 +100,11 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
         );
     }
 
+    let edits = LockedEdits::new(edits)?;
     // An earlier person of this name may have been removed by hand.
     cancel_requests(&owner.store, &principals).await?;
     removals::record(config, topics.removed);
-    apply(edits)?;
+    edits.apply()?;
     let reloaded = installation.reload().await.context(NOT_RELOADED);
     print_line!("");
     print_invitation(&owner.store, url, person)

@@ -81,6 +81,37 @@ async fn command_that_cannot_write_its_output_finishes_and_then_fails() {
     assert!(command.stdout(writer).stderr(Stdio::null()).status().await.unwrap().success());
 }
 
+#[tokio::test]
+#[ignore = "slow"]
+async fn person_add_changes_nothing_if_a_file_is_edited_meanwhile() {
+    let installation = Installation::new(&["--ntfy", "http://127.0.0.1:1"]).await;
+    // Replacing the topic of an earlier Carol would be recorded as a removal.
+    let topics = installation.read("ntfy-topics.toml").replace("\"bob\"", "\"carol\"");
+    fs::write(installation.dir.join("ntfy-topics.toml"), topics).unwrap();
+    let contents = || FILES.map(|file| installation.read(file));
+    let removals = || fs::read(installation.dir.join("removals.jsonl")).ok();
+
+    let path = installation.dir.join("tokens.toml");
+    let tokens = fs::File::open(&path).unwrap();
+    tokens.lock().unwrap();
+    let inode = format!(":{} ", tokens.metadata().unwrap().ino());
+    let is_waiting = |lock: &str| lock.contains("->") && lock.contains(&inode);
+    let edit = async {
+        while !fs::read_to_string("/proc/locks").unwrap().lines().any(is_waiting) {
+            poll::pause().await;
+        }
+        fs::write(&path, installation.read("tokens.toml") + "# edited\n").unwrap();
+        let edited = contents();
+        tokens.unlock().unwrap();
+        edited
+    };
+    let earlier_removals = removals();
+    let add = run(with_admin(&installation, unused_address(), &["person", "add", "carol"]));
+    let (added, edited) = tokio::join!(add, edit);
+    assert!(added.code == Some(1) && added.err.contains("changed meanwhile"), "{added:?}");
+    assert_eq!((contents(), removals()), (edited, earlier_removals));
+}
+
 fn request_for(person: &str, action: &str) -> RequireApprovalRequest {
     RequireApprovalRequest { on_behalf_of: person.to_owned(), ..request(person, action) }
 }
