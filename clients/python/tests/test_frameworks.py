@@ -9,7 +9,7 @@ from decimal import Decimal
 from typing import Any
 
 import pytest
-from pydantic import AliasPath, BaseModel, Field, SecretStr, create_model
+from pydantic import AliasPath, BaseModel, Field, SecretStr, create_model, model_validator
 
 import models
 from approval_client import AsyncGate, Gate, Operation, Pending, proto, tools
@@ -123,6 +123,25 @@ def test_model_with_an_alias_is_accepted_unless_it_masks_a_secret(field, sent, s
     assert context(str) == {"mail": {"sender": "sam", "subject": "none"}}
     with pytest.raises(ValueError, match="^mail is a Mail, which JSON cannot represent completely$"):
         context(SecretStr)
+
+
+def test_model_whose_own_code_needs_the_alias_is_accepted():
+    class Initialised(BaseModel):
+        sender: str = Field(alias="from")
+
+        def __init__(self, **data):
+            super().__init__(**data)
+
+    class Validated(BaseModel):
+        sender: str = Field(alias="from")
+
+        @model_validator(mode="before")
+        @classmethod
+        def lower(cls, data):
+            return {"from": data["from"].lower()}
+
+    for mail in (Initialised, Validated):
+        assert model_arguments({"mail": mail(**{"from": "sam"})}, {"mail": mail}) == {"mail": {"from": "sam"}}
 
 
 def test_injected_argument_is_not_in_the_context(run):

@@ -154,11 +154,21 @@ def _from_pydantic(value: object, declared: Any) -> object:
     from pydantic import TypeAdapter
 
     adapter: TypeAdapter[Any] = TypeAdapter(type(value) if declared in (None, Any) else declared)
-    # By field name, because a field can have different aliases for reading and for writing.
-    serialised = adapter.dump_json(value, by_alias=False)
+
+    def read(serialised: bytes, by_alias: bool) -> object:
+        try:
+            return adapter.validate_json(serialised, by_alias=by_alias, by_name=not by_alias)
+        except Exception:  # A validator can raise anything.
+            return NotImplemented
+
     # Two values can have the same JSON, for example two models with different secrets. The approval
-    # is for one of them.
-    parsed = adapter.validate_json(serialised, by_alias=False, by_name=True)
-    if type(parsed) is not type(value) or parsed != value:
-        raise ValueError("the value changes in a round trip through JSON")
-    return json.loads(serialised)
+    # is for the one that the JSON is read as. Field names come first, because a field can have
+    # different aliases for reading and writing. But a model's own code may know only the aliases.
+    for by_alias in (False, True):
+        serialised = adapter.dump_json(value, by_alias=by_alias)
+        parsed = read(serialised, by_alias=False)
+        if parsed is NotImplemented:
+            parsed = read(serialised, by_alias=True)
+        if type(parsed) is type(value) and parsed == value:
+            return json.loads(serialised)
+    raise ValueError("the value changes in a round trip through JSON")
