@@ -347,7 +347,7 @@ export class Gate {
 
   /**
    * Calls the generated client, with this gate's token and retries, but without the checks of the
-   * other methods.
+   * other methods. The function's own errors are rethrown, without a retry.
    */
   call<Response>(
     call: (approvals: Client<typeof proto.ApprovalService>, options: CallOptions) => Promise<Response>,

@@ -155,7 +155,9 @@ export class Servers {
         this.#preferred = server;
         return response;
       } catch (cause) {
-        error = ConnectError.from(cause);
+        // Connect wraps the errors of a call, so this one is from the code around it.
+        if (!(cause instanceof ConnectError)) throw unknownOutcome ?? cause;
+        error = cause;
       }
       if (error.code === Code.Unauthenticated && !hasRenewedToken) {
         // Only once, because a function may sign a new token every time.

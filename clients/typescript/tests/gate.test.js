@@ -131,6 +131,13 @@ test("a request that cannot be encoded is not retried", { timeout: 60_000 }, asy
   await assert.rejects(gate.listApprovals({ pageSize: 1.5 }).toArray(), { name: "InvalidOperation" });
 });
 
+test("an error in the caller's own function is not retried", { timeout: 60_000 }, async (t) => {
+  const gate = new Gate(run.authority, run.tokens.backend, { deadline: 3600 });
+  t.after(() => gate.close());
+  const broken = () => Promise.reject(new TypeError("a bug"));
+  await assert.rejects(gate.call(broken), TypeError);
+});
+
 test("gates start with different servers", async () => {
   // Only the authority gives a reason for its error.
   const reasons = new Set();
