@@ -102,7 +102,7 @@ async fn parse_and_answer(
     let has_expired = expires.is_some_and(|expires| expires <= Timestamp::now());
     if has_expired && response.outcome() == proto::Outcome::Pending {
         // The client then waits for the rest of its time on a new connection. An extension gets the
-        // pending outcome, as during a shutdown, because an error would end its held call.
+        // pending outcome, as during a shutdown, because only it knows whether its client retries.
         return Err(Error::CertificateExpired);
     }
     slot.complete();

@@ -162,6 +162,7 @@ impl AuthorizationService {
     ) -> Result<Decided, Error> {
         let AuthenticatedCall { caller, slot } = authenticated;
         let deadline = check.deadline;
+        let is_own_proxy = check.extensions.separate_wait;
         self.approvals.remember_alias(&caller);
         let stops = self.approvals.stops().active().await;
         let (step, reply, mut counted) = self.first_step(&check, &caller, stops)?;
@@ -175,6 +176,10 @@ impl AuthorizationService {
             }
             Step::Ask(ask) => Box::pin(self.ask(*ask, caller, deadline, &slot, &mut counted)).await,
         };
+        // Our proxy repeats the check on a new connection. Others may fail open after an error.
+        if is_own_proxy && outcome.as_ref().is_err_and(Rejection::is_due_to_expired_certificate) {
+            return Err(Error::CertificateExpired);
+        }
         if let Some(counted) = counted {
             self.traffic.count(counted);
         }

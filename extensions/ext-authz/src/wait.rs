@@ -16,6 +16,7 @@ use approval_service::{
     rpc::{ApprovalService, require::ParsedRequire},
     transport::limits::CallSlot,
 };
+use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::response::{self, Rejection};
@@ -57,7 +58,14 @@ impl Waiting {
         let Self { wait, is_separate } = self;
         let wait = wait.within(deadline);
         if is_separate && matches!(call.consumes, Consumes::NotYet(_)) {
-            return approvals.ask_gate(None, slot, caller, ParsedRequire { wait, ..call }).await;
+            let expires = caller.certificate().map(|certificate| certificate.not_after);
+            let answer =
+                approvals.ask_gate(None, slot, caller, ParsedRequire { wait, ..call }).await?;
+            let has_expired = expires.is_some_and(|expires| expires <= Timestamp::now());
+            if has_expired && answer.outcome() == Outcome::Pending {
+                return Err(Error::CertificateExpired);
+            }
+            return Ok(answer);
         }
         // A caller that uses `consume` or `approval_id` does its own waiting.
         if is_separate || wait.is_zero() || call.consumes != Consumes::Any {

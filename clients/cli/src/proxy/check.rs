@@ -11,6 +11,7 @@ use approval_api::{
 use approval_client::{
     Error,
     proto::envoy::{self, AttributeContext, CheckRequest, CheckResponse, OkHttpResponse},
+    reason,
 };
 use approval_core::approval::gate::Consumes;
 use approval_routes::backend::extensions::Extensions;
@@ -181,7 +182,15 @@ impl Checker {
             CheckRequest { attributes: Some(attributes) }
         };
         let send = |channel, message| check_call::send(&self.authority, channel, message);
-        let answer = self.authority.gate.call_service_once(timeout, message, send).await;
+        let start = Instant::now();
+        let mut answer = self.authority.gate.call_service_once(timeout, message, send).await;
+        if matches!(&answer, Err(Error::Unavailable(status)) if reason(status) == "CERTIFICATE_EXPIRED")
+        {
+            // The authority is closing this connection, and the next has the renewed certificate.
+            sleep(RETRY_DELAY).await;
+            let remaining = timeout.saturating_sub(start.elapsed()).max(WAIT_MARGIN);
+            answer = self.authority.gate.call_service_once(remaining, message, send).await;
+        }
         match &answer {
             Ok(_) => self.outage.record_success(),
             Err(error @ Error::Unavailable(_)) => {
@@ -230,7 +239,7 @@ fn rejection(error: &Error) -> Rejection {
 fn is_in_doubt(answer: &Result<CheckResponse, Error>) -> bool {
     match answer {
         Ok(response) => Flag::OutcomeUnknown.is_set(response),
-        // The authority's own errors have details, and come before the gate.
+        // The authority's own errors have details, and mean that nothing was consumed.
         Err(Error::Unavailable(status)) => {
             let mut causes = successors(status.source(), |&cause| cause.source());
             !causes.any(|cause| cause.is::<ConnectError>())

@@ -269,6 +269,10 @@ impl Rejection {
         }
     }
 
+    pub(super) fn is_due_to_expired_certificate(&self) -> bool {
+        self.failure.as_deref() == Some(&Error::CertificateExpired)
+    }
+
     pub(super) fn with(self, flag: Flag) -> Self {
         Self { flag: Some(flag), ..self }
     }

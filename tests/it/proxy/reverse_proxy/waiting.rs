@@ -1,18 +1,25 @@
 //! The policy's `wait`, behind the built-in proxy and Envoy. `forward_auth` has nginx and Caddy.
 
-use std::net::SocketAddr;
+use std::{fs, net::SocketAddr, time::Duration};
 
 use approval_client::proto::{self, Approval, ApprovalState};
 use nix::sys::signal::Signal;
-use tokio::{io::AsyncWriteExt, task::JoinHandle};
+use rcgen::SanType;
+use tokio::{
+    io::AsyncWriteExt,
+    task::JoinHandle,
+    time::{Instant, sleep_until},
+};
 
 use super::{DELETE, ReverseProxy, Scene, read_to_close, request};
 use crate::{
+    certificates::{Authority, ending_in},
     guarantees::fail_closed::stops::stop,
     harness::Caller,
     operations::telemetry::until_page,
+    program::approvalctl,
     proxy::envoy::{Answer, Envoy, Front, HELD, send},
-    server::policy_text,
+    server::{ServerBuilder, policy_text, start},
 };
 
 const ROUTES: &str = r#"
@@ -173,6 +180,40 @@ async fn result_of_a_waiter_is_reported_and_a_denial_or_a_stop_ends_the_wait() {
     assert_eq!(answer.outcome(), "403 refused");
     assert!(answer.body.contains("stopped"), "{answer:?}");
     assert_eq!(scene.backend.count(), 1);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn request_keeps_waiting_when_the_certificate_of_the_proxy_is_renewed() {
+    const NAME: &str = "proxy.test";
+    const LIFETIME: Duration = Duration::from_secs(20);
+    let (scene, _) = scene().await;
+    let ca = Authority::new("deployment");
+    let shown = ca.certify_with(&["approvals.example.com"], |params| {
+        params.subject_alt_names.push(SanType::IpAddress([127, 0, 0, 1].into()));
+    });
+    let server = ServerBuilder::new(&scene.database.url).policy(&(policy_text() + ROUTES));
+    let mut server = server.certificates(&shown, &ca, ("requester", NAME)).spawn().await;
+    let admin = server.admin().await;
+
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("ca.pem"), ca.pem()).unwrap();
+    ca.certify_with(&[NAME], ending_in(LIFETIME)).write(dir.path());
+    let expiry = Instant::now() + LIFETIME;
+    let mut proxy = approvalctl();
+    proxy.current_dir(dir.path()).args(["proxy", "--backend", "api", "--user", "agent"]);
+    proxy.args(["--ca", "ca.pem", "--cert", "server.pem", "--key", "server.key"]);
+    proxy.args(["--server", &format!("https://{}", server.address), "--listen", "127.0.0.1:0"]);
+    proxy.args(["--to", &format!("http://{}", scene.backend.address)]);
+    let (_proxy, address) = start(proxy).await;
+
+    let client = in_background(address, DELETE);
+    until_waiting(admin, 1).await;
+    ca.certify(&[NAME]).write(dir.path());
+    sleep_until(expiry).await;
+    scene.alice.approve(&approvals(&scene.alice).await[0].id).await;
+    let answer = client.await.expect("done");
+    assert_eq!(scene.backend.count(), 1, "{answer:?}");
 }
 
 #[tokio::test]
