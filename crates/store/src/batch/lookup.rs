@@ -165,12 +165,18 @@ async fn rows_for(on: &Lease, statement: &str, calls: &[&Require]) -> Result<Vec
     on.rows(statement, &parameters).await
 }
 
-/// The inputs of each call, and the approvals that another transaction has locked, each with the
-/// index of its call. The inputs of such a call are incomplete.
+pub(super) struct CallInputs {
+    /// One for each call.
+    pub(super) inputs: Vec<RequireInputs>,
+    /// The approvals that another transaction has locked, each with the index of its call. The
+    /// inputs of such a call are incomplete.
+    pub(super) blocked: Vec<(usize, Uuid)>,
+}
+
 pub(super) async fn look_up_and_lock(
     tx: &Lease,
     calls: &[&Require],
-) -> Result<(Vec<RequireInputs>, Vec<(usize, Uuid)>), StoreError> {
+) -> Result<CallInputs, StoreError> {
     let mut inputs = vec![RequireInputs::default(); calls.len()];
     let mut blocked = Vec::new();
     for row in &rows_for(tx, &LOCKING_LOOKUP, calls).await? {
@@ -180,7 +186,7 @@ pub(super) async fn look_up_and_lock(
             None => fill(&mut inputs[index], row)?,
         }
     }
-    Ok((inputs, blocked))
+    Ok(CallInputs { inputs, blocked })
 }
 
 /// The denials and blocks of the path variants of the calls that have a budget, each with the index

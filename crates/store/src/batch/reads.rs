@@ -16,7 +16,9 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{
-    budgets, counts, lookup, related,
+    budgets, counts,
+    lookup::{self, CallInputs},
+    related,
     series::{self, KnownSeries},
 };
 use crate::{
@@ -156,7 +158,7 @@ impl FirstReads {
             budgets::usages_of(tx, calls),
         );
         let mut locked = named?.merge(related?);
-        let (mut inputs, blocked) = of_calls?;
+        let CallInputs { mut inputs, blocked } = of_calls?;
         for own in inputs.iter().flat_map(|one| [&one.open, &one.consumed_with_key]).flatten() {
             locked.approvals.insert(own.key(), own.clone());
         }
@@ -167,7 +169,7 @@ impl FirstReads {
         }
         let placements = placements?;
         let series = series?;
-        let (heads, mut now, has_stops) = heads?;
+        let log::HeadsAndTime { heads, mut now, has_stops } = heads?;
         if let Some(usages) = usages? {
             now = usages.now;
             for (inputs, usages) in inputs.iter_mut().zip(usages.of_calls) {
@@ -248,10 +250,7 @@ impl FirstReads {
 }
 
 /// Like [`lookup::look_up_and_lock`], with the inputs that only a batch needs.
-async fn inputs_of_calls(
-    tx: &Lease,
-    calls: &[&Require],
-) -> Result<(Vec<RequireInputs>, Vec<(usize, Uuid)>), StoreError> {
+async fn inputs_of_calls(tx: &Lease, calls: &[&Require]) -> Result<CallInputs, StoreError> {
     let (looked_up, variants, counts, placements) = tokio::join!(
         biased;
         lookup::look_up_and_lock(tx, calls),
@@ -259,7 +258,7 @@ async fn inputs_of_calls(
         counts::request_counts(tx, calls),
         placements_of_calls(tx, calls),
     );
-    let (mut inputs, blocked) = looked_up?;
+    let CallInputs { mut inputs, blocked } = looked_up?;
     for (index, variant) in variants? {
         let inputs = &mut inputs[index];
         let cooldown_end = variant.denial.and_then(|denial| denial.status.cooldown_end);
@@ -274,7 +273,7 @@ async fn inputs_of_calls(
     for (index, placement) in placements? {
         inputs[index].placement = placement;
     }
-    Ok((inputs, blocked))
+    Ok(CallInputs { inputs, blocked })
 }
 
 /// Reads the placements again that the calls' terms were chosen for, each with its call's index.

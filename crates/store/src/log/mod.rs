@@ -206,15 +206,24 @@ async fn lock_each(tx: &Transaction, namespaces: &[&str]) -> Result<(), StoreErr
     if locked.len() < sorted.len() { Err(StoreError::NoLog) } else { Ok(()) }
 }
 
+/// The result of [`heads_and_time`].
+pub(super) struct HeadsAndTime {
+    /// The last revision of each log.
+    pub(super) heads: BTreeMap<Namespace, i64>,
+    pub(super) now: Timestamp,
+    /// Whether one of the namespaces has a stop that is not over.
+    pub(super) has_stops: bool,
+}
+
 /// Runs `HEADS_AND_TIME`. Logs that do not exist are omitted. Every transaction that appends runs
 /// it, so it also checks that the database still has this server's [`confirmed`] events.
 pub(super) async fn heads_and_time(
     tx: &Transaction,
     namespaces: &[&str],
-) -> Result<(BTreeMap<Namespace, i64>, Timestamp, bool), StoreError> {
+) -> Result<HeadsAndTime, StoreError> {
     let mut heads = BTreeMap::new();
     let mut now = Timestamp::MIN;
-    let mut is_stopped = false;
+    let mut has_stops = false;
     let mut ends = BTreeMap::new();
     let after_restore = tx.losses.last_restore();
     let expected = tx.losses.confirmed.lock().expected(namespaces);
@@ -238,10 +247,10 @@ pub(super) async fn heads_and_time(
         ends.insert(namespace.clone(), end);
         heads.insert(namespace, log.head);
         now = columns.get("now")?;
-        is_stopped |= columns.get::<bool>("has_stops")?;
+        has_stops |= columns.get::<bool>("has_stops")?;
     }
     *tx.progress.lock() = LogProgress { found: expected, heads: ends, appended: Vec::new() };
-    Ok((heads, now, is_stopped))
+    Ok(HeadsAndTime { heads, now, has_stops })
 }
 
 /// Locks some logs, and reads their last revisions and the time, in one round trip. Unless it gets
@@ -265,7 +274,7 @@ pub(super) async fn lock_and_read_heads(
         heads_and_time(tx, &sorted),
     );
     let has_all_locks = locked?.len() == sorted.len();
-    let (heads, now, _) = read?;
+    let HeadsAndTime { heads, now, .. } = read?;
     if has_all_locks {
         Ok((heads, now))
     } else if lock_mode == LockMode::SkipLocked && heads.len() == sorted.len() {
