@@ -19,20 +19,20 @@ use crate::{
     snapshot::assert_snapshot,
 };
 
-pub(super) const HELD_MESSAGE: &str = "Waiting for approval: ";
+pub(crate) const HELD_MESSAGE: &str = "Waiting for approval: ";
 
 pub(crate) const TEAM_RULES: &str =
     concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/cli/team-rules.toml");
 
 /// The actions as `docs/guides/coding-agents.md` defines them.
-pub(super) fn actions() -> String {
+pub(crate) fn actions() -> String {
     let page = read("docs/guides/coding-agents.md");
     let start = page.find("[actions.run_command]").expect("the actions");
     page[start..].split("[[bindings]]").next().expect("a part").to_owned()
 }
 
 /// A call as Claude Code and Codex write it.
-pub(super) fn call(command: &str, id: &str) -> String {
+pub(crate) fn call(command: &str, id: &str) -> String {
     let mut call = tool_call("Bash", json!({ "command": command, "description": "as asked" }));
     call["tool_use_id"] = id.into();
     call.to_string()

@@ -11,15 +11,30 @@ use tokio::{
 
 use crate::{
     certificates::{Authority, Certified},
+    cli::hook,
     operations::documents::read,
     port::unused_address,
     relay::Relay,
-    server::{Process, ServerBuilder},
+    server::{Process, ServerBuilder, policy_text},
     tool::{listening, tool},
 };
 
 /// The name in the certificates of the clients.
 pub const CLIENT_NAME: &str = "backend.test";
+
+const TOOLS: &str = "
+[backends.tools.mcp]
+path = '/mcp'
+
+[[backends.tools.tools]]
+tool = 'delete'
+action = 'delete_workspace'
+workspace_id = 'arguments:/workspace'
+";
+
+pub fn policy() -> String {
+    format!("{}\n{}{TOOLS}", policy_text(), hook::actions())
+}
 
 /// The servers, which keep their addresses when they restart.
 pub struct Servers {
@@ -45,6 +60,7 @@ impl Servers {
 
     pub async fn start(&self, server: usize) -> Process {
         ServerBuilder::new(&self.database_url)
+            .policy(&policy())
             .certificates(&self.certificate, &self.ca, ("requester", CLIENT_NAME))
             .settings(&[("SERVER__LISTEN", &self.addresses[server].to_string())])
             .spawn()

@@ -54,6 +54,8 @@ enum Kind {
     Rust(RustClient),
     Driver(Arc<Driver>),
     Approvalctl,
+    Hook,
+    McpWrapper,
 }
 
 impl Client {
@@ -66,6 +68,8 @@ impl Client {
         let kinds = [
             ("rust", Some(Kind::Rust(RustClient::default()))),
             ("approvalctl", Some(Kind::Approvalctl)),
+            ("hook", Some(Kind::Hook)),
+            ("mcp", Some(Kind::McpWrapper)),
             ("go", go.map(Kind::Driver)),
             ("python", python.clone().map(Kind::Driver)),
             ("python-asyncio", python.map(Kind::Driver)),
@@ -74,12 +78,19 @@ impl Client {
         kinds.into_iter().filter_map(|(name, kind)| Some(Self { name, kind: kind? })).collect()
     }
 
+    /// The hook and the wrapper consume in a separate call, if their agent is still waiting.
+    pub fn consumes_while_waiting(&self) -> bool {
+        !matches!(self.kind, Kind::Hook | Kind::McpWrapper)
+    }
+
     /// Returns "permitted", "pending", or the message of another error.
     pub async fn require(&self, gate: &Settings, workspace: &str) -> String {
         match &self.kind {
             Kind::Rust(client) => client.require(gate, workspace).await,
             Kind::Driver(driver) => driver.call(self.name, "require", gate, workspace).await,
             Kind::Approvalctl => approvalctl_require(gate, workspace).await,
+            Kind::Hook => hook(gate, workspace).await,
+            Kind::McpWrapper => call_tool(gate, workspace).await,
         }
     }
 
@@ -91,13 +102,14 @@ impl Client {
             Kind::Driver(driver) => {
                 Some(driver.call(self.name, "next_event", gate, workspace).await)
             }
-            Kind::Approvalctl => None,
+            Kind::Approvalctl | Kind::Hook | Kind::McpWrapper => None,
         }
     }
 }
 
-async fn approvalctl_require(gate: &Settings, workspace: &str) -> String {
-    let mut command = cli::bare(&["require", workspace, "delete_workspace", "--server", &gate.url]);
+fn approvalctl(gate: &Settings, arguments: &[&str]) -> Command {
+    let mut command = cli::bare(arguments);
+    command.args(["--server", &gate.url]);
     command.arg(format!("--wait={}s", gate.wait)).arg("--ca").arg(&gate.ca);
     match &gate.credential {
         Credential::Token { token_file } => command.arg("--token-file").arg(token_file),
@@ -105,12 +117,47 @@ async fn approvalctl_require(gate: &Settings, workspace: &str) -> String {
             command.arg("--cert").arg(cert).arg("--key").arg(key)
         }
     };
-    let output = cli::run(command).await;
+    command
+}
+
+async fn approvalctl_require(gate: &Settings, workspace: &str) -> String {
+    let output = cli::run(approvalctl(gate, &["require", workspace, "delete_workspace"])).await;
     match output.code {
         Some(0) => "permitted".to_owned(),
         Some(3) => "pending".to_owned(),
         Some(7) => format!("the authority is unavailable: {}", output.err),
         _ => format!("{output:?}"),
+    }
+}
+
+async fn hook(gate: &Settings, workspace: &str) -> String {
+    let command = approvalctl(gate, &["hook", "--workspace", workspace]);
+    let output = cli::hook::hook(command, &cli::hook::call("terraform destroy", workspace)).await;
+    match output.code {
+        Some(0) => "permitted".to_owned(),
+        _ if output.err.starts_with(cli::hook::HELD_MESSAGE) => "pending".to_owned(),
+        _ => output.err.replace("cannot be reached", "is unavailable"),
+    }
+}
+
+/// The wrapped server is `cat`, so a permitted call comes back unchanged.
+async fn call_tool(gate: &Settings, workspace: &str) -> String {
+    let mut command = approvalctl(gate, &["mcp", "--backend", "tools"]);
+    command.args(["--", "cat"]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+    let mut wrapper = command.stderr(Stdio::piped()).spawn().unwrap();
+    let params = json!({ "name": "delete", "arguments": { "workspace": workspace } });
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });
+    wrapper.stdin.as_mut().unwrap().write_all(format!("{call}\n").as_bytes()).await.unwrap();
+    let mut lines = BufReader::new(wrapper.stdout.take().unwrap()).lines();
+    let line = lines.next_line().await.unwrap().expect("a response");
+    if serde_json::from_str::<Value>(&line).unwrap() == call {
+        "permitted".to_owned()
+    } else if line.contains("is pending") {
+        "pending".to_owned()
+    } else {
+        // The balancer's answer is only in the log.
+        let log = wrapper.wait_with_output().await.unwrap().stderr;
+        format!("{line}\n{}", String::from_utf8_lossy(&log))
     }
 }
 

@@ -21,8 +21,9 @@ use self::{
 use crate::{
     certificates::ending_in,
     clients::rust::Token,
-    harness::{Caller, TestServer, refusal},
-    server::Process,
+    database::Database,
+    harness::{Caller, refusal},
+    server::{Process, ServerBuilder},
     tool::tool,
 };
 
@@ -56,6 +57,7 @@ struct Stage {
 }
 
 /// One client behind one balancer, with its own workspace.
+#[derive(Clone)]
 struct Part<'a> {
     client: &'a Client,
     gate: Settings,
@@ -67,7 +69,8 @@ struct Part<'a> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs nginx, Caddy, Envoy, Go, Python and Node.js"]
 async fn every_client_survives_each_scene_behind_each_balancer() {
-    let (clients, (database, observer)) = tokio::join!(Client::all(), TestServer::new());
+    let (clients, database) = tokio::join!(Client::all(), Database::new());
+    let observer = ServerBuilder::new(&database.url).policy(&deployment::policy()).start().await;
     let servers = Servers::new(&database.url).await;
     let mut running = vec![servers.start(0).await, servers.start(1).await];
     let balancers = Balancers::start(&servers).await;
@@ -137,7 +140,9 @@ impl Stage {
         expect_event(parts, EventType::Requested).await;
         self.servers.relays.iter().for_each(|relay| relay.pause(true));
         self.approve(parts).await;
-        self.until(parts, ApprovalState::Consumed).await;
+        // The others lose the response that ends their wait.
+        let consuming = parts.iter().filter(|part| part.client.consumes_while_waiting()).cloned();
+        self.until(&Vec::from_iter(consuming), ApprovalState::Consumed).await;
         for relay in &self.servers.relays {
             relay.cut();
             relay.pause(false);
