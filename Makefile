@@ -58,7 +58,8 @@ deep-models: linker ## run the model checks at their full depth
 
 fuzz: linker ## run the fuzz tests at depth, CASES=25000; SEED=NUMBER repeats a run
 	export PROPTEST_CASES=$(or $(CASES),25000) PROPTEST_RNG_SEED=$(or $(SEED),$$(date +%s)); \
-	cargo test --locked --workspace --tests --no-fail-fast -- fuzz_tests --include-ignored && \
+	export CARGO_PROFILE_DEV_OPT_LEVEL=1; \
+	cargo test --locked --workspace --lib --no-fail-fast -- fuzz_tests --include-ignored && \
 	cargo test --locked --package approval-shell -- --include-ignored || \
 	{ echo "to repeat this run: make fuzz CASES=$$PROPTEST_CASES SEED=$$PROPTEST_RNG_SEED" >&2; exit 1; }
 
