@@ -20,6 +20,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 /// How long a call waits for the first reader of its log. Normally this takes one commit.
 const TAIL_READY_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Each waiting call keeps a copy of its request, and only the context counts towards its caller's
+/// memory. So no call waits for a request whose reasons and verdicts are larger than this.
+const MAX_UNCOUNTED_BYTES: usize = 128 * 1024;
+
 /// A call that waits.
 pub struct WaitingCall<'a> {
     pub namespace: &'a Namespace,
@@ -32,7 +36,7 @@ pub struct WaitingCall<'a> {
 
 impl WaitingCall<'_> {
     /// Asks the gate, and asks again after each change while the approval is pending. Returns after
-    /// a decision, at `until`, or when `released` is ready.
+    /// a decision, at `until`, when `released` is ready, or if the approval is too large to keep.
     ///
     /// `ask` returns `None` if the policy requires no approval. That does not answer a call whose
     /// request approvers have already seen, but any other call starts over.
@@ -51,6 +55,9 @@ impl WaitingCall<'_> {
             return Ok(Attempt::Again(RetryCause::NoLongerGated));
         };
         while let GateOutcome::Pending { approval: joined, .. } = &outcome {
+            if joined.text_bytes() > self.operation.context.as_str().len() + MAX_UNCOUNTED_BYTES {
+                break;
+            }
             tokio::select! {
                 biased;
                 () = &mut released => break,

@@ -52,6 +52,8 @@ pub enum StoreError {
     Denied(String),
     /// Another transaction held a lock for too long. Nothing was changed.
     Busy(String),
+    /// The approvals of several commands are too large to read together. Nothing was changed.
+    TooLarge,
     /// COMMIT was sent, and its outcome is unknown.
     Unknown,
     /// The database has lost commits, or its restore is unfinished. Nothing was changed.
@@ -137,6 +139,7 @@ impl StoreError {
             Self::Denied(why) => Self::Denied(with_host(&why)),
             Self::Busy(why) => Self::Busy(with_host(&why)),
             Self::Unknown
+            | Self::TooLarge
             | Self::NoLog
             | Self::NeedsNewHistory
             | Self::NeedsNewerVersion { .. } => self,
@@ -152,6 +155,7 @@ impl StoreError {
             | Self::Denied(why)
             | Self::Busy(why) => Some(why),
             Self::Unknown
+            | Self::TooLarge
             | Self::NoLog
             | Self::NeedsNewHistory
             | Self::NeedsNewerVersion { .. } => None,
@@ -172,6 +176,7 @@ impl std::fmt::Display for StoreError {
             Self::Busy(why) => write!(f, "database busy: {why}"),
             Self::Internal(why) | Self::Corrupt(why) => write!(f, "database error: {why}"),
             Self::Denied(why) => write!(f, "not allowed in the database: {why}"),
+            Self::TooLarge => f.write_str("the approvals are too large to read together"),
             Self::Unknown => f.write_str("the outcome of COMMIT is unknown"),
             Self::NeedsNewHistory => write!(f, "{}", Error::NeedsNewHistory),
             Self::NoLog => f.write_str("the namespace has no log"),
@@ -220,6 +225,7 @@ impl From<StoreError> for Error {
             StoreError::Internal(_)
             | StoreError::Corrupt(_)
             | StoreError::Denied(_)
+            | StoreError::TooLarge
             | StoreError::NoLog
             | StoreError::NeedsNewerVersion { .. } => Self::internal(failure),
         }

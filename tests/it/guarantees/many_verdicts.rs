@@ -1,29 +1,43 @@
 //! A tenant whose members all approve one request cannot make it, or reads of it, grow without
 //! limit.
 
+use std::time::Duration;
+
 use approval_api::names::{Namespace, Principal, Text, WorkspaceId};
 use approval_client::proto::{
-    Decision, Eligibility, WatchStart, watch_approvals_response::Message,
+    Decision, Eligibility, Outcome, RequireApprovalRequest, WatchStart,
+    watch_approvals_response::Message,
 };
-use approval_core::approval::{self, people::Actor, transition::Command};
+use approval_core::approval::{
+    self,
+    gate::{Consumes, GateOutcome, Require},
+    people::Actor,
+    transition::Command,
+};
 use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 use approval_service::proto::convert;
 use approval_store::{
+    StoreError,
     approvals::listing::{Filter, Selection},
+    batch::{LockMode, Subjects},
     log::{Log, events::LoggedEvent},
 };
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, join_all},
+};
 use jiff::Timestamp;
 use prost::Message as _;
 use serde_json::json;
+use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use crate::{
     database::Database,
-    harness::{TestServer, id, refusal, request_with},
+    harness::{TestServer, id, refusal, request, request_with},
     poll,
     server::{ServerBuilder, bare_server, policy_text},
-    service::principal,
+    service::{call, principal},
     watch::{from, next},
 };
 
@@ -55,23 +69,48 @@ async fn approved_by_members(
     let held = id(&server.caller("backend").await.require(workspace, "launch").await);
     let executor = Executor::new(database.store());
     for number in 0..member_count {
-        let verdict = Command::Decide {
-            approver: Actor { principal: principal(&format!("member{number}")), alias: None },
-            decision: approval::Decision::Approve,
-            reason: Text::parse(symbol.repeat(Text::MAX_CHARS).as_str()).unwrap(),
-            request_hash: None,
-            last_run: None,
-            allow_retry: false,
-            groups: Vec::<Principal>::new(),
-            signature: None,
-            passkeys: Vec::new(),
-        };
-        let namespace = Namespace::default_namespace();
-        let permissions = CommitPermissions::unchecked();
-        let decided = executor.command(&namespace, held.parse().unwrap(), verdict, permissions);
-        decided.await.unwrap().or_fail().unwrap();
+        let reason = symbol.repeat(Text::MAX_CHARS);
+        approve(&executor, &held, &format!("member{number}"), &reason, Vec::new()).await;
     }
     held
+}
+
+async fn approve(
+    executor: &Executor,
+    id: &str,
+    approver: &str,
+    reason: &str,
+    groups: Vec<Principal>,
+) {
+    let verdict = Command::Decide {
+        approver: Actor { principal: principal(approver), alias: None },
+        decision: approval::Decision::Approve,
+        reason: Text::parse(reason).unwrap(),
+        request_hash: None,
+        last_run: None,
+        allow_retry: false,
+        groups,
+        signature: None,
+        passkeys: Vec::new(),
+    };
+    let namespace = Namespace::default_namespace();
+    let permissions = CommitPermissions::unchecked();
+    let decided = executor.command(&namespace, id.parse().unwrap(), verdict, permissions);
+    decided.await.unwrap().or_fail().unwrap();
+}
+
+fn verdict_of(approver: &str) -> approval::Verdict {
+    approval::Verdict {
+        approver: principal(approver),
+        alias: None,
+        decision: approval::Decision::Approve,
+        reason: Text::empty(),
+        time: Timestamp::UNIX_EPOCH,
+        path: Vec::new(),
+        groups: Vec::new(),
+        passkeys: Vec::new(),
+        signature: None,
+    }
 }
 
 /// An upper bound: twice the largest quorum, where each verdict has the longest reason, 100 groups
@@ -84,21 +123,25 @@ fn largest_approval_fits_into_a_response() {
     let reason = Text::parse("👍".repeat(Text::MAX_CHARS).as_str()).unwrap();
     let mut largest = approval::Approval::example();
     largest.status.verdicts.extend(names(200, 505).map(|name| approval::Verdict {
-        approver: principal(&name),
-        alias: None,
-        decision: approval::Decision::Approve,
         reason: reason.clone(),
-        time: Timestamp::UNIX_EPOCH,
         path: path.clone(),
         groups: groups.clone(),
-        passkeys: Vec::new(),
-        signature: None,
+        ..verdict_of(&name)
     }));
     let policy = approval_policy::file::parse(&policy_text()).unwrap();
     let message = convert::approval(&largest, &Default::default(), &policy).unwrap();
     let stored = serde_json::to_vec(&largest.status.verdicts).unwrap().len();
     let tenths_of_megabytes = [message.encoded_len(), stored].map(|bytes| bytes.div_ceil(100_000));
     assert_eq!(tenths_of_megabytes, [31, 134], "docs/reference/limits.md has these figures");
+}
+
+#[test]
+fn short_names_count_for_the_memory_that_they_take() {
+    let path = vec![WorkspaceId::parse("w").unwrap(); 100];
+    let pointer_bytes = size_of_val(&path[..]);
+    let mut deep = approval::Approval::example();
+    deep.status.verdicts.push(approval::Verdict { path, ..verdict_of("alice") });
+    assert!(deep.text_bytes() > pointer_bytes);
 }
 
 #[tokio::test]
@@ -162,6 +205,71 @@ async fn reads_of_large_approvals_are_short_but_skip_nothing() {
         let message = next(&mut stream).await.message;
         assert!(matches!(message, Some(Message::PendingApproval(approval)) if approval.id == id));
     }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn calls_that_are_too_large_together_run_separately_and_one_is_allowed() {
+    let database = Database::new().await;
+    let server = server(&database).await;
+    let held = approved_by_members(&database, &server, "w1", 20, "👍").await;
+    let store = database.store();
+    let namespace = Namespace::default_namespace();
+    let large = store.approval(&namespace, held.parse().unwrap()).await.unwrap().unwrap();
+    let operation = large.request.operation.clone();
+    let policy = approval_policy::file::parse(&(policy_text() + ACTION)).unwrap();
+    let retry = Require { terms: policy.terms_of(&operation), operation, ..call() };
+
+    // 64 copies of 160 KB.
+    let calls = vec![&retry; 64];
+    assert!(matches!(store.look_up(&calls).await, Err(StoreError::TooLarge)));
+    let empty = || Subjects { namespaces: [namespace.clone()].into(), ..Subjects::default() };
+    for subjects in
+        [Subjects { calls, ..empty() }, Subjects { named: vec![large.key(); 64], ..empty() }]
+    {
+        let read = store.lock_and_read(&subjects, LockMode::Wait).await;
+        assert!(matches!(read, Err(StoreError::TooLarge)));
+    }
+
+    // On one thread, all calls are queued before the executor takes the first.
+    let executor = Executor::new(store);
+    let never_cancelled = CancellationToken::new();
+    let count_allowed = async || {
+        let ask = |_| {
+            executor.submit_call(retry.clone(), CommitPermissions::unchecked(), &never_cancelled)
+        };
+        let outcomes = join_all((0..64).map(ask)).await.into_iter();
+        let outcomes = outcomes.map(|attempt| attempt.unwrap().or_fail().unwrap());
+        outcomes.filter(|outcome| matches!(outcome, GateOutcome::Approved { .. })).count()
+    };
+    assert_eq!(count_allowed().await, 0);
+    approve(&executor, &held, "owner", "", vec![principal("owners")]).await;
+    assert_eq!(count_allowed().await, 1);
+
+    // Each operation is new to the executor, so all go into one batch. Each reads the large
+    // approval that it names, and is refused because that is for another operation.
+    let name_it = |number| {
+        let mut other = Require { consumes: Consumes::Only(large.id()), ..retry.clone() };
+        other.operation.requested_by = principal(&format!("backend{number}"));
+        executor.submit_call(other, CommitPermissions::unchecked(), &never_cancelled)
+    };
+    let alone = name_it(0).await.expect_err("refused");
+    for together in join_all((1..=64).map(name_it)).await {
+        assert_eq!(together.err().as_ref(), Some(&alone));
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn call_does_not_wait_for_a_large_request() {
+    let database = Database::new().await;
+    let server = server(&database).await;
+    approved_by_members(&database, &server, "w1", 20, "👍").await;
+    let wait = Duration::from_secs(60);
+    let backend = server.caller("backend").await;
+    let waiting = RequireApprovalRequest { wait: wait.try_into().ok(), ..request("w1", "launch") };
+    let answer = tokio::time::timeout(wait / 2, backend.ask(waiting)).await.expect("no wait");
+    assert_eq!(answer.unwrap().outcome(), Outcome::Pending);
 }
 
 /// Contexts count like verdicts, and are quicker to create. 69 of these fit into a chunk.

@@ -239,8 +239,10 @@ impl Approval {
         self.state() == State::Denied && self.status.cooldown_end == self.status.decide_time
     }
 
-    /// The total length of its free-text fields and its verdicts' lists, in bytes.
+    /// The total length of its free-text fields and its verdicts' lists, in bytes. Each name in
+    /// a list also counts for its pointer and allocation, which outweigh a short name.
     pub fn text_bytes(&self) -> usize {
+        const NAME_OVERHEAD_BYTES: usize = 48;
         let request = &self.request;
         let status = &self.status;
         let verdicts = status.verdicts.iter().map(|verdict| &verdict.reason);
@@ -255,7 +257,7 @@ impl Approval {
         request.operation.context.as_str().len()
             + reasons
             + signatures.map(signed).sum::<usize>()
-            + lists.map(str::len).sum::<usize>()
+            + lists.map(|name| NAME_OVERHEAD_BYTES + name.len()).sum::<usize>()
     }
 
     /// Whether its time ran out while it was open.

@@ -30,7 +30,7 @@ const MAX_ATTEMPTS: u32 = 2;
 /// Runs a batch and replies to its callers.
 ///
 /// If a single command may have caused a failure, each command is rerun on its own, so that it
-/// cannot fail the others.
+/// cannot fail the others. The same happens if their approvals are too large to read together.
 pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, lane: Lane) {
     let failed = run_together(&shared, jobs, &lane).await;
     let each = failed.into_iter().map(|job| run_together(&shared, vec![job], &lane));
@@ -66,7 +66,10 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> 
                 return Vec::new();
             }
             Err(
-                failure @ (StoreError::Internal(_) | StoreError::Corrupt(_) | StoreError::Busy(_)),
+                failure @ (StoreError::Internal(_)
+                | StoreError::Corrupt(_)
+                | StoreError::Busy(_)
+                | StoreError::TooLarge),
             ) if jobs.len() > 1 => {
                 tracing::warn!(%failure, "a batch failed; running its commands one by one");
                 return jobs;

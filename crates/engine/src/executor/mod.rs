@@ -14,7 +14,8 @@
 //!
 //! The shared batch waits briefly for its logs, because another server's batch often has them. If a
 //! log stays locked, or an approval is, its commands go into another batch, which belongs to their
-//! namespace alone and waits longer.
+//! namespace alone and waits longer. Likewise, if a lookup's approvals are too large to read
+//! together, each namespace looks up its own calls, one by one.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -223,8 +224,12 @@ impl Shared {
     }
 
     fn look_up(self: &Arc<Self>, jobs: Vec<Job>) {
-        if !jobs.is_empty() && self.lookups.push(&Lane::Shared, jobs) {
-            tokio::spawn(self.clone().run_lookups());
+        self.look_up_in(Lane::Shared, jobs);
+    }
+
+    fn look_up_in(self: &Arc<Self>, lane: Lane, jobs: Vec<Job>) {
+        if !jobs.is_empty() && self.lookups.push(&lane, jobs) {
+            tokio::spawn(self.clone().run_lookups(lane));
         }
     }
 
@@ -238,16 +243,20 @@ impl Shared {
         }
     }
 
-    async fn run_lookups(self: Arc<Self>) {
+    async fn run_lookups(self: Arc<Self>, lane: Lane) {
+        let (max_size, concurrency) = match lane {
+            Lane::Shared => (MAX_BATCH_SIZE, MAX_CONCURRENCY),
+            Lane::Of(_) => (1, 1),
+        };
         let mut running = JoinSet::new();
-        while let Some(mut waiting) = self.lookups.take(&Lane::Shared) {
+        while let Some(mut waiting) = self.lookups.take(&lane) {
             waiting.retain(|job| !job.is_abandoned());
             if waiting.is_empty() {
                 continue;
             }
-            let rest = waiting.split_off(MAX_BATCH_SIZE.min(waiting.len()));
-            self.lookups.put_back(&Lane::Shared, rest);
-            run(&mut running, MAX_CONCURRENCY, self.clone().look_up_together(waiting)).await;
+            let rest = waiting.split_off(max_size.min(waiting.len()));
+            self.lookups.put_back(&lane, rest);
+            run(&mut running, concurrency, self.clone().look_up_together(waiting)).await;
         }
         running.detach_all();
     }
@@ -303,6 +312,12 @@ impl Shared {
         let traces = jobs.iter().map(|job| &job.trace);
         let found = match traces::batch("executor.lookup", traces, lookup).await {
             Ok(found) => found,
+            Err(StoreError::TooLarge) if jobs.len() > 1 => {
+                for job in jobs {
+                    self.look_up_in(Lane::Of(job.namespace.clone()), vec![job]);
+                }
+                return;
+            }
             Err(failure) => return batch::fail(jobs, failure),
         };
         for (mut job, (inputs, now)) in jobs.into_iter().zip(found) {

@@ -19,7 +19,10 @@ use uuid::Uuid;
 use super::{columns, decode, lifted_denials};
 use crate::{
     Lease, Store, StoreError,
-    client::rows::{Columns, parts},
+    client::{
+        read_limit::ReadLimit,
+        rows::{Columns, parts},
+    },
 };
 
 pub(crate) static LOCK: LazyLock<String> = LazyLock::new(|| {
@@ -95,12 +98,16 @@ impl Locked {
 }
 
 /// Locks and reads some approvals.
-pub(crate) async fn lock_approvals(tx: &Lease, keys: &[ApprovalKey]) -> Result<Locked, StoreError> {
+pub(crate) async fn lock_approvals(
+    tx: &Lease,
+    keys: &[ApprovalKey],
+    limit: ReadLimit,
+) -> Result<Locked, StoreError> {
     if keys.is_empty() {
         return Ok(Locked::default());
     }
     let (namespaces, ids) = parts(keys);
-    Locked::from_rows(&tx.rows(&LOCK, &[&namespaces, &ids]).await?)
+    Locked::from_rows(&tx.rows_within(limit, &LOCK, &[&namespaces, &ids]).await?)
 }
 
 /// Locks existing approvals without reading them. Returns one that is blocked, unless it has locked

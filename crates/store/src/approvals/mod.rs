@@ -10,7 +10,10 @@ use uuid::Uuid;
 
 use super::{
     Lease, Store, StoreError,
-    client::rows::{Columns, parts},
+    client::{
+        read_limit::ReadLimit,
+        rows::{Columns, parts},
+    },
 };
 use crate::workspaces;
 
@@ -139,12 +142,20 @@ pub(super) async fn find(
     on: &Lease,
     keys: &[ApprovalKey],
 ) -> Result<BTreeMap<ApprovalKey, ApprovalView>, StoreError> {
+    find_within(on, keys, ReadLimit::NONE).await
+}
+
+pub(super) async fn find_within(
+    on: &Lease,
+    keys: &[ApprovalKey],
+    limit: ReadLimit,
+) -> Result<BTreeMap<ApprovalKey, ApprovalView>, StoreError> {
     let mut found = BTreeMap::new();
     if keys.is_empty() {
         return Ok(found);
     }
     let (namespaces, ids) = parts(keys);
-    for row in &on.rows(&READ, &[&namespaces, &ids]).await? {
+    for row in &on.rows_within(limit, &READ, &[&namespaces, &ids]).await? {
         let columns = Columns::of(row);
         let mut view = decode::view(&columns)?;
         view.annotations.follow_up = columns.optional_json("follow_up")?;

@@ -14,7 +14,10 @@ use uuid::Uuid;
 use crate::{
     Lease, Store, StoreError,
     approvals::{columns, decode::approval},
-    client::rows::{Columns, ordinal_to_index},
+    client::{
+        read_limit::ReadLimit,
+        rows::{Columns, ordinal_to_index},
+    },
     stops,
 };
 
@@ -110,12 +113,16 @@ impl Store {
     ///
     /// If this answers a call, it also waits for the synchronous standby. So no failover removes an
     /// approval after a caller has seen it.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::TooLarge`] if there are several calls, and their approvals exceed 8 MiB.
     pub async fn look_up(
         &self,
         calls: &[&Require],
     ) -> Result<Vec<(RequireInputs, Option<Timestamp>)>, StoreError> {
         let lease = self.connection().await?;
-        let rows = rows_for(&lease, &LOOKUP, calls).await?;
+        let rows = rows_for(&lease, &LOOKUP, calls, ReadLimit::for_commands(calls.len())).await?;
         let mut found = vec![(RequireInputs::default(), None); calls.len()];
         let mut is_stopped = false;
         for row in &rows {
@@ -145,7 +152,12 @@ impl Store {
 }
 
 /// Runs `LOOKUP` or `LOCKING_LOOKUP`.
-async fn rows_for(on: &Lease, statement: &str, calls: &[&Require]) -> Result<Vec<Row>, StoreError> {
+async fn rows_for(
+    on: &Lease,
+    statement: &str,
+    calls: &[&Require],
+    limit: ReadLimit,
+) -> Result<Vec<Row>, StoreError> {
     if calls.is_empty() {
         return Ok(Vec::new());
     }
@@ -162,7 +174,7 @@ async fn rows_for(on: &Lease, statement: &str, calls: &[&Require]) -> Result<Vec
     let named: Vec<Option<Uuid>> = calls.iter().map(|call| call.consumes.named()).collect();
     let parameters: [&(dyn ToSql + Sync); 8] =
         [&namespaces, &workspaces, &hashes, &requesters, &on_behalf_of, &keys, &denials, &named];
-    on.rows(statement, &parameters).await
+    on.rows_within(limit, statement, &parameters).await
 }
 
 pub(super) struct CallInputs {
@@ -179,7 +191,8 @@ pub(super) async fn look_up_and_lock(
 ) -> Result<CallInputs, StoreError> {
     let mut inputs = vec![RequireInputs::default(); calls.len()];
     let mut blocked = Vec::new();
-    for row in &rows_for(tx, &LOCKING_LOOKUP, calls).await? {
+    let limit = ReadLimit::for_commands(calls.len());
+    for row in &rows_for(tx, &LOCKING_LOOKUP, calls, limit).await? {
         let index = call_index(row, calls.len())?;
         match Columns::of(row).get("blocked_id")? {
             Some(id) => blocked.push((index, id)),
@@ -205,7 +218,8 @@ pub(super) async fn path_variants(
             found.push((index, RequireInputs::default()));
         }
     }
-    for row in &rows_for(tx, &LOOKUP, &Vec::from_iter(&variants)).await? {
+    let limit = ReadLimit::for_commands(calls.len());
+    for row in &rows_for(tx, &LOOKUP, &Vec::from_iter(&variants), limit).await? {
         fill(&mut found[call_index(row, variants.len())?].1, row)?;
     }
     Ok(found)

@@ -107,7 +107,8 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// [`StoreError::NoLog`] if a namespace has no log yet.
+    /// [`StoreError::NoLog`] if a namespace has no log yet. [`StoreError::TooLarge`] if there are
+    /// several commands, and one read of their approvals exceeds 8 MiB.
     pub async fn lock_and_read(
         &self,
         subjects: &Subjects<'_>,
@@ -161,7 +162,7 @@ impl Store {
         let failure = match tx.pipelined(pipeline).await {
             Ok((locked, first)) if locked.len() == logs.len() => return Ok((tx, locked, first)),
             Ok(_) => StoreError::NoLog,
-            Err(busy @ StoreError::Busy(_)) => busy,
+            Err(failure @ (StoreError::Busy(_) | StoreError::TooLarge)) => failure,
             Err(failure) => return Err(failure),
         };
         // Dropping the transaction would close its connection.

@@ -27,7 +27,7 @@ use crate::{
         self,
         locks::{self, Locked},
     },
-    client::transaction::Transaction,
+    client::{read_limit::ReadLimit, transaction::Transaction},
     log, removed_passkeys, stops, workspaces,
 };
 
@@ -145,11 +145,12 @@ impl FirstReads {
     ) -> Result<Self, StoreError> {
         let calls = &subjects.calls[..];
         let logs = subjects.logs();
+        let limit = ReadLimit::for_commands(subjects.named.len());
         // The time is read last: an approval that was counted as pending must not have expired
         // before it. Not `try_join!`, because only the first failure says why the others failed.
         let (named, related, of_calls, placements, series, heads, usages) = tokio::join!(
             biased;
-            locks::lock_approvals(tx, &subjects.named),
+            locks::lock_approvals(tx, &subjects.named, limit),
             related::lock_related(tx, calls, &subjects.denied),
             inputs_of_calls(tx, calls),
             workspaces::placements_of_approvals(tx, &subjects.with_path),
@@ -215,7 +216,7 @@ impl FirstReads {
             stops::of_retries(tx, &subjects.calls, &inputs),
             stops::of_approvals(tx, &stopped_approvals),
             removed_passkeys::among(tx, subjects.passkeys(&approvals)),
-            approvals::find(tx, &denial_keys),
+            approvals::find_within(tx, &denial_keys, ReadLimit::for_commands(denial_keys.len())),
             series.read_for_approvals(tx, &approvals),
         )?;
         for (index, stop) in call_stops.into_iter().chain(retry_stops) {

@@ -6,6 +6,7 @@ pub(crate) mod generation;
 pub mod libpq;
 mod libpq_options;
 pub mod pooler;
+pub(super) mod read_limit;
 pub(super) mod rows;
 mod standby;
 pub(super) mod tls;

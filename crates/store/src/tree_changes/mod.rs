@@ -29,7 +29,7 @@ use crate::{
     Store, StoreError,
     approvals::{locks, sizes},
     batch::{self, LockMode, series::KnownSeries},
-    client::rows::column,
+    client::{read_limit::ReadLimit, rows::column},
     log::append::{APPEND, LockedLog},
     stops,
 };
@@ -192,7 +192,7 @@ impl TreeTransaction<'_> {
     async fn snapshot(&self, keys: &[ApprovalKey]) -> Result<Snapshot, StoreError> {
         let tx = &self.log.tx;
         // The transaction has locked them already, so none is skipped.
-        let approvals = locks::lock_approvals(tx, keys).await?.approvals;
+        let approvals = locks::lock_approvals(tx, keys, ReadLimit::NONE).await?.approvals;
         let mut series = KnownSeries::default();
         series.read_for_approvals(tx, &approvals).await?;
         Ok(Snapshot {

@@ -1,0 +1,52 @@
+//! Limits the size of a read that several commands share. Each of them gets its own copy of an
+//! approval, and one with many verdicts has megabytes.
+
+use std::pin::pin;
+
+use futures_util::{TryStreamExt, future::BoxFuture};
+use tokio_postgres::{Row, types::ToSql};
+
+use crate::{Lease, StoreError};
+
+/// About as much as a full batch needs if all its contexts have the maximum size.
+const MAX_SHARED_BYTES: usize = 8 * 1024 * 1024;
+
+/// The maximum size of a statement's rows, in bytes.
+#[derive(Clone, Copy)]
+pub(crate) struct ReadLimit(usize);
+
+impl ReadLimit {
+    pub(crate) const NONE: Self = Self(usize::MAX);
+
+    /// A single command has no limit, because its read cannot be split.
+    pub(crate) fn for_commands(count: usize) -> Self {
+        if count > 1 { Self(MAX_SHARED_BYTES) } else { Self::NONE }
+    }
+}
+
+impl Lease {
+    /// Like [`Self::rows`], but fails with [`StoreError::TooLarge`] as soon as the rows exceed the
+    /// limit. It never returns only some of them.
+    pub(crate) fn rows_within<'a>(
+        &'a self,
+        ReadLimit(max_bytes): ReadLimit,
+        statement: &'a str,
+        parameters: &'a [&(dyn ToSql + Sync)],
+    ) -> BoxFuture<'a, Result<Vec<Row>, StoreError>> {
+        let query = async move {
+            let statement = self.prepare_cached(statement).await?;
+            let mut stream = pin!(self.query_raw(&statement, parameters.iter().copied()).await?);
+            let mut rows = Vec::new();
+            let mut bytes = 0;
+            while let Some(row) = stream.try_next().await? {
+                bytes += row.raw_size_bytes();
+                if bytes > max_bytes {
+                    return Err(StoreError::TooLarge);
+                }
+                rows.push(row);
+            }
+            Ok(rows)
+        };
+        Box::pin(async { self.with_timeout(query).await })
+    }
+}
