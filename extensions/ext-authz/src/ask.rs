@@ -86,30 +86,30 @@ impl AuthorizationService {
             }
             Ok(answer) if answer.replayed && !may_replay => let_through("an earlier"),
             Ok(answer) if waiting.is_next(call.consumes, &answer) => {
-                let pending = response::of(&answer, Hints::default());
-                return pending.map_err(|pending| pending.with(Flag::MayWait));
+                return response::of(&answer).map_err(|pending| pending.with(Flag::MayWait));
             }
-            Ok(answer) => {
-                let hints = match answer.outcome() {
-                    Outcome::Pending => Hints {
-                        other_headers: self
-                            .other_headers(&caller, &call.namespace, &call.operation)
-                            .await,
-                        unnamed_values: caller.policy().unread_values(
-                            &call.operation,
-                            call.proxied.as_ref(),
-                            &unnamed,
-                        ),
-                    },
-                    _ => Hints::default(),
+            Ok(answer) if answer.outcome() == Outcome::Pending => {
+                let pending = response::of(&answer);
+                // It can have megabytes of verdicts, and the next read may wait for a connection.
+                drop(answer);
+                let ParsedRequire { namespace, operation, proxied, .. } = &call;
+                let hints = Hints {
+                    other_headers: self.other_headers(&caller, namespace, operation).await,
+                    unnamed_values: caller.policy().unread_values(
+                        operation,
+                        proxied.as_ref(),
+                        &unnamed,
+                    ),
                 };
                 if let Some(counted) = counted.as_mut().filter(|_| !hints.other_headers.is_empty())
                 {
                     counted.set_differing_headers(&hints.other_headers);
                 }
+                return pending.map_err(|pending| pending.with_hints(hints));
+            }
+            Ok(answer) => {
                 let is_shared = idempotent && !has_proxy_key && call.key.is_some();
-                return response::of(&answer, hints)
-                    .map(|pass| Pass { is_exclusive: !is_shared, ..pass });
+                return response::of(&answer).map(|pass| Pass { is_exclusive: !is_shared, ..pass });
             }
             // The proxy checks one request twice, so the backend has not received it yet.
             Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {

@@ -213,7 +213,7 @@ pub(super) fn would_pass(answer: &RequireApprovalResponse) -> bool {
 
 /// What the gate's answer means for a request. A replayed answer passes too, so the caller must
 /// refuse it first unless the request may pass again.
-pub(super) fn of(answer: &RequireApprovalResponse, hints: Hints) -> Result<Pass, Rejection> {
+pub(super) fn of(answer: &RequireApprovalResponse) -> Result<Pass, Rejection> {
     let outcome = answer.outcome();
     let Some(approval) = &answer.approval else {
         // A case of the policy allows the operation.
@@ -225,7 +225,6 @@ pub(super) fn of(answer: &RequireApprovalResponse, hints: Hints) -> Result<Pass,
     let about = |kind, reason: &str, retry_after| Rejection {
         approval: ApprovalSummary::of(answer),
         blocked_reason: answer.blocked_reason.clone(),
-        hints: Box::new(hints),
         retry_after,
         ..Rejection::plain(kind, reason)
     };
@@ -267,6 +266,10 @@ impl Rejection {
             flag: None,
             failure: None,
         }
+    }
+
+    pub(super) fn with_hints(self, hints: Hints) -> Self {
+        Self { hints: Box::new(hints), ..self }
     }
 
     pub(super) fn is_due_to_expired_certificate(&self) -> bool {
