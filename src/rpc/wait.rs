@@ -20,8 +20,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 /// How long a call waits for the first reader of its log. Normally this takes one commit.
 const TAIL_READY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Each waiting call keeps a copy of its request, and only the context counts towards its caller's
-/// memory. So no call waits for a request whose reasons and verdicts are larger than this.
+/// A waiting call keeps a copy of its approval, but only the context counts towards the memory
+/// budget. So a call does not wait if the reasons and verdicts are larger than this.
 const MAX_UNCOUNTED_BYTES: usize = 128 * 1024;
 
 /// A call that waits.

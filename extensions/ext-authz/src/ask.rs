@@ -90,7 +90,7 @@ impl AuthorizationService {
             }
             Ok(answer) if answer.outcome() == Outcome::Pending => {
                 let pending = response::of(&answer);
-                // It can have megabytes of verdicts, and the next read may wait for a connection.
+                // The answer can be megabytes long, and the next read may wait for a connection.
                 drop(answer);
                 let ParsedRequire { namespace, operation, proxied, .. } = &call;
                 let hints = Hints {

@@ -83,7 +83,7 @@ async fn approve(
     groups: Vec<Principal>,
 ) {
     let verdict = Command::Decide {
-        approver: Actor { principal: principal(approver), alias: None },
+        approver: Actor::example(approver),
         decision: approval::Decision::Approve,
         reason: Text::parse(reason).unwrap(),
         request_hash: None,
@@ -136,7 +136,7 @@ fn largest_approval_fits_into_a_response() {
 }
 
 #[test]
-fn short_names_count_for_the_memory_that_they_take() {
+fn size_includes_the_overhead_of_short_names() {
     let path = vec![WorkspaceId::parse("w").unwrap(); 100];
     let pointer_bytes = size_of_val(&path[..]);
     let mut deep = approval::Approval::example();
@@ -248,13 +248,13 @@ async fn calls_that_are_too_large_together_run_separately_and_one_is_allowed() {
 
     // Each operation is new to the executor, so all go into one batch. Each reads the large
     // approval that it names, and is refused because that is for another operation.
-    let name_it = |number| {
+    let ask_with_id = |number| {
         let mut other = Require { consumes: Consumes::Only(large.id()), ..retry.clone() };
         other.operation.requested_by = principal(&format!("backend{number}"));
         executor.submit_call(other, CommitPermissions::unchecked(), &never_cancelled)
     };
-    let alone = name_it(0).await.expect_err("refused");
-    for together in join_all((1..=64).map(name_it)).await {
+    let alone = ask_with_id(0).await.expect_err("refused");
+    for together in join_all((1..=64).map(ask_with_id)).await {
         assert_eq!(together.err().as_ref(), Some(&alone));
     }
 }

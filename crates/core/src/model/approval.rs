@@ -239,8 +239,8 @@ impl Approval {
         self.state() == State::Denied && self.status.cooldown_end == self.status.decide_time
     }
 
-    /// The total length of its free-text fields and its verdicts' lists, in bytes. Each name in
-    /// a list also counts for its pointer and allocation, which outweigh a short name.
+    /// The total length of its free-text fields and its verdicts' lists, in bytes. It includes
+    /// the allocation overhead of each name in a list, which is larger than a short name.
     pub fn text_bytes(&self) -> usize {
         const NAME_OVERHEAD_BYTES: usize = 48;
         let request = &self.request;

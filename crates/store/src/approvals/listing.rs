@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     Lease, Store, StoreError, approvals,
+    client::read_limit::ReadLimit,
     log::{self, Log},
     subtrees::Subtrees,
 };
@@ -138,7 +139,8 @@ async fn page(
     let (approvals, uses): (Vec<_>, Vec<_>) = listed.iter().partition(|one| one.state.is_some());
     let keys: Vec<ApprovalKey> = approvals.iter().map(|one| (namespace.clone(), one.id)).collect();
     let use_ids: Vec<Uuid> = uses.iter().map(|one| one.id).collect();
-    let approvals = approvals::find(on, &keys).await?.into_values().rev().collect();
+    let approvals =
+        approvals::find(on, &keys, ReadLimit::NONE).await?.into_values().rev().collect();
     let uses = uses::find(on, namespace, &use_ids).await?;
     let deleted_until = log.floor_time.filter(|time| filter.period.is_cut_by(*time));
     Ok(Page { approvals, uses, rest, log, deleted_until })

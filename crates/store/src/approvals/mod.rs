@@ -71,7 +71,7 @@ impl Store {
         id: Uuid,
     ) -> Result<Option<ApprovalView>, StoreError> {
         let lease = self.lookup_connection().await?;
-        Ok(find(&lease, &[(namespace.clone(), id)]).await?.into_values().next())
+        Ok(find(&lease, &[(namespace.clone(), id)], ReadLimit::NONE).await?.into_values().next())
     }
 
     /// An approval, and its workspace with the ancestors, in one round trip.
@@ -83,7 +83,7 @@ impl Store {
         let lease = self.lookup_connection().await?;
         let keys = [(namespace.clone(), id)];
         let (found, placements) = tokio::try_join!(
-            find(&lease, &keys),
+            find(&lease, &keys, ReadLimit::NONE),
             workspaces::placements_of_approvals(&lease, &keys),
         )?;
         Ok(found.into_values().zip(placements).next().map(|(view, placement)| {
@@ -139,13 +139,6 @@ pub(super) fn key(row: &Row) -> Result<ApprovalKey, StoreError> {
 
 /// Some approvals as they are now.
 pub(super) async fn find(
-    on: &Lease,
-    keys: &[ApprovalKey],
-) -> Result<BTreeMap<ApprovalKey, ApprovalView>, StoreError> {
-    find_within(on, keys, ReadLimit::NONE).await
-}
-
-pub(super) async fn find_within(
     on: &Lease,
     keys: &[ApprovalKey],
     limit: ReadLimit,

@@ -216,7 +216,7 @@ impl FirstReads {
             stops::of_retries(tx, &subjects.calls, &inputs),
             stops::of_approvals(tx, &stopped_approvals),
             removed_passkeys::among(tx, subjects.passkeys(&approvals)),
-            approvals::find_within(tx, &denial_keys, ReadLimit::for_commands(denial_keys.len())),
+            approvals::find(tx, &denial_keys, ReadLimit::for_commands(denial_keys.len())),
             series.read_for_approvals(tx, &approvals),
         )?;
         for (index, stop) in call_stops.into_iter().chain(retry_stops) {

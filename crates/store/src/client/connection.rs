@@ -30,6 +30,7 @@ use tokio_postgres::{
 use super::{
     credentials::Credentials,
     generation::{Generation, Generations},
+    read_limit::ReadLimit,
     standby::ClosedSessions,
     url::Url,
 };
@@ -122,12 +123,7 @@ impl Lease {
         statement: &'a str,
         parameters: &'a [&(dyn ToSql + Sync)],
     ) -> BoxFuture<'a, Result<Vec<Row>, StoreError>> {
-        let query = async {
-            let statement = self.prepare_cached(statement).await?;
-            self.query(&statement, parameters).await
-        };
-        // Boxed for the same reason as `Store::checkout`.
-        Box::pin(async { self.with_timeout(query).await })
+        self.rows_within(ReadLimit::NONE, statement, parameters)
     }
 
     /// Waits for one statement on this connection, no longer than `STATEMENT_TIMEOUT`.

@@ -47,6 +47,7 @@ impl Lease {
             }
             Ok(rows)
         };
+        // Boxed for the same reason as `Store::checkout`.
         Box::pin(async { self.with_timeout(query).await })
     }
 }
