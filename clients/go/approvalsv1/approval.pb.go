@@ -378,7 +378,7 @@ const (
 	// They, or someone with their name, have approved it with another principal.
 	Eligibility_ELIGIBILITY_ALREADY_COUNTED Eligibility = 10
 	// Their approval would not count, because they are in none of the groups that
-	// must still approve. Decide records it unless the request has 100 verdicts.
+	// must still approve. Decide refuses it.
 	Eligibility_ELIGIBILITY_GROUP_REQUIRED Eligibility = 11
 	// The current policy refuses the operation.
 	Eligibility_ELIGIBILITY_REFUSED Eligibility = 12

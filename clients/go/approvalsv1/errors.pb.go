@@ -132,8 +132,8 @@ const (
 	// The request cannot be approved, because the policy has become stricter. The
 	// requester's next call replaces it.
 	ErrorReason_ERROR_REASON_TERMS_OUTDATED ErrorReason = 45
-	// The approval was not recorded. The request has 100 verdicts or more, and the
-	// caller is in none of the groups that must still approve.
+	// The approval was not recorded, because the caller is in none of the groups
+	// that must still approve.
 	ErrorReason_ERROR_REASON_GROUP_REQUIRED ErrorReason = 46
 	// The connection's client certificate has expired, and the server closes the
 	// connection. Retry on a new one, with a renewed certificate.

@@ -117,7 +117,7 @@ errors! {
     AlreadyCounted {
         approver: Principal,
     } => FailedPrecondition, "ALREADY_COUNTED";
-    /// The request has so many verdicts that it takes only approvals that count.
+    /// The approval cannot help to complete the quorum, so it was not recorded.
     #[error("your approval does not count, because you are not in a group that must still approve")]
     GroupRequired => FailedPrecondition, "GROUP_REQUIRED";
     /// The request could never run, so it cannot be approved.

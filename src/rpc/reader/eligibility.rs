@@ -75,10 +75,6 @@ impl Reader<'_> {
             Err(Error::NotAnApprover) => Eligibility::Unidentified,
             Err(_) => Eligibility::NotPending,
             Ok(_) if effect.events.is_empty() => Eligibility::AlreadyApproved,
-            Ok(after) if after.state() == State::Approved => may_deny,
-            Ok(_) if !approval.would_count(&caller.actor(), caller.groups(), people) => {
-                Eligibility::GroupRequired
-            }
             Ok(_) => may_deny,
         }
     }

@@ -11,9 +11,9 @@ use super::{
 };
 use crate::error::Error;
 
-/// The largest `approvals_required`. A request with this many verdicts takes only new approvers who
-/// bring its quorum closer, so it has at most twice as many.
-pub const MAX_QUORUM: u32 = 100;
+/// The largest `approvals_required`. It bounds the size of an approval, because a request takes
+/// only the approvals that its quorum needs.
+pub const MAX_QUORUM: u32 = 10;
 
 /// Checks that an actor may approve a request.
 ///
@@ -73,32 +73,58 @@ pub(super) fn is_met(request: &Request, verdicts: &[Verdict], people: &People) -
     request.approvals_required > 0 && missing(request, verdicts, people).people == 0
 }
 
-/// Refuses the approval of a new principal if a request has [`MAX_QUORUM`] verdicts, unless it
-/// helps. `after` are the verdicts with that approval. Every event repeats all of them.
-pub(super) fn check_verdict_limit(
+/// Refuses an approval that cannot help, because every event repeats all verdicts. `after` are the
+/// verdicts with the `new` one.
+///
+/// A new person helps only by bringing the quorum closer, so no more people than the quorum are
+/// recorded. Somebody who counts already can also help with another credential, by showing a
+/// further group.
+pub(super) fn check_helps(
     approval: &Approval,
+    new: &Verdict,
     after: &[Verdict],
     people: &People,
 ) -> Result<(), Error> {
+    let request = &approval.request;
     let before = &approval.status.verdicts;
-    if before.len() < MAX_QUORUM as usize || after.len() == before.len() {
+    let lacked = missing(request, before, people);
+    let lacks = missing(request, after, people);
+    if lacks.people == 0 || lacks.people < lacked.people {
         return Ok(());
     }
-    let lacking = missing(&approval.request, after, people).people;
-    if lacking == 0 || lacking < approval.missing(people).people {
+    let shown = Vec::from_iter(counted(request, before, people).flat_map(|one| &one.groups));
+    if new.groups.iter().any(|group| !shown.contains(&group)) {
+        return Ok(());
+    }
+    let replaces_verdict = after.len() == before.len();
+    // If Bob can represent security too, Carol can take his place for finance. Neither brings the
+    // quorum closer without the other, so the first must be recorded.
+    let frees_group =
+        lacks.of_groups < lacked.of_groups || lacks.groups.len() > lacked.groups.len();
+    // An alias can show that two approvers are one person, which would make room for ever more.
+    let is_setback = lacks.people > lacked.people;
+    if (replaces_verdict || frees_group) && !is_setback {
         Ok(())
     } else {
         Err(Error::GroupRequired)
     }
 }
 
+/// The approving verdicts of those who may approve under the current policy.
+fn counted<'a>(
+    request: &Request,
+    verdicts: &'a [Verdict],
+    people: &People,
+) -> impl Iterator<Item = &'a Verdict> {
+    verdicts.iter().filter(|verdict| {
+        verdict.decision == Decision::Approve
+            && may_approve(request, &verdict.actor(), people).is_ok()
+    })
+}
+
 fn missing(request: &Request, verdicts: &[Verdict], people: &People) -> Missing {
-    let (approvers, groups): (Vec<Actor>, Vec<&[Principal]>) = verdicts
-        .iter()
-        .filter(|verdict| verdict.decision == Decision::Approve)
-        .map(|verdict| (verdict.actor(), &*verdict.groups))
-        .filter(|(approver, _)| may_approve(request, approver, people).is_ok())
-        .unzip();
+    let (approvers, groups): (Vec<Actor>, Vec<&[Principal]>) =
+        counted(request, verdicts, people).map(|one| (one.actor(), &*one.groups)).unzip();
     let persons = people.persons(&approvers);
     let groups_of = |person: &Vec<usize>| person.iter().flat_map(|index| groups[*index]).collect();
     let groups_of_persons: Vec<Vec<&Principal>> = persons.iter().map(groups_of).collect();

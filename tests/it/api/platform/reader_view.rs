@@ -41,7 +41,7 @@ async fn eligibility_predicts_what_decide_does() {
         (&lena, "wipe", [LoginRequired, LoginRequired], false),
         (&lena, "org_token_mint", [Allowed, Allowed], true),
         (&lena, "org_token_mint", [AlreadyApproved, Allowed], true),
-        (&luis, "org_token_mint", [GroupRequired, Allowed], true),
+        (&luis, "org_token_mint", [GroupRequired, Allowed], false),
     ] {
         let approval = platform.ask(ACME, "w1", action).await;
         let (_, view) = view(user, &approval).await;

@@ -63,10 +63,11 @@ async fn required_group_is_that_of_the_requests_own_tenant() {
     let platform = Platform::start("").await;
     let held = platform.ask(ACME, "org", "org_token_mint").await;
     assert_eq!(held.approvers_from, [format!("app:approver/{ACME}")]);
-    for name in ["lena", "luis"] {
-        let lead = platform.user(name, &[&format!("{ACME}/org"), GLOBEX, "{namespace}"]).await;
-        assert_eq!(approve(&lead, &held).await.unwrap().state(), ApprovalState::Pending);
-    }
+    let groups = [&format!("{ACME}/org"), GLOBEX, "{namespace}"];
+    let lena = platform.user("lena", &groups).await;
+    assert_eq!(approve(&lena, &held).await.unwrap().state(), ApprovalState::Pending);
+    let luis = platform.user("luis", &groups).await;
+    assert_eq!(refusal(&approve(&luis, &held).await.unwrap_err()).1, "GROUP_REQUIRED");
     let owner = platform.user("olivia", &[ACME]).await;
     assert_eq!(approve(&owner, &held).await.unwrap().state(), ApprovalState::Approved);
 }

@@ -187,7 +187,7 @@ async fn an_invalid_file_changes_nothing() {
     };
     let policy_errors = ["max_pending", "approvals_required"].map(|key| {
         let line = line_of(&bad, &format!("{key} = 0"));
-        format!("policy.toml: line {line}: {key} must be between 1 and 100")
+        format!("policy.toml: line {line}: {key} must be between 1 and 10")
     });
     let bad_tokens = tokens_with("newcomer") + "admin = true\n";
     let token_errors =

@@ -37,23 +37,33 @@ struct TheftState {
     violation: Option<&'static str>,
 }
 
+impl TheftState {
+    fn has_honest_quorum(&self) -> bool {
+        self.honest.contains("alice") && self.honest.contains("bob")
+    }
+}
+
 struct Theft {
     call: Require,
-    /// Whether bob alone meets the quorum, as the only member of a required group.
+    /// Whether a group is required. Alice is in it with another principal than the thief has, so a
+    /// request can have the thief's verdict and a quorum without it.
     needs_group: bool,
 }
 
 impl Theft {
     fn command(&self, step: TheftStep) -> Command {
+        let is_member =
+            self.needs_group && matches!(step, TheftStep::Decide(login, _) if login == ALICE);
+        let issuer = if is_member { "corp" } else { "tokens" };
         match step {
             TheftStep::Decide((name, passkeys), decision) => Command::Decide {
-                approver: Actor::example(name),
+                approver: Actor::without_alias(&Principal::new(issuer, name).unwrap()),
                 decision,
                 reason: Text::empty(),
                 request_hash: None,
                 last_run: None,
                 allow_retry: false,
-                groups: if name == "bob" { vec![group()] } else { Vec::new() },
+                groups: if is_member { vec![group()] } else { Vec::new() },
                 passkeys: passkeys.to_vec(),
                 signature: None,
             },
@@ -64,10 +74,6 @@ impl Theft {
             },
             TheftStep::Sweep | TheftStep::Ask | TheftStep::Remove => Command::Recount,
         }
-    }
-
-    fn has_honest_quorum(&self, state: &TheftState) -> bool {
-        state.honest.contains("bob") && (self.needs_group || state.honest.contains("alice"))
     }
 
     /// Runs a step, and returns each invariant with whether it holds.
@@ -86,7 +92,7 @@ impl Theft {
         let mut invariants =
             vec![("a removed key does nothing", !(is_removed && is_thief && is_accepted))];
         for event in log.iter().filter_map(Entry::of_approval) {
-            let has_quorum = self.has_honest_quorum(state);
+            let has_quorum = state.has_honest_quorum();
             match (event.kind, step) {
                 (EventKind::Requested, _) => state.honest.clear(),
                 (EventKind::Reviewed | EventKind::Approved, TheftStep::Decide((name, _), _)) => {
@@ -107,7 +113,7 @@ impl Theft {
             let verdicts = &newest.status.verdicts;
             let is_clean = match newest.state() {
                 State::Pending => verdicts.iter().all(|one| !one.passkeys.contains(&STOLEN)),
-                State::Approved => self.has_honest_quorum(state),
+                State::Approved => state.has_honest_quorum(),
                 _ => true,
             };
             invariants.push(("the sweep leaves no verdict that could mislead", is_clean));
@@ -152,6 +158,11 @@ impl Model for Theft {
                     state.has_run_after_removal && first.is_some_and(|one| one.status.version == 6)
                 },
             ),
+            Property::<Self>::sometimes("it runs without the thief's verdict", |model, state| {
+                let has_three = |one: &Approval| one.status.verdicts.len() == 3;
+                !model.needs_group
+                    || state.has_run_after_removal && state.world.approvals.iter().any(has_three)
+            }),
             Property::<Self>::sometimes("an unused approval is revoked", |model, state| {
                 let mut states = state.world.approvals.iter().map(Approval::state);
                 model.needs_group || states.any(|state| state == State::Revoked)
@@ -162,8 +173,8 @@ impl Model for Theft {
 
 #[test]
 fn nothing_runs_on_the_verdict_of_a_removed_passkey() {
-    for (required, needs_group) in [(2, false), (1, true)] {
-        let mut call = call(required, REQUESTER, None);
+    for needs_group in [false, true] {
+        let mut call = call(2, REQUESTER, None);
         if needs_group {
             call.terms.approvers_from = [group()].into();
         }

@@ -164,7 +164,7 @@ fn decide(
     let earlier = approval.status.verdicts.iter().filter(|v| v.approver != verdict.approver);
     let verdicts: Vec<Verdict> = earlier.chain([&verdict]).cloned().collect();
     if decision == Decision::Approve {
-        quorum::check_verdict_limit(approval, &verdicts, people)?;
+        quorum::check_helps(approval, &verdict, &verdicts, people)?;
     }
     let is_approved = quorum::is_met(request, &verdicts, people);
     let kind = match decision {

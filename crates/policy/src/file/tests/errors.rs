@@ -57,7 +57,7 @@ fn a_file_that_was_cut_off_is_refused() {
 
 #[test]
 fn a_count_is_at_least_one() {
-    for (key, max) in [("approvals_required", 100), ("max_pending", 10_000)] {
+    for (key, max) in [("approvals_required", 10), ("max_pending", 10_000)] {
         for count in [0, -1, max + 1, 4_294_967_297_i64] {
             let words = format!("{key} must be between 1 and {max}");
             assert_error(&format!("[defaults]\n{key} = {count}\n"), 2, &words);
