@@ -33,7 +33,7 @@ impl ApprovalService {
         let verdicts = approval.status.verdicts.iter();
         // After a move, a receipt also names former ancestors.
         let named_elsewhere: Vec<WorkspaceId> = verdicts
-            .flat_map(|verdict| &verdict.path)
+            .flat_map(|verdict| &verdict.role_workspace)
             .chain(&approval.status.escalated_to)
             .filter(|workspace| !visible_workspaces.contains(workspace))
             .cloned()

@@ -127,7 +127,7 @@ impl Approval {
                 decision,
                 reason: Text::parse("As agreed").unwrap(),
                 time: decide_time,
-                path: Vec::new(),
+                role_workspace: None,
                 groups: Vec::new(),
                 signature: None,
                 passkeys: Vec::new(),

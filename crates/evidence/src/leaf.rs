@@ -180,7 +180,7 @@ impl Private<'_> {
                 is_erased(&verdict.approver)
                     && verdict.approver_alias.is_none()
                     && verdict.reason.is_empty()
-                    && verdict.path.is_empty()
+                    && verdict.role_workspace.is_none()
                     && verdict.groups.is_empty()
                     && verdict.passkeys.is_empty()
                     && verdict.signature.is_none()
@@ -208,9 +208,9 @@ pub struct StoredVerdict<'a> {
     pub decision: Decision,
     pub reason: Cow<'a, str>,
     pub verdict_time: i64,
-    /// The approval's workspace and its ancestors, up to the one that the approver's role names.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub path: Vec<Cow<'a, str>>,
+    /// The workspace that the approver's role names. None: the role is for all workspaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role_workspace: Option<Cow<'a, str>>,
     /// The required groups that the approver belongs to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Cow<'a, str>>,
@@ -401,7 +401,7 @@ impl<'a> From<&'a Verdict> for StoredVerdict<'a> {
             decision: verdict.decision,
             reason: Text::as_str(&verdict.reason).into(),
             verdict_time: verdict.time.as_microsecond(),
-            path: verdict.path.iter().map(|workspace| workspace.as_str().into()).collect(),
+            role_workspace: verdict.role_workspace.as_ref().map(|id| id.as_str().into()),
             groups: verdict.groups.iter().map(|group| Principal::as_str(group).into()).collect(),
             passkeys: verdict.passkeys.clone(),
             signature: verdict.signature.clone(),

@@ -55,8 +55,8 @@ fn duration(milliseconds: i64) -> String {
     format!("{:#}", SignedDuration::from_millis(milliseconds))
 }
 
-fn names(names: impl Iterator<Item = impl AsRef<str>>, separator: &str) -> String {
-    names.map(|name| quoted(name.as_ref())).collect::<Vec<_>>().join(separator)
+fn names(names: impl Iterator<Item = impl AsRef<str>>) -> String {
+    names.map(|name| quoted(name.as_ref())).collect::<Vec<_>>().join(", ")
 }
 
 /// Who did what, and why.
@@ -168,7 +168,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
     if *kind == EventKind::Approved {
         let verdicts = private.iter().flat_map(|private| &private.verdicts);
         if verdicts.clone().count() > 1 {
-            let approvers = names(verdicts.map(|verdict| &verdict.approver), ", ");
+            let approvers = names(verdicts.map(|verdict| &verdict.approver));
             lines.push(format!("all approvers: {approvers}"));
         }
         lines.push(format!("valid until {}", time(*expire_time)));
@@ -250,7 +250,7 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
     let cooldown = duration(*deny_cooldown_ms);
     let steps: Vec<String> = escalate_after_ms.iter().copied().map(duration).collect();
     let tags: Vec<&str> = tags.iter().map(|tag| tag.as_str()).collect();
-    let groups = names(approvers_from.iter(), ", ");
+    let groups = names(approvers_from.iter());
     let lines = [
         first_request_time.map(|first| format!("first requested at {}", time(first))),
         (*recent_denials > 0).then(|| {
@@ -273,7 +273,7 @@ fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> 
     // The others are in the sentence, and the signature has a line of its own.
     let StoredVerdict {
         approver_alias,
-        path,
+        role_workspace,
         groups,
         passkeys,
         approver: _,
@@ -282,11 +282,10 @@ fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> 
         verdict_time: _,
         signature: _,
     } = verdict;
-    let path = names(path.iter().rev(), " › ");
-    let groups = names(groups.iter(), ", ");
+    let groups = names(groups.iter());
     let lines = [
         approver_alias.as_ref().map(|alias| format!("also known as {}", quoted(alias))),
-        (!path.is_empty()).then(|| format!("as an approver of {path}")),
+        role_workspace.as_ref().map(|id| format!("as an approver of {}", quoted(id))),
         (!groups.is_empty()).then(|| format!("as a member of {groups}")),
         passkeys.first().map(|id| format!("in a session of the passkey {id}")),
     ];
@@ -355,10 +354,10 @@ approval id: 00000000-0000-0000-0000-000000000007"
     fn denial_prints_the_approver_and_the_cooldown() {
         let leaf = json!({"type": "DENIED", "cooldown_end": HOUR});
         let private = json!({"salt": null, "actor": "corp:1", "verdicts": [{"approver": "corp:1", "approver_alias": "kim",
-            "decision": "DENY", "reason": "no", "verdict_time": 0, "path": ["w1", "team"], "groups": ["corp:finance"]}]});
+            "decision": "DENY", "reason": "no", "verdict_time": 0, "role_workspace": "team", "groups": ["corp:finance"]}]});
         let expected = "corp:1 denied it: no
 also known as kim
-as an approver of team › w1
+as an approver of team
 as a member of corp:finance
 cooldown until 1970-01-01 01:00:00 UTC";
         assert_eq!(printed(&leaf, private), expected);

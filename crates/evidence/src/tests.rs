@@ -96,7 +96,6 @@ fn events() -> Vec<Event> {
     let reason = text("as discussed");
     let decision = Decision::Approve;
     let time = at(60);
-    let path = Vec::new();
     let groups = Vec::new();
     let verdict = Verdict {
         approver,
@@ -104,7 +103,7 @@ fn events() -> Vec<Event> {
         decision,
         reason,
         time,
-        path,
+        role_workspace: None,
         groups,
         passkeys: Vec::new(),
         signature: None,

@@ -80,7 +80,7 @@ mod tests {
             decision: Decision::Approve,
             reason: Text::parse("x".repeat(1024).as_str()).unwrap(),
             time: approval.request.create_time,
-            path: Vec::new(),
+            role_workspace: None,
             groups: Vec::new(),
             passkeys: Vec::new(),
             signature: None,

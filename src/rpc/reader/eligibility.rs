@@ -64,7 +64,7 @@ impl Reader<'_> {
         let last_run = approval.annotations.last_run.as_deref();
         let seen_run = last_run.map(|run| run.time);
         let command = caller.verdict(Decision::Approve, Text::empty(), None, seen_run, false, None);
-        let effect = apply(approval, last_run, &command, &[], people, self.now);
+        let effect = apply(approval, last_run, &command, None, people, self.now);
         match effect.answer {
             Err(Error::SelfApproval) => Eligibility::SelfApproval,
             Err(Error::SamePerson) => Eligibility::SamePerson,

@@ -65,9 +65,14 @@ pub enum Step<'a> {
     /// A call to the gate. `inputs` were read before the batch. `new_id` is the id for the request
     /// that it may create.
     Require { call: &'a Require, inputs: Box<RequireInputs>, people: &'a People, new_id: Uuid },
-    /// A command on an existing approval. The caller's permission comes from `path`, as in
-    /// [`Verdict::path`](super::Verdict::path).
-    Command { key: ApprovalKey, command: &'a Command, path: &'a [WorkspaceId], people: &'a People },
+    /// A command on an existing approval. A verdict records
+    /// [`role_workspace`](Verdict::role_workspace).
+    Command {
+        key: ApprovalKey,
+        command: &'a Command,
+        role_workspace: Option<&'a WorkspaceId>,
+        people: &'a People,
+    },
     /// Expires or escalates an approval. `path` is its workspace and the ancestors, nearest first.
     Deadlines { key: ApprovalKey, path: &'a [WorkspaceId] },
     /// The approval's workspace has just been registered below `parent`. Cancels the approval if an
@@ -124,8 +129,8 @@ pub fn decide(snapshot: Snapshot, steps: Vec<Step<'_>>) -> (Vec<Answer>, Changes
             Step::Require { call, inputs, people, new_id } => {
                 Answer::Gate(batch.apply_call(call, *inputs, people, new_id))
             }
-            Step::Command { key, command, path, people } => {
-                Answer::Command(batch.apply_command(&key, command, path, people))
+            Step::Command { key, command, role_workspace, people } => {
+                Answer::Command(batch.apply_command(&key, command, role_workspace, people))
             }
             Step::Deadlines { key, path } => Answer::Command(batch.apply_deadlines(&key, path)),
             Step::Register { key, parent, people } => {
@@ -278,7 +283,7 @@ impl Batch {
         &mut self,
         key: &ApprovalKey,
         command: &Command,
-        path: &[WorkspaceId],
+        role_workspace: Option<&WorkspaceId>,
         people: &People,
     ) -> Result<ApprovalView, Error> {
         let now = self.state.now;
@@ -306,7 +311,7 @@ impl Batch {
             &approval,
             approval.annotations.last_run.as_deref(),
             command,
-            path,
+            role_workspace,
             people,
             now,
         );
@@ -397,7 +402,7 @@ impl Batch {
         // The approval may be newer than the stop, which did not reach its workspace until now.
         if let Some(stop) = active.find(|stop| stop.applies_to_request(&approval, people)) {
             let cancel = stop.cancel_command();
-            self.record(transition::apply(&approval, None, &cancel, &[], people, now).events);
+            self.record(transition::apply(&approval, None, &cancel, None, people, now).events);
         } else if approval.state() == State::Pending && !approval.has_expired(now) {
             self.record(vec![deadlines::escalate(&approval, parent, now)]);
         }
@@ -471,7 +476,7 @@ fn cancel_if_stopped(
         |stop: &&Arc<Stop>| stop.cancels(approval) && stop.applies_to_request(approval, people);
     let Some(stop) = stops.iter().find(ends_it) else { return Vec::new() };
     let cancel = stop.cancel_command();
-    transition::apply(approval, None, &cancel, &[], people, now).events
+    transition::apply(approval, None, &cancel, None, people, now).events
 }
 
 fn open_approvals<'a>(

@@ -180,7 +180,7 @@ impl Approval {
             decision: Decision::Approve,
             reason: Text::empty(),
             time: self.request.create_time,
-            path: Vec::new(),
+            role_workspace: None,
             groups: groups.to_vec(),
             signature: None,
             passkeys: Vec::new(),

@@ -191,10 +191,10 @@ pub struct Verdict {
     pub decision: Decision,
     pub reason: Text,
     pub time: Timestamp,
-    /// Why the approver could decide: the approval's workspace, its parent and so on, up to the
-    /// workspace that the role names. Empty if the role is for all workspaces.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub path: Vec<WorkspaceId>,
+    /// The workspace that the approver's role names: the approval's own, or the nearest such
+    /// ancestor. `None` if the role is for all workspaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role_workspace: Option<WorkspaceId>,
     /// The required groups that the approver belongs to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Principal>,
@@ -204,6 +204,14 @@ pub struct Verdict {
     /// Set if the approver confirmed it with a passkey.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<Box<Signature>>,
+}
+
+impl Verdict {
+    fn text_bytes(&self) -> usize {
+        let signed = |one: &Signature| one.statement.len() + one.assertion.client_data_json.0.len();
+        let groups: usize = self.groups.iter().map(|group| group.as_str().len()).sum();
+        self.reason.as_str().len() + groups + self.signature.as_deref().map_or(0, signed)
+    }
 }
 
 /// Identifies an approval. Never use the id alone, because anyone can send an id from another
@@ -239,25 +247,13 @@ impl Approval {
         self.state() == State::Denied && self.status.cooldown_end == self.status.decide_time
     }
 
-    /// The total length of its free-text fields and its verdicts' lists, in bytes. It includes
-    /// the allocation overhead of each name in a list, which is larger than a short name.
+    /// The total length of its context, reasons, signatures and verdicts' groups, in bytes.
     pub fn text_bytes(&self) -> usize {
-        const NAME_OVERHEAD_BYTES: usize = 48;
         let request = &self.request;
-        let status = &self.status;
-        let verdicts = status.verdicts.iter().map(|verdict| &verdict.reason);
-        let reasons = status.additional_reasons.iter().chain(verdicts).chain([&request.reason]);
+        let reasons = self.status.additional_reasons.iter().chain([&request.reason]);
         let reasons: usize = reasons.map(|reason| reason.as_str().len()).sum();
-        let signatures = status.verdicts.iter().filter_map(|verdict| verdict.signature.as_deref());
-        let signed = |one: &Signature| one.statement.len() + one.assertion.client_data_json.0.len();
-        let lists = status.verdicts.iter().flat_map(|verdict| {
-            let path = verdict.path.iter().map(WorkspaceId::as_str);
-            path.chain(verdict.groups.iter().map(Principal::as_str))
-        });
-        request.operation.context.as_str().len()
-            + reasons
-            + signatures.map(signed).sum::<usize>()
-            + lists.map(|name| NAME_OVERHEAD_BYTES + name.len()).sum::<usize>()
+        let verdicts: usize = self.status.verdicts.iter().map(Verdict::text_bytes).sum();
+        request.operation.context.as_str().len() + reasons + verdicts
     }
 
     /// Whether its time ran out while it was open.

@@ -54,27 +54,27 @@ impl ScopeCheck {
             .then(|| Self { caller: Box::new(caller.clone()), must_confirm })
     }
 
-    /// `path` is the approval's workspace and its ancestors. Returns the part of it that grants the
-    /// right, as in [`Verdict::path`](approval_core::approval::Verdict::path).
+    /// `path` is the approval's workspace and its ancestors. Returns the one that
+    /// [the caller's role names](approval_core::approval::Verdict::role_workspace).
     pub(crate) fn check<'a>(
         &self,
         approval: &Approval,
         path: &'a [WorkspaceId],
         now: Timestamp,
-    ) -> Result<&'a [WorkspaceId], Error> {
+    ) -> Result<Option<&'a WorkspaceId>, Error> {
         let caller = &self.caller;
         let request = &approval.request;
-        let part_by = |grants: &[Grant]| {
-            let scope = caller.scope_about(grants, &request.namespace, &request.operation)?;
-            scope.part_of(path)
+        let covering = |grants: &[Grant]| {
+            let scope = caller.scope_about(grants, &request.namespace, &request.operation);
+            scope.filter(|scope| scope.covers(path))
         };
         // To a caller who may not see it, the approval appears not to exist.
-        part_by(READERS_AND_REQUESTER).ok_or(Error::ApprovalNotFound)?;
-        let permitted = part_by(caller.grants()).ok_or_else(|| refusal(caller.grants()))?;
+        covering(READERS_AND_REQUESTER).ok_or(Error::ApprovalNotFound)?;
+        let scope = covering(caller.grants()).ok_or_else(|| refusal(caller.grants()))?;
         if self.must_confirm {
             caller.confirm(&request.operation.action, now)?;
         }
-        Ok(permitted)
+        Ok(scope.nearest_root(path))
     }
 }
 

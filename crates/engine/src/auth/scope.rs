@@ -36,15 +36,10 @@ impl Scope {
         }
     }
 
-    /// The part of a path that puts its workspace in scope: up to the nearest workspace that the
-    /// scope names. Empty if the scope is all workspaces, None if the workspace is not in scope.
-    pub fn part_of<'a>(&self, path: &'a [WorkspaceId]) -> Option<&'a [WorkspaceId]> {
-        match self {
-            Self::All => Some(&[]),
-            Self::Subtrees(roots) => {
-                let nearest = path.iter().position(|workspace| roots.contains(workspace))?;
-                path.get(..=nearest)
-            }
-        }
+    /// The nearest workspace on a path that the scope names. `None` if the scope is all workspaces,
+    /// or does not cover the path.
+    pub fn nearest_root<'a>(&self, path: &'a [WorkspaceId]) -> Option<&'a WorkspaceId> {
+        let roots = self.roots()?;
+        path.iter().find(|workspace| roots.contains(workspace))
     }
 }

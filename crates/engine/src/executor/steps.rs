@@ -93,12 +93,12 @@ fn admit<'a>(
         Task::Command(id, command, _) => {
             let commit = begin_commit(job)?;
             let key = key_of(id);
-            let path = check_scope(job, &key, path_of(id), &reads.snapshot);
-            let path = path.map_err(Exclusion::Refused)?;
+            let role_workspace =
+                check_scope(job, &key, path_of(id), &reads.snapshot).map_err(Exclusion::Refused)?;
             if may_be_outdated(job, &key, &reads.snapshot) {
                 return Err(Exclusion::SentBack(RetryCause::TermsUnchecked));
             }
-            Ok(Ready { step: Step::Command { key, command, path, people }, commit })
+            Ok(Ready { step: Step::Command { key, command, role_workspace, people }, commit })
         }
         Task::Deadlines(id, _) => {
             let step = Step::Deadlines { key: key_of(id), path: path_of(id) };
@@ -125,14 +125,14 @@ fn begin_commit(job: &Job) -> Result<Commit, Exclusion> {
 }
 
 /// Checks the caller's permissions for the approval of a command, with its `path` as it is under
-/// the lock. Returns the part that grants them, which is empty if they apply everywhere.
+/// the lock. Returns the workspace that their role names, or `None` if it applies everywhere.
 fn check_scope<'a>(
     job: &Job,
     key: &ApprovalKey,
     path: &'a [WorkspaceId],
     snapshot: &Snapshot,
-) -> Result<&'a [WorkspaceId], Error> {
-    let Some(check) = &job.permissions.scope_check else { return Ok(&[]) };
+) -> Result<Option<&'a WorkspaceId>, Error> {
+    let Some(check) = &job.permissions.scope_check else { return Ok(None) };
     let approval = snapshot.approvals.get(key).ok_or(Error::ApprovalNotFound)?;
     check.check(approval, path, Timestamp::now())
 }

@@ -160,8 +160,7 @@ struct JsonVerdict<'a> {
     #[serde(borrow)]
     reason: Cow<'a, str>,
     time: jiff::Timestamp,
-    #[serde(borrow, default)]
-    path: Vec<Cow<'a, str>>,
+    role_workspace: Option<Cow<'a, str>>,
     #[serde(borrow, default)]
     groups: Vec<Cow<'a, str>>,
     #[serde(default)]
@@ -177,7 +176,7 @@ impl<'a> From<JsonVerdict<'a>> for StoredVerdict<'a> {
             decision: verdict.decision,
             reason: verdict.reason,
             verdict_time: verdict.time.as_microsecond(),
-            path: verdict.path,
+            role_workspace: verdict.role_workspace,
             groups: verdict.groups,
             passkeys: verdict.passkeys,
             signature: verdict.signature,

@@ -195,8 +195,8 @@ impl Store {
             {
                 break;
             }
-            let paths = event.private.verdicts.iter().flat_map(|verdict| &verdict.path);
-            for workspace in paths.chain([&event.leaf.workspace_id]) {
+            let of_roles = event.private.verdicts.iter().flat_map(|one| &one.role_workspace);
+            for workspace in of_roles.chain([&event.leaf.workspace_id]) {
                 named.push(WorkspaceId::parse(workspace).map_err(StoreError::corrupt)?);
             }
             let texts = event.texts().map_err(StoreError::corrupt)?;

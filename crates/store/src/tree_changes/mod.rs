@@ -143,7 +143,8 @@ impl TreeTransaction<'_> {
         if let Some((command, subtree)) = &plan.cancel {
             let open =
                 subtree.iter().filter_map(|id| self.reads.open.remove(id)).flatten().collect();
-            self.run(open, |key| Step::Command { key, command, path: &[], people }).await?;
+            self.run(open, |key| Step::Command { key, command, role_workspace: None, people })
+                .await?;
         }
         self.reads.tree.apply(&plan);
         for update in plan.updates {

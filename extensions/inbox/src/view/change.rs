@@ -143,6 +143,6 @@ fn can_lift(caller: &Caller, approval: &Approval, now: Timestamp) -> bool {
         reason: Text::empty(),
         passkeys: Vec::new(),
     };
-    let effect = apply(approval, None, &command, &[], caller.policy().people(), now);
+    let effect = apply(approval, None, &command, None, caller.policy().people(), now);
     caller.may_approve() && !effect.events.is_empty()
 }

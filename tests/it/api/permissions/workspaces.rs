@@ -63,9 +63,9 @@ async fn log_records_who_moved_a_workspace_and_which_role_decided() {
     let delete = DeleteWorkspaceRequest { workspace_id: "w1".to_owned(), ..Default::default() };
     admin.workspaces.delete_workspace(delete).await.expect("deleted");
 
-    let path = "SELECT count(*) FROM approval_authority.approvals
-        WHERE verdicts -> 0 -> 'path' = '[\"w1\", \"branch\", \"tree\"]'";
-    assert_eq!(database.count(path).await, 1);
+    let by_role = "SELECT count(*) FROM approval_authority.approvals
+        WHERE verdicts -> 0 ->> 'role_workspace' = 'tree'";
+    assert_eq!(database.count(by_role).await, 1);
     let from = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let mut stream = server.caller("viewer").await.watch(from).await.expect("a stream");
     let mut received = Vec::new();

@@ -62,7 +62,7 @@ fn final_states(pending: Approval, commands: &[Command]) -> HashSet<State> {
             continue;
         }
         let now = approval.request.create_time;
-        let effects = commands.iter().map(|one| apply(&approval, None, one, &[], &people, now));
+        let effects = commands.iter().map(|one| apply(&approval, None, one, None, &people, now));
         let next = Vec::from_iter(effects.flat_map(|effect| effect.events));
         if next.is_empty() {
             states.insert(approval.state());

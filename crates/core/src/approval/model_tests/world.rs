@@ -100,7 +100,7 @@ impl World {
                 Step::Require { call, inputs: Box::new(self.inputs(call)), people, new_id }
             }
             Input::Command(index, command) => {
-                Step::Command { key: key(index), command, path, people }
+                Step::Command { key: key(index), command, role_workspace: None, people }
             }
             Input::Register(index, parent) => Step::Register { key: key(index), parent, people },
             Input::Deadlines(index) => Step::Deadlines { key: key(index), path },

@@ -36,13 +36,13 @@ impl<T> Transition<T> {
 }
 
 /// Applies a command to an approval, using the people of the current policy. A verdict records
-/// `path` as [`Verdict::path`], and other commands ignore it. `last_run` is that of the approval's
-/// series: without it, a stale request cannot be approved.
+/// [`role_workspace`](Verdict::role_workspace), and other commands ignore it. `last_run` is that of
+/// the approval's series: without it, a stale request cannot be approved.
 pub fn apply(
     approval: &Approval,
     last_run: Option<&Run>,
     command: &Command,
-    path: &[WorkspaceId],
+    role_workspace: Option<&WorkspaceId>,
     people: &People,
     now: Timestamp,
 ) -> Transition<Approval> {
@@ -51,7 +51,7 @@ pub fn apply(
     let is_restore = matches!(command, Command::Cancel { cause: CancelCause::Restore, .. });
     if approval.has_expired(now) && !is_restore {
         let expired = expire(approval, now);
-        let after = apply(&expired.approval, last_run, command, path, people, now);
+        let after = apply(&expired.approval, last_run, command, role_workspace, people, now);
         let events = [vec![expired], after.events].concat();
         return Transition { events, answer: after.answer };
     }
@@ -83,7 +83,7 @@ pub fn apply(
                 decision: *decision,
                 reason: reason.clone(),
                 time: now,
-                path: path.to_vec(),
+                role_workspace: role_workspace.cloned(),
                 groups: needed.filter(|group| shown.contains(group)).cloned().collect(),
                 passkeys: passkeys.clone(),
                 signature: signature.clone(),

@@ -11,18 +11,18 @@ fn a_denial_can_be_lifted_by_anybody_but_the_requester() {
     let now = denied.status.cooldown_end.unwrap() - 1.second();
     // Bob has denied it.
     for approver in ["alice", "bob"] {
-        let outcome = apply(&denied, None, &lift(approver), &[], &People::default(), now);
+        let outcome = apply(&denied, None, &lift(approver), None, &People::default(), now);
         let event = outcome.only_event();
         assert_eq!((event.kind, event.approval.state()), (EventKind::DenialLifted, State::Denied));
         assert_eq!(event.approval.status.cooldown_end, Some(now));
         assert_eq!(event.reason(), Some(&text("A mistake")));
-        let again = apply(&event.approval, None, &lift(approver), &[], &People::default(), now);
+        let again = apply(&event.approval, None, &lift(approver), None, &People::default(), now);
         assert_eq!((again.kinds(), again.answer.is_ok()), (vec![], true), "it is over");
     }
     for (approver, error) in
         [("backend", Error::SelfApproval), ("carol", Error::RequestedForCaller)]
     {
-        let outcome = apply(&denied, None, &lift(approver), &[], &People::default(), now);
+        let outcome = apply(&denied, None, &lift(approver), None, &People::default(), now);
         assert_eq!((outcome.kinds(), outcome.answer), (vec![], Err(error)), "{approver}");
     }
 }
@@ -32,7 +32,7 @@ fn a_denial_starts_the_cooldown() {
     let pending = Approval::example();
     let now = pending.last_moment();
     let denied =
-        apply(&pending, None, &deny("alice"), &[], &People::default(), now).answer.unwrap();
+        apply(&pending, None, &deny("alice"), None, &People::default(), now).answer.unwrap();
     assert_eq!(denied.status.decide_time, Some(now));
     assert_eq!(denied.status.cooldown_end, Some(now + 15.minutes()));
     assert_eq!(denied.deadline(), pending.deadline());
@@ -141,7 +141,7 @@ fn own_denial_can_be_lifted_unless_the_denier_is_the_requester_or_distrusted() {
         let command =
             Command::LiftDenial { approver: lifter, reason: text("A slip"), passkeys: Vec::new() };
         let people = People::new(Vec::new(), distrusted);
-        let outcome = apply(&denied, None, &command, &[], &people, denied.deadline());
+        let outcome = apply(&denied, None, &command, None, &people, denied.deadline());
         assert_eq!(outcome.events.len(), usize::from(expected.is_none()), "{command:?}");
         assert_eq!(outcome.answer.err(), expected, "{command:?}");
     }

@@ -165,7 +165,7 @@ fn somebody_else_takes_the_place_of_a_distrusted_approver() {
     let people = People::new(Vec::new(), principals(&["tokens:kim"]));
     let approve = |approval: &Approval, login, group| {
         let command = approve_in(login, &[group]);
-        apply(approval, None, &command, &[], &people, approval.last_moment()).answer
+        apply(approval, None, &command, None, &people, approval.last_moment()).answer
     };
     let replaced = approve(&reviewed, "tokens:sam", FINANCE).unwrap();
     assert_eq!(approve(&replaced, "tokens:eve", FINANCE), Err(Error::GroupRequired));

@@ -56,7 +56,7 @@ fn report(reporter: &str, result: OperationResult) -> Command {
 
 /// Applies a command while the approval has not expired.
 fn apply_in_time(approval: &Approval, command: &Command) -> Transition<Approval> {
-    apply(approval, None, command, &[], &People::default(), approval.last_moment())
+    apply(approval, None, command, None, &People::default(), approval.last_moment())
 }
 
 /// The approval after a series of commands, all of which must succeed.
@@ -109,8 +109,8 @@ fn repeated_approval_completes_a_met_quorum_after_the_usual_checks() {
     let reviewed = after_all(requiring(2), &[approve("bob")]);
     let now = reviewed.last_moment();
     let distrust = People::new(Vec::new(), vec![example_principal("bob")]);
-    let met = apply(&reviewed, None, &approve("alice"), &[], &distrust, now).answer.unwrap();
-    assert!(apply(&met, None, &approve("alice"), &[], &distrust, now).events.is_empty());
+    let met = apply(&reviewed, None, &approve("alice"), None, &distrust, now).answer.unwrap();
+    assert!(apply(&met, None, &approve("alice"), None, &distrust, now).events.is_empty());
 
     let mut stale = met.clone();
     stale.status.stale_time = Some(now);
@@ -134,7 +134,7 @@ fn approved_request_expires_after_approved_ttl() {
     let pending = Approval::example();
     let now = pending.request.create_time + 2.hours();
     let approved =
-        apply(&pending, None, &approve("alice"), &[], &People::default(), now).answer.unwrap();
+        apply(&pending, None, &approve("alice"), None, &People::default(), now).answer.unwrap();
     assert_eq!(approved.status.decide_time, Some(now));
     assert_eq!(approved.deadline(), now + 1.hour());
 }
@@ -179,7 +179,7 @@ fn changing_a_verdict_after_settling_is_refused() {
 }
 
 fn refused(approval: &Approval, command: &Command, people: &People) -> Option<Error> {
-    apply(approval, None, command, &[], people, approval.last_moment()).answer.err()
+    apply(approval, None, command, None, people, approval.last_moment()).answer.err()
 }
 
 fn listed(name: &str, principals: &[&str], aliases: &[&str]) -> People {
@@ -219,7 +219,7 @@ fn a_person_with_two_principals_is_one_person() {
     assert_eq!(refused(&named, &approve("alice"), &alice), Some(Error::RequestedForCaller));
 
     let reviewed = after_all(requiring(2), &[approve("alice")]);
-    let again = apply(&reviewed, None, &approve("asmith"), &[], &alice, reviewed.last_moment());
+    let again = apply(&reviewed, None, &approve("asmith"), None, &alice, reviewed.last_moment());
     assert_eq!(again, Transition::unchanged(Err(already_counted("alice"))));
 }
 
@@ -316,7 +316,7 @@ fn approvals_of_a_distrusted_principal_do_not_count_and_its_denials_stand() {
 
     let approved = Approval::example_in(State::Approved);
     let recount = |approval: &Approval, people| {
-        apply(approval, None, &Command::Recount, &[], &people, approval.last_moment())
+        apply(approval, None, &Command::Recount, None, &people, approval.last_moment())
     };
     assert_eq!(recount(&approved, distrust("bob")).kinds(), [EventKind::Revoked]);
     assert_eq!(recount(&approved, distrust("carol")).kinds(), []);
@@ -325,7 +325,7 @@ fn approvals_of_a_distrusted_principal_do_not_count_and_its_denials_stand() {
 
     let reviewed = after_all(requiring(2), &[approve("bob")]);
     let alone =
-        apply(&reviewed, None, &approve("alice"), &[], &distrust("bob"), reviewed.last_moment());
+        apply(&reviewed, None, &approve("alice"), None, &distrust("bob"), reviewed.last_moment());
     assert_eq!(alone.kinds(), [EventKind::Reviewed]);
 }
 
@@ -354,7 +354,7 @@ fn a_verdict_on_another_request_is_refused() {
 fn late_verdict_records_the_expiry() {
     let reviewed = after_all(requiring(2), &[approve("bob")]);
     let late =
-        apply(&reviewed, None, &approve("alice"), &[], &People::default(), reviewed.deadline());
+        apply(&reviewed, None, &approve("alice"), None, &People::default(), reviewed.deadline());
     let expired = late.only_event();
     assert_eq!(expired.actor, None);
     assert_eq!(expired.approval.status.verdicts, reviewed.status.verdicts);
@@ -428,10 +428,10 @@ fn event_records_actor_and_note() {
 }
 
 #[test]
-fn verdict_records_the_path_that_grants_the_permission() {
+fn verdict_records_the_workspace_that_the_role_names() {
     let pending = Approval::example();
-    let path = ["ws-1", "parent"].map(|id| WorkspaceId::parse(id).unwrap());
-    let outcome =
-        apply(&pending, None, &approve("alice"), &path, &People::default(), pending.last_moment());
-    assert_eq!(outcome.only_event().verdict().unwrap().path, path);
+    let team = WorkspaceId::parse("team").unwrap();
+    let now = pending.last_moment();
+    let outcome = apply(&pending, None, &approve("alice"), Some(&team), &People::default(), now);
+    assert_eq!(outcome.only_event().verdict().unwrap().role_workspace, Some(team));
 }

@@ -37,7 +37,7 @@ fn approving_a_stale_request_requires_having_seen_a_recent_run() {
         if let Command::Decide { last_run, .. } = &mut command {
             *last_run = seen.map(minute);
         }
-        let outcome = apply(&stale, Some(&run), &command, &[], &People::default(), minute(40));
+        let outcome = apply(&stale, Some(&run), &command, None, &People::default(), minute(40));
         assert_eq!(outcome.answer.map(|after| after.state()), expected, "Alice saw {case}");
     }
 }

@@ -92,9 +92,9 @@ fn commands_follow_the_state_table() {
         let approval = Approval::example_in(state);
         for command in commands() {
             let early =
-                apply(&approval, None, &command, &[], &People::default(), approval.last_moment());
+                apply(&approval, None, &command, None, &People::default(), approval.last_moment());
             let late =
-                apply(&approval, None, &command, &[], &People::default(), approval.deadline());
+                apply(&approval, None, &command, None, &People::default(), approval.deadline());
             let case = format!("{command:?} on {state:?}");
             assert_eq!(row(&approval, &early), in_time(state, &command), "{case}");
             assert_eq!(row(&approval, &late), at_the_deadline(state, &command), "{case}, expired");
@@ -125,7 +125,7 @@ fn restore_cancels_an_approval_that_is_overdue_in_the_backup() {
     let restore = Command::Cancel { cause: CancelCause::Restore, by: None };
     for approval in [State::Pending, State::Approved].map(Approval::example_in) {
         let outcome =
-            apply(&approval, None, &restore, &[], &People::default(), approval.deadline());
+            apply(&approval, None, &restore, None, &People::default(), approval.deadline());
         assert_eq!(outcome.only_event().approval.cancellation(), Some(CancelCause::Restore));
     }
 }
@@ -138,7 +138,7 @@ fn a_repeated_command_changes_nothing() {
         for command in commands() {
             let Ok(changed) = apply_in_time(&approval, &command).answer else { continue };
             let again =
-                apply(&changed, None, &command, &[], &People::default(), approval.last_moment());
+                apply(&changed, None, &command, None, &People::default(), approval.last_moment());
             assert_eq!(again.kinds(), [], "{command:?} on {state:?}");
         }
     }
@@ -150,7 +150,7 @@ fn every_event_increments_the_version_and_keeps_the_request() {
         let approval = Approval::example_in(state);
         for command in commands() {
             for now in [approval.last_moment(), approval.deadline()] {
-                let outcome = apply(&approval, None, &command, &[], &People::default(), now);
+                let outcome = apply(&approval, None, &command, None, &People::default(), now);
                 for (event, version) in outcome.events.iter().zip(approval.status.version + 1..) {
                     assert_eq!(event.approval.status.version, version);
                     assert_eq!(event.approval.request, approval.request);
