@@ -141,7 +141,7 @@ fn without_highlights(
         closed_by: name(closing.as_ref().and_then(|closing| closing.by.as_ref())),
         close_reason: name(closing.as_ref().and_then(|closing| closing.reason.as_ref())),
         cancellation: cancellation(approval),
-        additional_reasons: status.additional_reasons.iter().map(ToString::to_string).collect(),
+        additional_reasons: approval.additional_reasons.iter().map(ToString::to_string).collect(),
         cooldown_end_time: status.cooldown_end.map(timestamp),
         approvers_from: names(&request.approvers_from),
         condition: name(request.condition.as_ref()),

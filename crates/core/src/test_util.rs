@@ -77,6 +77,7 @@ impl Approval {
                 version: 1,
                 ..ApprovalStatus::new(create_time + 24.hours(), Some(create_time + 1.hour()))
             },
+            additional_reasons: Vec::new(),
             erase_time: None,
         }
     }

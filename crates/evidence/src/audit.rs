@@ -329,7 +329,7 @@ impl Audit {
                 format!("the first events of approval {id} are missing")
             });
         }
-        if let Some(why) = difference(&approval.status, events, is_complete) {
+        if let Some(why) = difference(approval, events, is_complete) {
             self.record_error(AFTER_EVENTS, || {
                 format!("approval {} was altered: {why}", approval.id())
             });
@@ -395,7 +395,7 @@ impl Audit {
 /// The first column of an approval that differs from its events. `is_complete`: retention has
 /// deleted none of them.
 fn difference(
-    status: &ApprovalStatus,
+    approval: &Approval,
     events: &[StoredEvent<'_>],
     is_complete: bool,
 ) -> Option<String> {
@@ -416,7 +416,6 @@ fn difference(
         state,
         version,
         verdicts,
-        additional_reasons,
         expire_time,
         decide_time,
         consumption,
@@ -426,7 +425,7 @@ fn difference(
         escalated_to,
         escalate_time: _,
         stale_time,
-    } = status;
+    } = &approval.status;
     let StoredEvent { leaf, private, .. } = events.last()?;
     let consumption = consumption.as_ref();
     let closing = closing.as_deref();
@@ -436,7 +435,7 @@ fn difference(
     let escalated =
         of_kind(EventKind::Escalated).next_back().map(|event| &*event.leaf.workspace_id);
     let added = of_kind(EventKind::ReasonAdded).filter_map(|event| event.private.note.as_deref());
-    let reasons: Vec<&str> = additional_reasons.iter().map(Text::as_str).collect();
+    let reasons: Vec<&str> = approval.additional_reasons.iter().map(Text::as_str).collect();
     let escalated_to = escalated_to.as_ref().map(WorkspaceId::as_str);
     compare! {
         state: *state, leaf.state;

@@ -10,7 +10,8 @@ use std::borrow::Cow;
 
 use approval_api::names::{Alias, IdempotencyKey, OnBehalfOf, Principal, Text};
 use approval_core::approval::{
-    CancelCause, Decision, Entry, Event, EventKind, OperationResult, Request, State, Verdict,
+    CancelCause, Decision, Entry, Event, EventKind, OperationResult, PartialApproval, Request,
+    State, Verdict,
     budget::{BudgetUseEvent, Excess, Use},
     signature::Signature,
     workspace::Tags,
@@ -267,7 +268,7 @@ pub struct PlainLeaf<'a> {
 impl<'a> PlainLeaf<'a> {
     /// Extracts these columns from a new event. An approval's event has more columns and a
     /// different leaf.
-    pub fn of(entry: &'a Entry, batch_id: Uuid) -> Self {
+    pub fn of<A>(entry: &'a Entry<A>, batch_id: Uuid) -> Self {
         let plain = |r#type, actor: Option<&'a Principal>, event_time| Self {
             r#type,
             workspace_id: entry.workspace_id().as_str(),
@@ -342,9 +343,18 @@ impl Texts {
     ///
     /// # Errors
     ///
-    /// If it cannot be serialized as JSON.
-    pub fn of(event: &Event, batch_id: Uuid, salt: &Salt) -> Result<Self, serde_json::Error> {
-        Self::write(&mut leaf(event, batch_id), &private(event, salt))
+    /// If it cannot be serialized as JSON, or is a request whose approval is not whole.
+    pub fn of(
+        event: &Event<PartialApproval>,
+        batch_id: Uuid,
+        salt: &Salt,
+    ) -> Result<Self, serde_json::Error> {
+        let request = match (event.is_request(), event.approval.whole_request()) {
+            (true, Some(request)) => Some(request),
+            (true, None) => return Err(ser::Error::custom("a part of a new request is missing")),
+            (false, _) => None,
+        };
+        Self::write(&mut leaf(event, request, batch_id), &private(event, request, salt))
     }
 
     pub fn hash(&self) -> Hash {
@@ -352,12 +362,16 @@ impl Texts {
     }
 }
 
-fn leaf(event: &Event, batch_id: Uuid) -> Leaf<'_> {
+fn leaf<'a>(
+    event: &'a Event<PartialApproval>,
+    request: Option<&'a Request>,
+    batch_id: Uuid,
+) -> Leaf<'a> {
     let status = &event.approval.status;
     Leaf {
         format: LeafFormat,
         r#type: event.kind,
-        approval_id: event.approval.id(),
+        approval_id: event.approval.request.id,
         version: status.version,
         state: status.state,
         workspace_id: event.workspace_id.as_str().into(),
@@ -368,14 +382,18 @@ fn leaf(event: &Event, batch_id: Uuid) -> Leaf<'_> {
         cooldown_end: status.cooldown_end.map(Timestamp::as_microsecond),
         result: status.result,
         stale_time: status.stale_time.map(Timestamp::as_microsecond),
-        cancellation: event.approval.cancellation(),
+        cancellation: status.cancellation(),
         batch_id,
-        request: event.is_request().then(|| LeafTerms::from(&*event.approval.request)),
+        request: request.map(LeafTerms::from),
         private: Hex::default(),
     }
 }
 
-fn private<'a>(event: &'a Event, salt: &Salt) -> Private<'a> {
+fn private<'a>(
+    event: &'a Event<PartialApproval>,
+    request: Option<&'a Request>,
+    salt: &Salt,
+) -> Private<'a> {
     let status = &event.approval.status;
     let consumption = status.consumption.as_ref();
     let key = consumption.and_then(|by| by.key.as_ref());
@@ -389,7 +407,7 @@ fn private<'a>(event: &'a Event, salt: &Salt) -> Private<'a> {
             .filter(|_| event.kind == EventKind::Consumed)
             .map(|key| IdempotencyKey::as_str(key).into()),
         verdicts: status.verdicts.iter().map(StoredVerdict::from).collect(),
-        request: event.is_request().then(|| PrivateRequest::from(&*event.approval.request)),
+        request: request.map(PrivateRequest::from),
     }
 }
 

@@ -1,6 +1,6 @@
 //! The salt and the leaf hash that are stored with each new event.
 
-use approval_core::approval::Entry;
+use approval_core::approval::{Entry, NewEntry};
 use uuid::Uuid;
 
 use super::{
@@ -35,12 +35,12 @@ impl Seal {
     ///
     /// If the system has no randomness for the salts, or a leaf cannot be serialized.
     pub fn all<'a>(
-        entries: impl ExactSizeIterator<Item = &'a Entry>,
+        entries: impl ExactSizeIterator<Item = &'a NewEntry>,
         batch_id: Uuid,
     ) -> Result<Vec<Self>, SealError> {
         let mut salts = vec![[0; 32]; entries.len()];
         aws_lc_rs::rand::fill(salts.as_flattened_mut()).map_err(|_| SealError::NoRandomness)?;
-        let seal = |(entry, salt): (&Entry, Salt)| {
+        let seal = |(entry, salt): (&NewEntry, Salt)| {
             let plain = || PlainLeaf::of(entry, batch_id);
             let texts = match entry {
                 Entry::Approval(event) => Texts::of(event, batch_id, &salt).ok()?,

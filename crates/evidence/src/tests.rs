@@ -85,7 +85,12 @@ fn events() -> Vec<Event> {
     let event = |kind, actor: &str, seconds, status: &ApprovalStatus| Event {
         kind,
         workspace_id: workspace_id.clone(),
-        approval: Approval { request: request.clone(), status: status.clone(), erase_time: None },
+        approval: Approval {
+            request: request.clone(),
+            status: status.clone(),
+            additional_reasons: Vec::new(),
+            erase_time: None,
+        },
         actor: Some(principal(actor)),
         note: None,
         passkeys: Vec::new(),
@@ -135,7 +140,8 @@ fn log() -> TestLog {
 
 fn log_of(events: Vec<Event>, format: u32) -> TestLog {
     let texts = events.into_iter().zip(1..).map(|(event, n)| {
-        let texts = Texts::of(&event, Uuid::from_u128(u128::from(n)), &[n; 32]).expect("texts");
+        let texts =
+            Texts::of(&event.into(), Uuid::from_u128(u128::from(n)), &[n; 32]).expect("texts");
         let leaf = texts.leaf.replacen("\"format\":1", &format!("\"format\":{format}"), 1);
         Texts { leaf, ..texts }
     });
@@ -293,7 +299,7 @@ fn decision_in_a_receipt_needs_its_actors_verdict() {
 /// Verdicts need a signature from the 30th second on.
 fn audit_error(events: &[Event]) -> String {
     let stored = events.iter().zip(2..).map(|(event, revision)| {
-        let texts = Texts::of(event, Uuid::nil(), &[0; 32]).expect("texts");
+        let texts = Texts::of(&event.clone().into(), Uuid::nil(), &[0; 32]).expect("texts");
         StoredEvent {
             revision,
             leaf: serde_json::from_str(&texts.leaf).expect("a leaf"),

@@ -27,7 +27,7 @@ impl Inbox {
         let reader =
             self.service.reader(&user.caller, &user.namespace, approvals, user.now).await?;
         approvals.retain(|one| {
-            let reasons = [&one.request.reason].into_iter().chain(&one.status.additional_reasons);
+            let reasons = [&one.request.reason].into_iter().chain(&one.additional_reasons);
             let name = reader.workspace_name(one);
             operation_matches(&one.request.operation, name, reasons, user.caller.policy(), words)
         });

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::{
     Annotations, Approval, ApprovalKey, ApprovalView, CancelCause, Decision, Entry, Event,
-    EventKind, LiftedDenial, State, Verdict,
+    EventKind, LiftedDenial, NewEntry, OperationKey, PartialApproval, State, Verdict,
     budget::{self, BudgetUseEvent, EarlierUse},
     deadlines,
     gate::{self, Allowance, GateOutcome, Require, RequireInputs},
@@ -36,14 +36,15 @@ use crate::error::Error;
 /// The stored state that a batch depends on, read while nobody else can change it.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// Every approval that a step names or may change, and these open ones:
+    /// The whole approvals that a step names, or that are a call's own, and at least a part of
+    /// these open ones:
     ///
     /// - for a denial, and for a call with a budget or a series: all with the same denial hash;
     /// - for a call with a budget: all with one of its other denial hashes;
     /// - for a call in a series: all of that series.
     ///
     /// For the denial of a cancelled duplicate, it also has the denial that cancelled it.
-    pub approvals: BTreeMap<ApprovalKey, Approval>,
+    pub approvals: BTreeMap<ApprovalKey, PartialApproval>,
     /// The series of these approvals and of the calls. A missing one is empty.
     pub series: BTreeMap<SeriesKey, Series>,
     /// For each approval that a step may close by a withdrawal, a duplicate's denial or a change of
@@ -56,6 +57,19 @@ pub struct Snapshot {
     pub lifted_denials: BTreeMap<ApprovalKey, Vec<LiftedDenial>>,
     /// The time of all events of the batch.
     pub now: Timestamp,
+}
+
+impl Snapshot {
+    /// An approval that a step names.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::ApprovalNotFound`], or [`Error::Internal`] if only a part of it was read.
+    pub fn whole(&self, key: &ApprovalKey) -> Result<Approval, Error> {
+        let approval = self.approvals.get(key).ok_or(Error::ApprovalNotFound)?;
+        let partial = || Error::internal(format!("only a part of approval {} was read", key.1));
+        approval.whole().ok_or_else(partial)
+    }
 }
 
 /// One command in a batch. `people` comes from the policy under which the caller was authorised.
@@ -98,7 +112,7 @@ pub type BlockKey = (Namespace, RequestHash);
 #[derive(Debug, Default)]
 pub struct Changes {
     /// The new entries of the logs, in order. The last event of an approval has its new row.
-    pub entries: Vec<(Namespace, Entry)>,
+    pub entries: Vec<(Namespace, NewEntry)>,
     /// The budget blocks to delete. Apply this before `started_blocks`.
     pub ended_blocks: BTreeSet<BlockKey>,
     /// The budget blocks to store, unless a later one is stored already.
@@ -164,7 +178,8 @@ impl Batch {
         let Transition { events, answer } =
             gate::evaluate(call, &inputs, people, new_id, self.state.now);
         // A lost approval may be from before a reload, and so unknown to the series.
-        let is_continued = |event: &Event| event.is_request() || event.approval.has_lost_approval();
+        let is_continued =
+            |event: &Event| event.is_request() || event.approval.status.has_lost_approval();
         if let Some(membership) = &call.terms.series
             && events.iter().any(is_continued)
         {
@@ -208,12 +223,12 @@ impl Batch {
         if stops.is_empty() || call.terms.charges.is_empty() {
             return;
         }
-        let others = open_approvals(&self.state.approvals, &call.namespace).filter(|open| {
-            let operation = &open.request.operation;
-            call.may_be(&operation.denial_hash) && !operation.is_same_as(&call.operation)
-        });
-        let ended = others.flat_map(|open| cancel_if_stopped(open, stops, people, self.state.now));
-        let ended = ended.collect();
+        let own = call.operation.key();
+        let others = open_approvals(&self.state.approvals, &call.namespace)
+            .filter(|open| call.may_be(&open.request.denial_hash) && open.request.operation != own);
+        let ended =
+            others.filter_map(|open| cancel_if_stopped(open, stops, people, self.state.now));
+        let ended = Vec::from_iter(ended);
         self.record(ended);
     }
 
@@ -221,9 +236,10 @@ impl Batch {
     /// other approvals.
     fn update_inputs(&self, call: &Require, inputs: &mut RequireInputs) {
         let Require { namespace, operation, terms, .. } = call;
+        let own = operation.key();
         for (_, entry) in self.changes.entries.iter().filter(|(other, _)| other == namespace) {
             match entry {
-                Entry::Approval(event) => add_event(call, inputs, event),
+                Entry::Approval(event) => add_event(call, &own, inputs, event),
                 Entry::BudgetUsed(event) => add_use(call, inputs, event),
                 Entry::Workspace(_) | Entry::Stop(_) => {}
             }
@@ -239,17 +255,17 @@ impl Batch {
             inputs.other_block_start = inputs.other_block_start.max(started.copied());
         }
         let now = self.state.now;
-        let mut same: Vec<&Approval> = open_approvals(&self.state.approvals, namespace)
-            .filter(|open| call.may_be(&open.request.operation.denial_hash))
+        let mut same: Vec<&PartialApproval> = open_approvals(&self.state.approvals, namespace)
+            .filter(|open| call.may_be(&open.request.denial_hash))
             .collect();
         inputs.has_other_request_over_budget = same.iter().any(|other| {
             let request = &other.request;
-            request.excess.is_some()
+            request.is_over_budget
                 && request.operation.requested_by == operation.requested_by
-                && !request.operation.is_same_as(operation)
-                && !other.has_expired(now)
+                && request.operation != own
+                && !other.status.has_expired(now)
         });
-        same.retain(|open| open.request.operation.denial_hash == operation.denial_hash);
+        same.retain(|open| open.request.denial_hash == operation.denial_hash);
         inputs.continuation = terms.series.as_ref().and_then(|membership| {
             let series = self.state.series.get(&(namespace.clone(), membership.series));
             series.unwrap_or(&Series::default()).continuation(
@@ -302,12 +318,12 @@ impl Batch {
         if let (Command::Withdraw { .. } | Command::Cancel { .. }, Some(stops)) =
             (command, self.state.stops.get(key))
         {
-            let ended = cancel_if_stopped(&self.approval(key)?.approval, stops, people, now);
+            let ended = cancel_if_stopped(&self.state.whole(key)?.into(), stops, people, now);
             self.record(ended);
         }
         let approval = self.approval(key)?;
         self.check_other_denials(&approval, command, people)?;
-        let Transition { mut events, answer } = transition::apply(
+        let Transition { events, answer } = transition::apply(
             &approval,
             approval.annotations.last_run.as_deref(),
             command,
@@ -321,20 +337,25 @@ impl Batch {
         {
             self.changes.lifted_denials.push((key.clone(), lifted));
         }
-        if let Some(denial) = events.iter().find(|event| event.kind == EventKind::Denied) {
-            let closed: Vec<Event> = open_approvals(&self.state.approvals, &key.0)
-                .filter_map(|duplicate| {
-                    let closed = transition::close_duplicate(duplicate, denial, now)?;
-                    // An earlier stop remains the cause, even if its sweep has not arrived yet.
-                    let stops =
-                        self.state.stops.get(&duplicate.key()).map_or(&[][..], Vec::as_slice);
-                    Some(cancel_if_stopped(duplicate, stops, people, now).pop().unwrap_or(closed))
-                })
-                .collect();
-            events.extend(closed);
-        }
+        let denial = events.iter().find(|event| event.kind == EventKind::Denied).cloned();
         self.record(events);
+        if let Some(denial) = denial {
+            self.close_duplicates(&denial, people);
+        }
         answer.map(|approval| self.with_last_run(approval))
+    }
+
+    fn close_duplicates(&mut self, denial: &Event, people: &People) {
+        let Snapshot { approvals, stops, now, .. } = &self.state;
+        let close = |duplicate: &PartialApproval| {
+            let closed = transition::close_duplicate(duplicate, denial, *now)?;
+            // An earlier stop remains the cause, even if its sweep has not arrived yet.
+            let stops = stops.get(&duplicate.key()).map_or(&[][..], Vec::as_slice);
+            Some(cancel_if_stopped(duplicate, stops, people, *now).unwrap_or(closed))
+        };
+        let open = open_approvals(approvals, &denial.approval.request.namespace);
+        let closed = Vec::from_iter(open.filter_map(close));
+        self.record(closed);
     }
 
     /// Checks a verdict against the denials of other requests for the same operation.
@@ -411,8 +432,7 @@ impl Batch {
 
     /// An approval as it is now, with the last run of its series.
     fn approval(&self, key: &ApprovalKey) -> Result<ApprovalView, Error> {
-        let approval = self.state.approvals.get(key).ok_or(Error::ApprovalNotFound)?;
-        Ok(self.with_last_run(approval.clone()))
+        Ok(self.with_last_run(self.state.whole(key)?))
     }
 
     fn with_last_run(&self, approval: Approval) -> ApprovalView {
@@ -423,12 +443,13 @@ impl Batch {
         ApprovalView { approval, annotations: Annotations { last_run, ..Annotations::default() } }
     }
 
-    fn record(&mut self, events: Vec<Event>) {
+    fn record(&mut self, events: impl IntoIterator<Item: Into<Event<PartialApproval>>>) {
         for event in events {
+            let event: Event<PartialApproval> = event.into();
             let request = &event.approval.request;
             let namespace = request.namespace.clone();
             if let Some(start) = budget::block_start(&event) {
-                let block = (namespace.clone(), request.operation.denial_hash);
+                let block = (namespace.clone(), request.denial_hash);
                 let latest = self.changes.started_blocks.entry(block).or_insert(start);
                 *latest = start.max(*latest);
             }
@@ -467,48 +488,55 @@ impl Batch {
 
 /// Cancels an approval as the sweep would, if one of its workspace's stops applies to it.
 fn cancel_if_stopped(
-    approval: &Approval,
+    approval: &PartialApproval,
     stops: &[Arc<Stop>],
     people: &People,
     now: Timestamp,
-) -> Vec<Event> {
-    let ends_it =
-        |stop: &&Arc<Stop>| stop.cancels(approval) && stop.applies_to_request(approval, people);
-    let Some(stop) = stops.iter().find(ends_it) else { return Vec::new() };
-    let cancel = stop.cancel_command();
-    transition::apply(approval, None, &cancel, None, people, now).events
+) -> Option<Event<PartialApproval>> {
+    let stop = stops.iter().find(|stop| stop.ends(approval, people))?;
+    if approval.status.has_expired(now) {
+        return Some(transition::expire(approval, now));
+    }
+    transition::cancel(approval, CancelCause::Stop(stop.id), Some(&stop.stopped_by), now)
 }
 
 fn open_approvals<'a>(
-    approvals: &'a BTreeMap<ApprovalKey, Approval>,
+    approvals: &'a BTreeMap<ApprovalKey, PartialApproval>,
     namespace: &Namespace,
-) -> impl Iterator<Item = &'a Approval> + use<'a> {
+) -> impl Iterator<Item = &'a PartialApproval> + use<'a> {
     let all = (namespace.clone(), Uuid::nil())..=(namespace.clone(), Uuid::max());
-    approvals.range(all).map(|(_, approval)| approval).filter(|approval| approval.state().is_open())
+    approvals.range(all).map(|(_, approval)| approval).filter(|one| one.status.state.is_open())
 }
 
-/// Adds an earlier event of the batch to the inputs of a call in the same namespace.
-fn add_event(call: &Require, inputs: &mut RequireInputs, event: &Event) {
+/// Adds an earlier event of the batch to the inputs of a call in the same namespace. `own` is the
+/// call's operation.
+fn add_event(
+    call: &Require,
+    own: &OperationKey,
+    inputs: &mut RequireInputs,
+    event: &Event<PartialApproval>,
+) {
     let approval = &event.approval;
-    let operation = &event.approval.request.operation;
-    if call.shares_limit_with(operation) {
+    let PartialApproval { request, status, .. } = approval;
+    if call.shares_limit_with(&request.operation) {
         // Calls also close approved and expired approvals, but these do not count as pending.
-        let ends_request =
-            event.kind == EventKind::Cancelled && approval.status.decide_time.is_none();
+        let ends_request = event.kind == EventKind::Cancelled && status.decide_time.is_none();
         inputs.pending += u32::from(event.is_request());
         inputs.pending = inputs.pending.saturating_sub(ends_request.into());
     }
-    if operation.is_same_as(&call.operation) {
-        inputs.open = approval.state().is_open().then(|| approval.clone());
+    if request.operation == *own {
+        inputs.open = if status.state.is_open() { approval.whole() } else { None };
     }
-    if call.consumes.named() == Some(approval.id()) {
-        inputs.named = Some(approval.clone());
+    if call.consumes.named() == Some(request.id) {
+        // If it is for another operation, only the inputs have all of it.
+        let updated = inputs.named.take().map(|named| Approval { status: status.clone(), ..named });
+        inputs.named = approval.whole().or(updated);
     }
-    if let Some(consumption) = &approval.status.consumption
+    if let Some(consumption) = &status.consumption
         && call.key.is_some()
         && (&consumption.by, &consumption.key) == (&call.operation.requested_by, &call.key)
     {
-        inputs.consumed_with_key = Some(approval.clone());
+        inputs.consumed_with_key = approval.whole();
     }
 }
 

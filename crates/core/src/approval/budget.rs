@@ -2,7 +2,10 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{CancelCause, Event, EventKind, transition::after};
+use super::{
+    CancelCause, Event, EventKind,
+    transition::{HasStatus, after},
+};
 pub use crate::model::{
     amount::{Amount, InvalidAmount},
     budget::{Budget, BudgetUseEvent, Charge, EarlierUse, Excess, ExcessCause, Usage, Use},
@@ -48,20 +51,20 @@ impl Charge {
 /// Once somebody has refused an operation, only a person may allow it. The block ends when the
 /// operation consumes an approval, or one budget window after the returned time. That time is the
 /// end of the cooldown as it was set, so lifting a denial does not shorten the block.
-pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
+pub(super) fn block_start(event: &Event<impl HasStatus>) -> Option<Timestamp> {
+    let status = event.approval.status();
     match event.kind {
-        EventKind::Denied => event.approval.status.cooldown_end,
+        EventKind::Denied => status.cooldown_end,
         EventKind::Revoked => Some(event.time),
         // A denial starts its own block. Restores and moves refuse nothing, but once an operation
         // has lost an approval, a person decides again. A stricter policy must not hand a request
         // over to a budget.
         EventKind::Cancelled => {
-            let approval = &event.approval;
             let always_blocks = matches!(
-                approval.cancellation(),
+                status.cancellation(),
                 Some(CancelCause::Stop(_) | CancelCause::StricterPolicy)
             );
-            (always_blocks || approval.has_lost_approval()).then_some(event.time)
+            (always_blocks || status.has_lost_approval()).then_some(event.time)
         }
         EventKind::Requested
         | EventKind::Escalated

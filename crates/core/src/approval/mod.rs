@@ -27,6 +27,7 @@ pub use crate::model::{
     cancellation::CancelCause,
     event::{Entry, EntryKind, Event, EventKind},
     operation::{Operation, OperationKey, Proxied},
+    partial::{NewEntry, PartialApproval, RequestSummary},
     signature,
     state::{Decision, OperationResult, State},
     view::{Annotations, ApprovalView, FollowUp, LiftedDenial},

@@ -18,8 +18,8 @@ use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use super::{
-    Approval, Event, EventKind, Operation, State,
-    transition::{after, change, expire, revoke_by},
+    Event, EventKind, Operation, PartialApproval, State,
+    transition::{HasStatus, after, change, expire, revoke_by},
 };
 pub use crate::model::series::{Membership, Run};
 
@@ -73,7 +73,7 @@ impl Series {
         &self,
         series: RequestHash,
         operation: &Operation,
-        open: &[&Approval],
+        open: &[&PartialApproval],
         now: Timestamp,
     ) -> Option<Continuation> {
         let is_recent = |time| now < after(time, CONTINUATION_WINDOW);
@@ -83,9 +83,8 @@ impl Series {
         let first = first.filter(|first| is_recent(first.update_time) || open().next().is_some());
         // A request has no entry if it predates the reload that put its action into this series.
         let unlisted = open().filter(|approval| approval.request.series != Some(series));
-        let unlisted = unlisted
-            .map(|Approval { request, .. }| (request.create_time, request.operation.request_hash))
-            .min();
+        let unlisted =
+            unlisted.map(|one| (one.request.create_time, one.request.operation.request_hash)).min();
         let is_stale_after = |run: &&Run| {
             first.is_some_and(|first| first.preceding_run < Some(run.time))
                 || run.operation != operation.request_hash
@@ -116,9 +115,9 @@ impl Series {
     }
 
     /// Updates the state for an event of one of the series' approvals.
-    pub(super) fn record_event(&mut self, event: &Event) {
-        let Approval { request, status, .. } = &event.approval;
-        let operation = request.operation.denial_hash;
+    pub(super) fn record_event(&mut self, event: &Event<PartialApproval>) {
+        let PartialApproval { request, status, .. } = &event.approval;
+        let operation = request.denial_hash;
         match event.kind {
             EventKind::Denied
             | EventKind::Expired
@@ -156,9 +155,9 @@ impl Series {
         is_plain: bool,
         title: &str,
         approval_id: Option<Uuid>,
-        open: impl Iterator<Item = &'a Approval>,
+        open: impl Iterator<Item = &'a PartialApproval>,
         now: Timestamp,
-    ) -> Vec<Event> {
+    ) -> Vec<Event<PartialApproval>> {
         let previous = self.last_run.take();
         let time =
             previous.as_ref().map_or(now, |run| now.max(after(run.time, TIMESTAMP_RESOLUTION)));
@@ -182,7 +181,7 @@ impl Series {
             // The entry is gone if the same operation ran for another requester. This request is
             // still stale, and so is the one that follows it.
             let request = &other.request;
-            self.first_requests.entry(request.operation.denial_hash).or_insert(FirstRequest {
+            self.first_requests.entry(request.denial_hash).or_insert(FirstRequest {
                 time: request.first_request_time.unwrap_or(request.create_time),
                 request_hash: request.operation.request_hash,
                 preceding_run: None,
@@ -199,16 +198,20 @@ impl Series {
 ///
 /// A run on a budget spares the verdicts that were given for a stale request. Otherwise an
 /// autoscaler that runs every minute would prevent every quorum.
-fn make_stale(approval: &Approval, run: &Run, now: Timestamp) -> Option<Event> {
-    if approval.has_expired(now) {
+fn make_stale(
+    approval: &PartialApproval,
+    run: &Run,
+    now: Timestamp,
+) -> Option<Event<PartialApproval>> {
+    let status = &approval.status;
+    if status.has_expired(now) {
         return Some(expire(approval, now));
     }
-    let status = &approval.status;
     let voids_verdicts = run.approval_id.is_some() && !status.verdicts.is_empty();
     if status.stale_time.is_some() && !voids_verdicts {
         return None;
     }
-    let mut event = match approval.state() {
+    let mut event = match status.state {
         State::Approved => revoke_stale(approval, now),
         State::Pending => change(approval, EventKind::MarkedStale, None, now, |status| {
             status.verdicts.clear();
@@ -227,7 +230,7 @@ fn make_stale(approval: &Approval, run: &Run, now: Timestamp) -> Option<Event> {
 }
 
 /// Revokes an approval whose approvers did not know of a run.
-pub(super) fn revoke_stale(approval: &Approval, now: Timestamp) -> Event {
+pub(super) fn revoke_stale<A: HasStatus>(approval: &A, now: Timestamp) -> Event<A> {
     let reason = "another operation of its series ran; ask again if this one should still run";
     revoke_by(approval, None, Text::parse(reason).ok().as_ref(), now)
 }

@@ -1,9 +1,10 @@
 //! Stops: while one is active, nothing in its scope is allowed.
 
 use approval_api::names::{OnBehalfOf, WorkspaceId};
+use jiff::Timestamp;
 
 use super::{
-    Approval, CancelCause,
+    Approval, CancelCause, PartialApproval,
     people::{Actor, People},
     transition::Command,
 };
@@ -98,6 +99,16 @@ impl Stop {
         approval.state().is_open() && self.is_newer_than(approval)
     }
 
+    /// Whether it [cancels](Self::cancels) an approval, and applies to its requester.
+    pub(super) fn ends(&self, approval: &PartialApproval, people: &People) -> bool {
+        let request = &approval.request;
+        let principal = request.operation.requested_by.clone();
+        let requester = Actor { principal, alias: request.requester_alias.clone() };
+        approval.status.state.is_open()
+            && self.began_after(request.create_time)
+            && self.applies_to(&requester, request.operation.on_behalf_of.as_ref(), people)
+    }
+
     /// The command that cancels an approval for it.
     pub fn cancel_command(&self) -> Command {
         Command::Cancel { cause: CancelCause::Stop(self.id), by: Some(self.stopped_by.clone()) }
@@ -106,14 +117,17 @@ impl Stop {
     /// Whether it began after the request. Any approval consumed since then is newer, because the
     /// stop has cancelled all older ones.
     pub fn is_newer_than(&self, approval: &Approval) -> bool {
-        approval.request.create_time <= self.stop_time
+        self.began_after(approval.request.create_time)
+    }
+
+    fn began_after(&self, create_time: Timestamp) -> bool {
+        create_time <= self.stop_time
     }
 }
 
 #[cfg(test)]
 mod tests {
     use approval_api::names::{Alias, Namespace, Principal, Text};
-    use jiff::Timestamp;
     use uuid::Uuid;
 
     use super::*;

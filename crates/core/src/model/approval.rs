@@ -118,8 +118,6 @@ pub struct ApprovalStatus {
     pub version: u32,
     /// One verdict for each approver, oldest first.
     pub verdicts: Vec<Verdict>,
-    /// Additional distinct reasons that the requester gave, oldest first.
-    pub additional_reasons: Vec<Text>,
     /// When it expires. Closed approvals keep the time at which they would have expired.
     pub expire_time: Timestamp,
     /// When it was approved or denied.
@@ -147,7 +145,6 @@ impl ApprovalStatus {
             state: State::Pending,
             version: 0,
             verdicts: Vec::new(),
-            additional_reasons: Vec::new(),
             expire_time,
             decide_time: None,
             consumption: None,
@@ -158,6 +155,21 @@ impl ApprovalStatus {
             escalate_time,
             stale_time: None,
         }
+    }
+
+    /// Whether its time ran out while it was open.
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.state.is_open() && self.expire_time <= now
+    }
+
+    /// Why it was cancelled, if it was.
+    pub fn cancellation(&self) -> Option<CancelCause> {
+        self.closing.as_ref()?.cancellation
+    }
+
+    /// Whether it was approved, and then revoked or cancelled.
+    pub fn has_lost_approval(&self) -> bool {
+        matches!(self.state, State::Revoked | State::Cancelled) && self.decide_time.is_some()
     }
 }
 
@@ -225,6 +237,8 @@ pub struct Approval {
     pub request: Arc<Request>,
     /// The part that changes.
     pub status: ApprovalStatus,
+    /// Additional distinct reasons that the requester gave, oldest first.
+    pub additional_reasons: Vec<Text>,
     /// When the schema's owner erased its names, reasons and context.
     pub erase_time: Option<Timestamp>,
 }
@@ -250,7 +264,7 @@ impl Approval {
     /// The total length of its context, reasons, signatures and verdicts' groups, in bytes.
     pub fn text_bytes(&self) -> usize {
         let request = &self.request;
-        let reasons = self.status.additional_reasons.iter().chain([&request.reason]);
+        let reasons = self.additional_reasons.iter().chain([&request.reason]);
         let reasons: usize = reasons.map(|reason| reason.as_str().len()).sum();
         let verdicts: usize = self.status.verdicts.iter().map(Verdict::text_bytes).sum();
         request.operation.context.as_str().len() + reasons + verdicts
@@ -258,7 +272,7 @@ impl Approval {
 
     /// Whether its time ran out while it was open.
     pub fn has_expired(&self, now: Timestamp) -> bool {
-        self.state().is_open() && self.status.expire_time <= now
+        self.status.has_expired(now)
     }
 
     /// The actor, time and reason of its closing. None while it is open.
@@ -285,12 +299,6 @@ impl Approval {
 
     /// Why it was cancelled, if it was.
     pub fn cancellation(&self) -> Option<CancelCause> {
-        self.status.closing.as_ref()?.cancellation
-    }
-
-    /// Whether it was approved, and then revoked or cancelled.
-    pub fn has_lost_approval(&self) -> bool {
-        matches!(self.state(), State::Revoked | State::Cancelled)
-            && self.status.decide_time.is_some()
+        self.status.cancellation()
     }
 }

@@ -119,12 +119,12 @@ impl EventKind {
 
 /// An event of an approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
+pub struct Event<A = Approval> {
     pub kind: EventKind,
     /// The workspace it is addressed to: the approval's own, or the ancestor it was escalated to.
     pub workspace_id: WorkspaceId,
     /// The approval after the event.
-    pub approval: Approval,
+    pub approval: A,
     /// The principal that caused it, or `None` for the authority itself.
     pub actor: Option<Principal>,
     /// The actor's reason, if no verdict holds it.
@@ -134,12 +134,19 @@ pub struct Event {
     pub time: Timestamp,
 }
 
-impl Event {
+impl<A> Event<A> {
     /// Whether it created a request.
     pub fn is_request(&self) -> bool {
         self.kind == EventKind::Requested
     }
 
+    pub(crate) fn map_approval<B>(self, convert: impl FnOnce(A) -> B) -> Event<B> {
+        let Self { kind, workspace_id, approval, actor, note, passkeys, time } = self;
+        Event { kind, workspace_id, approval: convert(approval), actor, note, passkeys, time }
+    }
+}
+
+impl Event {
     /// The verdict that the event recorded.
     pub fn verdict(&self) -> Option<&Verdict> {
         match self.kind {
@@ -170,9 +177,9 @@ impl Event {
 /// An event of any kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant)] // Nearly all are the large one.
-pub enum Entry {
+pub enum Entry<A = Approval> {
     /// About an approval.
-    Approval(Event),
+    Approval(Event<A>),
     /// About the tree of workspaces.
     Workspace(WorkspaceEvent),
     /// Somebody has stopped operations, or resumed them.
@@ -206,7 +213,7 @@ impl TryFrom<String> for EntryKind {
     }
 }
 
-impl Entry {
+impl<A> Entry<A> {
     /// Set for every event about a workspace, except its deletion.
     pub fn move_paths(&self) -> Option<&MovePaths> {
         if let Self::Workspace(event) = self { event.paths.as_ref() } else { None }
@@ -232,7 +239,7 @@ impl Entry {
     }
 
     /// The event, if it is about an approval.
-    pub fn of_approval(&self) -> Option<&Event> {
+    pub fn of_approval(&self) -> Option<&Event<A>> {
         if let Self::Approval(event) = self { Some(event) } else { None }
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod budget;
 pub(crate) mod cancellation;
 pub(crate) mod event;
 pub(crate) mod operation;
+pub(crate) mod partial;
 pub(crate) mod series;
 pub mod signature;
 pub(crate) mod state;

@@ -106,9 +106,9 @@ pub struct Proxied {
 /// The identity of an operation within its namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OperationKey {
-    workspace_id: WorkspaceId,
-    action: Action,
-    request_hash: RequestHash,
-    requested_by: Principal,
-    on_behalf_of: Option<OnBehalfOf>,
+    pub workspace_id: WorkspaceId,
+    pub action: Action,
+    pub request_hash: RequestHash,
+    pub requested_by: Principal,
+    pub on_behalf_of: Option<OnBehalfOf>,
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::names::Namespace;
 use approval_core::{
-    approval::{ApprovalKey, Event, EventKind},
+    approval::{ApprovalKey, Event, EventKind, PartialApproval},
     error::Error,
 };
 use approval_runtime::telemetry::{metrics::METRICS, traces};
@@ -167,14 +167,15 @@ async fn attempt(
     for event in events.iter().filter_map(|(_, entry)| entry.of_approval()) {
         count(event);
         if event.kind == EventKind::Approved {
-            seen.forget(&event.approval);
+            let request = &event.approval.request;
+            seen.forget(&request.namespace, &request.operation);
         }
     }
     Ok(changes.entries.into_iter().map(|(namespace, _)| namespace).collect())
 }
 
 /// Counts an event after its commit.
-fn count(event: &Event) {
+fn count(event: &Event<PartialApproval>) {
     METRICS.events.with_label_values(&[event.kind.as_str()]).inc();
     let seconds = match event.kind {
         EventKind::Approved => &METRICS.seconds_to_approve,

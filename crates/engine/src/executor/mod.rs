@@ -143,7 +143,10 @@ impl Executor {
         };
         match &outcome {
             Ok(Attempt::Done(GateOutcome::Pending { .. })) => call.hold(),
-            Ok(Attempt::Done(GateOutcome::Unused(approval))) => self.shared.seen.forget(approval),
+            Ok(Attempt::Done(GateOutcome::Unused(approval))) => {
+                let request = &approval.request;
+                self.shared.seen.forget(&request.namespace, &request.operation.key());
+            }
             _ => {}
         }
         outcome

@@ -14,7 +14,7 @@ use std::{
 };
 
 use approval_api::names::Namespace;
-use approval_core::approval::{Approval, Operation, gate::Require};
+use approval_core::approval::{OperationKey, gate::Require};
 
 /// How many operations are remembered, in half a megabyte. Beyond that, new ones evict others.
 const CAPACITY: usize = 1 << 16;
@@ -36,17 +36,17 @@ impl Default for SeenOperations {
 impl SeenOperations {
     /// Adds the operation of a call. Returns whether it is new.
     pub(super) fn insert(&self, call: &Require) -> bool {
-        let hash = self.hash(&call.namespace, &call.operation);
+        let hash = self.hash(&call.namespace, &call.operation.key());
         self.slots[hash as usize % CAPACITY].swap(hash, Ordering::Relaxed) != hash
     }
 
     /// Forgets the operation of an unused approval.
-    pub(super) fn forget(&self, approval: &Approval) {
-        let hash = self.hash(&approval.request.namespace, &approval.request.operation);
+    pub(super) fn forget(&self, namespace: &Namespace, operation: &OperationKey) {
+        let hash = self.hash(namespace, operation);
         self.slots[hash as usize % CAPACITY].store(0, Ordering::Relaxed);
     }
 
-    fn hash(&self, namespace: &Namespace, operation: &Operation) -> u64 {
-        self.hasher.hash_one((namespace, operation.key()))
+    fn hash(&self, namespace: &Namespace, operation: &OperationKey) -> u64 {
+        self.hasher.hash_one((namespace, operation))
     }
 }

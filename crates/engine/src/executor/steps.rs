@@ -133,14 +133,13 @@ fn check_scope<'a>(
     snapshot: &Snapshot,
 ) -> Result<Option<&'a WorkspaceId>, Error> {
     let Some(check) = &job.permissions.scope_check else { return Ok(None) };
-    let approval = snapshot.approvals.get(key).ok_or(Error::ApprovalNotFound)?;
-    check.check(approval, path, Timestamp::now())
+    check.check(&snapshot.whole(key)?, path, Timestamp::now())
 }
 
 /// Whether the job approves a request that its caller's policy may no longer let run.
 fn may_be_outdated(job: &Job, key: &ApprovalKey, snapshot: &Snapshot) -> bool {
     let Some(policy) = &job.permissions.terms_check else { return false };
-    snapshot.approvals.get(key).is_some_and(|approval| {
+    snapshot.whole(key).is_ok_and(|approval| {
         approval.state() == State::Pending
             && !approval.has_expired(snapshot.now)
             && policy.may_have_outdated(&approval.request)

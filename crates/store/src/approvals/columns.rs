@@ -7,7 +7,7 @@ use approval_api::{
     digest::RequestHash,
     names::{Alias, OnBehalfOf, WorkspaceId},
 };
-use approval_core::approval::{Approval, OperationResult};
+use approval_core::approval::{Approval, OperationResult, PartialApproval};
 use tokio_postgres::{
     Statement,
     types::{Json, ToSql},
@@ -19,31 +19,38 @@ use crate::{
 };
 
 static COLUMNS: &[Column] = &[
-    request("id", "uuid", |all| array(all, |a| a.request.id)),
-    request("namespace", "text", |all| array(all, |a| a.request.namespace.as_str())),
+    request("id", "uuid", |all| array(all, |a| a.request.id)).in_summary(),
+    request("namespace", "text", |all| array(all, |a| a.request.namespace.as_str())).in_summary(),
     request("workspace_id", "text", |all| {
         array(all, |a| a.request.operation.workspace_id.as_str())
-    }),
-    request("action", "text", |all| array(all, |a| a.request.operation.action.as_str())),
+    })
+    .in_summary(),
+    request("action", "text", |all| array(all, |a| a.request.operation.action.as_str()))
+        .in_summary(),
     request("context", "text", |all| array(all, |a| a.request.operation.context.as_str())),
     request("request_hash", "bytea", |all| {
         array(all, |a| bytes(&a.request.operation.request_hash))
-    }),
+    })
+    .in_summary(),
     request("denial_hash", "bytea", |all| {
         array(all, |a| a.request.operation.own_denial_hash().map(bytes))
-    }),
+    })
+    .in_summary(),
     request("display_digest", "text", |all| {
         array(all, |a| a.request.operation.display_digest.as_deref())
     }),
     request("requested_by", "text", |all| {
         array(all, |a| a.request.operation.requested_by.as_str())
-    }),
+    })
+    .in_summary(),
     request("on_behalf_of", "text", |all| {
         array(all, |a| a.request.operation.on_behalf_of.as_ref().map_or("", OnBehalfOf::as_str))
-    }),
+    })
+    .in_summary(),
     request("requester_alias", "text", |all| {
         array(all, |a| a.request.requester_alias.as_ref().map(Alias::as_str))
-    }),
+    })
+    .in_summary(),
     request("reason", "text", |all| array(all, |a| a.request.reason.as_str())),
     request("approvals_required", "integer", |all| {
         array(all, |a| a.request.approvals_required.cast_signed())
@@ -62,17 +69,20 @@ static COLUMNS: &[Column] = &[
     request("recent_denials", "integer", |all| {
         array(all, |a| a.request.recent_denials.cast_signed())
     }),
-    request("create_time", "timestamptz", |all| array(all, |a| a.request.create_time)),
+    request("create_time", "timestamptz", |all| array(all, |a| a.request.create_time)).in_summary(),
     request("approvers_from", "jsonb", |all| array(all, |a| Json(&*a.request.approvers_from))),
     request("tags", "jsonb", |all| {
         array(all, |a| (!a.request.tags.is_empty()).then_some(Json(&a.request.tags)))
     }),
     request("condition", "text", |all| array(all, |a| a.request.condition.as_deref())),
-    request("series_hash", "bytea", |all| array(all, |a| a.request.series.as_ref().map(bytes))),
-    request("budget_excess", "jsonb", |all| array(all, |a| a.request.excess.as_ref().map(Json))),
+    request("series_hash", "bytea", |all| array(all, |a| a.request.series.as_ref().map(bytes)))
+        .in_summary(),
+    request("budget_excess", "jsonb", |all| array(all, |a| a.request.excess.as_ref().map(Json)))
+        .in_summary(),
     request("first_request_time", "timestamptz", |all| {
         array(all, |a| a.request.first_request_time)
-    }),
+    })
+    .in_summary(),
     status("state", "text", InEvents::Copied, |all| array(all, |a| a.status.state.as_str()))
         .inserted(),
     status("version", "integer", InEvents::Copied, |all| {
@@ -80,9 +90,12 @@ static COLUMNS: &[Column] = &[
     })
     .inserted(),
     status("verdicts", "jsonb", InEvents::Copied, |all| array(all, |a| Json(&a.status.verdicts))),
-    status("additional_reasons", "jsonb", InEvents::Current, |all| {
-        array(all, |a| Json(&a.status.additional_reasons))
-    }),
+    Column {
+        is_in_partial: false,
+        ..status("additional_reasons", "jsonb", InEvents::Current, |all| {
+            array(all, |a| a.additional_reasons().map(Json))
+        })
+    },
     status("expire_time", "timestamptz", InEvents::Copied, |all| {
         array(all, |a| a.status.expire_time)
     })
@@ -115,7 +128,7 @@ static COLUMNS: &[Column] = &[
         array(all, |a| Some(a.status.closing.as_ref()?.reason.as_ref()?.as_str()))
     }),
     status("cancellation", "jsonb", InEvents::Copied, |all| {
-        array(all, |a| a.cancellation().map(Json))
+        array(all, |a| a.status.cancellation().map(Json))
     }),
     status("escalated_to", "text", InEvents::Missing, |all| {
         array(all, |a| a.status.escalated_to.as_ref().map(WorkspaceId::as_str))
@@ -141,7 +154,8 @@ struct Column {
     sql_type: &'static str,
     /// Otherwise a new approval has the default, and `grants.sql` allows no other value.
     is_inserted: bool,
-    is_updated: bool,
+    /// Whether every [`PartialApproval`] has it. Otherwise null leaves it unchanged in `UPDATE`.
+    is_in_partial: bool,
     in_events: InEvents,
     values: Values,
 }
@@ -160,19 +174,26 @@ enum InEvents {
 }
 
 /// Builds a column's parameter for `unnest`, with one element for each approval.
-type Values = for<'a> fn(&'a [&'a Approval]) -> Array<'a>;
+#[derive(Clone, Copy)]
+enum Values {
+    /// No event changes the column, so it is written only for a new approval, which is whole.
+    Request(ArrayOf<Approval>),
+    Status(ArrayOf<PartialApproval>),
+}
+
+type ArrayOf<A> = for<'a> fn(&'a [&'a A]) -> Array<'a>;
 
 type Array<'a> = Box<dyn ToSql + Send + Sync + 'a>;
 
 /// A column that no event changes.
-const fn request(name: &'static str, sql_type: &'static str, values: Values) -> Column {
+const fn request(name: &'static str, sql_type: &'static str, values: ArrayOf<Approval>) -> Column {
     Column {
         name,
         sql_type,
         is_inserted: true,
-        is_updated: false,
+        is_in_partial: false,
         in_events: InEvents::Current,
-        values,
+        values: Values::Request(values),
     }
 }
 
@@ -181,20 +202,25 @@ const fn status(
     name: &'static str,
     sql_type: &'static str,
     in_events: InEvents,
-    values: Values,
+    values: ArrayOf<PartialApproval>,
 ) -> Column {
-    Column { name, sql_type, is_inserted: false, is_updated: true, in_events, values }
+    let values = Values::Status(values);
+    Column { name, sql_type, is_inserted: false, is_in_partial: true, in_events, values }
 }
 
 impl Column {
     const fn inserted(self) -> Self {
         Self { is_inserted: true, ..self }
     }
+
+    const fn in_summary(self) -> Self {
+        Self { is_in_partial: true, ..self }
+    }
 }
 
-fn array<'a, T: ToSql + Send + Sync + 'a>(
-    approvals: &'a [&'a Approval],
-    value: fn(&'a Approval) -> T,
+fn array<'a, A, T: ToSql + Send + Sync + 'a>(
+    approvals: &'a [&'a A],
+    value: fn(&'a A) -> T,
 ) -> Array<'a> {
     Box::new(column(approvals, |approval| value(approval)))
 }
@@ -208,7 +234,7 @@ fn inserted() -> impl Iterator<Item = &'static Column> {
 }
 
 fn updated() -> impl Iterator<Item = &'static Column> {
-    COLUMNS.iter().filter(|column| column.is_updated)
+    COLUMNS.iter().filter(|column| matches!(column.values, Values::Status(_)))
 }
 
 fn names(prefix: &str, columns: impl Iterator<Item = &'static Column>) -> String {
@@ -229,6 +255,11 @@ fn unnested(first: usize, columns: impl Iterator<Item = &'static Column>) -> Str
 /// All columns of `approvals AS a`.
 pub(crate) fn all() -> String {
     names("a.", COLUMNS.iter())
+}
+
+/// The columns of `approvals AS a` that [`decode::partial`](super::decode::partial) needs.
+pub(crate) fn partial() -> String {
+    names("a.", COLUMNS.iter().filter(|column| column.is_in_partial))
 }
 
 /// The columns of `approvals AS a` that [`after_event`] needs.
@@ -322,7 +353,10 @@ SELECT {arrays}"
 /// Fails with a division by zero unless every approval still has the version that was read.
 pub(crate) static UPDATE: LazyLock<String> = LazyLock::new(|| {
     let columns = names("", updated());
-    let values = names("n.", updated());
+    let value = |Column { name, is_in_partial, .. }: &Column| {
+        if *is_in_partial { format!("n.{name}") } else { format!("coalesce(n.{name}, a.{name})") }
+    };
+    let values = Vec::from_iter(updated().map(value)).join(", ");
     let arrays = unnested(4, updated());
     format!(
         "\
@@ -341,12 +375,17 @@ SELECT 1 / (count(*) = cardinality($2::uuid[]))::integer FROM updated"
 pub(crate) async fn insert(
     connection: &Connection,
     statement: &Statement,
-    new: &[&Approval],
+    new: &[(Approval, &PartialApproval)],
 ) -> Result<(), tokio_postgres::Error> {
     if new.is_empty() {
         return Ok(());
     }
-    let arrays: Vec<Array<'_>> = inserted().map(|column| (column.values)(new)).collect();
+    let whole = column(new, |(whole, _)| whole);
+    let partial = column(new, |(_, partial)| *partial);
+    let arrays = Vec::from_iter(inserted().map(|column| match column.values {
+        Values::Request(values) => values(&whole),
+        Values::Status(values) => values(&partial),
+    }));
     connection.execute(statement, &parameters(&arrays)).await?;
     Ok(())
 }
@@ -356,7 +395,7 @@ pub(crate) async fn insert(
 pub(crate) async fn update(
     connection: &Connection,
     statement: &Statement,
-    changed: &[(u32, &Approval)],
+    changed: &[(u32, &PartialApproval)],
 ) -> Result<(), tokio_postgres::Error> {
     if changed.is_empty() {
         return Ok(());
@@ -364,10 +403,13 @@ pub(crate) async fn update(
     let approvals = column(changed, |(_, approval)| *approval);
     let mut arrays = vec![
         array(&approvals, |approval| approval.request.namespace.as_str()),
-        array(&approvals, Approval::id),
+        array(&approvals, |approval| approval.request.id),
         Box::new(column(changed, |(version_read, _)| version_read.cast_signed())),
     ];
-    arrays.extend(updated().map(|column| (column.values)(&approvals)));
+    arrays.extend(COLUMNS.iter().filter_map(|column| match column.values {
+        Values::Request(_) => None,
+        Values::Status(values) => Some(values(&approvals)),
+    }));
     connection.execute(statement, &parameters(&arrays)).await?;
     Ok(())
 }

@@ -8,9 +8,11 @@ use approval_api::{
 };
 use approval_core::approval::{
     Annotations, Approval, ApprovalStatus, ApprovalView, CancelCause, Closing, Consumption,
-    Operation, OperationResult, Request, State, Verdict, series::Run,
+    Operation, OperationKey, OperationResult, PartialApproval, Request, RequestSummary, State,
+    Verdict, series::Run,
 };
 use jiff::{SignedDuration, Timestamp};
+use serde::de::IgnoredAny;
 use tokio_postgres::types::Json;
 
 use crate::{StoreError, client::rows::Columns};
@@ -49,21 +51,26 @@ pub(crate) fn hash(bytes: &[u8]) -> Result<RequestHash, StoreError> {
 }
 
 fn operation(columns: &Columns<'_>) -> Result<Operation, StoreError> {
-    let workspace_id = columns.parse("workspace_id", WorkspaceId::parse)?;
-    let action = columns.parse("action", Action::parse)?;
     let context = Context::from_canonical(columns.get("context")?);
-    let request_hash = hash(columns.get("request_hash")?)?;
-    let denial_hash = columns.get::<Option<&[u8]>>("denial_hash")?.map(hash).transpose()?;
-    if denial_hash == Some(request_hash) {
-        return Err(StoreError::corrupt("denial_hash repeats request_hash"));
-    }
+    let OperationKey { workspace_id, action, request_hash, requested_by, on_behalf_of } =
+        operation_key(columns)?;
     Ok(Operation {
         workspace_id,
         action,
         context,
         request_hash,
-        denial_hash: denial_hash.unwrap_or(request_hash),
+        denial_hash: denial_hash(columns, request_hash)?,
         display_digest: columns.get::<Option<&str>>("display_digest")?.map(Arc::from),
+        requested_by,
+        on_behalf_of,
+    })
+}
+
+fn operation_key(columns: &Columns<'_>) -> Result<OperationKey, StoreError> {
+    Ok(OperationKey {
+        workspace_id: columns.parse("workspace_id", WorkspaceId::parse)?,
+        action: columns.parse("action", Action::parse)?,
+        request_hash: hash(columns.get("request_hash")?)?,
         requested_by: columns.parse("requested_by", Principal::parse)?,
         on_behalf_of: match columns.get("on_behalf_of")? {
             "" => None,
@@ -72,11 +79,21 @@ fn operation(columns: &Columns<'_>) -> Result<Operation, StoreError> {
     })
 }
 
+fn denial_hash(
+    columns: &Columns<'_>,
+    request_hash: RequestHash,
+) -> Result<RequestHash, StoreError> {
+    let own = columns.get::<Option<&[u8]>>("denial_hash")?.map(hash).transpose()?;
+    if own == Some(request_hash) {
+        return Err(StoreError::corrupt("denial_hash repeats request_hash"));
+    }
+    Ok(own.unwrap_or(request_hash))
+}
+
 fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
     let state = columns.parse("state", str::parse::<State>)?;
     let version = columns.count("version")?;
     let Json(verdicts): Json<Vec<Verdict>> = columns.get("verdicts")?;
-    let Json(additional_reasons): Json<Vec<Text>> = columns.get("additional_reasons")?;
     let expire_time = columns.get("expire_time")?;
     let decide_time = columns.get("decide_time")?;
     let consume_time: Option<Timestamp> = columns.get("consume_time")?;
@@ -102,7 +119,6 @@ fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
         state,
         version,
         verdicts,
-        additional_reasons,
         expire_time,
         decide_time,
         consumption,
@@ -115,10 +131,31 @@ fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
     })
 }
 
-/// Reads both parts of an approval. No two rows give the same approval: an audit relies on that.
+/// Reads a whole approval. No two rows give the same approval: an audit relies on that.
 pub(crate) fn approval(columns: &Columns<'_>) -> Result<Approval, StoreError> {
-    let request = Arc::new(read_request(columns)?);
-    Ok(Approval { request, status: read_status(columns)?, erase_time: columns.get("erase_time")? })
+    Ok(Approval {
+        request: Arc::new(read_request(columns)?),
+        additional_reasons: columns.get::<Json<Vec<Text>>>("additional_reasons")?.0,
+        status: read_status(columns)?,
+        erase_time: columns.get("erase_time")?,
+    })
+}
+
+/// Reads the columns of [`partial`](super::columns::partial).
+pub(crate) fn partial(columns: &Columns<'_>) -> Result<PartialApproval, StoreError> {
+    let operation = operation_key(columns)?;
+    let request = RequestSummary {
+        id: columns.get("id")?,
+        namespace: columns.parse("namespace", Namespace::parse)?,
+        denial_hash: denial_hash(columns, operation.request_hash)?,
+        operation,
+        requester_alias: columns.parse_optional("requester_alias", Alias::parse)?,
+        create_time: columns.get("create_time")?,
+        series: columns.get::<Option<&[u8]>>("series_hash")?.map(hash).transpose()?,
+        is_over_budget: columns.optional_json::<IgnoredAny>("budget_excess")?.is_some(),
+        first_request_time: columns.get("first_request_time")?,
+    };
+    Ok(PartialApproval::new(Arc::new(request), read_status(columns)?))
 }
 
 /// Reads the columns of [`series_status`](super::columns::series_status).

@@ -12,7 +12,7 @@ use std::{
 };
 
 use approval_api::names::Namespace;
-use approval_core::approval::{Approval, ApprovalKey, LiftedDenial};
+use approval_core::approval::{ApprovalKey, LiftedDenial, PartialApproval};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -26,7 +26,8 @@ use crate::{
 };
 
 pub(crate) static LOCK: LazyLock<String> = LazyLock::new(|| {
-    statement("/* lock_approvals() */", "unnest($1::text[], $2::uuid[]) AS q (namespace, id)")
+    let keys = "unnest($1::text[], $2::uuid[]) AS q (namespace, id)";
+    statement("/* lock_approvals() */", keys, Extent::Whole)
 });
 
 /// Returns the first approval that it skips.
@@ -42,11 +43,22 @@ const WAIT: &str = "\
 SELECT /* wait_for_approval() */ a.id FROM approval_authority.approvals AS a
 WHERE a.namespace = $1 AND a.id = $2 FOR UPDATE";
 
+/// How much of each approval is read.
+#[derive(Clone, Copy)]
+pub(crate) enum Extent {
+    /// Everything, and the lifted denials that a verdict on it depends on.
+    Whole,
+    /// Only what commands on other approvals need.
+    Partial,
+}
+
 /// Locks and reads the approvals with the `namespace` and `id` of a table `q`. A row that exists
 /// but is skipped has only its key, so that it never looks absent.
-pub(crate) fn statement(label: &str, keys: &str) -> String {
-    let approval = columns::all();
-    let lifted = lifted_denials::COLUMN;
+pub(crate) fn statement(label: &str, keys: &str, extent: Extent) -> String {
+    let (approval, lifted) = match extent {
+        Extent::Whole => (columns::all(), lifted_denials::COLUMN),
+        Extent::Partial => (columns::partial(), "NULL::jsonb AS lifted_denials"),
+    };
     format!(
         "\
 SELECT {label} q.namespace AS key_namespace, q.id AS key_id, {approval}, {lifted}
@@ -65,7 +77,7 @@ WHERE a.id IS NOT NULL OR EXISTS (
 /// The result of a [`statement`].
 #[derive(Default)]
 pub(crate) struct Locked {
-    pub(crate) approvals: BTreeMap<ApprovalKey, Approval>,
+    pub(crate) approvals: BTreeMap<ApprovalKey, PartialApproval>,
     /// The lifted denials that restrict the self-approval of these approvals.
     pub(crate) lifted_denials: BTreeMap<ApprovalKey, Vec<LiftedDenial>>,
     /// The approvals that another transaction has locked.
@@ -73,7 +85,7 @@ pub(crate) struct Locked {
 }
 
 impl Locked {
-    pub(crate) fn from_rows(rows: &[Row]) -> Result<Self, StoreError> {
+    pub(crate) fn from_rows(rows: &[Row], extent: Extent) -> Result<Self, StoreError> {
         let mut locked = Self::default();
         for columns in rows.iter().map(Columns::of) {
             let key = (columns.parse("key_namespace", Namespace::parse)?, columns.get("key_id")?);
@@ -81,7 +93,11 @@ impl Locked {
                 locked.blocked.insert(key);
                 continue;
             }
-            locked.approvals.insert(key.clone(), decode::approval(&columns)?);
+            let approval = match extent {
+                Extent::Whole => decode::approval(&columns)?.into(),
+                Extent::Partial => decode::partial(&columns)?,
+            };
+            locked.approvals.insert(key.clone(), approval);
             if let Some(lifted) = columns.optional_json("lifted_denials")? {
                 locked.lifted_denials.insert(key, lifted);
             }
@@ -89,6 +105,7 @@ impl Locked {
         Ok(locked)
     }
 
+    /// If both have an approval, `other` has the one that is kept.
     pub(crate) fn merge(mut self, other: Self) -> Self {
         self.approvals.extend(other.approvals);
         self.lifted_denials.extend(other.lifted_denials);
@@ -107,7 +124,7 @@ pub(crate) async fn lock_approvals(
         return Ok(Locked::default());
     }
     let (namespaces, ids) = parts(keys);
-    Locked::from_rows(&tx.rows_within(limit, &LOCK, &[&namespaces, &ids]).await?)
+    Locked::from_rows(&tx.rows_within(limit, &LOCK, &[&namespaces, &ids]).await?, Extent::Whole)
 }
 
 /// Locks existing approvals without reading them. Returns one that is blocked, unless it has locked

@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use approval_api::names::{Namespace, Principal, WorkspaceId};
-use approval_core::approval::{Approval, ApprovalKey, ApprovalView, Decision, Event, EventKind};
+use approval_core::approval::{
+    Approval, ApprovalKey, ApprovalView, Decision, Event, EventKind, PartialApproval,
+};
 use serde_json::{Value, json};
 use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
@@ -159,28 +161,31 @@ pub(super) async fn find(
     Ok(found)
 }
 
-pub(super) fn rows_after<'a>(events: impl Iterator<Item = &'a Event>) -> Rows<'a> {
-    let mut new: BTreeMap<ApprovalKey, &Approval> = BTreeMap::new();
-    let mut changed: BTreeMap<ApprovalKey, (u32, &Approval)> = BTreeMap::new();
+pub(super) fn rows_after<'a>(
+    events: impl Iterator<Item = &'a Event<PartialApproval>>,
+) -> Result<Rows<'a>, StoreError> {
+    let mut new = BTreeMap::new();
+    let mut changed = BTreeMap::new();
     for event in events {
         let key = event.approval.key();
         let approval = &event.approval;
         // A request in a workspace with a parent escalates at once.
         if event.is_request() || event.kind == EventKind::Escalated && new.contains_key(&key) {
-            new.insert(key, approval);
+            let partial = || StoreError::Internal("a part of a new request is missing".to_owned());
+            new.insert(key, (approval.whole().ok_or_else(partial)?, approval));
         } else {
             changed.entry(key).or_insert((approval.status.version - 1, approval)).1 = approval;
         }
     }
     let (changed_after_insert, changed): (Vec<_>, Vec<_>) =
         changed.into_values().partition(|(_, approval)| new.contains_key(&approval.key()));
-    Rows { changed, new: new.into_values().collect(), changed_after_insert }
+    Ok(Rows { changed, new: new.into_values().collect(), changed_after_insert })
 }
 
 /// The rows that a batch writes, in this order. Each update has the version that it replaces.
 pub(super) struct Rows<'a> {
-    pub(super) changed: Vec<(u32, &'a Approval)>,
-    pub(super) new: Vec<&'a Approval>,
+    pub(super) changed: Vec<(u32, &'a PartialApproval)>,
+    pub(super) new: Vec<(Approval, &'a PartialApproval)>,
     /// New requests that a later call of the batch has changed. An insert cannot set every column.
-    pub(super) changed_after_insert: Vec<(u32, &'a Approval)>,
+    pub(super) changed_after_insert: Vec<(u32, &'a PartialApproval)>,
 }

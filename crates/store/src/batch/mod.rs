@@ -8,7 +8,7 @@ use std::{
 };
 
 use approval_api::names::Namespace;
-use approval_core::approval::{ApprovalKey, Entry, batch::Changes};
+use approval_core::approval::{ApprovalKey, NewEntry, batch::Changes};
 use futures_util::future::try_join_all;
 use tokio_postgres::Statement;
 
@@ -73,7 +73,7 @@ impl BatchTransaction {
     /// [`StoreError::Internal`] if an event's log is not locked, or if an event cannot be sealed.
     pub fn new_events<'a>(
         &self,
-        entries: &'a [(Namespace, Entry)],
+        entries: &'a [(Namespace, NewEntry)],
         heads: BTreeMap<Namespace, i64>,
     ) -> Result<NewEvents<'a>, StoreError> {
         NewEvents::new(&self.0, entries, heads)
@@ -241,7 +241,7 @@ pub(crate) async fn prepare_writes(
     let [append, update, insert, reschedule, end_blocks, start_blocks, write_series, lift] =
         prepare(tx, write_statements()).await?;
     let rows =
-        approvals::rows_after(events.entries.iter().filter_map(|(_, entry)| entry.of_approval()));
+        approvals::rows_after(events.entries.iter().filter_map(|(_, entry)| entry.of_approval()))?;
     // The events come first: the database compares the approvals with them. An expired approval has
     // to leave the unique index before its successor enters it.
     Ok(async move {

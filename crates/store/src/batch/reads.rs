@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::approval::{
-    Approval, ApprovalKey,
+    ApprovalKey, PartialApproval,
     batch::Snapshot,
     gate::{Require, RequireInputs},
     workspace::Placement,
@@ -72,14 +72,17 @@ impl Subjects<'_> {
     }
 
     /// The approvals in `with_stops`, and those that a duplicate's denial may close.
-    fn needing_stops<'a>(&self, locked: &'a BTreeMap<ApprovalKey, Approval>) -> Vec<&'a Approval> {
+    fn needing_stops<'a>(
+        &self,
+        locked: &'a BTreeMap<ApprovalKey, PartialApproval>,
+    ) -> Vec<&'a PartialApproval> {
         let needs_stops = |key| !self.denied.is_empty() || self.with_stops.contains(key);
         locked.iter().filter(|(key, _)| needs_stops(key)).map(|(_, approval)| approval).collect()
     }
 
     /// The passkeys of the commands, and of the verdicts of some approvals.
-    fn passkeys(&self, approvals: &BTreeMap<ApprovalKey, Approval>) -> Vec<Uuid> {
-        let open = approvals.values().filter(|approval| approval.state().is_open());
+    fn passkeys(&self, approvals: &BTreeMap<ApprovalKey, PartialApproval>) -> Vec<Uuid> {
+        let open = approvals.values().filter(|approval| approval.status.state.is_open());
         let verdicts = open.flat_map(|approval| &approval.status.verdicts);
         verdicts.flat_map(|verdict| &verdict.passkeys).chain(&self.passkeys).copied().collect()
     }
@@ -145,23 +148,24 @@ impl FirstReads {
     ) -> Result<Self, StoreError> {
         let calls = &subjects.calls[..];
         let logs = subjects.logs();
-        let limit = ReadLimit::for_commands(subjects.named.len());
+        let limit = ReadLimit::for_commands(subjects.named.len() + calls.len());
         // The time is read last: an approval that was counted as pending must not have expired
         // before it. Not `try_join!`, because only the first failure says why the others failed.
         let (named, related, of_calls, placements, series, heads, usages) = tokio::join!(
             biased;
             locks::lock_approvals(tx, &subjects.named, limit),
-            related::lock_related(tx, calls, &subjects.denied),
+            related::lock_related(tx, calls, &subjects.denied, limit),
             inputs_of_calls(tx, calls),
             workspaces::placements_of_approvals(tx, &subjects.with_path),
-            KnownSeries::of_calls(tx, calls),
+            KnownSeries::of_calls(tx, calls, limit),
             log::heads_and_time(tx, &logs),
             budgets::usages_of(tx, calls),
         );
-        let mut locked = named?.merge(related?);
+        let named = named?;
+        let mut locked = related?.merge(named);
         let CallInputs { mut inputs, blocked } = of_calls?;
         for own in inputs.iter().flat_map(|one| [&one.open, &one.consumed_with_key]).flatten() {
-            locked.approvals.insert(own.key(), own.clone());
+            locked.approvals.insert(own.key(), own.clone().into());
         }
         let mut blocked_calls = BTreeSet::new();
         for (index, id) in blocked {

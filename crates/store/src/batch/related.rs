@@ -1,5 +1,6 @@
 //! Locks the approvals that a command reads or changes besides its own: see
-//! [`Snapshot::approvals`](approval_core::approval::batch::Snapshot::approvals).
+//! [`Snapshot::approvals`](approval_core::approval::batch::Snapshot::approvals). There can be
+//! thousands, so it leaves out their contexts and their requesters' reasons.
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
@@ -9,8 +10,11 @@ use tokio_postgres::types::ToSql;
 
 use crate::{
     Lease, StoreError,
-    approvals::locks::{self, Locked},
-    client::rows::{column, parts},
+    approvals::locks::{self, Extent, Locked},
+    client::{
+        read_limit::ReadLimit,
+        rows::{column, parts},
+    },
 };
 
 /// The open approvals of some operations and series. Each row of `$1` to `$5` has one of the three
@@ -52,7 +56,7 @@ const RELATED_KEYS: &str = "(
 ) AS q";
 
 pub(super) static LOCK: LazyLock<String> =
-    LazyLock::new(|| locks::statement("/* lock_related() */", RELATED_KEYS));
+    LazyLock::new(|| locks::statement("/* lock_related() */", RELATED_KEYS, Extent::Partial));
 
 /// A set of open approvals.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,6 +101,7 @@ pub(super) async fn lock_related(
     tx: &Lease,
     calls: &[&Require],
     denied: &[ApprovalKey],
+    limit: ReadLimit,
 ) -> Result<Locked, StoreError> {
     let calls = calls.iter().filter(|call| call.reads_other_approvals());
     let relations: BTreeSet<_> = calls.flat_map(|call| relations_of(call)).collect();
@@ -117,5 +122,5 @@ pub(super) async fn lock_related(
         &denied_namespaces,
         &denied_ids,
     ];
-    Locked::from_rows(&tx.rows(&LOCK, &parameters).await?)
+    Locked::from_rows(&tx.rows_within(limit, &LOCK, &parameters).await?, Extent::Partial)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::{digest::RequestHash, names::Namespace};
 use approval_core::approval::{
-    Approval, ApprovalKey,
+    ApprovalKey, PartialApproval,
     batch::Changes,
     gate::Require,
     series::{FirstRequest, Series, SeriesKey},
@@ -17,7 +17,10 @@ use tokio_postgres::{
 use crate::{
     Connection, Lease, StoreError,
     approvals::decode,
-    client::rows::{Columns, column},
+    client::{
+        read_limit::ReadLimit,
+        rows::{Columns, column},
+    },
 };
 
 /// Returns a row for each operation in `$1` to `$3`, and for each open approval of the series in
@@ -93,7 +96,11 @@ pub(crate) struct KnownSeries {
 
 impl KnownSeries {
     /// Reads the series of some calls, for their operations and those of all open approvals.
-    pub(super) async fn of_calls(tx: &Lease, calls: &[&Require]) -> Result<Self, StoreError> {
+    pub(super) async fn of_calls(
+        tx: &Lease,
+        calls: &[&Require],
+        limit: ReadLimit,
+    ) -> Result<Self, StoreError> {
         let operations = calls.iter().filter_map(|call| {
             let series = call.terms.series.as_ref()?.series;
             Some(((call.namespace.clone(), series), call.operation.denial_hash))
@@ -101,7 +108,7 @@ impl KnownSeries {
         let operations: BTreeSet<SeriesOperation> = operations.collect();
         let with_open = operations.iter().map(|(key, _)| key).collect();
         let mut known = Self::default();
-        known.read(tx, Vec::from_iter(&operations), with_open).await?;
+        known.read(tx, Vec::from_iter(&operations), with_open, limit).await?;
         Ok(known)
     }
 
@@ -109,14 +116,14 @@ impl KnownSeries {
     pub(crate) async fn read_for_approvals(
         &mut self,
         tx: &Lease,
-        approvals: &BTreeMap<ApprovalKey, Approval>,
+        approvals: &BTreeMap<ApprovalKey, PartialApproval>,
     ) -> Result<(), StoreError> {
-        let operations = approvals.values().filter_map(|Approval { request, .. }| {
-            Some(((request.namespace.clone(), request.series?), request.operation.denial_hash))
+        let operations = approvals.values().filter_map(|PartialApproval { request, .. }| {
+            Some(((request.namespace.clone(), request.series?), request.denial_hash))
         });
         let unknown: BTreeSet<_> =
             operations.filter(|one| !self.operations.contains(one)).collect();
-        self.read(tx, Vec::from_iter(&unknown), BTreeSet::new()).await
+        self.read(tx, Vec::from_iter(&unknown), BTreeSet::new(), ReadLimit::NONE).await
     }
 
     async fn read(
@@ -124,6 +131,7 @@ impl KnownSeries {
         tx: &Lease,
         operations: Vec<&SeriesOperation>,
         with_open: BTreeSet<&SeriesKey>,
+        limit: ReadLimit,
     ) -> Result<(), StoreError> {
         if operations.is_empty() {
             return Ok(());
@@ -136,7 +144,7 @@ impl KnownSeries {
             &column(&with_open, |(namespace, _)| namespace.as_str()),
             &column(&with_open, |(_, series)| series.as_bytes().as_slice()),
         ];
-        for row in &tx.rows(READ, &parameters).await? {
+        for row in &tx.rows_within(limit, READ, &parameters).await? {
             self.add_row(&Columns::of(row))?;
         }
         Ok(())

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use approval_api::names::Namespace;
-use approval_core::approval::{Approval, Entry, OperationResult};
+use approval_core::approval::{ApprovalStatus, NewEntry, OperationResult};
 use approval_evidence::{leaf::PlainLeaf, seal::Seal};
 use jiff::Timestamp;
 use tokio_postgres::{
@@ -54,7 +54,7 @@ SELECT $1,
 /// The events of one transaction, with their revisions and seals.
 pub struct NewEvents<'a> {
     batch_id: Uuid,
-    pub(crate) entries: &'a [(Namespace, Entry)],
+    pub(crate) entries: &'a [(Namespace, NewEntry)],
     revisions: Vec<i64>,
     /// The last of these events in each log.
     ends: Vec<ConfirmedEvent>,
@@ -66,7 +66,7 @@ impl<'a> NewEvents<'a> {
     /// Numbers and seals events. `heads` has the last revision of each log that `tx` has locked.
     pub(crate) fn new(
         tx: &Transaction,
-        entries: &'a [(Namespace, Entry)],
+        entries: &'a [(Namespace, NewEntry)],
         mut heads: BTreeMap<Namespace, i64>,
     ) -> Result<Self, StoreError> {
         let batch_id = Uuid::new_v4();
@@ -122,7 +122,7 @@ impl<'a> NewEvents<'a> {
             &column(&plain, |event| event.event_time),
             &column(seals, |seal| &seal.salt[..]),
             &column(seals, |seal| &seal.leaf_hash[..]),
-            &column(&approvals, |approval| approval.map(|approval| approval.id())),
+            &column(&approvals, |approval| approval.map(|approval| approval.request.id)),
             &column(&statuses, |s| s.map(|s| s.version.cast_signed())),
             &column(&statuses, |s| s.map(|s| s.state.as_str())),
             &column(&statuses, |s| s.map(|s| Json(&s.verdicts))),
@@ -140,9 +140,7 @@ impl<'a> NewEvents<'a> {
             &sparse_column(&plain, |event| event.budget_use.as_ref().map(Json)),
             &sparse_column(&plain, |event| event.stop_aliases.as_ref().map(Json)),
             &sparse_column(&plain, |event| event.passkeys.as_ref().map(Json)),
-            &sparse_column(&approvals, |approval| {
-                approval.and_then(Approval::cancellation).map(Json)
-            }),
+            &sparse_column(&statuses, |s| s.and_then(ApprovalStatus::cancellation).map(Json)),
             &sparse_column(entries, |(_, entry)| entry.move_paths().map(Json)),
             &sparse_column(&plain, |event| event.tags.as_ref().map(Json)),
             &column(&plain, |event| event.is_merged_stop),
@@ -169,13 +167,13 @@ impl LockedLog<'_> {
     /// Numbers and seals the events that follow the head.
     pub(crate) fn next_events<'e>(
         &self,
-        entries: &'e [(Namespace, Entry)],
+        entries: &'e [(Namespace, NewEntry)],
     ) -> Result<NewEvents<'e>, StoreError> {
         NewEvents::new(&self.tx, entries, [(self.namespace.clone(), self.head)].into())
     }
 
     /// Appends the event, and commits.
-    pub(crate) async fn commit(self, entry: Entry) -> Result<(), StoreError> {
+    pub(crate) async fn commit(self, entry: NewEntry) -> Result<(), StoreError> {
         let Self { store, tx, namespace, head, .. } = self;
         let entries = [(namespace.clone(), entry)];
         store.commit_events(tx, [(namespace.clone(), head)].into(), &entries).await
@@ -217,7 +215,7 @@ impl Store {
         &self,
         tx: Transaction,
         heads: BTreeMap<Namespace, i64>,
-        entries: &[(Namespace, Entry)],
+        entries: &[(Namespace, NewEntry)],
     ) -> Result<(), StoreError> {
         let events = NewEvents::new(&tx, entries, heads)?;
         let append = tx.with_timeout(tx.prepare_cached(APPEND)).await?;

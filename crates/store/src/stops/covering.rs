@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::approval::{
-    Approval, ApprovalKey,
+    ApprovalKey, PartialApproval,
     gate::{Require, RequireInputs},
     stop::Stop,
 };
@@ -128,7 +128,7 @@ pub(crate) async fn of_calls(
 /// The stops of each approval's workspace that are not over.
 pub(crate) async fn of_approvals(
     on: &Lease,
-    approvals: &[&Approval],
+    approvals: &[&PartialApproval],
 ) -> Result<BTreeMap<ApprovalKey, Vec<Arc<Stop>>>, StoreError> {
     let mut subjects = Vec::new();
     for (index, approval) in approvals.iter().enumerate() {

@@ -11,7 +11,7 @@ use std::{
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::{
     approval::{
-        Approval, ApprovalKey, Entry, EventKind,
+        ApprovalKey, Entry, EventKind, NewEntry, PartialApproval,
         batch::{Changes, Snapshot, Step, decide},
         gate::REPLAY_WINDOW,
         people::People,
@@ -66,7 +66,7 @@ pub struct TreeTransaction<'a> {
     stops: Vec<Arc<Stop>>,
     /// The nodes that are not written yet, each with the revision of its event.
     unwritten_nodes: BTreeMap<WorkspaceId, (Node, i64)>,
-    unwritten_events: Vec<(Namespace, Entry)>,
+    unwritten_events: Vec<(Namespace, NewEntry)>,
     /// For the metrics, which count only after the commit.
     event_kinds: Vec<EventKind>,
 }
@@ -206,7 +206,7 @@ impl TreeTransaction<'_> {
         })
     }
 
-    fn stops_of(&self, approval: &Approval) -> Vec<Arc<Stop>> {
+    fn stops_of(&self, approval: &PartialApproval) -> Vec<Arc<Stop>> {
         let path = self.reads.tree.path(&approval.request.operation.workspace_id);
         let covers = |stop: &&Arc<Stop>| stop.is_everywhere() || path.contains(&stop.workspace_id);
         self.stops.iter().filter(covers).cloned().collect()

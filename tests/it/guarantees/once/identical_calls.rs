@@ -47,7 +47,7 @@ async fn identical_calls_share_a_commit_and_stay_within_their_budget() {
         90
     );
     let stored = service.store.approval(&Namespace::default_namespace(), held[0]).await;
-    let reasons = stored.expect("read").expect("the request").approval.status.additional_reasons;
+    let reasons = stored.expect("read").expect("the request").approval.additional_reasons;
     assert_eq!(reasons.len(), 4, "added in the batch that created the request");
 }
 

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{Allowance, REPLAY_WINDOW};
 use crate::approval::{
-    Approval, Operation, Proxied, Terms,
+    Approval, Operation, OperationKey, Proxied, Terms,
     budget::{EarlierUse, Usage},
     series::Continuation,
     stop::Stop,
@@ -111,7 +111,7 @@ impl Require {
     }
 
     /// Whether a pending request in its namespace counts towards its `max_pending`.
-    pub fn shares_limit_with(&self, other: &Operation) -> bool {
+    pub fn shares_limit_with(&self, other: &OperationKey) -> bool {
         other.workspace_id == self.operation.workspace_id
             && match &self.terms.listed_actions {
                 None => other.action == self.operation.action,

@@ -188,7 +188,7 @@ fn held(pending: Approval, inputs: &RequireInputs) -> GateOutcome {
 /// Whether a repeated call's reason should be added to the pending request.
 fn adds_reason(call: &Require, pending: &Approval) -> bool {
     let first = &pending.request.reason;
-    let further = &pending.status.additional_reasons;
+    let further = &pending.additional_reasons;
     !call.reason.is_blank()
         && call.reason != *first
         && further.len() + 1 < MAX_REASONS
@@ -206,9 +206,8 @@ fn join_pending(
     }
     let requester = &call.operation.requested_by;
     let reason = &call.reason;
-    let event = change(pending, EventKind::ReasonAdded, Some(requester), now, |status| {
-        status.additional_reasons.push(reason.clone());
-    });
+    let mut event = change(pending, EventKind::ReasonAdded, Some(requester), now, |_| {});
+    event.approval.additional_reasons.push(reason.clone());
     let approval = event.approval.clone();
     let event = Event { note: Some(reason.clone()), ..event };
     Transition { events: vec![event], answer: Ok(held(approval, inputs)) }
@@ -406,6 +405,7 @@ fn create_request(
             stale_time: inputs.stale_time(),
             ..ApprovalStatus::new(after(now, terms.pending_ttl), escalate_time)
         },
+        additional_reasons: Vec::new(),
         erase_time: None,
     };
     let requester = &call.operation.requested_by;

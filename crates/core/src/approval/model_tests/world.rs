@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::{
     approval::{
-        Approval, ApprovalKey, CancelCause, Entry, LiftedDenial, State,
+        Approval, ApprovalKey, CancelCause, Entry, LiftedDenial, PartialApproval, State,
         batch::{self, Answer, BlockKey, Changes, Snapshot, Step},
         budget::{BudgetUseEvent, Charge, EarlierUse, Usage},
         gate::{GateOutcome, Require, RequireInputs},
@@ -52,6 +52,18 @@ pub(super) enum Input<'a> {
     Command(usize, &'a Command),
     Deadlines(usize),
     Register(usize, &'a WorkspaceId),
+}
+
+impl Input<'_> {
+    /// Whether the store reads all of an approval for this command.
+    fn needs_whole(&self, index: usize, approval: &Approval) -> bool {
+        match self {
+            Self::Require(call) => approval.request.operation.is_same_as(&call.operation),
+            Self::Command(named, _) | Self::Deadlines(named) | Self::Register(named, _) => {
+                *named == index
+            }
+        }
+    }
 }
 
 impl World {
@@ -105,7 +117,13 @@ impl World {
             Input::Register(index, parent) => Step::Register { key: key(index), parent, people },
             Input::Deadlines(index) => Step::Deadlines { key: key(index), path },
         });
-        let approvals = self.approvals.iter().map(|approval| (approval.key(), approval.clone()));
+        let approvals = self.approvals.iter().enumerate().map(|(index, approval)| {
+            let mut read = PartialApproval::from(approval.clone());
+            if !inputs.iter().any(|input| input.needs_whole(index, approval)) {
+                read = PartialApproval::new(read.request, read.status);
+            }
+            (approval.key(), read)
+        });
         let stops = self.approvals.iter().map(|approval| {
             (approval.key(), self.stops_of(&approval.request.operation.workspace_id))
         });
@@ -182,18 +200,15 @@ impl World {
             lifted_denials,
         } = changes;
         self.lifted_denials.extend(lifted_denials);
-        for (_, entry) in &entries {
+        let mut written = Vec::new();
+        for (_, entry) in entries {
             match entry {
                 Entry::Approval(event) => {
-                    let new = event.approval.clone();
-                    match self.approvals.iter_mut().find(|row| row.id() == new.id()) {
-                        Some(row) => *row = new,
-                        None => self.approvals.push(new),
-                    }
+                    written.push(Entry::Approval(event.map_approval(|new| self.write_row(new))));
                 }
-                Entry::BudgetUsed(event) => {
+                Entry::BudgetUsed(mut event) => {
+                    written.push(Entry::BudgetUsed(event.clone()));
                     // No rule reads the id, and it would multiply the states.
-                    let mut event = event.clone();
                     event.used.id = Uuid::nil();
                     self.uses.push(event);
                 }
@@ -215,7 +230,21 @@ impl World {
                 None => stored.remove(&operation),
             };
         }
-        entries.into_iter().map(|(_, entry)| entry).collect()
+        written
+    }
+
+    /// Returns the whole approval as it is stored afterwards.
+    fn write_row(&mut self, new: PartialApproval) -> Approval {
+        let Some(row) = self.approvals.iter_mut().find(|row| row.id() == new.request.id) else {
+            let request = new.whole().expect("a new request is whole");
+            self.approvals.push(request.clone());
+            return request;
+        };
+        if let Some(reasons) = new.additional_reasons() {
+            row.additional_reasons = reasons.to_vec();
+        }
+        row.status = new.status;
+        row.clone()
     }
 
     fn inputs(&self, call: &Require) -> RequireInputs {
@@ -304,7 +333,7 @@ impl World {
     /// Pending approvals that count towards a call's limit.
     fn pending_with(&self, call: &Require) -> u32 {
         let pending = self.approvals.iter().filter(|approval| {
-            call.shares_limit_with(&approval.request.operation)
+            call.shares_limit_with(&approval.request.operation.key())
                 && approval.state() == State::Pending
                 && !approval.has_expired(self.now)
         });

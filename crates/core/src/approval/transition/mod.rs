@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{
     Approval, ApprovalStatus, CancelCause, Closing, Decision, Event, EventKind, OperationResult,
-    State, Verdict,
+    PartialApproval, State, Verdict,
     lifted_denials::is_denied_by,
     people::{Actor, People},
     quorum,
@@ -16,8 +16,10 @@ use super::{
 use crate::{error::Error, model::series::Run};
 
 mod command;
+mod has_status;
 
 pub use self::command::Command;
+pub(super) use self::has_status::HasStatus;
 
 /// The effect of a command. The events are written even if the command is refused: a verdict on an
 /// expired request is refused, and the expiry is recorded.
@@ -342,13 +344,13 @@ fn report(
 /// Cancels an approval if it is open.
 ///
 /// A stop's reason is not copied, because not everybody who sees the approval may read it.
-pub(super) fn cancel(
-    approval: &Approval,
+pub(super) fn cancel<A: HasStatus>(
+    approval: &A,
     cause: CancelCause,
     by: Option<&Principal>,
     now: Timestamp,
-) -> Option<Event> {
-    approval.state().is_open().then(|| {
+) -> Option<Event<A>> {
+    approval.status().state.is_open().then(|| {
         change(approval, EventKind::Cancelled, by, now, |status| {
             let closing =
                 Closing { time: now, by: by.cloned(), reason: None, cancellation: Some(cause) };
@@ -361,19 +363,19 @@ pub(super) fn cancel(
 /// Closes another open approval for an operation that was denied. It revokes an approved one, and
 /// cancels a pending one if the denial has a cooldown. `None` if the approval stays open.
 pub(super) fn close_duplicate(
-    duplicate: &Approval,
+    duplicate: &PartialApproval,
     denial: &Event,
     now: Timestamp,
-) -> Option<Event> {
+) -> Option<Event<PartialApproval>> {
     let denied = &denial.approval;
-    let hash = |approval: &Approval| approval.request.operation.denial_hash;
-    if hash(duplicate) != hash(denied) || duplicate.id() == denied.id() {
+    let request = &duplicate.request;
+    if request.denial_hash != denied.request.operation.denial_hash || request.id == denied.id() {
         return None;
     }
     let by = denial.actor.as_ref();
-    if duplicate.has_expired(now) {
+    if duplicate.status.has_expired(now) {
         Some(expire(duplicate, now))
-    } else if duplicate.state() == State::Approved {
+    } else if duplicate.status.state == State::Approved {
         Some(revoke_by(duplicate, by, denial.verdict().map(|verdict| &verdict.reason), now))
     } else if denied.allows_retry() {
         None
@@ -392,29 +394,29 @@ pub(super) fn revoke_uncounted(approval: &Approval, now: Timestamp) -> Event {
     revoke_by(approval, None, None, now)
 }
 
-pub(super) fn expire(approval: &Approval, now: Timestamp) -> Event {
+pub(super) fn expire<A: HasStatus>(approval: &A, now: Timestamp) -> Event<A> {
     close(approval, EventKind::Expired, State::Expired, None, None, now)
 }
 
 /// Revokes an unused approval.
-pub(super) fn revoke_by(
-    approval: &Approval,
+pub(super) fn revoke_by<A: HasStatus>(
+    approval: &A,
     by: Option<&Principal>,
     reason: Option<&Text>,
     now: Timestamp,
-) -> Event {
+) -> Event<A> {
     close(approval, EventKind::Revoked, State::Revoked, by, reason, now)
 }
 
 /// Closes an approval that has expired, or was withdrawn or revoked.
-fn close(
-    approval: &Approval,
+fn close<A: HasStatus>(
+    approval: &A,
     kind: EventKind,
     state: State,
     by: Option<&Principal>,
     reason: Option<&Text>,
     now: Timestamp,
-) -> Event {
+) -> Event<A> {
     let event = change(approval, kind, by, now, |status| {
         status.state = state;
         status.closing = Some(Box::new(Closing {
@@ -428,22 +430,23 @@ fn close(
 }
 
 /// Changes an approval: increments its version and returns the event.
-pub(super) fn change(
-    approval: &Approval,
+pub(super) fn change<A: HasStatus>(
+    approval: &A,
     kind: EventKind,
     actor: Option<&Principal>,
     now: Timestamp,
     alter: impl FnOnce(&mut ApprovalStatus),
-) -> Event {
+) -> Event<A> {
     let mut after = approval.clone();
-    after.status.version += 1;
-    alter(&mut after.status);
-    if after.state() != State::Pending {
-        after.status.escalate_time = None;
+    let status = after.status_mut();
+    status.version += 1;
+    alter(status);
+    if status.state != State::Pending {
+        status.escalate_time = None;
     }
     Event {
         kind,
-        workspace_id: approval.request.operation.workspace_id.clone(),
+        workspace_id: approval.workspace_id().clone(),
         approval: after,
         actor: actor.cloned(),
         note: None,

@@ -76,16 +76,16 @@ fn a_call_is_plain_unless_its_route_leaves_a_part_unnamed() {
 #[test]
 fn a_listed_action_has_its_own_limit_in_each_workspace() {
     let call = Require::example();
-    assert!(call.shares_limit_with(&operation_in("ws-1", "delete_workspace")));
-    assert!(!call.shares_limit_with(&operation_in("ws-1", "deploy")));
-    assert!(!call.shares_limit_with(&operation_in("ws-2", "delete_workspace")));
+    assert!(call.shares_limit_with(&operation_in("ws-1", "delete_workspace").key()));
+    assert!(!call.shares_limit_with(&operation_in("ws-1", "deploy").key()));
+    assert!(!call.shares_limit_with(&operation_in("ws-2", "delete_workspace").key()));
 }
 
 #[test]
 fn unlisted_actions_share_one_limit_in_each_workspace() {
     let mut call = Require::example();
     call.terms.listed_actions = Some([Action::parse("deploy").unwrap()].into());
-    assert!(call.shares_limit_with(&operation_in("ws-1", "invented")));
-    assert!(!call.shares_limit_with(&operation_in("ws-1", "deploy")));
-    assert!(!call.shares_limit_with(&operation_in("ws-2", "invented")));
+    assert!(call.shares_limit_with(&operation_in("ws-1", "invented").key()));
+    assert!(!call.shares_limit_with(&operation_in("ws-1", "deploy").key()));
+    assert!(!call.shares_limit_with(&operation_in("ws-2", "invented").key()));
 }

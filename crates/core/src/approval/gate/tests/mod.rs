@@ -486,7 +486,7 @@ fn a_pending_request_gets_up_to_five_reasons() {
             outcome.answer,
             Ok(GateOutcome::Pending { approval: open.clone(), previous_denial: None })
         );
-        assert_eq!(open.status.additional_reasons.len(), further);
+        assert_eq!(open.additional_reasons.len(), further);
         assert_eq!(asked(&open, &reason).kinds(), [], "it is known");
     }
     assert_eq!(asked(&open, "one more").kinds(), []);

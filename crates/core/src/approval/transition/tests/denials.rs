@@ -62,13 +62,16 @@ fn denial_closes_open_approvals_for_the_same_operation() {
     let denial = apply_in_time(&other, &deny("alice")).events.remove(0);
     for &state in State::ALL {
         let approval = Approval::example_in(state);
-        let closed = close_duplicate(&approval, &denial, approval.last_moment());
+        let closed = close_duplicate(&approval.clone().into(), &denial, approval.last_moment());
         let expected = match state {
             State::Pending => Some((EventKind::Cancelled, State::Cancelled)),
             State::Approved => Some((EventKind::Revoked, State::Revoked)),
             _ => None,
         };
-        assert_eq!(closed.as_ref().map(|event| (event.kind, event.approval.state())), expected);
+        assert_eq!(
+            closed.as_ref().map(|event| (event.kind, event.approval.status.state)),
+            expected
+        );
         if let Some(event) = closed.filter(|event| event.kind == EventKind::Revoked) {
             assert_eq!(
                 (event.actor, event.note),
@@ -77,12 +80,12 @@ fn denial_closes_open_approvals_for_the_same_operation() {
         }
     }
     let approved = Approval::example_in(State::Approved);
-    let late = close_duplicate(&approved, &denial, approved.deadline()).unwrap();
+    let late = close_duplicate(&approved.clone().into(), &denial, approved.deadline()).unwrap();
     assert_eq!(late.kind, EventKind::Expired);
     let elsewhere = approved.with_request(|request| {
         request.operation.denial_hash = RequestHash::from_bytes(&[7; 32]).unwrap();
     });
-    assert_eq!(close_duplicate(&elsewhere, &denial, elsewhere.last_moment()), None);
+    assert_eq!(close_duplicate(&elsewhere.clone().into(), &denial, elsewhere.last_moment()), None);
 }
 
 pub(super) fn deny_and_allow_retry(approver: &str) -> Command {
