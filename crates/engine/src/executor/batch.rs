@@ -29,23 +29,43 @@ const MAX_ATTEMPTS: u32 = 2;
 
 /// Runs a batch and replies to its callers.
 ///
-/// If a single command may have caused a failure, each command is rerun on its own, so that it
-/// cannot fail the others. The same happens if their approvals are too large to read together.
+/// If their approvals are too large to read together, the halves of the batch run in turn. If a
+/// single command may have caused a failure, each command is rerun on its own, so that it cannot
+/// fail the others.
 pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, lane: Lane) {
-    let failed = run_together(&shared, jobs, &lane).await;
-    let each = failed.into_iter().map(|job| run_together(&shared, vec![job], &lane));
-    stream::iter(each).for_each_concurrent(MAX_CONCURRENCY, |work| work.map(drop)).await;
+    let mut parts = vec![jobs];
+    while let Some(jobs) = parts.pop() {
+        match run_together(&shared, jobs, &lane).await {
+            None => {}
+            Some(Split::Halves(jobs)) => push_halves(&mut parts, jobs),
+            Some(Split::OneByOne(jobs)) => {
+                let each = jobs.into_iter().map(|job| run_together(&shared, vec![job], &lane));
+                stream::iter(each).for_each_concurrent(MAX_CONCURRENCY, |one| one.map(drop)).await;
+            }
+        }
+    }
 }
 
-/// Runs commands in one transaction and replies to their callers. Returns the jobs if there are
-/// several and one of them may have caused the failure.
-async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> Vec<Job> {
+/// How to run the commands of a batch that has failed as a whole. There are at least two.
+enum Split {
+    Halves(Vec<Job>),
+    OneByOne(Vec<Job>),
+}
+
+/// Pushes the halves of some jobs onto a stack, with the older half on top.
+pub(super) fn push_halves(stack: &mut Vec<Vec<Job>>, mut jobs: Vec<Job>) {
+    stack.push(jobs.split_off(jobs.len() / 2));
+    stack.push(jobs);
+}
+
+/// Runs commands in one transaction and replies to their callers, unless they must be split.
+async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> Option<Split> {
     let mut attempts = 0;
     loop {
         // Nothing is consumed for a caller that has disconnected.
         jobs.retain(|job| !job.is_abandoned());
         if jobs.is_empty() {
-            return jobs;
+            return None;
         }
         attempts += 1;
         let calls: Vec<_> = jobs.iter().map(|job| job.trace.clone()).collect();
@@ -63,16 +83,14 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> 
                 // Announce the changes only after the callers have their replies.
                 let announcer = shared.store.announcer();
                 changed.iter().for_each(|namespace| announcer.announce(namespace));
-                return Vec::new();
+                return None;
             }
+            Err(StoreError::TooLarge) if jobs.len() > 1 => return Some(Split::Halves(jobs)),
             Err(
-                failure @ (StoreError::Internal(_)
-                | StoreError::Corrupt(_)
-                | StoreError::Busy(_)
-                | StoreError::TooLarge),
+                failure @ (StoreError::Internal(_) | StoreError::Corrupt(_) | StoreError::Busy(_)),
             ) if jobs.len() > 1 => {
                 tracing::warn!(%failure, "a batch failed; running its commands one by one");
-                return jobs;
+                return Some(Split::OneByOne(jobs));
             }
             Err(failure @ StoreError::Unavailable { .. }) if attempts < MAX_ATTEMPTS => {
                 failure.log("retrying a batch");
@@ -87,11 +105,11 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> 
                         Error::StoreUnavailable
                     });
                 }
-                return Vec::new();
+                return None;
             }
             Err(failure) => {
                 fail(jobs, failure);
-                return Vec::new();
+                return None;
             }
         }
     }

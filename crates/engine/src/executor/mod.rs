@@ -14,8 +14,8 @@
 //!
 //! The shared batch waits briefly for its logs, because another server's batch often has them. If a
 //! log stays locked, or an approval is, its commands go into another batch, which belongs to their
-//! namespace alone and waits longer. Likewise, if a lookup's approvals are too large to read
-//! together, each namespace looks up its own calls, one by one.
+//! namespace alone and waits longer. If the approvals of a batch or a lookup are too large to read
+//! together, its halves run in turn.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -23,16 +23,13 @@ use approval_api::names::Namespace;
 use approval_core::{
     approval::{
         ApprovalView, EventKind,
-        gate::{self, GateOutcome, Require},
+        gate::{GateOutcome, Require},
         transition::Command,
     },
     error::Error,
 };
-use approval_runtime::telemetry::{
-    metrics::METRICS,
-    traces::{self, Trace},
-};
-use approval_store::{Store, StoreError};
+use approval_runtime::telemetry::{metrics::METRICS, traces::Trace};
+use approval_store::Store;
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -45,6 +42,7 @@ mod cancel;
 mod history;
 mod in_doubt;
 mod job;
+mod lookup;
 mod queue;
 mod removals;
 mod seen_operations;
@@ -117,7 +115,7 @@ impl Executor {
     ///
     /// # Errors
     ///
-    /// Those of [`gate::evaluate`], or a failure of the database.
+    /// Those of [`approval_core::approval::gate::evaluate`], or a failure of the database.
     pub async fn submit_call(
         &self,
         require: Require,
@@ -227,12 +225,8 @@ impl Shared {
     }
 
     fn look_up(self: &Arc<Self>, jobs: Vec<Job>) {
-        self.look_up_in(Lane::Shared, jobs);
-    }
-
-    fn look_up_in(self: &Arc<Self>, lane: Lane, jobs: Vec<Job>) {
-        if !jobs.is_empty() && self.lookups.push(&lane, jobs) {
-            tokio::spawn(self.clone().run_lookups(lane));
+        if !jobs.is_empty() && self.lookups.push(&Lane::Shared, jobs) {
+            tokio::spawn(self.clone().run_lookups());
         }
     }
 
@@ -246,20 +240,16 @@ impl Shared {
         }
     }
 
-    async fn run_lookups(self: Arc<Self>, lane: Lane) {
-        let (max_size, concurrency) = match lane {
-            Lane::Shared => (MAX_BATCH_SIZE, MAX_CONCURRENCY),
-            Lane::Of(_) => (1, 1),
-        };
+    async fn run_lookups(self: Arc<Self>) {
         let mut running = JoinSet::new();
-        while let Some(mut waiting) = self.lookups.take(&lane) {
+        while let Some(mut waiting) = self.lookups.take(&Lane::Shared) {
             waiting.retain(|job| !job.is_abandoned());
             if waiting.is_empty() {
                 continue;
             }
-            let rest = waiting.split_off(max_size.min(waiting.len()));
-            self.lookups.put_back(&lane, rest);
-            run(&mut running, concurrency, self.clone().look_up_together(waiting)).await;
+            let rest = waiting.split_off(MAX_BATCH_SIZE.min(waiting.len()));
+            self.lookups.put_back(&Lane::Shared, rest);
+            run(&mut running, MAX_CONCURRENCY, lookup::run(self.clone(), waiting)).await;
         }
         running.detach_all();
     }
@@ -297,47 +287,6 @@ impl Shared {
             }
         }
         running.detach_all();
-    }
-
-    /// Answers the calls that join a pending approval or find a denial. The others go into a batch.
-    async fn look_up_together(self: Arc<Self>, jobs: Vec<Job>) {
-        let calls: Vec<&Require> = jobs.iter().filter_map(Job::call).collect();
-        let lookup = async {
-            let found = self.store.look_up(&calls).await;
-            let Err(failure @ (StoreError::Unavailable { .. } | StoreError::Busy(_))) = &found
-            else {
-                return found;
-            };
-            // A connection may have died unnoticed; the next one may work.
-            failure.log("retrying a lookup");
-            self.store.look_up(&calls).await
-        };
-        let traces = jobs.iter().map(|job| &job.trace);
-        let found = match traces::batch("executor.lookup", traces, lookup).await {
-            Ok(found) => found,
-            Err(StoreError::TooLarge) if jobs.len() > 1 => {
-                for job in jobs {
-                    self.look_up_in(Lane::Of(job.namespace.clone()), vec![job]);
-                }
-                return;
-            }
-            Err(failure) => return batch::fail(jobs, failure),
-        };
-        for (mut job, (inputs, now)) in jobs.into_iter().zip(found) {
-            job.was_looked_up = true;
-            let people = &job.permissions.people;
-            let call = job.call().filter(|call| !gate::is_affected_by_stop(call, &inputs, people));
-            let answer = call.and_then(|call| gate::join(call, &inputs, now?));
-            // The lookup may have been slow.
-            let answer = answer.map(|outcome| Ok(job.permissions.check()?.map(|_| outcome)));
-            match (answer, &mut job.task) {
-                (Some(answer), Task::Require(_, reply)) => {
-                    reply.prepare(answer);
-                    job.reply();
-                }
-                _ => self.commit(job),
-            }
-        }
     }
 }
 

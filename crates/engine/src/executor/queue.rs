@@ -18,8 +18,8 @@ use tokio::{
 pub(super) enum Lane {
     /// Jobs of all namespaces. They share batches, and these wait only briefly for locks.
     Shared,
-    /// Jobs of one namespace, while another transaction has locked its log or one of its approvals,
-    /// or after a lookup that was too large. Only these jobs wait.
+    /// Jobs of one namespace, while another transaction has locked its log or one of its approvals.
+    /// Only these jobs wait.
     Of(Namespace),
 }
 

@@ -1,9 +1,10 @@
 //! The inputs of a call to the gate: the open approval, the denial and the consumed approval that
 //! match it.
 
-use std::sync::LazyLock;
+use std::{collections::BTreeMap, sync::LazyLock};
 
 use approval_core::approval::{
+    Approval,
     budget::EarlierUse,
     gate::{self, Require, RequireInputs},
 };
@@ -13,7 +14,7 @@ use uuid::Uuid;
 
 use crate::{
     Lease, Store, StoreError,
-    approvals::{columns, decode::approval},
+    approvals::{columns, decode},
     client::{
         read_limit::ReadLimit,
         rows::{Columns, ordinal_to_index},
@@ -71,39 +72,49 @@ CROSS JOIN LATERAL (
         AND (w.is_deleted OR w.replay_cutoff IS NOT NULL)
 ) AS f";
 
-pub(super) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
+/// The parts as a table `f`, each with its approval `a`. Calls can share an approval, so only the
+/// first part that has its id reads it.
+fn parts_with_approvals(locking_clause: &str) -> String {
     let approval = columns::all();
     format!(
+        "(
+    SELECT q.ordinal, q.namespace, f.part, f.id, f.time, f.is_same_operation,
+        row_number() OVER (PARTITION BY f.id, q.namespace COLLATE \"C\") = 1 AS is_first
+    FROM {PARTS}
+) AS f
+LEFT JOIN LATERAL (
+    SELECT {approval} FROM approval_authority.approvals AS a
+    WHERE f.is_first AND a.namespace = f.namespace AND a.id = f.id {locking_clause}
+) AS a ON true"
+    )
+}
+
+pub(super) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
+    let approval = columns::all();
+    let parts = parts_with_approvals("OFFSET 0");
+    format!(
         "\
-SELECT /* look_up() */ q.ordinal, f.part, approval_authority.clock() AS now,
+SELECT /* look_up() */ f.ordinal, approval_authority.clock() AS now,
     current_setting('synchronous_standby_names') <> '' AS has_standby,
     EXISTS (
         SELECT s.id FROM approval_authority.stops AS s
-        WHERE s.namespace = q.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)
+        WHERE s.namespace = f.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)
     ) AS has_stops,
-    f.time, f.is_same_operation, {approval}
-FROM {PARTS}
-LEFT JOIN LATERAL (
-    SELECT {approval} FROM approval_authority.approvals AS a
-    WHERE a.namespace = q.namespace AND a.id = f.id OFFSET 0
-) AS a ON true
-WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
+    f.part, f.id AS approval_id, f.time, f.is_same_operation, {approval}
+FROM {parts}"
     )
 });
 
-/// Like `LOOKUP`, but it [locks](crate::approvals::locks) the approvals. One that it skips has only
-/// a `blocked_id`.
+/// Like `LOOKUP`, but it [locks](crate::approvals::locks) the approvals. No row has one that it
+/// skips.
 pub(super) static LOCKING_LOOKUP: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
+    let parts = parts_with_approvals("FOR UPDATE SKIP LOCKED");
     format!(
         "\
-SELECT /* look_up_and_lock() */ q.ordinal, CASE WHEN a.id IS NULL THEN f.id END AS blocked_id,
-    f.part, f.time, f.is_same_operation, {approval}
-FROM {PARTS}
-LEFT JOIN LATERAL (
-    SELECT {approval} FROM approval_authority.approvals AS a
-    WHERE a.namespace = q.namespace AND a.id = f.id FOR UPDATE SKIP LOCKED
-) AS a ON true"
+SELECT /* look_up_and_lock() */ f.ordinal, f.part, f.id AS approval_id, f.time,
+    f.is_same_operation, {approval}
+FROM {parts}"
     )
 });
 
@@ -123,13 +134,12 @@ impl Store {
     ) -> Result<Vec<(RequireInputs, Option<Timestamp>)>, StoreError> {
         let lease = self.connection().await?;
         let rows = rows_for(&lease, &LOOKUP, calls, ReadLimit::for_commands(calls.len())).await?;
-        let mut found = vec![(RequireInputs::default(), None); calls.len()];
+        let inputs = CallInputs::from_rows(calls, &rows)?.inputs;
+        let mut found = Vec::from_iter(inputs.into_iter().map(|inputs| (inputs, None)));
         let mut is_stopped = false;
         for row in &rows {
-            let index = call_index(row, calls.len())?;
-            found[index].1 = Some(Columns::of(row).get("now")?);
+            found[call_index(row, calls.len())?].1 = Some(Columns::of(row).get("now")?);
             is_stopped |= Columns::of(row).get::<bool>("has_stops")?;
-            fill(&mut found[index].0, row)?;
         }
         if is_stopped {
             for (index, stop) in stops::of_calls(&lease, calls).await? {
@@ -185,21 +195,40 @@ pub(super) struct CallInputs {
     pub(super) blocked: Vec<(usize, Uuid)>,
 }
 
+impl CallInputs {
+    fn from_rows(calls: &[&Require], rows: &[Row]) -> Result<Self, StoreError> {
+        let mut approvals = BTreeMap::new();
+        for columns in rows.iter().map(Columns::of) {
+            if columns.get::<Option<Uuid>>("id")?.is_some() {
+                let approval = decode::approval(&columns)?;
+                approvals.insert(approval.key(), approval);
+            }
+        }
+        let mut inputs = vec![RequireInputs::default(); calls.len()];
+        let mut blocked = Vec::new();
+        for row in rows {
+            let index = call_index(row, calls.len())?;
+            let columns = Columns::of(row);
+            let part = columns.get("part")?;
+            let Some(id) = columns.get("approval_id")? else {
+                add_time(&mut inputs[index], part, &columns)?;
+                continue;
+            };
+            match approvals.get(&(calls[index].namespace.clone(), id)) {
+                Some(approval) => add_approval(&mut inputs[index], part, approval.clone())?,
+                None => blocked.push((index, id)),
+            }
+        }
+        Ok(Self { inputs, blocked })
+    }
+}
+
 pub(super) async fn look_up_and_lock(
     tx: &Lease,
     calls: &[&Require],
 ) -> Result<CallInputs, StoreError> {
-    let mut inputs = vec![RequireInputs::default(); calls.len()];
-    let mut blocked = Vec::new();
     let limit = ReadLimit::for_commands(calls.len());
-    for row in &rows_for(tx, &LOCKING_LOOKUP, calls, limit).await? {
-        let index = call_index(row, calls.len())?;
-        match Columns::of(row).get("blocked_id")? {
-            Some(id) => blocked.push((index, id)),
-            None => fill(&mut inputs[index], row)?,
-        }
-    }
-    Ok(CallInputs { inputs, blocked })
+    CallInputs::from_rows(calls, &rows_for(tx, &LOCKING_LOOKUP, calls, limit).await?)
 }
 
 /// The denials and blocks of the path variants of the calls that have a budget, each with the index
@@ -208,32 +237,43 @@ pub(super) async fn path_variants(
     tx: &Lease,
     calls: &[&Require],
 ) -> Result<Vec<(usize, RequireInputs)>, StoreError> {
-    let mut found = Vec::new();
+    let mut indexes = Vec::new();
     let mut variants = Vec::new();
     for (index, &call) in calls.iter().enumerate().filter(|(_, c)| !c.terms.charges.is_empty()) {
         for &denial_hash in call.other_denial_hashes() {
             let mut variant = call.clone();
             variant.operation.denial_hash = denial_hash;
             variants.push(variant);
-            found.push((index, RequireInputs::default()));
+            indexes.push(index);
         }
     }
     let limit = ReadLimit::for_commands(calls.len());
-    for row in &rows_for(tx, &LOOKUP, &Vec::from_iter(&variants), limit).await? {
-        fill(&mut found[call_index(row, variants.len())?].1, row)?;
-    }
-    Ok(found)
+    let variants = Vec::from_iter(&variants);
+    let rows = rows_for(tx, &LOOKUP, &variants, limit).await?;
+    Ok(indexes.into_iter().zip(CallInputs::from_rows(&variants, &rows)?.inputs).collect())
 }
 
-fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), StoreError> {
-    let columns = Columns::of(row);
-    let part: &str = columns.get("part")?;
-    let found = || approval(&columns).map(Some);
+fn add_approval(
+    inputs: &mut RequireInputs,
+    part: &str,
+    approval: Approval,
+) -> Result<(), StoreError> {
     match part {
-        "open" => inputs.open = found()?,
-        "denial" => inputs.denial = found()?,
-        "key" => inputs.consumed_with_key = found()?,
-        "named" => inputs.named = found()?,
+        "open" => inputs.open = Some(approval),
+        "denial" => inputs.denial = Some(approval),
+        "key" => inputs.consumed_with_key = Some(approval),
+        "named" => inputs.named = Some(approval),
+        other => return Err(StoreError::corrupt(format!("part {other}"))),
+    }
+    Ok(())
+}
+
+fn add_time(
+    inputs: &mut RequireInputs,
+    part: &str,
+    columns: &Columns<'_>,
+) -> Result<(), StoreError> {
+    match part {
         "use" => {
             let time = columns.get("time")?;
             let is_same_operation = columns.get("is_same_operation")?;

@@ -1,5 +1,5 @@
-//! Limits the size of a read that several commands share. Each of them gets its own copy of an
-//! approval, and one with many verdicts has megabytes.
+//! Limits the size of a read that several commands share. One of them can need several large
+//! approvals, or a part of thousands.
 
 use std::pin::pin;
 
@@ -25,8 +25,8 @@ impl ReadLimit {
 }
 
 impl Lease {
-    /// Like [`Self::rows`], but fails with [`StoreError::TooLarge`] as soon as the rows exceed the
-    /// limit. It never returns only some of them.
+    /// Like [`Self::rows`], but fails with [`StoreError::TooLarge`] if the rows exceed the limit.
+    /// It reads them to the end without keeping them, so that the connection stays usable.
     pub(crate) fn rows_within<'a>(
         &'a self,
         ReadLimit(max_bytes): ReadLimit,
@@ -40,14 +40,16 @@ impl Lease {
             let mut bytes = 0;
             while let Some(row) = stream.try_next().await? {
                 bytes += row.raw_size_bytes();
-                if bytes > max_bytes {
-                    return Err(StoreError::TooLarge);
+                if bytes <= max_bytes {
+                    rows.push(row);
                 }
-                rows.push(row);
             }
-            Ok(rows)
+            Ok::<_, StoreError>((rows, bytes))
         };
         // Boxed for the same reason as `Store::checkout`.
-        Box::pin(async { self.with_timeout(query).await })
+        Box::pin(async move {
+            let (rows, bytes) = self.with_timeout(query).await?;
+            if bytes <= max_bytes { Ok(rows) } else { Err(StoreError::TooLarge) }
+        })
     }
 }
