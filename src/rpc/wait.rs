@@ -20,10 +20,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 /// How long a call waits for the first reader of its log. Normally this takes one commit.
 const TAIL_READY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A waiting call keeps a copy of its approval, but only the context counts towards the memory
-/// budget. So a call does not wait if the reasons and verdicts are larger than this.
-const MAX_UNCOUNTED_BYTES: usize = 128 * 1024;
-
 /// A call that waits.
 pub struct WaitingCall<'a> {
     pub namespace: &'a Namespace,
@@ -36,7 +32,7 @@ pub struct WaitingCall<'a> {
 
 impl WaitingCall<'_> {
     /// Asks the gate, and asks again after each change while the approval is pending. Returns after
-    /// a decision, at `until`, when `released` is ready, or if the approval is too large to keep.
+    /// a decision, at `until`, or when `released` is ready.
     ///
     /// `ask` returns `None` if the policy requires no approval. That does not answer a call whose
     /// request approvers have already seen, but any other call starts over.
@@ -55,9 +51,6 @@ impl WaitingCall<'_> {
             return Ok(Attempt::Again(RetryCause::NoLongerGated));
         };
         while let GateOutcome::Pending { approval: joined, .. } = &outcome {
-            if joined.text_bytes() > self.operation.context.as_str().len() + MAX_UNCOUNTED_BYTES {
-                break;
-            }
             tokio::select! {
                 biased;
                 () = &mut released => break,

@@ -14,7 +14,7 @@ pub(super) const MAX_PENDING: usize = 1_000;
 /// A request up to this size is always listed.
 const MAX_SMALL_BYTES: usize = 4 * 1024;
 
-/// The maximum total size of the larger ones, unless there is only one.
+/// The maximum total size of the larger ones.
 const MAX_LARGE_TOTAL_BYTES: usize = 2 * 1024 * 1024;
 
 pub(super) struct PendingRequests {
@@ -48,7 +48,7 @@ impl PendingRequests {
         for (_, one) in large.clone() {
             *totals.entry(&one.request.operation.requested_by).or_default() += one.text_bytes();
         }
-        if totals.values().sum::<usize>() <= MAX_LARGE_TOTAL_BYTES || large.clone().count() == 1 {
+        if totals.values().sum::<usize>() <= MAX_LARGE_TOTAL_BYTES {
             return None;
         }
         let least_urgent = large.max_by_key(|(_, one)| {
@@ -72,24 +72,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn verdicts_count_towards_the_limit_but_one_request_is_always_listed() {
+    fn verdicts_count_towards_the_limit() {
         let mut approval = Approval::example();
         let verdict = Verdict {
             approver: Principal::parse("corp:alice").unwrap(),
             alias: None,
             decision: Decision::Approve,
-            reason: Text::parse("x".repeat(1024).as_str()).unwrap(),
+            reason: Text::parse("👍".repeat(Text::MAX_CHARS).as_str()).unwrap(),
             time: approval.request.create_time,
             role_workspace: None,
             groups: Vec::new(),
             passkeys: Vec::new(),
             signature: None,
         };
-        approval.status.verdicts = vec![verdict; MAX_LARGE_TOTAL_BYTES / 1024 + 1];
+        approval.status.verdicts = vec![verdict; 18];
         let view = ApprovalView { approval, annotations: Default::default() };
         let policy = approval_policy::file::parse("[actions.delete_workspace]\n").unwrap();
         let mut pending = PendingRequests::new(String::new());
-        pending.add(std::iter::repeat_n(view, 3), &policy);
-        assert_eq!((pending.approvals.len(), pending.omitted), (1, 2));
+        pending.add(std::iter::repeat_n(view, 20), &policy);
+        assert_eq!((pending.approvals.len(), pending.omitted), (14, 6));
     }
 }

@@ -1,9 +1,8 @@
 //! Expires and escalates approvals when they are due.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
-use approval_api::names::Namespace;
-use approval_core::{approval::ApprovalKey, error::Error};
+use approval_core::error::Error;
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_store::{Store, approvals::due::LIMIT_PER_NAMESPACE};
 use futures_util::future::join_all;
@@ -15,7 +14,7 @@ use crate::executor::Executor;
 /// The time between two rounds. Approvals expire at most this much late.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a round waits for each chunk of its approvals to be updated.
+/// How long a round waits for its approvals to be updated.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of approvals of one round.
@@ -41,38 +40,22 @@ pub(super) async fn run(store: &Store, executor: &Executor) {
 
 /// Returns the number of due approvals.
 async fn apply_due(store: &Store, executor: &Executor) -> Result<i64, StillDue> {
-    let read = async {
-        let due = store.due(MAX_APPROVALS_PER_ROUND).await?;
-        if due.is_empty() { Ok(Vec::new()) } else { store.split_by_size(&due).await }
-    };
-    let chunks = read.await.map_err(|failure| {
+    let due = store.due(MAX_APPROVALS_PER_ROUND).await.map_err(|failure| {
         failure.log("cannot read due approvals");
         StillDue
     })?;
-    let count = chunks.iter().flatten().count();
-    let mut failed = BTreeSet::new();
-    for mut chunk in chunks {
-        // Otherwise a locked log would delay the other namespaces once for each chunk.
-        chunk.retain(|(namespace, _)| !failed.contains(namespace));
-        failed.extend(apply_chunk(executor, &chunk).await);
-    }
-    if failed.is_empty() { Ok(count as i64) } else { Err(StillDue) }
-}
-
-/// Returns the namespaces in which an update failed.
-async fn apply_chunk(executor: &Executor, due: &[ApprovalKey]) -> BTreeSet<Namespace> {
     // An approval that hangs, for example behind a lock, must not delay the others.
     let work = due.iter().map(|(namespace, id)| async {
         let applying = executor.apply_deadlines(namespace, *id);
         timeout(APPLY_TIMEOUT, applying).await.unwrap_or(Err(Error::StoreUnavailable))
     });
-    let mut failed = BTreeSet::new();
-    for (result, (namespace, id)) in join_all(work).await.into_iter().zip(due) {
+    let mut done = Ok(due.len() as i64);
+    for (result, (namespace, id)) in join_all(work).await.into_iter().zip(&due) {
         if let Err(error) = result {
             // The next round finds it again.
             tracing::info!(%error, %namespace, %id, "cannot update a due approval");
-            failed.insert(namespace.clone());
+            done = Err(StillDue);
         }
     }
-    failed
+    done
 }

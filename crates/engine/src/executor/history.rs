@@ -6,7 +6,7 @@ use approval_core::{
     error::Error,
 };
 use approval_store::log::MAX_LOGS_PER_TRANSACTION;
-use futures_util::future::try_join_all;
+use futures_util::{TryFutureExt, future::try_join_all};
 
 use super::Executor;
 use crate::auth::commit_permissions::CommitPermissions;
@@ -27,17 +27,12 @@ impl Executor {
                 if open.is_empty() {
                     break;
                 }
-                for chunk in self.shared.store.split_by_size(&open).await? {
-                    let commands = chunk.iter().map(|(namespace, id)| {
-                        self.own_command(
-                            namespace,
-                            *id,
-                            cancel.clone(),
-                            CommitPermissions::unchecked(),
-                        )
-                    });
-                    cancelled += try_join_all(commands).await?.len();
-                }
+                let commands = open.iter().map(|(namespace, id)| {
+                    let permissions = CommitPermissions::unchecked();
+                    // Together, the cancelled approvals could take hundreds of megabytes.
+                    self.own_command(namespace, *id, cancel.clone(), permissions).map_ok(drop)
+                });
+                cancelled += try_join_all(commands).await?.len();
             }
         }
         Ok(cancelled)

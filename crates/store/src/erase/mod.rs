@@ -8,9 +8,9 @@ use uuid::Uuid;
 
 use crate::{
     Store, StoreError,
-    approvals::{columns, sizes},
+    approvals::columns,
     client::{rows::Columns, transaction::Transaction},
-    evidence::leaves::{self, APPROVALS, EVENTS_BY_REVISION, USE_EVENT},
+    evidence::leaves::{self, APPROVALS, EVENTS, USE_EVENT},
     log::wakeup,
 };
 
@@ -48,10 +48,6 @@ FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2 FOR 
 const RECENTLY_LIFTED: &str = "\
 SELECT /* recently_lifted() */ l.approval_id FROM approval_authority.lifted_denials AS l
 WHERE l.namespace = $1 AND l.approval_id = $2 AND l.end_time > approval_authority.clock()";
-
-const EVENT_SIZES: &str = "\
-SELECT /* event_sizes() */ e.revision, pg_column_size(e.verdicts)::bigint AS bytes
-FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id = ANY ($2)";
 
 /// The names, reasons and signatures of some verdicts are erased. Decisions and times stay.
 macro_rules! erased_verdicts {
@@ -186,27 +182,15 @@ async fn erase_approvals(
         return Err(StoreError::Internal("cannot erase an open approval".to_owned()));
     }
     let ids: Vec<Uuid> = approvals.iter().map(Approval::id).collect();
-    let event_sizes = tx.rows(EVENT_SIZES, &[&namespace, &ids]).await?;
-    for chunk in sizes::split(&event_sizes, |row| Columns::of(row).get("revision"))? {
-        erase_events(tx, namespace, &approvals, &chunk).await?;
-    }
-    tx.with_timeout(tx.execute(ERASE_APPROVAL, &[&namespace, &ids])).await?;
-    Ok(())
-}
-
-/// Erases the events with the revisions in `chunk`, which belong to `approvals`.
-async fn erase_events(
-    tx: &Transaction,
-    namespace: &str,
-    approvals: &[Approval],
-    chunk: &[i64],
-) -> Result<(), StoreError> {
+    let Some(last) = ids.last() else { return Ok(()) };
     let mut revisions: Vec<i64> = Vec::new();
     let mut hashes: Vec<Option<Vec<u8>>> = Vec::new();
-    for row in &tx.rows(EVENTS_BY_REVISION, &[&namespace, &chunk]).await? {
+    for row in &tx.rows(EVENTS, &[&namespace, &first, last]).await? {
         let id: Uuid = Columns::of(row).get("approval_id")?;
-        let approval = approvals.iter().find(|approval| approval.id() == id);
-        let mut event = leaves::event(row, approval)?;
+        let Some(approval) = approvals.iter().find(|approval| approval.id() == id) else {
+            continue;
+        };
+        let mut event = leaves::event(row, Some(approval))?;
         revisions.push(event.revision.cast_signed());
         hashes.push(match event.leaf_hash {
             Some(leaf_hash) => {
@@ -217,6 +201,7 @@ async fn erase_events(
     }
     let events: [&(dyn ToSql + Sync); 3] = [&namespace, &revisions, &hashes];
     tx.with_timeout(tx.execute(ERASE_EVENTS, &events)).await?;
+    tx.with_timeout(tx.execute(ERASE_APPROVAL, &[&namespace, &ids])).await?;
     Ok(())
 }
 

@@ -23,38 +23,19 @@ use crate::{
     client::rows::Columns,
 };
 
-/// The columns of `events AS e` that `event` reads.
-macro_rules! event_columns {
-    () => {
-        "e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash,
+/// The events of the approvals in a range of ids.
+pub(crate) const EVENTS: &str = "\
+SELECT /* events_to_check() */ e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash,
     coalesce(
         e.parent_id, e.moved_from, e.move_paths::text, e.tags::text, e.stop_id::text, e.requester,
         e.budget_use::text, e.stop_aliases::text, nullif(e.is_merged_stop, false)::text
     ) AS foreign_value,
     e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time, e.decide_time,
     e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.passkeys,
-    e.event_time, e.stale_time, e.cancellation, e.batch_id"
-    };
-}
-
-/// The events of the approvals in a range of ids.
-pub(super) const EVENTS: &str = concat!(
-    "\
-SELECT /* events_to_check() */ ",
-    event_columns!(),
-    "
+    e.event_time, e.stale_time, e.cancellation, e.batch_id
 FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.approval_id >= $2 AND e.approval_id <= $3
-ORDER BY e.namespace, e.approval_id, e.version"
-);
-
-pub(crate) const EVENTS_BY_REVISION: &str = concat!(
-    "\
-SELECT /* events_to_erase() */ ",
-    event_columns!(),
-    "
-FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = ANY ($2)"
-);
+ORDER BY e.namespace, e.approval_id, e.version";
 
 /// The columns of `events AS e` that `plain_event` reads.
 macro_rules! plain_columns {
@@ -194,8 +175,7 @@ pub(crate) fn approval(row: &Row) -> Result<Approval, StoreError> {
     decode::approval(&Columns::of(row))
 }
 
-/// Reads a row of `EVENTS` or `EVENTS_BY_REVISION`. Its approval has the request and the
-/// idempotency key.
+/// Reads a row of `EVENTS`. Its approval has the request and the idempotency key.
 pub(crate) fn event<'a>(
     row: &'a Row,
     approval: Option<&'a Approval>,

@@ -27,7 +27,7 @@ use uuid::Uuid;
 use self::reads::TreeReads;
 use crate::{
     Store, StoreError,
-    approvals::{locks, sizes},
+    approvals::locks,
     batch::{self, LockMode, series::KnownSeries},
     client::{read_limit::ReadLimit, rows::column},
     log::append::{APPEND, LockedLog},
@@ -178,8 +178,7 @@ impl TreeTransaction<'_> {
     ) -> Result<(), StoreError> {
         ids.sort_unstable();
         let keys = column(&ids, |id| (self.log.namespace.clone(), *id));
-        let chunks = sizes::split_approvals(&self.log.tx, &keys).await?;
-        for keys in chunks.iter().flat_map(|chunk| chunk.chunks(CHUNK_SIZE)) {
+        for keys in keys.chunks(CHUNK_SIZE) {
             self.flush().await?;
             let snapshot = self.snapshot(keys).await?;
             let (_, changes) = decide(snapshot, keys.iter().cloned().map(&step).collect());

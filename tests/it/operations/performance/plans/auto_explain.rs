@@ -23,8 +23,6 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "ends",
     "erase_approval",
     "history_sizes",
-    "event_sizes",
-    "events_to_erase",
     "erase_events",
     "erase_run",
     "erase_rows",

@@ -326,8 +326,7 @@ fn rows_of_approvals(node: &Value, read: &mut Vec<f64>) {
 /// Exercises the whole service on a database, and checks the plan of each statement.
 async fn examine(database: &Database, age: SignedDuration, of_subtree: WatchStart, max_rows: f64) {
     let plan_log = explain(database).await;
-    let due = database.store().due(5).await.expect("a backlog");
-    assert_eq!(database.store().split_by_size(&due).await.expect("their sizes")[0].len(), 5);
+    assert_eq!(database.store().due(5).await.expect("a backlog").len(), 5);
     let server = ServerBuilder::new(&database.url).start().await;
     use_all(database, &server, of_subtree).await;
     server.drain().await;
