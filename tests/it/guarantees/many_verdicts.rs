@@ -3,93 +3,74 @@
 
 use std::time::Duration;
 
-use approval_api::names::{Namespace, Principal, Text, WorkspaceId};
+use approval_api::names::{Alias, Namespace, Principal, Text, WorkspaceId};
 use approval_client::proto::{
-    Decision, Eligibility, Outcome, RequireApprovalRequest, WatchStart,
+    ApprovalState, Decision, Eligibility, Outcome, RequireApprovalRequest, WatchStart,
     watch_approvals_response::Message,
 };
-use approval_core::approval::{
-    self,
-    gate::{Consumes, GateOutcome, Require},
-    people::Actor,
-    transition::Command,
+use approval_core::approval::{self, people::Actor, quorum::MAX_QUORUM, transition::Command};
+use approval_engine::{
+    auth::{commit_permissions::CommitPermissions, tokens},
+    executor::Executor,
 };
-use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 use approval_service::proto::convert;
 use approval_store::{
-    StoreError,
     approvals::listing::{Filter, Selection},
-    batch::{LockMode, Subjects},
     log::{Log, events::LoggedEvent},
-};
-use futures_util::{
-    FutureExt,
-    future::{BoxFuture, join_all},
 };
 use jiff::Timestamp;
 use prost::Message as _;
-use serde_json::json;
-use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use crate::{
     database::Database,
-    harness::{TestServer, id, refusal, request, request_with},
+    harness::{TestServer, id, refusal, request},
     poll,
-    server::{ServerBuilder, bare_server, policy_text},
-    service::{call, principal},
+    server::{ServerBuilder, bare_server, policy_text, tokens_text},
+    service::principal,
     watch::{from, next},
 };
 
-const ACTION: &str = "
+/// The largest quorum, with as many required groups.
+const LAUNCH: &str = "
 [actions.launch]
-approvals_required = 2
-approvers_from = ['tokens:owners']
-
-[[bindings]]
-role = 'approver'
-groups = ['tokens:owners']
-workspaces = ['*']
-actions = ['*']
+approvals_required = 10
+approvers_from = [
+    'tokens:g0', 'tokens:g1', 'tokens:g2', 'tokens:g3', 'tokens:g4',
+    'tokens:g5', 'tokens:g6', 'tokens:g7', 'tokens:g8', 'tokens:g9',
+]
 ";
 
 async fn server(database: &Database) -> TestServer {
-    ServerBuilder::new(&database.url).policy(&(policy_text() + ACTION)).start().await
+    ServerBuilder::new(&database.url).policy(&(policy_text() + LAUNCH)).start().await
 }
 
-/// Requests a launch, which members without the required group approve. Each reason is the
-/// longest possible, and repeats `symbol`.
-async fn approved_by_members(
+/// Requests a launch, which nine people approve with two principals each. A member of any
+/// group would complete it.
+async fn approved_twice_by_nine(
     database: &Database,
     server: &TestServer,
     workspace: &str,
-    member_count: usize,
-    symbol: &str,
 ) -> String {
     let held = id(&server.caller("backend").await.require(workspace, "launch").await);
     let executor = Executor::new(database.store());
-    for number in 0..member_count {
-        let reason = symbol.repeat(Text::MAX_CHARS);
-        approve(&executor, &held, &format!("member{number}"), &reason, Vec::new()).await;
+    for member in 0..9 {
+        approve(&executor, &held, &format!("tokens:member{member}"), member).await;
+        approve(&executor, &held, &format!("corp:member{member}"), member + 1).await;
     }
     held
 }
 
-async fn approve(
-    executor: &Executor,
-    id: &str,
-    approver: &str,
-    reason: &str,
-    groups: Vec<Principal>,
-) {
+/// Approves with the longest reason.
+async fn approve(executor: &Executor, id: &str, approver: &str, group: usize) {
     let verdict = Command::Decide {
-        approver: Actor::example(approver),
+        approver: Actor::without_alias(&Principal::parse(approver).unwrap()),
         decision: approval::Decision::Approve,
-        reason: Text::parse(reason).unwrap(),
+        reason: longest_reason(),
         request_hash: None,
         last_run: None,
         allow_retry: false,
-        groups,
+        groups: vec![principal(&format!("g{group}"))],
         signature: None,
         passkeys: Vec::new(),
     };
@@ -99,63 +80,89 @@ async fn approve(
     decided.await.unwrap().or_fail().unwrap();
 }
 
-fn verdict_of(approver: &str) -> approval::Verdict {
-    approval::Verdict {
-        approver: principal(approver),
-        alias: None,
-        decision: approval::Decision::Approve,
-        reason: Text::empty(),
-        time: Timestamp::UNIX_EPOCH,
-        path: Vec::new(),
-        groups: Vec::new(),
-        passkeys: Vec::new(),
-        signature: None,
-    }
+fn longest_reason() -> Text {
+    Text::parse("👍".repeat(Text::MAX_CHARS).as_str()).unwrap()
 }
 
-/// An upper bound: twice the largest quorum, where each verdict has the longest reason, 100 groups
-/// of 64 bytes, and the longest path.
+/// An upper bound: two principals for each person of the largest quorum, where each verdict has the
+/// longest reason and names, and all groups, of 64 bytes.
 #[test]
-fn largest_approval_fits_into_a_response() {
+fn largest_approval_is_small() {
     let names = |count, width| (0..count).map(move |number| format!("{number:0width$}"));
-    let groups = Vec::from_iter(names(100, 57).map(|name| principal(&name)));
-    let path = Vec::from_iter(names(100, 512).map(|id| WorkspaceId::parse(id).unwrap()));
-    let reason = Text::parse("👍".repeat(Text::MAX_CHARS).as_str()).unwrap();
+    let groups = Vec::from_iter(names(MAX_QUORUM, 57).map(|name| principal(&name)));
     let mut largest = approval::Approval::example();
-    largest.status.verdicts.extend(names(200, 505).map(|name| approval::Verdict {
-        reason: reason.clone(),
-        path: path.clone(),
+    largest.status.verdicts.extend(names(2 * MAX_QUORUM, 505).map(|name| approval::Verdict {
+        approver: principal(&name),
+        alias: Some(Alias::parse("a".repeat(256)).unwrap()),
+        decision: approval::Decision::Approve,
+        reason: longest_reason(),
+        time: Timestamp::UNIX_EPOCH,
+        role_workspace: Some(WorkspaceId::parse("w".repeat(512)).unwrap()),
         groups: groups.clone(),
-        ..verdict_of(&name)
+        passkeys: Vec::new(),
+        signature: None,
     }));
     let policy = approval_policy::file::parse(&policy_text()).unwrap();
     let message = convert::approval(&largest, &Default::default(), &policy).unwrap();
     let stored = serde_json::to_vec(&largest.status.verdicts).unwrap().len();
-    let tenths_of_megabytes = [message.encoded_len(), stored].map(|bytes| bytes.div_ceil(100_000));
-    assert_eq!(tenths_of_megabytes, [31, 134], "docs/reference/limits.md has these figures");
+    let kilobytes = [message.encoded_len(), stored].map(|bytes| bytes.div_ceil(10_000) * 10);
+    assert_eq!(kilobytes, [190, 210], "docs/reference/limits.md has these figures");
 }
 
-#[test]
-fn size_includes_the_overhead_of_short_names() {
-    let path = vec![WorkspaceId::parse("w").unwrap(); 100];
-    let pointer_bytes = size_of_val(&path[..]);
-    let mut deep = approval::Approval::example();
-    deep.status.verdicts.push(approval::Verdict { path, ..verdict_of("alice") });
-    assert!(deep.text_bytes() > pointer_bytes);
+/// Dana has two principals, in different groups. Erin is in finance, and Alice in neither.
+#[tokio::test]
+async fn approval_is_refused_until_it_can_help_and_the_view_predicts_that() {
+    let database = Database::new().await;
+    let mut tokens = tokens_text();
+    for (subject, group) in [("dana", "finance"), ("dana-2", "security"), ("erin", "finance")] {
+        let token = format!("{subject}-token-for-tests");
+        tokens += &format!("\n{}", tokens::entry(subject, &token, &["approvers", group]).unwrap());
+    }
+    let rules = "
+        [actions.refund]
+        approvals_required = 2
+        approvers_from = ['tokens:finance', 'tokens:security']
+        [[people]]
+        name = 'Dana'
+        principals = ['tokens:dana', 'tokens:dana-2']\n";
+    let builder = ServerBuilder::new(&database.url).tokens(&tokens);
+    let server = builder.policy(&(policy_text() + rules)).start().await;
+    let held = id(&server.caller("backend").await.require("w1", "refund").await);
+    for (subject, expected, verdicts) in [
+        ("alice", Eligibility::GroupRequired, 0),
+        ("dana", Eligibility::Allowed, 1),
+        ("erin", Eligibility::GroupRequired, 1),
+        ("dana-2", Eligibility::Allowed, 2),
+        ("erin", Eligibility::Allowed, 3),
+    ] {
+        let approver = server.caller(subject).await;
+        let view = approver.get(&held).await.unwrap().reader_view.unwrap();
+        assert_eq!((view.approve(), view.deny()), (expected, Eligibility::Allowed), "{subject}");
+        let decided = approver.decide(&held, Decision::Approve).await;
+        if expected == Eligibility::GroupRequired {
+            let refused = refusal(&decided.unwrap_err());
+            assert_eq!(refused, (Code::FailedPrecondition, "GROUP_REQUIRED".to_owned()));
+        }
+        assert_eq!(approver.get(&held).await.unwrap().verdicts.len(), verdicts, "{subject}");
+    }
+    let approval = server.caller("viewer").await.get(&held).await.unwrap();
+    assert_eq!(approval.state(), ApprovalState::Approved);
 }
 
+/// A principal that shows a further group replaces its verdict, but adds an event.
 #[tokio::test]
 #[ignore = "slow"]
-async fn approval_that_does_not_help_is_refused_after_a_hundred_verdicts() {
+async fn receipt_with_a_long_history_is_not_downloaded() {
     let database = Database::new().await;
     let server = server(&database).await;
-    let held = approved_by_members(&database, &server, "w1", 100, "x").await;
-    let alice = server.caller("alice").await;
-    let view = alice.get(&held).await.unwrap().reader_view.unwrap();
-    assert_eq!((view.approve(), view.deny()), (Eligibility::GroupRequired, Eligibility::Allowed));
-    let refused = alice.decide(&held, Decision::Approve).await.unwrap_err();
-    assert_eq!(refusal(&refused), (Code::FailedPrecondition, "GROUP_REQUIRED".to_owned()));
-    assert_eq!(alice.deny(&held).await.verdicts.len(), 101);
+    let held = approved_twice_by_nine(&database, &server, "w1").await;
+    let executor = Executor::new(database.store());
+    for member in 0..9 {
+        for group in 0..10 {
+            approve(&executor, &held, &format!("tokens:member{member}"), group).await;
+        }
+    }
+    assert_eq!(server.caller("alice").await.deny(&held).await.verdicts.len(), 19);
 
     let (bare, sign_in) = bare_server(&database.url).await;
     let viewer = sign_in.holder_of("viewer-token-for-tests", Timestamp::now()).await.unwrap();
@@ -171,7 +178,7 @@ async fn reads_of_large_approvals_are_short_but_skip_nothing() {
     let server = server(&database).await;
     let mut ids = Vec::new();
     for workspace in ["w1", "w2", "w3", "w4", "w5", "w6", "w7", "w8"] {
-        ids.push(approved_by_members(&database, &server, workspace, 20, "👍").await);
+        ids.push(approved_twice_by_nine(&database, &server, workspace).await);
     }
     let store = database.store();
     let namespace = Namespace::default_namespace();
@@ -189,16 +196,16 @@ async fn reads_of_large_approvals_are_short_but_skip_nothing() {
         position = events.last().unwrap().position();
     }
 
-    // The last event has 160 KB, and each reader of it stands for another log.
+    // The last event has 147 KB, and each reader of it stands for another log.
     let readers = vec![(&namespace, Some(position_before_last)); 64];
     let tails = store.read_tails(&readers, 64).await.unwrap();
     let returned: usize = tails.into_iter().map(|tail| tail.events.unwrap().len()).sum();
-    assert_eq!(returned, 7);
+    assert_eq!(returned, 8);
 
     let uuids = Vec::from_iter(ids.iter().map(|id| id.parse().unwrap()));
     assert_eq!(store.approvals_as_of(&namespace, &uuids, head).await.unwrap().len(), 1);
     let page = store.approvals(&namespace, &Filter::open_in(Selection::All), None, 50).await;
-    assert_eq!(page.unwrap().approvals.len(), 6, "each has 160 KB");
+    assert_eq!(page.unwrap().approvals.len(), 7, "each has 147 KB");
 
     let mut stream = server.caller("viewer").await.watch(from(WatchStart::Pending)).await.unwrap();
     for id in ids {
@@ -208,100 +215,22 @@ async fn reads_of_large_approvals_are_short_but_skip_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
-async fn calls_that_are_too_large_together_run_separately_and_one_is_allowed() {
+async fn call_waits_for_a_request_with_the_most_verdicts() {
     let database = Database::new().await;
     let server = server(&database).await;
-    let held = approved_by_members(&database, &server, "w1", 20, "👍").await;
-    let store = database.store();
-    let namespace = Namespace::default_namespace();
-    let large = store.approval(&namespace, held.parse().unwrap()).await.unwrap().unwrap();
-    let operation = large.request.operation.clone();
-    let policy = approval_policy::file::parse(&(policy_text() + ACTION)).unwrap();
-    let retry = Require { terms: policy.terms_of(&operation), operation, ..call() };
-
-    // 64 copies of 160 KB.
-    let calls = vec![&retry; 64];
-    assert!(matches!(store.look_up(&calls).await, Err(StoreError::TooLarge)));
-    let empty = || Subjects { namespaces: [namespace.clone()].into(), ..Subjects::default() };
-    for subjects in
-        [Subjects { calls, ..empty() }, Subjects { named: vec![large.key(); 64], ..empty() }]
-    {
-        let read = store.lock_and_read(&subjects, LockMode::Wait).await;
-        assert!(matches!(read, Err(StoreError::TooLarge)));
-    }
-
-    // On one thread, all calls are queued before the executor takes the first.
-    let executor = Executor::new(store);
-    let never_cancelled = CancellationToken::new();
-    let count_allowed = async || {
-        let ask = |_| {
-            executor.submit_call(retry.clone(), CommitPermissions::unchecked(), &never_cancelled)
-        };
-        let outcomes = join_all((0..64).map(ask)).await.into_iter();
-        let outcomes = outcomes.map(|attempt| attempt.unwrap().or_fail().unwrap());
-        outcomes.filter(|outcome| matches!(outcome, GateOutcome::Approved { .. })).count()
-    };
-    assert_eq!(count_allowed().await, 0);
-    approve(&executor, &held, "owner", "", vec![principal("owners")]).await;
-    assert_eq!(count_allowed().await, 1);
-
-    // Each operation is new to the executor, so all go into one batch. Each reads the large
-    // approval that it names, and is refused because that is for another operation.
-    let ask_with_id = |number| {
-        let mut other = Require { consumes: Consumes::Only(large.id()), ..retry.clone() };
-        other.operation.requested_by = principal(&format!("backend{number}"));
-        executor.submit_call(other, CommitPermissions::unchecked(), &never_cancelled)
-    };
-    let alone = ask_with_id(0).await.expect_err("refused");
-    for together in join_all((1..=64).map(ask_with_id)).await {
-        assert_eq!(together.err().as_ref(), Some(&alone));
-    }
-}
-
-#[tokio::test]
-#[ignore = "slow"]
-async fn call_does_not_wait_for_a_large_request() {
-    let database = Database::new().await;
-    let server = server(&database).await;
-    approved_by_members(&database, &server, "w1", 20, "👍").await;
-    let wait = Duration::from_secs(60);
+    let held = approved_twice_by_nine(&database, &server, "w1").await;
     let backend = server.caller("backend").await;
-    let waiting = RequireApprovalRequest { wait: wait.try_into().ok(), ..request("w1", "launch") };
-    let answer = tokio::time::timeout(wait / 2, backend.ask(waiting)).await.expect("no wait");
-    assert_eq!(answer.unwrap().outcome(), Outcome::Pending);
-}
-
-/// Contexts count like verdicts, and are quicker to create. 69 of these fit into a chunk.
-#[tokio::test]
-#[ignore = "slow"]
-async fn move_expiry_and_restore_close_large_approvals_in_chunks() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let admin = server.caller("admin").await;
-    let closes_in_chunks = async |cause: &str, close: BoxFuture<'_, ()>| {
-        for number in 0..80 {
-            let context = json!({ "number": number, "data": "x".repeat(60_000) });
-            backend.ask(request_with("w1", "delete_workspace", context)).await.unwrap();
-        }
-        close.await;
-        let open = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'PENDING'";
-        while database.count(open).await > 0 {
+    let waiting = RequireApprovalRequest {
+        wait: Duration::from_secs(60).try_into().ok(),
+        reason: "still waiting".to_owned(),
+        ..request("w1", "launch")
+    };
+    let approve_last = async {
+        while backend.get(&held).await.unwrap().additional_reasons.is_empty() {
             poll::pause().await;
         }
-        let largest = "SELECT count(*) FROM approval_authority.events
-            GROUP BY batch_id ORDER BY 1 DESC LIMIT 1";
-        assert!(database.count(largest).await <= 69, "{cause}");
+        approve(&Executor::new(database.store()), &held, "tokens:last", 0).await;
     };
-    for (workspace, parent) in [("old", ""), ("new", ""), ("w1", "old")] {
-        admin.put_workspace(workspace, parent).await.unwrap();
-    }
-    let moved = async { admin.put_workspace("w1", "new").await.unwrap() };
-    closes_in_chunks("a move", moved.boxed()).await;
-    closes_in_chunks("expiry", database.move_clock("2 days").boxed()).await;
-    let restored = async {
-        let executor = Executor::new(database.owners_store());
-        executor.begin_histories(&[Namespace::default_namespace()]).await.unwrap();
-    };
-    closes_in_chunks("a restore", restored.boxed()).await;
+    let (answer, ()) = tokio::join!(backend.ask(waiting), approve_last);
+    assert_eq!(answer.unwrap().outcome(), Outcome::Approved);
 }

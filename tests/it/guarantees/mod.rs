@@ -7,6 +7,7 @@ mod duplicate_requests;
 mod exactly_this_operation;
 pub mod fail_closed;
 pub mod history;
+mod large_requests;
 mod lifted_denials;
 mod managed_postgres;
 mod many_verdicts;

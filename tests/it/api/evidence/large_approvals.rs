@@ -1,47 +1,32 @@
-//! An audit and an erasure read long histories in chunks, and skip nothing between them.
+//! An audit and an erasure read large approvals in chunks, and skip nothing between them. They also
+//! accept the events of approvals of which a batch has read only a part.
 
-use std::fs;
-
-use approval_api::names::Text;
-use approval_client::proto::{DecideRequest, Decision};
-use approval_engine::auth::tokens;
+use approval_client::proto::{ApprovalState, RequireApprovalRequest};
 use approval_store::postgres::{Cluster, Keep};
+use serde_json::json;
 
-use super::{CONFIG, Site};
+use super::Site;
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
-    harness::id,
-    server::{Process, policy_text, tokens_text, write_deployment},
+    harness::{Caller, id, request_with},
+    server::ServerBuilder,
 };
 
-/// With the longest reasons, the events of one approval have 5 MB.
-const MEMBERS: usize = 34;
+const ERASE_ALL: &[&str] = &["erase", "--namespace", "default", "--all", "--yes"];
 
-async fn server_with_members(site: &Site) -> Process {
-    let dir = tempfile::tempdir().unwrap();
-    write_deployment(dir.path(), &site.database.url, CONFIG);
-    let mut tokens = tokens_text();
-    for number in 0..MEMBERS {
-        let token = format!("member{number}-token-for-tests");
-        tokens += "\n";
-        tokens += &tokens::entry(&format!("member{number}"), &token, &["approvers"]).unwrap();
+/// Together they have more than 4 MiB.
+const REQUESTS: u64 = 70;
+
+async fn make_large_requests(backend: Caller) {
+    for number in 0..REQUESTS {
+        let context = json!({ "number": number, "data": "x".repeat(64_000) });
+        backend.ask(request_with("w1", "delete_workspace", context)).await.unwrap();
     }
-    let policy = format!("{}\n[actions.launch]\napprovals_required = {MEMBERS}\n", policy_text());
-    fs::write(dir.path().join("tokens.toml"), tokens).unwrap();
-    fs::write(dir.path().join("policy.toml"), policy).unwrap();
-    fs::copy(site.file("evidence.key"), dir.path().join("evidence.key")).unwrap();
-    Process::of(dir).await
-}
-
-/// How often the statement with this label has run.
-async fn calls(database: &Database, label: &str) -> i64 {
-    let calls = "SELECT sum(calls)::bigint FROM pg_stat_statements";
-    database.count(&format!("{calls} WHERE query LIKE '%/* {label}()%'")).await
 }
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn long_histories_are_audited_and_erased_in_chunks() {
+async fn large_requests_are_audited_in_chunks() {
     let settings = ["shared_preload_libraries=pg_stat_statements"];
     let cluster =
         Cluster::start(&installation(), &cluster_dir(), &settings, Keep::Nothing).await.unwrap();
@@ -49,29 +34,52 @@ async fn long_histories_are_audited_and_erased_in_chunks() {
     let site = Site::on(Database::of(&cluster, "approvals")).await;
     let database = &site.database;
     database.connect().await.batch_execute("CREATE EXTENSION pg_stat_statements").await.unwrap();
-    let server = server_with_members(&site).await;
-    for workspace in ["w1", "w2"] {
-        let verdict = DecideRequest {
-            approval_id: id(&server.caller("backend").await.require(workspace, "launch").await),
-            decision: Decision::Approve.into(),
-            reason: "👍".repeat(Text::MAX_CHARS),
-            ..Default::default()
-        };
-        for number in 0..MEMBERS {
-            let mut member = server.caller(&format!("member{number}")).await;
-            member.approvals.decide(verdict.clone()).await.unwrap();
-        }
-    }
+    let server = site.server().await;
+    make_large_requests(server.caller("backend").await).await;
 
-    let store = database.store();
-    let before = site.audit(&store, &site.until_signed().await).await.unwrap();
-    assert_eq!(before.verified, 2 * (1 + MEMBERS as u64));
-    assert_eq!(calls(database, "approvals_to_check").await, 3, "the last chunk is empty");
+    let counts = site.audit(&database.store(), &site.until_signed().await).await.unwrap();
+    assert_eq!(counts.verified, REQUESTS);
+    let chunks = "SELECT sum(calls)::bigint FROM pg_stat_statements
+        WHERE query LIKE '%/* approvals_to_check()%'";
+    assert_eq!(database.count(chunks).await, 3, "the last chunk is empty");
+}
 
-    site.run_as_owner(&["erase", "--namespace", "default", "--all", "--yes"]).await;
-    assert_eq!(calls(database, "erase_approval").await, 2);
-    assert_eq!(calls(database, "events_to_erase").await, 4);
+#[tokio::test]
+#[ignore = "slow"]
+async fn large_requests_are_erased_in_chunks() {
+    let site = Site::new().await;
+    let server = ServerBuilder::new(&site.database.url).start().await;
+    make_large_requests(server.caller("backend").await).await;
+    site.run_as_owner(ERASE_ALL).await;
+    assert!(site.stored_among(&["x".repeat(100)]).await.is_empty());
+    let transactions = "SELECT count(DISTINCT xmin::text) FROM approval_authority.approvals";
+    assert_eq!(site.database.count(transactions).await, 2);
+}
+
+#[tokio::test]
+async fn request_that_a_denial_has_cancelled_is_audited_and_erased_like_any_other() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let backend = server.caller("backend").await;
+    let call = request_with("w1", "delete_workspace", json!({ "mood": "👍" }));
+    let ask = async |person: &str, reason: &str| {
+        let [on_behalf_of, reason] = [person, reason].map(str::to_owned);
+        let call = RequireApprovalRequest { on_behalf_of, reason, ..call.clone() };
+        id(&backend.ask(call).await.unwrap())
+    };
+    ask("kim", "first").await;
+    let duplicate = ask("kim", "second").await;
+    server.caller("alice").await.deny(&ask("sam", "first").await).await;
+    let cancelled = backend.get(&duplicate).await.unwrap();
+    assert_eq!(cancelled.state(), ApprovalState::Cancelled);
+    assert_eq!(cancelled.context, call.context);
+    assert_eq!(cancelled.additional_reasons, ["second"]);
+
+    let store = site.database.store();
+    let tree = site.until_signed().await;
+    assert_eq!(site.audit(&store, &tree).await.unwrap().verified, 5);
+    assert!(store.receipt(&tree, duplicate.parse().unwrap(), None).await.unwrap().is_some());
+    site.run_as_owner(ERASE_ALL).await;
     assert!(site.stored_among(&["👍".to_owned()]).await.is_empty());
-    let after = site.audit(&store, &site.until_signed().await).await.unwrap();
-    assert!(after.erased > before.verified, "{after:?}");
+    assert!(site.audit(&store, &site.until_signed().await).await.unwrap().erased >= 5);
 }

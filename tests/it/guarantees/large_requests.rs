@@ -1,0 +1,145 @@
+//! A requester chooses the size of its contexts and reasons, but not how much of them a batch
+//! reads.
+
+use std::sync::Arc;
+
+use approval_api::{
+    digest::Context,
+    names::{Namespace, OnBehalfOf, Text},
+};
+use approval_core::{
+    approval::{
+        Approval, Decision, Operation, PartialApproval, State,
+        gate::{Consumes, GateOutcome, Require},
+    },
+    error::Error,
+};
+use approval_store::{
+    StoreError,
+    batch::{LockMode, Subjects},
+};
+use futures_util::future::join_all;
+
+use crate::service::{Service, call};
+
+/// A call with 65 KB of context and the longest reason.
+fn large_call(number: usize, person: &str) -> Require {
+    let mut call = call();
+    let context = format!(r#"{{"data":"{}","number":{number}}}"#, "x".repeat(65_000));
+    let Operation { workspace_id, action, requested_by, .. } = call.operation;
+    let context = Context::from_canonical(&context);
+    let person = Some(OnBehalfOf::parse(person).unwrap());
+    call.terms.max_pending = 10_000;
+    Require {
+        operation: Operation::new(workspace_id, action, context, requested_by, person),
+        reason: Text::parse("👍".repeat(Text::MAX_CHARS).as_str()).unwrap(),
+        ..call
+    }
+}
+
+async fn pending(service: &Service, call: Require) -> Approval {
+    match service.require(call).await.unwrap() {
+        GateOutcome::Pending { approval, .. } => approval,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn subjects<'a>() -> Subjects<'a> {
+    Subjects { namespaces: [Namespace::default_namespace()].into(), ..Subjects::default() }
+}
+
+#[tokio::test]
+async fn denial_neither_reads_nor_changes_the_context_and_reasons_of_a_duplicate() {
+    let service = Service::new().await;
+    let denied = pending(&service, large_call(0, "sam")).await;
+    pending(&service, large_call(0, "kim")).await;
+    let again = Require { reason: Text::parse("again").unwrap(), ..large_call(0, "kim") };
+    let duplicate = pending(&service, again).await;
+    assert_eq!(duplicate.additional_reasons.len(), 1);
+
+    let denial = Subjects { named: vec![denied.key()], denied: vec![denied.key()], ..subjects() };
+    let (tx, reads) = service.store.lock_and_read(&denial, LockMode::Wait).await.unwrap();
+    tx.rollback().await.unwrap();
+    assert_eq!(reads.snapshot.whole(&denied.key()).as_ref(), Ok(&denied));
+    assert!(matches!(reads.snapshot.whole(&duplicate.key()), Err(Error::Internal(_))));
+    let part = &reads.snapshot.approvals[&duplicate.key()];
+    let expected = PartialApproval::from(duplicate.clone());
+    assert_eq!((&part.request, &part.status), (&expected.request, &expected.status));
+
+    service.decide(denied.id(), Decision::Deny).await.unwrap();
+    let stored = service.store.approval(&duplicate.request.namespace, duplicate.id()).await;
+    let stored = stored.unwrap().unwrap().approval;
+    assert_eq!(stored.state(), State::Cancelled);
+    assert_eq!(stored, Approval { status: stored.status.clone(), ..duplicate });
+}
+
+#[tokio::test]
+async fn calls_that_name_one_approval_share_a_copy_of_it() {
+    let service = Service::new().await;
+    let large = pending(&service, large_call(0, "sam")).await;
+    let naming = Require { consumes: Consumes::Only(large.id()), ..call() };
+    // As copies, they would take 9 MB.
+    let calls = vec![&naming; 128];
+    let found = service.store.look_up(&calls).await.unwrap();
+    let first = found[0].0.named.clone().unwrap().request;
+    let is_shared = |named: &Approval| Arc::ptr_eq(&named.request, &first);
+    assert!(found.iter().all(|(inputs, _)| inputs.named.as_ref().is_some_and(is_shared)));
+
+    let batch = Subjects { calls, ..subjects() };
+    let (tx, reads) = service.store.lock_and_read(&batch, LockMode::Wait).await.unwrap();
+    tx.rollback().await.unwrap();
+    let named = reads.inputs.into_iter().flatten().filter_map(|inputs| inputs.named);
+    assert_eq!(named.filter(|named| *named == large).count(), 128);
+}
+
+/// On one thread, all calls are queued before the executor takes the first.
+#[tokio::test]
+#[ignore = "slow"]
+async fn lookup_and_batch_that_are_too_large_run_in_halves() {
+    let service = Service::new().await;
+    let calls = Vec::from_iter((0..128).map(|number| large_call(number, "sam")));
+    let ask_all = || join_all(calls.iter().map(|call| pending(&service, call.clone())));
+    let requests = ask_all().await;
+    let together = service.store.look_up(&Vec::from_iter(&calls)).await;
+    assert!(matches!(together, Err(StoreError::TooLarge)));
+    assert_eq!(ask_all().await, requests);
+
+    let denials = requests.iter().map(|held| service.decide(held.id(), Decision::Deny));
+    for denied in join_all(denials).await {
+        assert_eq!(denied.unwrap().state(), State::Denied);
+    }
+    let batches =
+        "SELECT count(DISTINCT batch_id) FROM approval_authority.events WHERE type = 'DENIED'";
+    assert_eq!(service.database.count(batches).await, 2);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn related_requests_count_towards_the_limit_unless_a_command_is_alone() {
+    let service = Service::new().await;
+    let small = service.pending().await;
+    let first = pending(&service, large_call(0, "sam")).await;
+    // Each duplicate has a verdict of 8 KB, which its event must repeat.
+    let duplicates = format!(
+        "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context,
+            request_hash, requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms,
+            deny_cooldown_ms, policy_digest, recent_denials, create_time, state, version,
+            expire_time, verdicts)
+        SELECT namespace, gen_random_uuid(), workspace_id, action, '{{}}', request_hash,
+            requested_by, 'person ' || n, '', 2, approved_ttl_ms, deny_cooldown_ms, policy_digest, 0,
+            create_time, state, version, expire_time, jsonb_build_array(jsonb_build_object(
+                'approver', 'tokens:bob', 'decision', 'APPROVE', 'reason', reason,
+                'time', create_time))
+        FROM approval_authority.approvals, generate_series(1, 1100) AS n WHERE id = '{}'",
+        first.id()
+    );
+    service.database.connect().await.batch_execute(&duplicates).await.unwrap();
+    let named = vec![first.key(), (Namespace::default_namespace(), small)];
+    let two = Subjects { named, denied: vec![first.key()], ..subjects() };
+    let read = service.store.lock_and_read(&two, LockMode::Wait).await;
+    assert!(matches!(read, Err(StoreError::TooLarge)));
+
+    let one = Subjects { named: vec![first.key()], ..two };
+    let (_, reads) = service.store.lock_and_read(&one, LockMode::Wait).await.unwrap();
+    assert_eq!(reads.snapshot.approvals.len(), 1101);
+}
