@@ -246,6 +246,15 @@ impl Bench {
 
     /// The same, at a server.
     pub async fn caller_of(&self, server: &Server, subject: &str) -> Caller {
+        Caller(ApprovalServiceClient::new(self.channel_of(server, subject).await))
+    }
+
+    /// A new connection, for a client of any service.
+    pub async fn channel_of(
+        &self,
+        server: &Server,
+        subject: &str,
+    ) -> InterceptedService<Channel, Credential> {
         let address = format!("http://{}", server.address);
         let endpoint = Endpoint::from_shared(address).expect("well-formed");
         // As the documentation tells subscribers to.
@@ -254,7 +263,7 @@ impl Bench {
             .initial_connection_window_size(16 * 1024 * 1024);
         let channel = endpoint.connect().await.expect("a server");
         let token = format!("Bearer {subject}-token-for-benches").parse().expect("ASCII");
-        Caller(ApprovalServiceClient::with_interceptor(channel, Credential(token)))
+        InterceptedService::new(channel, Credential(token))
     }
 
     /// Writes a log of so many events, two for each approval, as the service does.

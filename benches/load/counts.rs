@@ -86,7 +86,7 @@ async fn denial_buffers(bench: &Bench, earlier: i32) -> f64 {
     statistic(bench, buffers).await - before
 }
 
-async fn move_clock(bench: &Bench, minutes: u32) {
+pub async fn move_clock(bench: &Bench, minutes: u32) {
     let clock = format!(
         "CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz LANGUAGE sql
         AS $$ SELECT clock_timestamp() + interval '{minutes} minutes' $$"

@@ -5,7 +5,7 @@
 //! An argument such as `cycle` or `cycle-256` then selects the work and the number of callers.
 //! `remote` selects the rows with several servers and a database that is 2 ms away, and `counts`
 //! those that count round trips, transactions and buffers. `real` selects calls with tags, team
-//! leads, budgets, series and stops.
+//! leads, budgets, series and stops, and `large` what one requester can cost with large requests.
 //!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
 
@@ -21,6 +21,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 #[path = "../bench/mod.rs"]
 mod bench;
 mod counts;
+mod large_requests;
 mod real_calls;
 mod remote;
 mod sizing;
@@ -62,6 +63,9 @@ async fn main() {
         if is_selected("counts") {
             counts::compare(&baseline).await;
         }
+        if is_selected("large") {
+            large_requests::compare(&baseline).await;
+        }
         if is_selected("real") {
             real_calls::compare(&baseline).await;
         }
@@ -72,6 +76,9 @@ async fn main() {
     }
     if is_selected("sizing") {
         sizing::measure().await;
+    }
+    if is_selected("wal") {
+        sizing::measure_quiet_wal().await;
     }
     let mut bench = Bench::start().await;
     let mut table = Table::default();
