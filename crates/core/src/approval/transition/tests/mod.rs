@@ -1,12 +1,15 @@
 use std::sync::Arc;
 
-use approval_api::names::{Alias, OnBehalfOf};
+use approval_api::{
+    digest::RequestHash,
+    names::{Alias, OnBehalfOf},
+};
 use jiff::ToSpan;
 use uuid::Uuid;
 
 use super::*;
 use crate::{
-    approval::{Request, people::Person},
+    approval::{Decision, Request, people::Person},
     test_util::example_principal,
 };
 
