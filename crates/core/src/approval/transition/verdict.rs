@@ -24,70 +24,94 @@ pub(super) fn decide(
     people: &People,
 ) -> Result<Option<Event>, Error> {
     let request = &approval.request;
-    let approver = verdict.actor();
-    let decision = verdict.decision;
-    let now = verdict.time;
-    let cooldown = if allow_retry { SignedDuration::ZERO } else { request.deny_cooldown };
-    if decision == Decision::Approve || allow_retry {
-        quorum::may_approve(request, &approver, people)?;
+    if verdict.decision == Decision::Approve || allow_retry {
+        quorum::may_approve(request, &verdict.actor(), people)?;
     }
     if request_hash.is_some_and(|shown| shown != request.operation.request_hash) {
         return Err(Error::HashMismatch);
     }
-    // The other kind of denial is not a retry: its caller would rely on the wrong cooldown.
-    let is_other_denial =
-        decision == Decision::Deny && approval.allows_retry() != cooldown.is_zero();
-    let repeated = repeated_verdicts(approval, &verdict, people);
-    let is_retry = match decision {
-        Decision::Approve => repeated.iter().any(|earlier| earlier.approver == verdict.approver),
-        Decision::Deny if has_denied_duplicate(approval, &verdict.approver) => !allow_retry,
-        Decision::Deny => !is_other_denial && !repeated.is_empty(),
-    };
-    // A reload can complete a quorum, for example by trusting an approver again. Everybody may have
-    // approved by then, so a repeated approval has to settle the request.
-    let completes_quorum = is_retry
-        && decision == Decision::Approve
-        && approval.state() == State::Pending
-        && approval.has_quorum(people);
-    if is_retry && !completes_quorum {
+    if is_repeat(approval, &verdict, allow_retry, people) {
         return Ok(None);
     }
     if approval.state() != State::Pending {
         return Err(Error::NotPending(approval.state()));
     }
-    if decision == Decision::Approve {
-        if let Some(earlier) = repeated.first().filter(|_| !completes_quorum) {
-            return Err(Error::AlreadyCounted { approver: earlier.approver.clone() });
+    match verdict.decision {
+        Decision::Deny => Ok(Some(deny(approval, &verdict, allow_retry))),
+        Decision::Approve => {
+            check_not_counted(approval, &verdict, people)?;
+            check_last_run(approval, last_run, seen_run)?;
+            approve(approval, &verdict, people).map(Some)
         }
-        check_last_run(approval, last_run, seen_run)?;
     }
-    let earlier = approval.status.verdicts.iter().filter(|v| v.approver != verdict.approver);
-    let verdicts: Vec<Verdict> = earlier.chain([&verdict]).cloned().collect();
-    if decision == Decision::Approve {
-        quorum::check_helps(approval, &verdict, &verdicts, people)?;
+}
+
+/// Records an approving verdict on a pending request, and approves it if that meets the quorum.
+fn approve(pending: &Approval, verdict: &Verdict, people: &People) -> Result<Event, Error> {
+    let request = &pending.request;
+    let verdicts = verdicts_with(pending, verdict);
+    quorum::check_helps(pending, verdict, &verdicts, people)?;
+    let by = Some(&verdict.approver);
+    let now = verdict.time;
+    if !quorum::is_met(request, &verdicts, people) {
+        return Ok(change(pending, EventKind::Reviewed, by, now, |status| {
+            status.verdicts = verdicts;
+        }));
     }
-    let is_approved = quorum::is_met(request, &verdicts, people);
-    let kind = match decision {
-        Decision::Deny => EventKind::Denied,
-        Decision::Approve if is_approved => EventKind::Approved,
-        Decision::Approve => EventKind::Reviewed,
-    };
-    Ok(Some(change(approval, kind, Some(&approver.principal), now, |status| {
+    Ok(change(pending, EventKind::Approved, by, now, |status| {
         status.verdicts = verdicts;
-        match decision {
-            Decision::Deny => {
-                status.state = State::Denied;
-                status.decide_time = Some(now);
-                status.cooldown_end = Some(after(now, cooldown));
-            }
-            Decision::Approve if is_approved => {
-                status.state = State::Approved;
-                status.decide_time = Some(now);
-                status.expire_time = after(now, request.approved_ttl);
-            }
-            Decision::Approve => {}
+        status.state = State::Approved;
+        status.decide_time = Some(now);
+        status.expire_time = after(now, request.approved_ttl);
+    }))
+}
+
+fn deny(pending: &Approval, verdict: &Verdict, allow_retry: bool) -> Event {
+    let now = verdict.time;
+    change(pending, EventKind::Denied, Some(&verdict.approver), now, |status| {
+        status.verdicts = verdicts_with(pending, verdict);
+        status.state = State::Denied;
+        status.decide_time = Some(now);
+        status.cooldown_end = Some(after(now, cooldown(pending, allow_retry)));
+    })
+}
+
+fn cooldown(approval: &Approval, allow_retry: bool) -> SignedDuration {
+    if allow_retry { SignedDuration::ZERO } else { approval.request.deny_cooldown }
+}
+
+/// A new verdict replaces the earlier one of its principal.
+fn verdicts_with(approval: &Approval, new: &Verdict) -> Vec<Verdict> {
+    let others = approval.status.verdicts.iter().filter(|one| one.approver != new.approver);
+    others.chain([new]).cloned().collect()
+}
+
+/// Whether a verdict has had its effect already. Its caller may have lost the response.
+fn is_repeat(approval: &Approval, verdict: &Verdict, allow_retry: bool, people: &People) -> bool {
+    let repeated = repeated_verdicts(approval, verdict, people);
+    match verdict.decision {
+        Decision::Approve if !repeated.iter().any(|one| one.approver == verdict.approver) => false,
+        // A reload can complete a quorum, for example by trusting an approver again. Everybody may
+        // have approved by then, so a repeated approval has to settle the request.
+        Decision::Approve => approval.state() != State::Pending || !approval.has_quorum(people),
+        Decision::Deny if has_denied_duplicate(approval, &verdict.approver) => !allow_retry,
+        // The other kind of denial is not a repeat: its caller would rely on the wrong cooldown.
+        Decision::Deny => {
+            !repeated.is_empty()
+                && approval.allows_retry() == cooldown(approval, allow_retry).is_zero()
         }
-    })))
+    }
+}
+
+/// Refuses the approval of a person who has approved only with other principals.
+fn check_not_counted(approval: &Approval, verdict: &Verdict, people: &People) -> Result<(), Error> {
+    let repeated = repeated_verdicts(approval, verdict, people);
+    match repeated.first() {
+        Some(earlier) if repeated.iter().all(|one| one.approver != verdict.approver) => {
+            Err(Error::AlreadyCounted { approver: earlier.approver.clone() })
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Whether this approver's denial of another request has cancelled this one. That happens when they
