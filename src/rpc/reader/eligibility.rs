@@ -73,6 +73,9 @@ impl Reader<'_> {
             Err(Error::GroupRequired) => Eligibility::GroupRequired,
             // The caller has the role, so their principal and their alias are two people's.
             Err(Error::NotAnApprover) => Eligibility::Unidentified,
+            // The request is damaged. `Decide` then fails and logs it, and silence here would hide
+            // that.
+            Err(Error::Internal(_)) => may_deny,
             Err(_) => Eligibility::NotPending,
             Ok(_) if effect.events.is_empty() => Eligibility::AlreadyApproved,
             Ok(_) => may_deny,

@@ -170,6 +170,8 @@ impl Batch {
         people: &People,
         new_id: Uuid,
     ) -> Result<GateOutcome, Error> {
+        // The gate checks this too, but a call with the wrong inputs must change nothing before.
+        call.check_inputs(&inputs)?;
         self.cancel_stopped_for_others(call, &inputs.stops, people);
         if let Some(open) = &inputs.open {
             self.void_removed_passkeys(&open.key(), people);

@@ -203,8 +203,10 @@ impl Job {
         self.effect = Effect::Decided;
         match (&mut self.task, answer) {
             (_, Answer::WorkspaceMoved) => self.send_back(RetryCause::WorkspaceMoved),
-            (Task::Require(_, reply), Answer::Gate(result)) => {
-                reply.prepare(result.map(Attempt::Done))
+            (Task::Require(call, reply), Answer::Gate(result)) => {
+                let checked =
+                    |outcome| call.check_answer(&outcome).map(|()| Attempt::Done(outcome));
+                reply.prepare(result.and_then(checked))
             }
             (Task::Command(.., reply), Answer::Command(result)) => {
                 reply.prepare(result.map(Attempt::Done))

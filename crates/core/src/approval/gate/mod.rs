@@ -27,6 +27,7 @@ use crate::{
 
 mod allowance;
 mod call;
+mod cross_checks;
 
 /// How long the attempt that consumed an approval can retry its call. A key that is reused by
 /// mistake must not become a standing permission.
@@ -59,6 +60,9 @@ pub fn evaluate(
     new_id: Uuid,
     now: Timestamp,
 ) -> Transition<GateOutcome> {
+    if let Err(mismatch) = call.check_inputs(inputs) {
+        return Transition::unchanged(Err(mismatch));
+    }
     let alias = call.requester_alias.as_ref();
     let is_active = |stop: &&Arc<Stop>| !stop.is_resumed && applies_to(stop, call, alias, people);
     let stop = inputs.stops.iter().find(is_active);
@@ -157,7 +161,7 @@ pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &Peop
 /// it joins or the denial that it finds. `None`: the call needs [`evaluate`], with locks held.
 pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<GateOutcome> {
     let has_used_key = inputs.consumed_with_key.is_some() || inputs.allowed_with_key.is_some();
-    if has_used_key || call.terms.refusal.is_some() {
+    if has_used_key || call.terms.refusal.is_some() || call.check_inputs(inputs).is_err() {
         return None;
     }
     if let Some(outcome) = answer_for_closed(call, inputs, now) {

@@ -28,7 +28,7 @@ impl Policy {
 
     fn call(self, person: &str) -> Require {
         let mut call = call(1, REQUESTER, None);
-        call.operation.workspace_id = WorkspaceId::parse("leaf").unwrap();
+        call.operation = in_leaf(REQUESTER);
         call.operation.on_behalf_of = Some(OnBehalfOf::parse(person).unwrap());
         call.terms.max_pending = 2;
         call.terms.self_approval = true;

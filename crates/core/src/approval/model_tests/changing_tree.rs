@@ -83,7 +83,7 @@ impl TreeState {
 
     fn call(&self, requester: &str) -> Require {
         let mut call = call(1, requester, Some("attempt"));
-        call.operation.workspace_id = id("leaf");
+        call.operation = in_leaf(requester);
         call.terms.max_pending = 2;
         call.terms.placement = Some(self.known_placement.clone());
         call

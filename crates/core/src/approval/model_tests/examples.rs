@@ -38,6 +38,15 @@ pub(super) fn call(required: u32, requester: &str, key: Option<&str>) -> Require
     }
 }
 
+/// The operation of [`call`], in the workspace `leaf`.
+pub(super) fn in_leaf(requester: &str) -> Operation {
+    static OPERATION: LazyLock<Operation> = LazyLock::new(|| {
+        let Operation { action, context, requested_by, .. } = Operation::example();
+        Operation::new(WorkspaceId::parse("leaf").unwrap(), action, context, requested_by, None)
+    });
+    Operation { requested_by: example_principal(requester), ..OPERATION.clone() }
+}
+
 pub(super) fn group() -> Principal {
     Principal::parse("corp:finance").unwrap()
 }

@@ -11,7 +11,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 use uuid::Uuid;
 
 use self::{
-    examples::{StepsLeft, call, group, stop_of_everything},
+    examples::{StepsLeft, call, group, in_leaf, stop_of_everything},
     world::{Input, World},
 };
 use crate::{

@@ -6,7 +6,8 @@ use jiff::{SignedDuration, Timestamp};
 use super::{after, change};
 use crate::{
     approval::{
-        Approval, CancelCause, Decision, Event, EventKind, State, Verdict, people::People, quorum,
+        Approval, CancelCause, Decision, Event, EventKind, Operation, State, Verdict,
+        people::People, quorum,
     },
     error::Error,
     model::series::Run,
@@ -39,6 +40,7 @@ pub(super) fn decide(
     match verdict.decision {
         Decision::Deny => Ok(Some(deny(approval, &verdict, allow_retry))),
         Decision::Approve => {
+            check_context(approval)?;
             check_not_counted(approval, &verdict, people)?;
             check_last_run(approval, last_run, seen_run)?;
             approve(approval, &verdict, people).map(Some)
@@ -101,6 +103,17 @@ fn is_repeat(approval: &Approval, verdict: &Verdict, allow_retry: bool, people: 
                 && approval.allows_retry() == cooldown(approval, allow_retry).is_zero()
         }
     }
+}
+
+/// Approvers read the stored operation, but calls find their approval by its hash. If the two
+/// differ, an approval would allow something that nobody has read.
+fn check_context(approval: &Approval) -> Result<(), Error> {
+    let Operation { workspace_id, action, context, request_hash, .. } = &approval.request.operation;
+    if RequestHash::of(workspace_id, action, context) == *request_hash {
+        return Ok(());
+    }
+    let id = approval.id();
+    Err(Error::internal(format!("the stored operation of approval {id} does not match its hash")))
 }
 
 /// Refuses the approval of a person who has approved only with other principals.

@@ -4,7 +4,7 @@ use super::*;
 use crate::approval::budget::{Amount, Budget, Charge, ExcessCause, Usage};
 
 /// A call under a budget of two calls an hour.
-fn on_a_budget() -> Require {
+pub(super) fn on_a_budget() -> Require {
     let window = SignedDuration::from_hours(1);
     let budget = Budget { name: "small".into(), max_sum: None, max_calls: 2, window };
     let mut call = Require::example();
@@ -12,7 +12,7 @@ fn on_a_budget() -> Require {
     call
 }
 
-fn after_calls(calls: u32) -> RequireInputs {
+pub(super) fn after_calls(calls: u32) -> RequireInputs {
     RequireInputs { usages: vec![Usage { calls, ..Usage::default() }], ..no_inputs() }
 }
 

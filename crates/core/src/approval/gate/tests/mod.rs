@@ -15,6 +15,7 @@ use crate::{
 
 mod budgets;
 mod calls;
+mod cross_checks;
 mod named_approvals;
 mod refusals;
 mod retries;
@@ -106,7 +107,9 @@ fn cooldown_end() -> Timestamp {
 }
 
 fn consumed() -> Approval {
-    Approval::example_in(State::Consumed)
+    let mut consumed = Approval::example_in(State::Consumed);
+    consumed.status.consumption.as_mut().unwrap().key = Require::example().key;
+    consumed
 }
 
 fn consume_time() -> Timestamp {

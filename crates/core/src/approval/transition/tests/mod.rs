@@ -438,3 +438,15 @@ fn verdict_records_the_workspace_that_the_role_names() {
     let outcome = apply(&pending, None, &approve("alice"), Some(&team), &People::default(), now);
     assert_eq!(outcome.only_event().verdict().unwrap().role_workspace, Some(team));
 }
+
+#[test]
+fn request_that_does_not_match_its_hash_can_only_be_denied() {
+    let altered = requiring(2).with_request(|request| {
+        request.operation.context = approval_api::digest::Context::from_canonical("{}");
+    });
+    let refused = apply_in_time(&altered, &approve("alice"));
+    let id = altered.id().to_string();
+    assert!(matches!(refused.answer, Err(Error::Internal(why)) if why.contains(&id)));
+    assert_eq!(refused.events, []);
+    assert_eq!(after_all(altered, &[deny("alice")]).state(), State::Denied);
+}
