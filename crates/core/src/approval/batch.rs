@@ -554,8 +554,6 @@ fn add_use(call: &Require, inputs: &mut RequireInputs, event: &BudgetUseEvent) {
         }
     }
     if call.key.is_some() && event.used.key == call.key {
-        let is_same_operation = event.used.request_hash == operation.request_hash.to_string()
-            && event.on_behalf_of == operation.on_behalf_of;
-        inputs.allowed_with_key = Some(EarlierUse { time: event.time, is_same_operation });
+        inputs.allowed_with_key = Some(EarlierUse::from(event));
     }
 }

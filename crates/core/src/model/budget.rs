@@ -130,11 +130,19 @@ fn deserialize_context<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Con
 }
 
 /// An attempt that has used a budget.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct EarlierUse {
     pub time: Timestamp,
-    /// Whether it was for the same operation as the current call.
-    pub is_same_operation: bool,
+    /// As in [`Use::request_hash`].
+    pub request_hash: String,
+    pub on_behalf_of: Option<OnBehalfOf>,
+}
+
+impl From<&BudgetUseEvent> for EarlierUse {
+    fn from(event: &BudgetUseEvent) -> Self {
+        let request_hash = event.used.request_hash.clone();
+        Self { time: event.time, request_hash, on_behalf_of: event.on_behalf_of.clone() }
+    }
 }
 
 impl BudgetUseEvent {

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
+use approval_api::names::OnBehalfOf;
 use approval_core::approval::{
     Approval,
     budget::EarlierUse,
@@ -37,36 +38,35 @@ unnest(
 )
 CROSS JOIN LATERAL (
     SELECT 'open' AS part, o.approval_id AS id, NULL::timestamptz AS time,
-        NULL::boolean AS is_same_operation
+        NULL::bytea AS used_hash, NULL::text AS used_for
     FROM approval_authority.open_approvals AS o
     WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id
         AND o.request_hash = q.request_hash AND o.requested_by = q.requested_by
         AND o.on_behalf_of = q.on_behalf_of
     UNION ALL
     (
-        SELECT 'denial', d.approval_id, NULL, NULL FROM approval_authority.denials AS d
+        SELECT 'denial', d.approval_id, NULL, NULL, NULL FROM approval_authority.denials AS d
         WHERE d.namespace = q.namespace AND d.denial_hash = q.denial_hash
         ORDER BY d.namespace DESC, d.denial_hash DESC, d.cooldown_end DESC LIMIT 1
     )
     UNION ALL
-    SELECT 'key', k.id, NULL, NULL FROM approval_authority.approvals AS k
+    SELECT 'key', k.id, NULL, NULL, NULL FROM approval_authority.approvals AS k
     WHERE q.key IS NOT NULL AND k.namespace = q.namespace AND k.requested_by = q.requested_by
         AND k.consumed_key = q.key
     UNION ALL
-    SELECT 'named', n.id, NULL, NULL FROM approval_authority.approvals AS n
+    SELECT 'named', n.id, NULL, NULL, NULL FROM approval_authority.approvals AS n
     WHERE q.named IS NOT NULL AND n.namespace = q.namespace AND n.id = q.named
     UNION ALL
-    SELECT 'use', NULL, u.use_time,
-        u.request_hash = q.request_hash AND coalesce(u.on_behalf_of, '') = q.on_behalf_of
+    SELECT 'use', NULL, u.use_time, u.request_hash, u.on_behalf_of
     FROM approval_authority.budget_uses AS u
     WHERE q.key IS NOT NULL AND u.namespace = q.namespace AND u.principal = q.requested_by
         AND u.key = q.key
     UNION ALL
-    SELECT 'block', NULL, b.start_time, NULL FROM approval_authority.budget_blocks AS b
+    SELECT 'block', NULL, b.start_time, NULL, NULL FROM approval_authority.budget_blocks AS b
     WHERE b.namespace = q.namespace AND b.denial_hash = q.denial_hash
     UNION ALL
     SELECT CASE WHEN w.is_deleted THEN 'deleted' ELSE 'cutoff' END, NULL,
-        coalesce(w.replay_cutoff, 'epoch'), NULL
+        coalesce(w.replay_cutoff, 'epoch'), NULL, NULL
     FROM approval_authority.workspaces AS w
     WHERE w.namespace = q.namespace AND w.id = q.workspace_id
         AND (w.is_deleted OR w.replay_cutoff IS NOT NULL)
@@ -78,7 +78,7 @@ fn parts_with_approvals(locking_clause: &str) -> String {
     let approval = columns::all();
     format!(
         "(
-    SELECT q.ordinal, q.namespace, f.part, f.id, f.time, f.is_same_operation,
+    SELECT q.ordinal, q.namespace, f.part, f.id, f.time, f.used_hash, f.used_for,
         row_number() OVER (PARTITION BY f.id, q.namespace COLLATE \"C\") = 1 AS is_first
     FROM {PARTS}
 ) AS f
@@ -100,7 +100,7 @@ SELECT /* look_up() */ f.ordinal, approval_authority.clock() AS now,
         SELECT s.id FROM approval_authority.stops AS s
         WHERE s.namespace = f.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)
     ) AS has_stops,
-    f.part, f.id AS approval_id, f.time, f.is_same_operation, {approval}
+    f.part, f.id AS approval_id, f.time, f.used_hash, f.used_for, {approval}
 FROM {parts}"
     )
 });
@@ -113,7 +113,7 @@ pub(super) static LOCKING_LOOKUP: LazyLock<String> = LazyLock::new(|| {
     format!(
         "\
 SELECT /* look_up_and_lock() */ f.ordinal, f.part, f.id AS approval_id, f.time,
-    f.is_same_operation, {approval}
+    f.used_hash, f.used_for, {approval}
 FROM {parts}"
     )
 });
@@ -275,9 +275,11 @@ fn add_time(
 ) -> Result<(), StoreError> {
     match part {
         "use" => {
-            let time = columns.get("time")?;
-            let is_same_operation = columns.get("is_same_operation")?;
-            inputs.allowed_with_key = Some(EarlierUse { time, is_same_operation });
+            inputs.allowed_with_key = Some(EarlierUse {
+                time: columns.get("time")?,
+                request_hash: decode::hash(columns.get("used_hash")?)?.to_string(),
+                on_behalf_of: columns.get::<Option<&str>>("used_for")?.map(OnBehalfOf::stored),
+            });
         }
         "block" => inputs.block_start = Some(columns.get("time")?),
         "deleted" | "cutoff" => {

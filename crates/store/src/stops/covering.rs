@@ -165,5 +165,5 @@ pub(crate) async fn of_retries(
 /// When the attempt that a call repeats was requested. `None` if it is not a retry.
 fn original_time(inputs: &RequireInputs) -> Option<Timestamp> {
     let consumed = inputs.consumed_with_key.as_ref().map(|approval| approval.request.create_time);
-    consumed.or(inputs.allowed_with_key.map(|earlier| earlier.time))
+    consumed.or(inputs.allowed_with_key.as_ref().map(|earlier| earlier.time))
 }

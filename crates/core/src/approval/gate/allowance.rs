@@ -107,12 +107,14 @@ pub(super) fn excess(
 /// Answers an attempt that has used a budget already, by the rules for a consumed approval.
 pub(super) fn replay(
     call: &Require,
-    earlier: EarlierUse,
+    earlier: &EarlierUse,
     inputs: &RequireInputs,
     people: &People,
     now: Timestamp,
 ) -> Result<Allowance, Error> {
-    if !earlier.is_same_operation || call.consumes.named().is_some() {
+    let is_same_operation = earlier.request_hash == call.operation.request_hash.to_string()
+        && earlier.on_behalf_of == call.operation.on_behalf_of;
+    if !is_same_operation || call.consumes.named().is_some() {
         return Err(Error::IdempotencyKeyReused);
     }
     let alias = call.requester_alias.as_ref();

@@ -311,7 +311,7 @@ fn answer_for_key(
     if let Some(consumed) = &inputs.consumed_with_key {
         return Some(replay(call, consumed, inputs, people, now));
     }
-    let replayed = allowance::replay(call, inputs.allowed_with_key?, inputs, people, now);
+    let replayed = allowance::replay(call, inputs.allowed_with_key.as_ref()?, inputs, people, now);
     Some(replayed.map(GateOutcome::Allowed))
 }
 

@@ -276,11 +276,7 @@ impl World {
         let cause = named.and_then(Approval::cancellation);
         RequireInputs {
             usages: call.terms.charges.iter().map(usage).collect(),
-            allowed_with_key: earlier.map(|event| EarlierUse {
-                time: event.time,
-                is_same_operation: event.used.request_hash == operation.request_hash.to_string()
-                    && event.on_behalf_of == operation.on_behalf_of,
-            }),
+            allowed_with_key: earlier.map(EarlierUse::from),
             block_start: self
                 .blocks
                 .get(&(Namespace::default_namespace(), operation.denial_hash))

@@ -9,7 +9,7 @@ use super::{
     *,
 };
 use crate::{
-    approval::{OperationResult, Terms},
+    approval::{OperationResult, Terms, budget::EarlierUse},
     test_util::example_principal,
 };
 
@@ -114,6 +114,12 @@ fn consumed() -> Approval {
 
 fn consume_time() -> Timestamp {
     consumed().status.consumption.unwrap().time
+}
+
+/// A use of a budget for `Operation::example`.
+fn use_at(time: Timestamp) -> EarlierUse {
+    let request_hash = Operation::example().request_hash.to_string();
+    EarlierUse { time, request_hash, on_behalf_of: None }
 }
 
 fn repeat_at(consumed: &Approval, now: Timestamp) -> Transition<GateOutcome> {

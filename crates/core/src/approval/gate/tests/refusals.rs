@@ -1,7 +1,6 @@
 //! Calls that the policy refuses.
 
 use super::*;
-use crate::approval::budget::EarlierUse;
 
 const REASON: &str = "never";
 
@@ -32,7 +31,7 @@ fn refusal_comes_before_requests_denials_and_approvals() {
 
 #[test]
 fn refused_retry_learns_that_it_may_have_run() {
-    let used = Some(EarlierUse { time: consume_time(), is_same_operation: true });
+    let used = Some(use_at(consume_time()));
     let on_a_budget = RequireInputs { allowed_with_key: used, ..no_inputs() };
     for inputs in [no_inputs().consumed_with_key(consumed()), on_a_budget] {
         for now in [consume_time(), consume_time() + REPLAY_WINDOW] {

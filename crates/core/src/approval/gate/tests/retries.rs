@@ -1,10 +1,8 @@
 //! Calls that repeat an allowed attempt or a denied request.
 
 use super::*;
-use crate::approval::budget::EarlierUse;
 
-fn after_budget_use(is_same_operation: bool) -> RequireInputs {
-    let earlier = EarlierUse { time: consume_time(), is_same_operation };
+fn after_budget_use(earlier: EarlierUse) -> RequireInputs {
     RequireInputs { allowed_with_key: Some(earlier), ..no_inputs() }
 }
 
@@ -22,7 +20,7 @@ fn a_key_cannot_be_reused_for_another_approval() {
 
 #[test]
 fn a_budget_use_is_replayed_for_ten_minutes() {
-    let inputs = after_budget_use(true);
+    let inputs = after_budget_use(use_at(consume_time()));
     let end = consume_time() + 10.minutes();
     let replayed = Transition::unchanged(Ok(GateOutcome::Allowed(Allowance::Replayed)));
     assert_eq!(call_at(&inputs, end - 1.nanosecond()), replayed);
@@ -32,8 +30,14 @@ fn a_budget_use_is_replayed_for_ten_minutes() {
 #[test]
 fn the_key_of_a_budget_use_cannot_be_reused_for_another_operation_or_an_approval() {
     let reused = Err(Error::IdempotencyKeyReused);
-    assert_eq!(call_at(&after_budget_use(false), consume_time()).answer, reused);
-    assert_eq!(retry_naming(Uuid::from_u128(7), &after_budget_use(true)), reused);
+    let same = use_at(consume_time());
+    for other in [
+        EarlierUse { request_hash: "07".repeat(32), ..same.clone() },
+        EarlierUse { on_behalf_of: Some(OnBehalfOf::parse("sam").unwrap()), ..same.clone() },
+    ] {
+        assert_eq!(call_at(&after_budget_use(other), consume_time()).answer, reused);
+    }
+    assert_eq!(retry_naming(Uuid::from_u128(7), &after_budget_use(same)), reused);
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Calls during and after a stop.
 
 use super::*;
-use crate::approval::budget::EarlierUse;
 
 fn active(stop_time: Timestamp) -> Stop {
     Stop {
@@ -84,8 +83,8 @@ fn a_consumption_is_not_replayed_during_or_across_a_stop() {
 #[test]
 fn a_budget_use_is_not_replayed_during_or_across_a_stop() {
     let time = request_time();
-    let allowed_with_key = Some(EarlierUse { time, is_same_operation: true });
-    let retry = |stop: &Stop| call(&RequireInputs { allowed_with_key, ..under(stop) });
+    let retry =
+        |stop: &Stop| call(&RequireInputs { allowed_with_key: Some(use_at(time)), ..under(stop) });
     let earlier = time - 1.nanosecond();
     for stop in [active(earlier), resumed(time)] {
         assert_eq!(retry(&stop).answer, Err(Error::stopped_after_use(&stop)), "{stop:?}");
