@@ -28,6 +28,7 @@ use approval_engine::{
 };
 use approval_policy::{Requirement, groups_in};
 use approval_runtime::{certificate::Certificate, telemetry::metrics::METRICS};
+use approval_store::batch::JobId;
 use futures_util::future::OptionFuture;
 use jiff::Timestamp;
 use prometheus::IntCounter;
@@ -244,7 +245,8 @@ impl ApprovalService {
     ) -> Option<Approval> {
         parsed.check_operation(caller).ok()?;
         let call = parsed.call(caller, caller.policy().terms_of(&parsed.operation));
-        let (inputs, _) = self.store.look_up(&[&call]).await.ok()?.pop()?;
+        let job = JobId::unique();
+        let inputs = self.store.look_up(&[(job, &call)].into()).await.ok()?.inputs.remove(&job)?;
         let is_own = |named: &Approval| named.request.operation.is_same_as(&parsed.operation);
         inputs.consumed_with_key.or(inputs.named.filter(is_own))
     }

@@ -193,18 +193,19 @@ pub(crate) async fn each_placement(
     decode_placements(&rows, workspaces.len())
 }
 
-/// The placement of each approval's workspace, in the same order. It can be sent together with the
-/// read of the approvals.
+/// The placement of each approval's workspace. It can be sent together with the read of the
+/// approvals.
 pub(crate) async fn placements_of_approvals(
     on: &Lease,
     keys: &[ApprovalKey],
-) -> Result<Vec<Placement>, StoreError> {
+) -> Result<Vec<(ApprovalKey, Placement)>, StoreError> {
     if keys.is_empty() {
         return Ok(Vec::new());
     }
     let (namespaces, ids) = parts(keys);
     let rows = on.rows(PATHS_OF_APPROVALS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await?;
-    decode_placements(&rows, keys.len())?.into_iter().collect()
+    let placements = keys.iter().zip(decode_placements(&rows, keys.len())?);
+    placements.map(|(key, placement)| Ok((key.clone(), placement?))).collect()
 }
 
 fn key_columns<'a>(

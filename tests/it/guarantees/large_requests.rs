@@ -20,7 +20,7 @@ use approval_store::{
 };
 use futures_util::future::join_all;
 
-use crate::service::{Service, call};
+use crate::service::{Service, call, jobs};
 
 /// A call with 65 KB of context and the longest reason.
 fn large_call(number: usize, person: &str) -> Require {
@@ -79,16 +79,15 @@ async fn calls_that_name_one_approval_share_a_copy_of_it() {
     let large = pending(&service, large_call(0, "sam")).await;
     let naming = Require { consumes: Consumes::Only(large.id()), ..call() };
     // As copies, they would take 9 MB.
-    let calls = vec![&naming; 128];
+    let calls = jobs([&naming; 128]);
     let found = service.store.look_up(&calls).await.unwrap();
-    let first = found[0].0.named.clone().unwrap().request;
-    let is_shared = |named: &Approval| Arc::ptr_eq(&named.request, &first);
-    assert!(found.iter().all(|(inputs, _)| inputs.named.as_ref().is_some_and(is_shared)));
+    let named = Vec::from_iter(found.inputs.into_values().map(|inputs| inputs.named.unwrap()));
+    assert!(named.iter().all(|one| Arc::ptr_eq(&one.request, &named[0].request)));
 
     let batch = Subjects { calls, ..subjects() };
     let (tx, reads) = service.store.lock_and_read(&batch, LockMode::Wait).await.unwrap();
     tx.rollback().await.unwrap();
-    let named = reads.inputs.into_iter().flatten().filter_map(|inputs| inputs.named);
+    let named = reads.inputs.into_values().filter_map(|inputs| inputs.named);
     assert_eq!(named.filter(|named| *named == large).count(), 128);
 }
 
@@ -100,7 +99,7 @@ async fn lookup_and_batch_that_are_too_large_run_in_halves() {
     let calls = Vec::from_iter((0..128).map(|number| large_call(number, "sam")));
     let ask_all = || join_all(calls.iter().map(|call| pending(&service, call.clone())));
     let requests = ask_all().await;
-    let together = service.store.look_up(&Vec::from_iter(&calls)).await;
+    let together = service.store.look_up(&jobs(&calls)).await;
     assert!(matches!(together, Err(StoreError::TooLarge)));
     assert_eq!(ask_all().await, requests);
 

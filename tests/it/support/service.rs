@@ -17,7 +17,10 @@ use approval_engine::{
     auth::commit_permissions::CommitPermissions, executor::Executor, feed::Feed,
 };
 use approval_policy::{Requirement, file};
-use approval_store::Store;
+use approval_store::{
+    Store,
+    batch::{Calls, JobId},
+};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -57,6 +60,11 @@ pub fn call() -> Require {
         consumes: Consumes::Any,
         terms,
     }
+}
+
+/// Gives each call an id, as the executor does.
+pub fn jobs<'a>(calls: impl IntoIterator<Item = &'a Require>) -> Calls<'a> {
+    calls.into_iter().map(|call| (JobId::unique(), call)).collect()
 }
 
 impl Service {

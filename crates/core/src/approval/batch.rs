@@ -125,17 +125,19 @@ pub struct Changes {
     pub first_requests: Vec<(SeriesKey, RequestHash, Option<FirstRequest>)>,
 }
 
-/// Decides the steps. Each sees the effects of those before it. The answers are in the order of
-/// `steps`.
+/// Decides the steps. Each sees the effects of those before it. Each comes with the job that it
+/// belongs to, and so does its answer.
 ///
 /// Calls to the gate are decided first, so that no call has to look for a denial in its own batch.
-pub fn decide(snapshot: Snapshot, steps: Vec<Step<'_>>) -> (Vec<Answer>, Changes) {
+pub fn decide<J: Ord>(
+    snapshot: Snapshot,
+    mut steps: Vec<(J, Step<'_>)>,
+) -> (BTreeMap<J, Answer>, Changes) {
     let series_before = snapshot.series.clone();
     let mut batch = Batch { state: snapshot, changes: Changes::default() };
-    let mut steps: Vec<(usize, Step<'_>)> = steps.into_iter().enumerate().collect();
     steps.sort_by_key(|(_, step)| !matches!(step, Step::Require { .. }));
     let mut answers = BTreeMap::new();
-    for (index, step) in steps {
+    for (job, step) in steps {
         let answer = match step {
             Step::Require { call, inputs, .. } if gate::has_moved(call, &inputs) => {
                 Answer::WorkspaceMoved
@@ -151,9 +153,9 @@ pub fn decide(snapshot: Snapshot, steps: Vec<Step<'_>>) -> (Vec<Answer>, Changes
                 Answer::Command(batch.register(&key, parent, people))
             }
         };
-        answers.insert(index, answer);
+        answers.insert(job, answer);
     }
-    (answers.into_values().collect(), batch.finish(&series_before))
+    (answers, batch.finish(&series_before))
 }
 
 /// The state after the steps so far, and their changes.

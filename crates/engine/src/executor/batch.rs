@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::{
     MAX_CONCURRENCY, Shared,
     in_doubt::find_outcome,
-    job::{Effect, Job},
+    job::{self, Effect, Job},
     queue::Lane,
     steps::decide_jobs,
 };
@@ -220,7 +220,7 @@ async fn begin(
         denied: keys(Job::denies),
         with_stops: keys(Job::needs_stops),
         with_path: keys(Job::needs_path),
-        calls: jobs.iter().filter_map(Job::call).collect(),
+        calls: job::calls(jobs),
         passkeys: jobs.iter().flat_map(Job::passkeys).copied().collect(),
     };
     loop {

@@ -11,6 +11,7 @@ use approval_core::{
     error::Error,
 };
 use approval_runtime::telemetry::traces::Trace;
+use approval_store::batch::{Calls, JobId};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -23,6 +24,7 @@ use crate::{
 
 /// A command, its caller and, once it is decided, its effect.
 pub(super) struct Job {
+    pub(super) id: JobId,
     pub(super) namespace: Namespace,
     pub(super) task: Task,
     pub(super) permissions: CommitPermissions,
@@ -90,6 +92,11 @@ impl<T> Reply<T> {
 /// can still report it.
 pub(super) fn abandoned(call: &CallState) -> Error {
     call.timeout_error().unwrap_or(Error::TimedOut)
+}
+
+/// The calls to the gate among some jobs.
+pub(super) fn calls(jobs: &[Job]) -> Calls<'_> {
+    jobs.iter().filter_map(|job| Some((job.id, job.call()?))).collect()
 }
 
 impl Job {

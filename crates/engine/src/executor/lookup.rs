@@ -3,14 +3,13 @@
 
 use std::sync::Arc;
 
-use approval_core::approval::gate::{self, Require, RequireInputs};
+use approval_core::approval::gate;
 use approval_runtime::telemetry::traces;
-use approval_store::{Store, StoreError};
-use jiff::Timestamp;
+use approval_store::{Store, StoreError, batch::Lookup};
 
 use super::{
     Shared, batch,
-    job::{Job, Task},
+    job::{self, Job, Task},
 };
 
 /// Looks up some calls. If their approvals are too large to read together, the halves run in turn.
@@ -19,22 +18,15 @@ pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>) {
     while let Some(jobs) = parts.pop() {
         let traces = jobs.iter().map(|job| &job.trace);
         match traces::batch("executor.lookup", traces, read(&shared.store, &jobs)).await {
-            Ok(found) => {
-                for (job, (inputs, now)) in jobs.into_iter().zip(found) {
-                    answer(&shared, job, &inputs, now);
-                }
-            }
+            Ok(found) => jobs.into_iter().for_each(|job| answer(&shared, job, &found)),
             Err(StoreError::TooLarge) if jobs.len() > 1 => batch::push_halves(&mut parts, jobs),
             Err(failure) => batch::fail(jobs, failure),
         }
     }
 }
 
-async fn read(
-    store: &Store,
-    jobs: &[Job],
-) -> Result<Vec<(RequireInputs, Option<Timestamp>)>, StoreError> {
-    let calls: Vec<&Require> = jobs.iter().filter_map(Job::call).collect();
+async fn read(store: &Store, jobs: &[Job]) -> Result<Lookup, StoreError> {
+    let calls = job::calls(jobs);
     let found = store.look_up(&calls).await;
     let Err(failure @ (StoreError::Unavailable { .. } | StoreError::Busy(_))) = &found else {
         return found;
@@ -44,9 +36,11 @@ async fn read(
     store.look_up(&calls).await
 }
 
-fn answer(shared: &Arc<Shared>, mut job: Job, inputs: &RequireInputs, now: Option<Timestamp>) {
+fn answer(shared: &Arc<Shared>, mut job: Job, found: &Lookup) {
     job.was_looked_up = true;
-    let (Task::Require(call, reply), Some(now)) = (&mut job.task, now) else {
+    let (Task::Require(call, reply), Some(inputs), Some(now)) =
+        (&mut job.task, found.inputs.get(&job.id), found.now)
+    else {
         return shared.commit(job);
     };
     if gate::is_affected_by_stop(call, inputs, &job.permissions.people) {

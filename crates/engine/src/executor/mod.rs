@@ -29,7 +29,7 @@ use approval_core::{
     error::Error,
 };
 use approval_runtime::telemetry::{metrics::METRICS, traces::Trace};
-use approval_store::Store;
+use approval_store::{Store, batch::JobId};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -206,7 +206,16 @@ fn job(
 ) -> Job {
     let trace = Trace::current();
     let effect = Effect::Blocked;
-    Job { namespace, task, permissions, was_looked_up: false, trace, cancelled, effect }
+    Job {
+        id: JobId::unique(),
+        namespace,
+        task,
+        permissions,
+        was_looked_up: false,
+        trace,
+        cancelled,
+        effect,
+    }
 }
 
 fn received<T>(

@@ -39,33 +39,31 @@ enum Exclusion {
 /// Lets the rules decide the jobs that are ready, and prepares the replies. The commits must be
 /// held until the outcome of COMMIT is known.
 pub(super) fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commit>, Changes) {
-    let mut inputs_of_calls = mem::take(&mut reads.inputs).into_iter();
+    let mut inputs = mem::take(&mut reads.inputs);
     let paths = mem::take(&mut reads.paths);
     let mut steps = Vec::new();
-    let mut admissions = Vec::new();
-    for job in &*jobs {
-        let inputs = job.call().and_then(|_| inputs_of_calls.next()).flatten();
-        admissions.push(admit(job, inputs, &reads, &paths).map(|Ready { step, commit }| {
-            steps.push(step);
-            commit
-        }));
-    }
-    let (answers, changes) = decide(reads.snapshot, steps);
-
-    let mut answers = answers.into_iter();
     let mut commits = Vec::new();
-    for (job, admission) in jobs.iter_mut().zip(admissions) {
-        match admission {
-            Ok(commit) => {
+    let mut exclusions = BTreeMap::new();
+    for job in &*jobs {
+        match admit(job, inputs.remove(&job.id), &reads, &paths) {
+            Ok(Ready { step, commit }) => {
+                steps.push((job.id, step));
                 commits.push(commit);
-                match answers.next() {
-                    Some(answer) => job.accept(answer),
-                    None => job.refuse(Error::internal("a step without an answer")),
-                }
             }
-            Err(Exclusion::Blocked) => job.effect = Effect::Blocked,
-            Err(Exclusion::SentBack(cause)) => job.send_back(cause),
-            Err(Exclusion::Refused(error)) => job.refuse(error),
+            Err(exclusion) => {
+                exclusions.insert(job.id, exclusion);
+            }
+        }
+    }
+    let (mut answers, changes) = decide(reads.snapshot, steps);
+
+    for job in jobs {
+        match (exclusions.remove(&job.id), answers.remove(&job.id)) {
+            (Some(Exclusion::Blocked), _) => job.effect = Effect::Blocked,
+            (Some(Exclusion::SentBack(cause)), _) => job.send_back(cause),
+            (Some(Exclusion::Refused(error)), _) => job.refuse(error),
+            (None, Some(answer)) => job.accept(answer),
+            (None, None) => job.refuse(Error::internal("a step without an answer")),
         }
     }
     (commits, changes)

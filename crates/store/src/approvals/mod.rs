@@ -88,7 +88,7 @@ impl Store {
             find(&lease, &keys, ReadLimit::NONE),
             workspaces::placements_of_approvals(&lease, &keys),
         )?;
-        Ok(found.into_values().zip(placements).next().map(|(view, placement)| {
+        Ok(found.into_values().zip(placements).next().map(|(view, (_, placement))| {
             let path = workspaces::into_path(placement, &view.request.operation.workspace_id);
             (view, path)
         }))

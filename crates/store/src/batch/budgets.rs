@@ -11,6 +11,7 @@ use approval_core::approval::{
 use jiff::Timestamp;
 use tokio_postgres::{Statement, types::ToSql};
 
+use super::jobs::{Calls, JobId};
 use crate::{
     Connection, Lease, Store, StoreError,
     client::rows::{Columns, column, milliseconds},
@@ -84,18 +85,15 @@ impl Store {
 /// The usages of the budgets of some calls. They are exact while the logs are locked.
 pub(super) struct Usages {
     /// For each call, the usage of each of its budgets.
-    pub(super) of_calls: Vec<Vec<Usage>>,
+    pub(super) of_calls: Vec<(JobId, Vec<Usage>)>,
     /// The end of their windows, which must be the time of the batch.
     pub(super) now: Timestamp,
 }
 
 /// `None` if no call has a budget.
-pub(super) async fn usages_of(
-    tx: &Lease,
-    calls: &[&Require],
-) -> Result<Option<Usages>, StoreError> {
+pub(super) async fn usages_of(tx: &Lease, calls: &Calls<'_>) -> Result<Option<Usages>, StoreError> {
     let mut distinct = Vec::new();
-    for account in calls.iter().flat_map(|call| accounts(call)) {
+    for account in calls.values().flat_map(|call| accounts(call)) {
         if !distinct.contains(&account) {
             distinct.push(account);
         }
@@ -105,7 +103,9 @@ pub(super) async fn usages_of(
     }
     let (usages, now) = usages(tx, &distinct).await?;
     let usage = |account| usages.get(distinct.iter().position(|one| *one == account)?);
-    let of_calls = column(calls, |call| accounts(call).map_while(usage).cloned().collect());
+    let of_calls =
+        calls.iter().map(|(job, call)| (*job, accounts(call).map_while(usage).cloned().collect()));
+    let of_calls = of_calls.collect();
     Ok(Some(Usages { of_calls, now }))
 }
 

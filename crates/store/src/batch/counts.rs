@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 
 use approval_api::names::WorkspaceId;
-use approval_core::approval::{Operation, gate::Require};
+use approval_core::approval::Operation;
 use tokio_postgres::types::ToSql;
 
+use super::jobs::{Calls, JobId};
 use crate::{
     Lease, StoreError,
     client::rows::{Columns, ordinal_to_index},
@@ -61,11 +62,11 @@ FROM (SELECT approval_authority.clock() AS now) AS i
 CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[], $6::text[])
     WITH ORDINALITY AS q (namespace, workspace_id, action, max_pending, few, listed, ordinal)";
 
-/// The counts of each call, in order.
+/// The counts of each call.
 pub(super) async fn request_counts(
     tx: &Lease,
-    calls: &[&Require],
-) -> Result<Vec<RequestCounts>, StoreError> {
+    calls: &Calls<'_>,
+) -> Result<Vec<(JobId, RequestCounts)>, StoreError> {
     let mut index_of: HashMap<[&str; 3], usize> = HashMap::new();
     let mut in_workspace: HashMap<[&str; 2], i64> = HashMap::new();
     // For each kind: the largest and the smallest limit.
@@ -73,7 +74,7 @@ pub(super) async fn request_counts(
     let mut limits: Vec<[i64; 2]> = Vec::new();
     let mut listed: Vec<Option<String>> = Vec::new();
     let mut indexes = Vec::with_capacity(calls.len());
-    for call in calls {
+    for (job, call) in calls {
         let Operation { workspace_id, action, .. } = &call.operation;
         let kind = [call.namespace.as_str(), workspace_id.as_str(), action.as_str()];
         let limit = i64::from(call.terms.max_pending);
@@ -88,7 +89,7 @@ pub(super) async fn request_counts(
         let [max_limit, min_limit] = limits[index];
         limits[index] = [max_limit.max(limit), min_limit.min(limit)];
         *in_workspace.entry([kind[0], kind[1]]).or_default() += 1;
-        indexes.push(index);
+        indexes.push((*job, index));
     }
     if kinds.is_empty() {
         return Ok(Vec::new());
@@ -113,7 +114,7 @@ pub(super) async fn request_counts(
             recent_denials: count(columns.get("recent_denials")?)?,
         });
     }
-    let counts = indexes.into_iter().map(|index| counts[index].clone());
+    let counts = indexes.into_iter().map(|(job, index)| Some((job, counts[index].clone()?)));
     counts.collect::<Option<_>>().ok_or_else(|| StoreError::corrupt("a call without its counts"))
 }
 

@@ -5,20 +5,21 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 use approval_api::names::OnBehalfOf;
 use approval_core::approval::{
-    Approval,
+    Approval, ApprovalKey,
     budget::EarlierUse,
-    gate::{self, Require, RequireInputs},
+    gate::{self, RequireInputs},
 };
 use jiff::Timestamp;
 use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
+use super::jobs::{Calls, Inputs, JobId, inputs_of, unknown_job};
 use crate::{
     Lease, Store, StoreError,
     approvals::{columns, decode},
     client::{
         read_limit::ReadLimit,
-        rows::{Columns, ordinal_to_index},
+        rows::{Columns, column},
     },
     stops,
 };
@@ -31,10 +32,10 @@ use crate::{
 /// have removed it since.
 const PARTS: &str = "\
 unnest(
-    $1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::uuid[]
-) WITH ORDINALITY AS q (
-    namespace, workspace_id, request_hash, requested_by, on_behalf_of, key, denial_hash, named,
-    ordinal
+    $1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::bytea[],
+    $8::uuid[], $9::bigint[]
+) AS q (
+    namespace, workspace_id, request_hash, requested_by, on_behalf_of, key, denial_hash, named, job
 )
 CROSS JOIN LATERAL (
     SELECT 'open' AS part, o.approval_id AS id, NULL::timestamptz AS time,
@@ -78,7 +79,7 @@ fn parts_with_approvals(locking_clause: &str) -> String {
     let approval = columns::all();
     format!(
         "(
-    SELECT q.ordinal, q.namespace, f.part, f.id, f.time, f.used_hash, f.used_for,
+    SELECT q.job, q.namespace, f.part, f.id, f.time, f.used_hash, f.used_for,
         row_number() OVER (PARTITION BY f.id, q.namespace COLLATE \"C\") = 1 AS is_first
     FROM {PARTS}
 ) AS f
@@ -94,7 +95,7 @@ pub(super) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
     let parts = parts_with_approvals("OFFSET 0");
     format!(
         "\
-SELECT /* look_up() */ f.ordinal, approval_authority.clock() AS now,
+SELECT /* look_up() */ f.job, approval_authority.clock() AS now,
     current_setting('synchronous_standby_names') <> '' AS has_standby,
     EXISTS (
         SELECT s.id FROM approval_authority.stops AS s
@@ -112,15 +113,23 @@ pub(super) static LOCKING_LOOKUP: LazyLock<String> = LazyLock::new(|| {
     let parts = parts_with_approvals("FOR UPDATE SKIP LOCKED");
     format!(
         "\
-SELECT /* look_up_and_lock() */ f.ordinal, f.part, f.id AS approval_id, f.time,
+SELECT /* look_up_and_lock() */ f.job, f.part, f.id AS approval_id, f.time,
     f.used_hash, f.used_for, {approval}
 FROM {parts}"
     )
 });
 
+/// The result of a lookup without locks.
+#[derive(Debug)]
+pub struct Lookup {
+    /// One for each call.
+    pub inputs: Inputs,
+    /// The time of the lookup. `None` if it has found nothing.
+    pub now: Option<Timestamp>,
+}
+
 impl Store {
-    /// Looks up the inputs of some calls, without locks. Also returns the time of the lookup, if
-    /// anything was found.
+    /// Looks up the inputs of some calls, without locks.
     ///
     /// If this answers a call, it also waits for the synchronous standby. So no failover removes an
     /// approval after a caller has seen it.
@@ -128,36 +137,28 @@ impl Store {
     /// # Errors
     ///
     /// [`StoreError::TooLarge`] if there are several calls, and their approvals exceed 8 MiB.
-    pub async fn look_up(
-        &self,
-        calls: &[&Require],
-    ) -> Result<Vec<(RequireInputs, Option<Timestamp>)>, StoreError> {
+    pub async fn look_up(&self, calls: &Calls<'_>) -> Result<Lookup, StoreError> {
         let lease = self.connection().await?;
         let rows = rows_for(&lease, &LOOKUP, calls, ReadLimit::for_commands(calls.len())).await?;
-        let inputs = CallInputs::from_rows(calls, &rows)?.inputs;
-        let mut found = Vec::from_iter(inputs.into_iter().map(|inputs| (inputs, None)));
+        let mut inputs = CallInputs::from_rows(calls, &rows)?.inputs;
+        let Some(last) = rows.last() else { return Ok(Lookup { inputs, now: None }) };
+        let now = Columns::of(last).get("now")?;
         let mut is_stopped = false;
         for row in &rows {
-            found[call_index(row, calls.len())?].1 = Some(Columns::of(row).get("now")?);
             is_stopped |= Columns::of(row).get::<bool>("has_stops")?;
         }
         if is_stopped {
-            for (index, stop) in stops::of_calls(&lease, calls).await? {
-                found[index].0.stops.push(stop);
+            for (job, stop) in stops::of_calls(&lease, calls).await? {
+                inputs_of(&mut inputs, job)?.stops.push(stop);
             }
         }
-        let has_standby = match rows.first() {
-            Some(row) => Columns::of(row).get("has_standby")?,
-            None => false,
-        };
-        let mut joins = calls
-            .iter()
-            .zip(&found)
-            .filter_map(|(call, (inputs, now))| gate::join(call, inputs, (*now)?));
+        let has_standby = Columns::of(last).get("has_standby")?;
+        let mut joins =
+            calls.iter().filter_map(|(job, call)| gate::join(call, inputs.get(job)?, now));
         if has_standby && joins.next().is_some() {
             lease.confirm().await?;
         }
-        Ok(found)
+        Ok(Lookup { inputs, now: Some(now) })
     }
 }
 
@@ -165,38 +166,37 @@ impl Store {
 async fn rows_for(
     on: &Lease,
     statement: &str,
-    calls: &[&Require],
+    calls: &Calls<'_>,
     limit: ReadLimit,
 ) -> Result<Vec<Row>, StoreError> {
     if calls.is_empty() {
         return Ok(Vec::new());
     }
-    let operations = || calls.iter().map(|call| &call.operation);
-    let namespaces: Vec<&str> = calls.iter().map(|call| call.namespace.as_str()).collect();
-    let workspaces: Vec<&str> = operations().map(|o| o.workspace_id.as_str()).collect();
-    let hashes: Vec<&[u8]> = operations().map(|o| o.request_hash.as_bytes().as_slice()).collect();
-    let requesters: Vec<&str> = operations().map(|o| o.requested_by.as_str()).collect();
-    let on_behalf_of: Vec<&str> =
-        operations().map(|o| o.on_behalf_of.as_ref().map_or("", |name| name.as_str())).collect();
-    let keys: Vec<Option<&str>> =
-        calls.iter().map(|call| call.key.as_ref().map(|key| key.as_str())).collect();
-    let denials: Vec<&[u8]> = operations().map(|o| o.denial_hash.as_bytes().as_slice()).collect();
-    let named: Vec<Option<Uuid>> = calls.iter().map(|call| call.consumes.named()).collect();
-    let parameters: [&(dyn ToSql + Sync); 8] =
-        [&namespaces, &workspaces, &hashes, &requesters, &on_behalf_of, &keys, &denials, &named];
+    let calls = Vec::from_iter(calls);
+    let operations = column(&calls, |(_, call)| &call.operation);
+    let parameters: [&(dyn ToSql + Sync); 9] = [
+        &column(&calls, |(_, call)| call.namespace.as_str()),
+        &column(&operations, |one| one.workspace_id.as_str()),
+        &column(&operations, |one| one.request_hash.as_bytes().as_slice()),
+        &column(&operations, |one| one.requested_by.as_str()),
+        &column(&operations, |one| one.on_behalf_of.as_ref().map_or("", OnBehalfOf::as_str)),
+        &column(&calls, |(_, call)| call.key.as_ref().map(|key| key.as_str())),
+        &column(&operations, |one| one.denial_hash.as_bytes().as_slice()),
+        &column(&calls, |(_, call)| call.consumes.named()),
+        &column(&calls, |(job, _)| job.0),
+    ];
     on.rows_within(limit, statement, &parameters).await
 }
 
 pub(super) struct CallInputs {
     /// One for each call.
-    pub(super) inputs: Vec<RequireInputs>,
-    /// The approvals that another transaction has locked, each with the index of its call. The
-    /// inputs of such a call are incomplete.
-    pub(super) blocked: Vec<(usize, Uuid)>,
+    pub(super) inputs: Inputs,
+    /// The approvals that another transaction has locked. The inputs of their calls are incomplete.
+    pub(super) blocked: Vec<(JobId, ApprovalKey)>,
 }
 
 impl CallInputs {
-    fn from_rows(calls: &[&Require], rows: &[Row]) -> Result<Self, StoreError> {
+    fn from_rows(calls: &Calls<'_>, rows: &[Row]) -> Result<Self, StoreError> {
         let mut approvals = BTreeMap::new();
         for columns in rows.iter().map(Columns::of) {
             if columns.get::<Option<Uuid>>("id")?.is_some() {
@@ -204,53 +204,55 @@ impl CallInputs {
                 approvals.insert(approval.key(), approval);
             }
         }
-        let mut inputs = vec![RequireInputs::default(); calls.len()];
+        let mut all = Inputs::from_iter(calls.keys().map(|job| (*job, RequireInputs::default())));
         let mut blocked = Vec::new();
-        for row in rows {
-            let index = call_index(row, calls.len())?;
-            let columns = Columns::of(row);
+        for columns in rows.iter().map(Columns::of) {
+            let job = JobId(columns.get("job")?);
+            let inputs = inputs_of(&mut all, job)?;
             let part = columns.get("part")?;
             let Some(id) = columns.get("approval_id")? else {
-                add_time(&mut inputs[index], part, &columns)?;
+                add_time(inputs, part, &columns)?;
                 continue;
             };
-            match approvals.get(&(calls[index].namespace.clone(), id)) {
-                Some(approval) => add_approval(&mut inputs[index], part, approval.clone())?,
-                None => blocked.push((index, id)),
+            let key = (calls.get(&job).ok_or_else(unknown_job)?.namespace.clone(), id);
+            match approvals.get(&key) {
+                Some(approval) => add_approval(inputs, part, approval.clone())?,
+                None => blocked.push((job, key)),
             }
         }
-        Ok(Self { inputs, blocked })
+        Ok(Self { inputs: all, blocked })
     }
 }
 
 pub(super) async fn look_up_and_lock(
     tx: &Lease,
-    calls: &[&Require],
+    calls: &Calls<'_>,
 ) -> Result<CallInputs, StoreError> {
     let limit = ReadLimit::for_commands(calls.len());
     CallInputs::from_rows(calls, &rows_for(tx, &LOCKING_LOOKUP, calls, limit).await?)
 }
 
-/// The denials and blocks of the path variants of the calls that have a budget, each with the index
-/// of its call.
+/// The denials and blocks of the path variants of the calls that have a budget.
 pub(super) async fn path_variants(
     tx: &Lease,
-    calls: &[&Require],
-) -> Result<Vec<(usize, RequireInputs)>, StoreError> {
-    let mut indexes = Vec::new();
-    let mut variants = Vec::new();
-    for (index, &call) in calls.iter().enumerate().filter(|(_, c)| !c.terms.charges.is_empty()) {
+    calls: &Calls<'_>,
+) -> Result<Vec<(JobId, RequireInputs)>, StoreError> {
+    let mut variants = BTreeMap::new();
+    for (&job, &call) in calls.iter().filter(|(_, call)| !call.terms.charges.is_empty()) {
         for &denial_hash in call.other_denial_hashes() {
             let mut variant = call.clone();
             variant.operation.denial_hash = denial_hash;
-            variants.push(variant);
-            indexes.push(index);
+            variants.insert(JobId::unique(), (job, variant));
         }
     }
-    let limit = ReadLimit::for_commands(calls.len());
-    let variants = Vec::from_iter(&variants);
-    let rows = rows_for(tx, &LOOKUP, &variants, limit).await?;
-    Ok(indexes.into_iter().zip(CallInputs::from_rows(&variants, &rows)?.inputs).collect())
+    let as_calls = Calls::from_iter(variants.iter().map(|(id, (_, variant))| (*id, variant)));
+    let rows = rows_for(tx, &LOOKUP, &as_calls, ReadLimit::for_commands(calls.len())).await?;
+    let mut found = Vec::new();
+    for (id, inputs) in CallInputs::from_rows(&as_calls, &rows)?.inputs {
+        let (job, _) = variants.get(&id).ok_or_else(unknown_job)?;
+        found.push((*job, inputs));
+    }
+    Ok(found)
 }
 
 fn add_approval(
@@ -290,8 +292,4 @@ fn add_time(
         other => return Err(StoreError::corrupt(format!("part {other}"))),
     }
     Ok(())
-}
-
-fn call_index(row: &Row, calls: usize) -> Result<usize, StoreError> {
-    ordinal_to_index(Columns::of(row).get("ordinal")?, calls)
 }

@@ -13,7 +13,11 @@ use futures_util::future::try_join_all;
 use tokio_postgres::Statement;
 
 use self::reads::FirstReads;
-pub use self::reads::{BatchReads, Subjects};
+pub use self::{
+    jobs::{Calls, Inputs, JobId},
+    lookup::Lookup,
+    reads::{BatchReads, Subjects},
+};
 use crate::{
     Lease, Store, StoreError,
     approvals::{self, columns, due, lifted_denials},
@@ -30,6 +34,7 @@ pub use crate::{
 
 pub(super) mod budgets;
 mod counts;
+mod jobs;
 pub(super) mod lookup;
 mod reads;
 mod related;

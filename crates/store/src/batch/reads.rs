@@ -7,16 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::approval::{
-    ApprovalKey, PartialApproval,
-    batch::Snapshot,
-    gate::{Require, RequireInputs},
-    workspace::Placement,
+    ApprovalKey, PartialApproval, batch::Snapshot, gate::RequireInputs, workspace::Placement,
 };
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{
     budgets, counts,
+    jobs::{Calls, Inputs, JobId, inputs_of},
     lookup::{self, CallInputs},
     related,
     series::{self, KnownSeries},
@@ -44,7 +42,7 @@ pub struct Subjects<'a> {
     /// The named approvals whose workspace ancestors are needed.
     pub with_path: Vec<ApprovalKey>,
     /// The calls to the gate.
-    pub calls: Vec<&'a Require>,
+    pub calls: Calls<'a>,
     /// The passkeys that the commands depend on.
     pub passkeys: Vec<Uuid>,
 }
@@ -60,13 +58,15 @@ impl Subjects<'_> {
         let keys = |keys: &[ApprovalKey]| {
             keys.iter().filter(|(namespace, _)| locked.contains(namespace)).cloned().collect()
         };
+        let mut calls = self.calls.clone();
+        calls.retain(|_, call| locked.contains(&call.namespace));
         Self {
             namespaces: self.namespaces.clone(),
             named: keys(&self.named),
             denied: keys(&self.denied),
             with_stops: keys(&self.with_stops),
             with_path: keys(&self.with_path),
-            calls: self.calls.iter().copied().filter(|c| locked.contains(&c.namespace)).collect(),
+            calls,
             passkeys: self.passkeys.clone(),
         }
     }
@@ -97,9 +97,8 @@ pub struct BatchReads {
     pub snapshot: Snapshot,
     /// The approvals that are needed, but that another transaction has locked.
     pub blocked: BTreeSet<ApprovalKey>,
-    /// The inputs of each call, in order. `None` if the batch lacks the lock of its log, or of one
-    /// of its own approvals.
-    pub inputs: Vec<Option<RequireInputs>>,
+    /// A call has no inputs if the batch lacks the lock of its log, or of one of its own approvals.
+    pub inputs: Inputs,
     /// For each locked approval in `with_path`, its workspace and ancestors, nearest first.
     pub paths: BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
 }
@@ -131,12 +130,11 @@ pub(super) struct FirstReads {
     /// Whether one of the namespaces has a stop that is not over.
     has_stops: bool,
     locked: Locked,
-    /// One for each call.
-    inputs: Vec<RequireInputs>,
-    /// The indexes of the calls whose inputs are incomplete.
-    blocked_calls: BTreeSet<usize>,
-    /// One for each approval in `with_path`.
-    placements: Vec<Placement>,
+    inputs: Inputs,
+    /// The calls whose inputs are incomplete.
+    blocked_calls: BTreeSet<JobId>,
+    /// Of the approvals in `with_path`.
+    placements: Vec<(ApprovalKey, Placement)>,
     series: KnownSeries,
 }
 
@@ -146,7 +144,7 @@ impl FirstReads {
         tx: &Transaction,
         subjects: &Subjects<'_>,
     ) -> Result<Self, StoreError> {
-        let calls = &subjects.calls[..];
+        let calls = &subjects.calls;
         let logs = subjects.logs();
         let limit = ReadLimit::for_commands(subjects.named.len() + calls.len());
         // The time is read last: an approval that was counted as pending must not have expired
@@ -164,21 +162,21 @@ impl FirstReads {
         let named = named?;
         let mut locked = related?.merge(named);
         let CallInputs { mut inputs, blocked } = of_calls?;
-        for own in inputs.iter().flat_map(|one| [&one.open, &one.consumed_with_key]).flatten() {
+        for own in inputs.values().flat_map(|one| [&one.open, &one.consumed_with_key]).flatten() {
             locked.approvals.insert(own.key(), own.clone().into());
         }
         let mut blocked_calls = BTreeSet::new();
-        for (index, id) in blocked {
-            blocked_calls.insert(index);
-            locked.blocked.insert((calls[index].namespace.clone(), id));
+        for (job, key) in blocked {
+            blocked_calls.insert(job);
+            locked.blocked.insert(key);
         }
         let placements = placements?;
         let series = series?;
         let log::HeadsAndTime { heads, mut now, has_stops } = heads?;
         if let Some(usages) = usages? {
             now = usages.now;
-            for (inputs, usages) in inputs.iter_mut().zip(usages.of_calls) {
-                inputs.usages = usages;
+            for (job, usages) in usages.of_calls {
+                inputs_of(&mut inputs, job)?.usages = usages;
             }
         }
         Ok(Self { heads, now, has_stops, locked, inputs, blocked_calls, placements, series })
@@ -208,12 +206,10 @@ impl FirstReads {
         } = self;
         let Locked { approvals, lifted_denials, blocked } = locked;
         let subjects = all_subjects.within(locked_logs);
-        let (stopped_calls, stopped_approvals) = if has_stops {
-            (&subjects.calls[..], subjects.needing_stops(&approvals))
-        } else {
-            (&[][..], Vec::new())
-        };
-        let denial_keys = Vec::from_iter(inputs.iter().filter_map(denial_of_named));
+        let stopped_calls = if has_stops { &subjects.calls } else { &Calls::new() };
+        let stopped_approvals =
+            if has_stops { subjects.needing_stops(&approvals) } else { Vec::new() };
+        let denial_keys = Vec::from_iter(inputs.values().filter_map(denial_of_named));
         let (call_stops, retry_stops, stops, removed_passkeys, denials, ()) = tokio::try_join!(
             biased;
             stops::of_calls(tx, stopped_calls),
@@ -223,30 +219,22 @@ impl FirstReads {
             approvals::find(tx, &denial_keys, ReadLimit::for_commands(denial_keys.len())),
             series.read_for_approvals(tx, &approvals),
         )?;
-        for (index, stop) in call_stops.into_iter().chain(retry_stops) {
-            inputs[index].stops.push(stop);
+        for (job, stop) in call_stops.into_iter().chain(retry_stops) {
+            inputs_of(&mut inputs, job)?.stops.push(stop);
         }
-        for inputs in &mut inputs {
+        for inputs in inputs.values_mut() {
             let denial = denial_of_named(inputs).and_then(|key| denials.get(&key));
             inputs.denial_of_named = denial.map(|view| view.approval.clone());
         }
 
         let mut paths = BTreeMap::new();
-        for (key, placement) in subjects.with_path.into_iter().zip(placements) {
+        for (key, placement) in placements {
             if let Some(approval) = approvals.get(&key) {
                 let workspace = &approval.request.operation.workspace_id;
                 paths.insert(key, workspaces::into_path(placement, workspace));
             }
         }
-        let mut unassigned = inputs.into_iter().enumerate();
-        let inputs_of = |call: &&Require| {
-            if !locked_logs.contains(&call.namespace) {
-                return None;
-            }
-            let (index, inputs) = unassigned.next()?;
-            (!blocked_calls.contains(&index)).then_some(inputs)
-        };
-        let inputs = all_subjects.calls.iter().map(inputs_of).collect();
+        inputs.retain(|job, _| !blocked_calls.contains(job));
         heads.retain(|namespace, _| locked_logs.contains(namespace));
         let series = series.by_key;
         let snapshot = Snapshot { approvals, series, stops, removed_passkeys, lifted_denials, now };
@@ -255,7 +243,7 @@ impl FirstReads {
 }
 
 /// Like [`lookup::look_up_and_lock`], with the inputs that only a batch needs.
-async fn inputs_of_calls(tx: &Lease, calls: &[&Require]) -> Result<CallInputs, StoreError> {
+async fn inputs_of_calls(tx: &Lease, calls: &Calls<'_>) -> Result<CallInputs, StoreError> {
     let (looked_up, variants, counts, placements) = tokio::join!(
         biased;
         lookup::look_up_and_lock(tx, calls),
@@ -264,33 +252,34 @@ async fn inputs_of_calls(tx: &Lease, calls: &[&Require]) -> Result<CallInputs, S
         placements_of_calls(tx, calls),
     );
     let CallInputs { mut inputs, blocked } = looked_up?;
-    for (index, variant) in variants? {
-        let inputs = &mut inputs[index];
+    for (job, variant) in variants? {
+        let inputs = inputs_of(&mut inputs, job)?;
         let cooldown_end = variant.denial.and_then(|denial| denial.status.cooldown_end);
         inputs.other_cooldown_end = inputs.other_cooldown_end.max(cooldown_end);
         inputs.other_block_start = inputs.other_block_start.max(variant.block_start);
     }
-    for (inputs, counts) in inputs.iter_mut().zip(counts?) {
+    for (job, counts) in counts? {
+        let inputs = inputs_of(&mut inputs, job)?;
         inputs.parent = counts.parent;
         inputs.pending = counts.pending;
         inputs.recent_denials = counts.recent_denials;
     }
-    for (index, placement) in placements? {
-        inputs[index].placement = placement;
+    for (job, placement) in placements? {
+        inputs_of(&mut inputs, job)?.placement = placement;
     }
     Ok(CallInputs { inputs, blocked })
 }
 
-/// Reads the placements again that the calls' terms were chosen for, each with its call's index.
+/// Reads the placements again that the calls' terms were chosen for.
 async fn placements_of_calls(
     tx: &Lease,
-    calls: &[&Require],
-) -> Result<Vec<(usize, Placement)>, StoreError> {
-    let dependent = calls.iter().enumerate().filter(|(_, call)| call.terms.placement.is_some());
-    let (indexes, keys): (Vec<_>, Vec<_>) = dependent
-        .map(|(index, call)| (index, (&call.namespace, &call.operation.workspace_id)))
+    calls: &Calls<'_>,
+) -> Result<Vec<(JobId, Placement)>, StoreError> {
+    let dependent = calls.iter().filter(|(_, call)| call.terms.placement.is_some());
+    let (jobs, keys): (Vec<_>, Vec<_>) = dependent
+        .map(|(job, call)| (*job, (&call.namespace, &call.operation.workspace_id)))
         .unzip();
-    Ok(indexes.into_iter().zip(workspaces::placements(tx, &keys).await?).collect())
+    Ok(jobs.into_iter().zip(workspaces::placements(tx, &keys).await?).collect())
 }
 
 /// The denial that has cancelled the request which a call names.

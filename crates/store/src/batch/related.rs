@@ -8,6 +8,7 @@ use approval_api::{digest::RequestHash, names::Namespace};
 use approval_core::approval::{ApprovalKey, gate::Require};
 use tokio_postgres::types::ToSql;
 
+use super::jobs::Calls;
 use crate::{
     Lease, StoreError,
     approvals::locks::{self, Extent, Locked},
@@ -99,11 +100,11 @@ fn relations_of(call: &Require) -> Vec<Relation<'_>> {
 /// result is exact while the logs are locked.
 pub(super) async fn lock_related(
     tx: &Lease,
-    calls: &[&Require],
+    calls: &Calls<'_>,
     denied: &[ApprovalKey],
     limit: ReadLimit,
 ) -> Result<Locked, StoreError> {
-    let calls = calls.iter().filter(|call| call.reads_other_approvals());
+    let calls = calls.values().filter(|call| call.reads_other_approvals());
     let relations: BTreeSet<_> = calls.flat_map(|call| relations_of(call)).collect();
     if relations.is_empty() && denied.is_empty() {
         return Ok(Locked::default());

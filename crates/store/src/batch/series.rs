@@ -6,7 +6,6 @@ use approval_api::{digest::RequestHash, names::Namespace};
 use approval_core::approval::{
     ApprovalKey, PartialApproval,
     batch::Changes,
-    gate::Require,
     series::{FirstRequest, Series, SeriesKey},
 };
 use tokio_postgres::{
@@ -14,6 +13,7 @@ use tokio_postgres::{
     types::{Json, ToSql},
 };
 
+use super::jobs::Calls;
 use crate::{
     Connection, Lease, StoreError,
     approvals::decode,
@@ -98,10 +98,10 @@ impl KnownSeries {
     /// Reads the series of some calls, for their operations and those of all open approvals.
     pub(super) async fn of_calls(
         tx: &Lease,
-        calls: &[&Require],
+        calls: &Calls<'_>,
         limit: ReadLimit,
     ) -> Result<Self, StoreError> {
-        let operations = calls.iter().filter_map(|call| {
+        let operations = calls.values().filter_map(|call| {
             let series = call.terms.series.as_ref()?.series;
             Some(((call.namespace.clone(), series), call.operation.denial_hash))
         });

@@ -4,16 +4,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use approval_api::names::{Namespace, WorkspaceId};
-use approval_core::approval::{
-    ApprovalKey, PartialApproval,
-    gate::{Require, RequireInputs},
-    stop::Stop,
-};
+use approval_core::approval::{ApprovalKey, PartialApproval, gate::RequireInputs, stop::Stop};
 use jiff::Timestamp;
 
 use super::stop;
 use crate::{
     Lease, StoreError,
+    batch::{Calls, Inputs, JobId},
     client::rows::{Columns, column, ordinal_to_index},
 };
 
@@ -70,32 +67,32 @@ pub(crate) const OF_CALLS: &str =
 /// Includes the stops that are over.
 pub(crate) const SINCE: &str = of_workspaces!("/* stops_since() */", "s.stop_time >= $4");
 
-/// A workspace of the call or approval at `index`.
-struct Subject<'a> {
-    index: usize,
+/// A workspace of a call or an approval. `owner` identifies that.
+struct Subject<'a, O> {
+    owner: O,
     namespace: &'a Namespace,
     workspace: &'a WorkspaceId,
     ignores_case: bool,
 }
 
-fn subjects_of<'a>(calls: &[&'a Require]) -> Vec<Subject<'a>> {
+fn subjects_of<'a>(calls: &Calls<'a>) -> Vec<Subject<'a, JobId>> {
     let mut subjects = Vec::new();
-    for (index, &call) in calls.iter().enumerate() {
+    for (&owner, &call) in calls {
         let ignores_case = call.may_ignore_case();
         for workspace in call.operation.workspaces(call.proxied.as_ref()) {
-            subjects.push(Subject { index, namespace: &call.namespace, workspace, ignores_case });
+            subjects.push(Subject { owner, namespace: &call.namespace, workspace, ignores_case });
         }
     }
     subjects
 }
 
-/// The stops of some subjects, each with its subject's index: those that began at `since` or later,
+/// The stops of some subjects, each with its subject's owner: those that began at `since` or later,
 /// or else those that are not over.
-async fn read(
+async fn read<O: Copy>(
     on: &Lease,
-    subjects: &[Subject<'_>],
+    subjects: &[Subject<'_, O>],
     since: Option<Timestamp>,
-) -> Result<Vec<(usize, Arc<Stop>)>, StoreError> {
+) -> Result<Vec<(O, Arc<Stop>)>, StoreError> {
     if subjects.is_empty() {
         return Ok(Vec::new());
     }
@@ -111,54 +108,53 @@ async fn read(
         let shared = Arc::new(stop(&columns)?);
         for ordinal in columns.get::<Vec<i64>>("ordinals")? {
             let subject = &subjects[ordinal_to_index(ordinal, subjects.len())?];
-            stops.push((subject.index, shared.clone()));
+            stops.push((subject.owner, shared.clone()));
         }
     }
     Ok(stops)
 }
 
-/// The stops that cover some calls, each with the index of its call.
+/// The stops that cover some calls.
 pub(crate) async fn of_calls(
     on: &Lease,
-    calls: &[&Require],
-) -> Result<Vec<(usize, Arc<Stop>)>, StoreError> {
+    calls: &Calls<'_>,
+) -> Result<Vec<(JobId, Arc<Stop>)>, StoreError> {
     read(on, &subjects_of(calls), None).await
 }
 
-/// The stops of each approval's workspace that are not over.
+/// The stops of each approval's workspace that are not over. An approval without any has no entry.
 pub(crate) async fn of_approvals(
     on: &Lease,
     approvals: &[&PartialApproval],
 ) -> Result<BTreeMap<ApprovalKey, Vec<Arc<Stop>>>, StoreError> {
-    let mut subjects = Vec::new();
-    for (index, approval) in approvals.iter().enumerate() {
-        let namespace = &approval.request.namespace;
-        let workspace = &approval.request.operation.workspace_id;
-        subjects.push(Subject { index, namespace, workspace, ignores_case: false });
+    let subjects = column(approvals, |&approval| Subject {
+        owner: approval,
+        namespace: &approval.request.namespace,
+        workspace: &approval.request.operation.workspace_id,
+        ignores_case: false,
+    });
+    let mut stops: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (approval, stop) in read(on, &subjects, None).await? {
+        stops.entry(approval.key()).or_default().push(stop);
     }
-    let mut stops = vec![Vec::new(); approvals.len()];
-    for (index, stop) in read(on, &subjects, None).await? {
-        stops[index].push(stop);
-    }
-    Ok(approvals.iter().map(|approval| approval.key()).zip(stops).collect())
+    Ok(stops)
 }
 
-/// For retried attempts, the stops that began after the original request, each with the index of
-/// its call. They invalidated these attempts, even if the stops are over by now.
+/// For retried attempts, the stops that began after the original request. They invalidated these
+/// attempts, even if the stops are over by now.
 pub(crate) async fn of_retries(
     on: &Lease,
-    calls: &[&Require],
-    inputs: &[RequireInputs],
-) -> Result<Vec<(usize, Arc<Stop>)>, StoreError> {
-    let Some(earliest) = inputs.iter().filter_map(original_time).min() else {
+    calls: &Calls<'_>,
+    inputs: &Inputs,
+) -> Result<Vec<(JobId, Arc<Stop>)>, StoreError> {
+    let Some(earliest) = inputs.values().filter_map(original_time).min() else {
         return Ok(Vec::new());
     };
+    let time_of = |job: &JobId| original_time(inputs.get(job)?);
     let mut retries = subjects_of(calls);
-    retries.retain(|subject| original_time(&inputs[subject.index]).is_some());
+    retries.retain(|subject| time_of(&subject.owner).is_some());
     let mut stops = read(on, &retries, Some(earliest)).await?;
-    stops.retain(|(index, stop)| {
-        original_time(&inputs[*index]).is_some_and(|time| time <= stop.stop_time)
-    });
+    stops.retain(|(job, stop)| time_of(job).is_some_and(|time| time <= stop.stop_time));
     Ok(stops)
 }
 

@@ -181,7 +181,7 @@ impl TreeTransaction<'_> {
         for keys in keys.chunks(CHUNK_SIZE) {
             self.flush().await?;
             let snapshot = self.snapshot(keys).await?;
-            let (_, changes) = decide(snapshot, keys.iter().cloned().map(&step).collect());
+            let (_, changes) = decide(snapshot, column(keys, |key| (key, step(key.clone()))));
             self.write(&changes).await?;
             let events = changes.entries.iter().filter_map(|(_, entry)| entry.of_approval());
             self.event_kinds.extend(events.map(|event| event.kind));

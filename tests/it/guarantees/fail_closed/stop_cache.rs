@@ -13,7 +13,7 @@ use crate::{
     harness::TestServer,
     poll,
     server::ServerBuilder,
-    service::{call, principal},
+    service::{call, jobs, principal},
 };
 
 fn cache_of(database: &Database) -> Stops {
@@ -112,6 +112,7 @@ async fn calls_of_one_batch_share_their_stops() {
     let call = call();
     server.caller("backend").await.require("w1", "delete_workspace").await;
     stop(&server.caller("alice").await, "", "nobody").await.unwrap();
-    let found = database.store().look_up(&[&call, &call]).await.unwrap();
-    assert!(Arc::ptr_eq(&found[0].0.stops[0], &found[1].0.stops[0]));
+    let found = database.store().look_up(&jobs([&call, &call])).await.unwrap();
+    let inputs = Vec::from_iter(found.inputs.into_values());
+    assert!(Arc::ptr_eq(&inputs[0].stops[0], &inputs[1].stops[0]));
 }

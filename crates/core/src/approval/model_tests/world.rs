@@ -136,8 +136,8 @@ impl World {
             lifted_denials: self_approvable.map(|one| (one.key(), self.lifted_for(one))).collect(),
             now: self.now,
         };
-        let (answers, changes) = batch::decide(snapshot, steps.collect());
-        (answers, self.write(changes))
+        let (answers, changes) = batch::decide(snapshot, steps.enumerate().collect());
+        (answers.into_values().collect(), self.write(changes))
     }
 
     pub(super) fn require(&mut self, call: &Require) -> Transition<GateOutcome> {

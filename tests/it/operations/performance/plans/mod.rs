@@ -20,7 +20,7 @@ use crate::{
         performance::labels::label,
     },
     server::{RETENTION, ServerBuilder},
-    service::{Service, call},
+    service::{Service, call, jobs},
 };
 
 mod auto_explain;
@@ -293,14 +293,13 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
     let call = call();
     let subjects = Subjects {
         namespaces: [Namespace::default_namespace()].into(),
-        calls: vec![&call; 100],
+        calls: jobs([&call; 100]),
         ..Subjects::default()
     };
     let (tx, found) = store.lock_and_read(&subjects, LockMode::SkipLocked).await.expect("read");
     tx.rollback().await.expect("ended");
     assert_eq!(found.inputs.len(), subjects.calls.len());
-    for inputs in &found.inputs {
-        let inputs = inputs.as_ref().expect("not blocked");
+    for inputs in found.inputs.values() {
         let counted = (inputs.pending, inputs.recent_denials);
         assert_eq!(counted, (PENDING, PENDING - 1));
     }
