@@ -12,6 +12,7 @@ use approval_runtime::telemetry::{metrics::METRICS, traces};
 use approval_store::{
     Store, StoreError, WRITE_OUTAGE,
     batch::{self, BatchReads, BatchTransaction, LOCK_RETRY_TIMEOUT, LockMode, Subjects},
+    log::append::Committed,
 };
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::time::Instant;
@@ -75,8 +76,8 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> 
             jobs.iter().for_each(|job| job.permissions.call.roll_back());
         }
         match result {
-            Ok(changed) => {
-                reply(shared, jobs);
+            Ok(Ended { committed, changed }) => {
+                reply(shared, jobs, committed.as_ref());
                 if !changed.is_empty() {
                     WRITE_OUTAGE.record_success();
                 }
@@ -124,25 +125,31 @@ pub(super) fn fail(jobs: Vec<Job>, failure: StoreError) {
     jobs.into_iter().for_each(|job| job.fail(error.clone()));
 }
 
-fn reply(shared: &Arc<Shared>, jobs: Vec<Job>) {
+fn reply(shared: &Arc<Shared>, jobs: Vec<Job>, committed: Option<&Committed>) {
     let mut to_look_up = Vec::new();
     for job in jobs {
         match job.effect {
             Effect::Blocked if job.may_be_looked_up() => to_look_up.push(job),
             Effect::Blocked => shared.commit_in(Lane::Of(job.namespace.clone()), vec![job]),
-            Effect::Decided => job.reply(),
+            Effect::Decided => match committed {
+                Some(proof) => job.reply(proof),
+                None => job.reply_without_commit(),
+            },
         }
     }
     shared.look_up(to_look_up);
 }
 
-/// Decides all commands in one transaction. When it returns without an error, their effects are
-/// durable. Returns the namespaces whose logs have grown.
-async fn attempt(
-    shared: &Shared,
-    jobs: &mut [Job],
-    lane: &Lane,
-) -> Result<BTreeSet<Namespace>, StoreError> {
+/// A transaction that has ended as intended.
+struct Ended {
+    /// `None` if it was rolled back, because no reply needed a commit.
+    committed: Option<Committed>,
+    /// The namespaces whose logs have grown.
+    changed: BTreeSet<Namespace>,
+}
+
+/// Decides all commands in one transaction.
+async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended, StoreError> {
     let Shared { store, seen, .. } = shared;
     let (tx, reads) = begin(store, jobs, lane).await?;
     let heads = reads.heads.clone();
@@ -162,15 +169,15 @@ async fn attempt(
         .collect();
     if events.is_empty() && !jobs.iter().any(Job::needs_commit) {
         tx.rollback().await?;
-        return Ok(BTreeSet::new());
+        return Ok(Ended { committed: None, changed: BTreeSet::new() });
     }
     let new_events = tx.new_events(events, heads)?;
     let start = Instant::now();
-    match batch::write_and_commit(tx, &new_events, &changes, &rescheduled).await {
+    let committed = match batch::write_and_commit(tx, &new_events, &changes, &rescheduled).await {
         Err(StoreError::Unknown) => {
             let outcome = find_outcome(store, &new_events, start).await;
             let counter = match &outcome {
-                Ok(()) => &METRICS.unknown_commit_committed,
+                Ok(_) => &METRICS.unknown_commit_committed,
                 Err(StoreError::Unavailable { .. }) => &METRICS.unknown_commit_rolled_back,
                 Err(_) => &METRICS.unknown_commit_unresolved,
             };
@@ -178,10 +185,10 @@ async fn attempt(
             let answered = jobs.iter().filter(|job| job.needs_commit());
             let namespaces: BTreeSet<&Namespace> = answered.map(|job| &job.namespace).collect();
             counter.inc_by(namespaces.len() as u64);
-            outcome?;
+            outcome?
         }
         committed => committed?,
-    }
+    };
     for event in events.iter().filter_map(|(_, entry)| entry.of_approval()) {
         count(event);
         if event.kind == EventKind::Approved {
@@ -189,7 +196,8 @@ async fn attempt(
             seen.forget(&request.namespace, &request.operation);
         }
     }
-    Ok(changes.entries.into_iter().map(|(namespace, _)| namespace).collect())
+    let changed = changes.entries.into_iter().map(|(namespace, _)| namespace).collect();
+    Ok(Ended { committed: Some(committed), changed })
 }
 
 /// Counts an event after its commit.

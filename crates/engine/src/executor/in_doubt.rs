@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use approval_store::{Store, StoreError, log::append::NewEvents};
+use approval_store::{
+    Store, StoreError,
+    log::append::{Committed, NewEvents},
+};
 use tokio::time::Instant;
 
 use crate::call_state::IN_DOUBT_TIMEOUT;
@@ -20,16 +23,15 @@ pub(super) async fn find_outcome(
     store: &Store,
     events: &NewEvents<'_>,
     start: Instant,
-) -> Result<(), StoreError> {
+) -> Result<Committed, StoreError> {
     if events.is_empty() {
         return Err(StoreError::Unknown);
     }
     while start.elapsed() < IN_DOUBT_TIMEOUT {
-        match store.is_committed(events).await {
-            Ok(true) => return Ok(()),
-            Ok(false) => {
-                return Err(StoreError::unavailable("the batch was rolled back"));
-            }
+        match store.find_commit(events).await {
+            Ok(Some(committed)) if committed.is_of(events) => return Ok(committed),
+            Ok(Some(_)) => break,
+            Ok(None) => return Err(StoreError::unavailable("the batch was rolled back")),
             Err(failure) => failure.log("the outcome of a batch is not known yet"),
         }
         tokio::time::sleep(RETRY_DELAY).await;

@@ -5,13 +5,16 @@ use approval_core::{
     approval::{
         ApprovalKey, ApprovalView, Decision,
         batch::Answer,
-        gate::{GateOutcome, Require},
+        gate::{GateOutcome, Joined, Require},
         transition::Command,
     },
     error::Error,
 };
 use approval_runtime::telemetry::traces::Trace;
-use approval_store::batch::{Calls, JobId};
+use approval_store::{
+    batch::{Calls, JobId},
+    log::append::Committed,
+};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -69,7 +72,7 @@ impl<T> Reply<T> {
         (Self { sender, result: None }, receiver)
     }
 
-    pub(super) fn prepare(&mut self, result: Result<Attempt<T>, Error>) {
+    fn prepare(&mut self, result: Result<Attempt<T>, Error>) {
         self.result = Some(result);
     }
 
@@ -239,7 +242,30 @@ impl Job {
         }
     }
 
-    pub(super) fn reply(self) {
+    /// Sends the prepared reply, which only a commit can justify.
+    pub(super) fn reply(self, _proof: &Committed) {
+        self.send_prepared();
+    }
+
+    /// Sends the prepared reply of a batch that was rolled back, unless it needed the commit.
+    pub(super) fn reply_without_commit(self) {
+        if self.needs_commit() {
+            self.fail(Error::internal("a reply needed a commit, and there was none"));
+        } else {
+            self.send_prepared();
+        }
+    }
+
+    /// Sends the answer of a lookup.
+    pub(super) fn reply_without_locks(self, joined: Joined) {
+        let Task::Require(_, reply) = self.task else {
+            return self.fail(Error::internal("a command received a call's reply"));
+        };
+        // The lookup may have been slow.
+        reply.send(self.permissions.check().map(|current| current.map(|_| joined.into())));
+    }
+
+    fn send_prepared(self) {
         match self.task {
             Task::Require(_, reply) => reply.send_prepared(),
             Task::Command(.., reply) => reply.send_prepared(),

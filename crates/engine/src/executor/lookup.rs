@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use approval_core::approval::gate;
+use approval_core::approval::gate::{self, Joined};
 use approval_runtime::telemetry::traces;
 use approval_store::{Store, StoreError, batch::Lookup};
 
 use super::{
     Shared, batch,
-    job::{self, Job, Task},
+    job::{self, Job},
 };
 
 /// Looks up some calls. If their approvals are too large to read together, the halves run in turn.
@@ -38,16 +38,18 @@ async fn read(store: &Store, jobs: &[Job]) -> Result<Lookup, StoreError> {
 
 fn answer(shared: &Arc<Shared>, mut job: Job, found: &Lookup) {
     job.was_looked_up = true;
-    let (Task::Require(call, reply), Some(inputs), Some(now)) =
-        (&mut job.task, found.inputs.get(&job.id), found.now)
-    else {
-        return shared.commit(job);
-    };
-    if gate::is_affected_by_stop(call, inputs, &job.permissions.people) {
-        return shared.commit(job);
+    match join(&job, found) {
+        Some(joined) => job.reply_without_locks(joined),
+        None => shared.commit(job),
     }
-    let Some(outcome) = gate::join(call, inputs, now) else { return shared.commit(job) };
-    // The lookup may have been slow.
-    reply.prepare(job.permissions.check().map(|current| current.map(|_| outcome)));
-    job.reply();
+}
+
+/// `None` if the call needs a batch.
+fn join(job: &Job, found: &Lookup) -> Option<Joined> {
+    let call = job.call()?;
+    let inputs = found.inputs.get(&job.id)?;
+    if gate::is_affected_by_stop(call, inputs, &job.permissions.people) {
+        return None;
+    }
+    gate::join(call, inputs, found.now?)
 }

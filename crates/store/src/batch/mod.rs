@@ -24,7 +24,7 @@ use crate::{
     client::transaction::Transaction,
     log::{
         self,
-        append::{APPEND, NewEvents},
+        append::{APPEND, Committed, NewEvents},
     },
 };
 pub use crate::{
@@ -231,9 +231,10 @@ pub async fn write_and_commit(
     events: &NewEvents<'_>,
     changes: &Changes,
     rescheduled: &[ApprovalKey],
-) -> Result<(), StoreError> {
+) -> Result<Committed, StoreError> {
     let BatchTransaction(tx) = tx;
-    tx.commit_with(prepare_writes(&tx, events, changes, rescheduled).await?).await
+    tx.commit_with(prepare_writes(&tx, events, changes, rescheduled).await?).await?;
+    Ok(Committed { batch_id: events.batch_id })
 }
 
 /// Prepares the statements of a batch's changes. The returned future sends them together.

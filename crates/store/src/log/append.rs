@@ -53,13 +53,32 @@ SELECT $1,
 
 /// The events of one transaction, with their revisions and seals.
 pub struct NewEvents<'a> {
-    batch_id: Uuid,
+    pub(crate) batch_id: Uuid,
     pub(crate) entries: &'a [(Namespace, NewEntry)],
     revisions: Vec<i64>,
     /// The last of these events in each log.
     ends: Vec<ConfirmedEvent>,
     /// Empty without `[evidence]`: `unnest` fills a short array with nulls.
     seals: Vec<Seal>,
+}
+
+/// Proof that a batch is durable. Only the store makes one, after it has seen the commit confirmed,
+/// or has found the batch in the log:
+///
+/// ```compile_fail,E0451
+/// # use approval_store::log::append::Committed;
+/// let forged = Committed { batch_id: uuid::Uuid::nil() };
+/// ```
+#[derive(Debug)]
+pub struct Committed {
+    pub(crate) batch_id: Uuid,
+}
+
+impl Committed {
+    /// Whether it is about the batch of these events.
+    pub fn is_of(&self, events: &NewEvents<'_>) -> bool {
+        self.batch_id == events.batch_id
+    }
 }
 
 impl<'a> NewEvents<'a> {
@@ -227,7 +246,7 @@ impl Store {
         Ok(())
     }
 
-    /// Whether the transaction of some events was committed.
+    /// Looks for the transaction of some events in the log. `None`: it was rolled back.
     ///
     /// Locking the log waits until the in-doubt transaction has ended. This transaction commits,
     /// too, because a plain read would not wait for the standby.
@@ -235,18 +254,25 @@ impl Store {
     /// # Errors
     ///
     /// [`StoreError::Unknown`] without events.
-    pub async fn is_committed(&self, events: &NewEvents<'_>) -> Result<bool, StoreError> {
+    pub async fn find_commit(
+        &self,
+        events: &NewEvents<'_>,
+    ) -> Result<Option<Committed>, StoreError> {
         let first = events.entries.first().zip(events.revisions.first());
         let ((namespace, _), revision) = first.ok_or(StoreError::Unknown)?;
         let tx = self.begin().await?;
         tx.with_timeout(log::lock(&tx, namespace)).await?;
         let rows = tx.rows(log::EVENT_AT, &[&namespace.as_str(), revision]).await?;
-        let written_by = rows.first().map(|row| Columns::of(row).get("batch_id")).transpose()?;
-        let is_committed = written_by == Some(events.batch_id);
-        if is_committed {
-            tx.progress.lock().appended.clone_from(&events.ends);
+        let mut found = None;
+        if let Some(row) = rows.first() {
+            let batch_id = Columns::of(row).get("batch_id")?;
+            // After a rollback, another batch can have taken the revision.
+            if batch_id == events.batch_id {
+                tx.progress.lock().appended.clone_from(&events.ends);
+                found = Some(Committed { batch_id });
+            }
         }
         tx.commit().await?;
-        Ok(is_committed)
+        Ok(found)
     }
 }

@@ -211,3 +211,22 @@ pub enum GateOutcome {
         retry_after: SignedDuration,
     },
 }
+
+/// The answer to a call that changes nothing. It cannot allow anything, so it needs no locks. The
+/// variants are those of [`GateOutcome`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Joined {
+    Pending { approval: Approval, previous_denial: Option<Text> },
+    Denied { approval: Approval, retry_after: SignedDuration },
+}
+
+impl From<Joined> for GateOutcome {
+    fn from(joined: Joined) -> Self {
+        match joined {
+            Joined::Pending { approval, previous_denial } => {
+                Self::Pending { approval, previous_denial }
+            }
+            Joined::Denied { approval, retry_after } => Self::Denied { approval, retry_after },
+        }
+    }
+}

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 pub use self::{
     allowance::Allowance,
-    call::{Consumes, GateOutcome, Require, RequireInputs},
+    call::{Consumes, GateOutcome, Joined, Require, RequireInputs},
 };
 use super::{
     Approval, ApprovalStatus, CancelCause, Consumption, Event, EventKind, Operation, Request,
@@ -78,8 +78,8 @@ pub fn evaluate(
             (answer, _, _) => answer,
         });
     }
-    if let Some(outcome) = answer_for_closed(call, inputs, now) {
-        return outcome;
+    if let Some(Transition { events, answer }) = answer_for_closed(call, inputs, now) {
+        return Transition { events, answer: answer.map(GateOutcome::from) };
     }
     if let Some(stop) = stop {
         return Transition::unchanged(Err(Error::stopped(stop)));
@@ -88,7 +88,7 @@ pub fn evaluate(
         return Transition::unchanged(Err(Error::Refused { reason }));
     }
     if let Some(denial) = denial(inputs, now) {
-        return Transition::unchanged(Ok(denial));
+        return Transition::unchanged(Ok(denial.into()));
     }
     if inputs.is_workspace_deleted {
         return Transition::unchanged(Err(Error::WorkspaceDeleted));
@@ -159,7 +159,7 @@ pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &Peop
 
 /// Answers a call that changes nothing and is not affected by a stop, with the pending request that
 /// it joins or the denial that it finds. `None`: the call needs [`evaluate`], with locks held.
-pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<GateOutcome> {
+pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Joined> {
     let has_used_key = inputs.consumed_with_key.is_some() || inputs.allowed_with_key.is_some();
     if has_used_key || call.terms.refusal.is_some() || call.check_inputs(inputs).is_err() {
         return None;
@@ -176,7 +176,7 @@ pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Ga
 }
 
 /// The answer for a pending request, with the reason of the denial that allowed asking again.
-fn held(pending: Approval, inputs: &RequireInputs) -> GateOutcome {
+fn held(pending: Approval, inputs: &RequireInputs) -> Joined {
     let request = &pending.request;
     let previous_denial = inputs
         .denial
@@ -186,7 +186,7 @@ fn held(pending: Approval, inputs: &RequireInputs) -> GateOutcome {
         .and_then(Approval::closing)
         .filter(|denial| request.create_time < after(denial.time, RETRY_WINDOW))
         .and_then(|denial| denial.reason);
-    GateOutcome::Pending { approval: pending, previous_denial }
+    Joined::Pending { approval: pending, previous_denial }
 }
 
 /// Whether a repeated call's reason should be added to the pending request.
@@ -206,7 +206,7 @@ fn join_pending(
     now: Timestamp,
 ) -> Transition<GateOutcome> {
     if !adds_reason(call, pending) {
-        return Transition::unchanged(Ok(held(pending.clone(), inputs)));
+        return Transition::unchanged(Ok(held(pending.clone(), inputs).into()));
     }
     let requester = &call.operation.requested_by;
     let reason = &call.reason;
@@ -214,7 +214,7 @@ fn join_pending(
     event.approval.additional_reasons.push(reason.clone());
     let approval = event.approval.clone();
     let event = Event { note: Some(reason.clone()), ..event };
-    Transition { events: vec![event], answer: Ok(held(approval, inputs)) }
+    Transition { events: vec![event], answer: Ok(held(approval, inputs).into()) }
 }
 
 fn applies_to(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &People) -> bool {
@@ -257,7 +257,7 @@ fn answer_for_closed(
     call: &Require,
     inputs: &RequireInputs,
     now: Timestamp,
-) -> Option<Transition<GateOutcome>> {
+) -> Option<Transition<Joined>> {
     let id = call.consumes.named()?;
     if let Some(open) = inputs.open.as_ref().filter(|open| open.id() == id) {
         let answer = Err(Error::NotApproved(State::Expired));
@@ -294,8 +294,8 @@ fn unusable(closed: &Approval) -> Error {
 }
 
 /// The answer for a denial, during or after its cooldown.
-fn denied(denial: &Approval, now: Timestamp) -> GateOutcome {
-    in_cooldown(denial, now).unwrap_or_else(|| GateOutcome::Denied {
+fn denied(denial: &Approval, now: Timestamp) -> Joined {
+    in_cooldown(denial, now).unwrap_or_else(|| Joined::Denied {
         approval: denial.clone(),
         retry_after: SignedDuration::ZERO,
     })
@@ -348,13 +348,13 @@ fn replay(
 }
 
 /// The denial that still applies, if any.
-fn denial(inputs: &RequireInputs, now: Timestamp) -> Option<GateOutcome> {
+fn denial(inputs: &RequireInputs, now: Timestamp) -> Option<Joined> {
     in_cooldown(inputs.denial.as_ref()?, now)
 }
 
-fn in_cooldown(denial: &Approval, now: Timestamp) -> Option<GateOutcome> {
+fn in_cooldown(denial: &Approval, now: Timestamp) -> Option<Joined> {
     let retry_after = denial.status.cooldown_end?.duration_since(now);
-    retry_after.is_positive().then(|| GateOutcome::Denied { approval: denial.clone(), retry_after })
+    retry_after.is_positive().then(|| Joined::Denied { approval: denial.clone(), retry_after })
 }
 
 fn consume(call: &Require, approved: &Approval, now: Timestamp) -> Transition<GateOutcome> {
@@ -421,7 +421,7 @@ fn create_request(
         approval = escalated.approval.clone();
         events.push(escalated);
     }
-    Transition { events, answer: Ok(held(approval, inputs)) }
+    Transition { events, answer: Ok(held(approval, inputs).into()) }
 }
 
 #[cfg(test)]

@@ -441,7 +441,7 @@ fn join_returns_only_an_unexpired_pending_request() {
         let inputs = no_inputs().open(open.clone());
         let expected = match in_time(state) {
             GateEffect::Joins => {
-                Some(GateOutcome::Pending { approval: open.clone(), previous_denial: None })
+                Some(Joined::Pending { approval: open.clone(), previous_denial: None })
             }
             GateEffect::Consumes | GateEffect::Asks | GateEffect::ExpiresItAndAsks => None,
         };
@@ -457,8 +457,8 @@ fn join_returns_a_denial_in_cooldown() {
     let alone = no_inputs().denial(denied());
     for inputs in [alone.clone(), alone.open(Approval::example())] {
         let refusal = join(&Require::example(), &inputs, now);
-        assert!(matches!(refusal, Some(GateOutcome::Denied { .. })), "{refusal:?}");
-        assert_eq!(refusal, call_at(&inputs, now).answer.ok());
+        assert!(matches!(refusal, Some(Joined::Denied { .. })), "{refusal:?}");
+        assert_eq!(refusal.map(GateOutcome::from), call_at(&inputs, now).answer.ok());
     }
 }
 
