@@ -10,7 +10,6 @@ use approval_core::{
         Annotations, Approval, ApprovalView, CancelCause, Decision, Entry, EntryKind, EventKind,
         Operation, OperationResult, State, Verdict,
         budget::{BudgetUseEvent, Excess, ExcessCause},
-        gate::{Allowance, GateOutcome},
         series::Run,
         stop::{Stop, StopEvent, is_everywhere},
         workspace::{Tags, WorkspaceEventKind},
@@ -27,13 +26,7 @@ use approval_store::{approvals::runs::EarlierRuns, workspaces::Workspace};
 use jiff::{SignedDuration, Timestamp};
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 
-use crate::{
-    proto::{
-        links::page_of,
-        policy::{policy_change, presentation},
-    },
-    urls::PublicUrl,
-};
+use crate::proto::policy::{policy_change, presentation};
 
 /// Converts an approval.
 ///
@@ -225,45 +218,13 @@ pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal) {
     }
 }
 
-/// Converts the gate's response. `inbox` is the address of the inbox page.
-pub fn gate_response(
-    gate_outcome: &GateOutcome,
-    blocked_reason: Option<String>,
+/// An approval in the gate's response, which has no annotations and no highlights.
+pub(crate) fn for_requester(
+    approval: &Approval,
     policy: &Policy,
-    inbox: Option<&PublicUrl>,
-) -> Result<proto::RequireApprovalResponse, Error> {
-    let mut url = None;
-    let (outcome, about, retry_after, replayed) = match gate_outcome {
-        GateOutcome::Allowed(allowance) => {
-            let outcome = proto::Outcome::NotRequired.into();
-            let replayed = *allowance == Allowance::Replayed;
-            return Ok(proto::RequireApprovalResponse { outcome, replayed, ..Default::default() });
-        }
-        GateOutcome::Approved { approval, replayed } => {
-            (proto::Outcome::Approved, approval, None, *replayed)
-        }
-        GateOutcome::Pending { approval, .. } | GateOutcome::Unused(approval) => {
-            let page = page_of(&approval.request.namespace, &[approval.id()]);
-            url = inbox.map(|inbox| inbox.join(&page));
-            (proto::Outcome::Pending, approval, None, false)
-        }
-        GateOutcome::Denied { approval, retry_after } => {
-            (proto::Outcome::Denied, approval, Some(duration(*retry_after)), false)
-        }
-    };
-    let title = policy.title(&about.request.operation);
-    let mut summary = without_highlights(about, &Annotations::default(), policy, title);
-    if let GateOutcome::Pending { previous_denial, .. } = gate_outcome {
-        summary.previous_denial_reason = name(previous_denial.as_ref());
-    }
-    Ok(proto::RequireApprovalResponse {
-        outcome: outcome.into(),
-        approval: Some(with_context(summary, about)?),
-        retry_after,
-        replayed,
-        blocked_reason: blocked_reason.unwrap_or_default(),
-        url: url.unwrap_or_default(),
-    })
+) -> Result<proto::Approval, Error> {
+    let title = policy.title(&approval.request.operation);
+    with_context(without_highlights(approval, &Annotations::default(), policy, title), approval)
 }
 
 /// Converts an entry of a log.
@@ -514,6 +475,6 @@ pub fn timestamp(time: Timestamp) -> ProtoTimestamp {
     ProtoTimestamp { seconds: time.as_second(), nanos: time.subsec_nanosecond() }
 }
 
-fn duration(duration: SignedDuration) -> ProtoDuration {
+pub(crate) fn duration(duration: SignedDuration) -> ProtoDuration {
     ProtoDuration { seconds: duration.as_secs(), nanos: duration.subsec_nanos() }
 }

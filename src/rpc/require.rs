@@ -6,7 +6,7 @@
 //! | `ParsedRequire::parse` | the validated call |
 //! | `apply_policy` | a [`Requirement`]; an ungated call is only checked against the stops |
 //! | [`submit_call`](approval_engine::executor::Executor::submit_call) | the [`GateOutcome`] of [`evaluate`](approval_core::approval::gate::evaluate), once it is durable |
-//! | `convert::gate_response` | the response |
+//! | `gate_response` | the response |
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use approval_api::{
 use approval_core::{
     approval::{
         Approval, Operation, Proxied, Terms,
-        gate::{Consumes, GateOutcome, Require},
+        gate::{Allowance, Consumes, GateOutcome, Require},
     },
     error::Error,
 };
@@ -26,7 +26,7 @@ use approval_engine::{
     auth::{Caller, permissions::Rpc},
     background::stops::StopSubject,
 };
-use approval_policy::{Requirement, groups_in};
+use approval_policy::{Policy, Requirement, groups_in};
 use approval_runtime::{certificate::Certificate, telemetry::metrics::METRICS};
 use approval_store::batch::JobId;
 use futures_util::future::OptionFuture;
@@ -39,7 +39,7 @@ use uuid::Uuid;
 
 use super::{ApprovalService, wait::WaitingCall};
 use crate::{
-    proto::{convert, fields::FieldParser},
+    proto::{convert, fields::FieldParser, links::page_of},
     transport::{
         auth_layer::{self, AuthenticatedCall},
         deadline::{self, OnTimeout, with_deadline},
@@ -313,8 +313,46 @@ impl ApprovalService {
             GateOutcome::Denied { .. } => METRICS.gate_denied.inc(),
         }
         let blocked_reason = self.blocked_reason(&caller, &outcome).await;
-        convert::gate_response(&outcome, blocked_reason, caller.policy(), self.inbox.as_ref())
-            .map(Attempt::Done)
+        self.gate_response(&outcome, blocked_reason, caller.policy()).map(Attempt::Done)
+    }
+
+    fn gate_response(
+        &self,
+        outcome: &GateOutcome,
+        blocked_reason: Option<String>,
+        policy: &Policy,
+    ) -> Result<proto::RequireApprovalResponse, Error> {
+        let blocked_reason = blocked_reason.unwrap_or_default();
+        let mut response = proto::RequireApprovalResponse { blocked_reason, ..Default::default() };
+        let approval = match outcome {
+            GateOutcome::Allowed(allowance) => {
+                response.set_outcome(proto::Outcome::NotRequired);
+                response.replayed = *allowance == Allowance::Replayed;
+                return Ok(response);
+            }
+            GateOutcome::Approved { approval, replayed } => {
+                response.set_outcome(proto::Outcome::Approved);
+                response.replayed = *replayed;
+                approval
+            }
+            GateOutcome::Pending { approval, .. } | GateOutcome::Unused(approval) => {
+                response.set_outcome(proto::Outcome::Pending);
+                let page = page_of(&approval.request.namespace, &[approval.id()]);
+                response.url =
+                    self.inbox.as_ref().map(|inbox| inbox.join(&page)).unwrap_or_default();
+                approval
+            }
+            GateOutcome::Denied { approval, retry_after } => {
+                response.set_outcome(proto::Outcome::Denied);
+                response.retry_after = Some(convert::duration(*retry_after));
+                approval
+            }
+        };
+        let message = response.approval.insert(convert::for_requester(approval, policy)?);
+        if let GateOutcome::Pending { previous_denial: Some(reason), .. } = outcome {
+            message.previous_denial_reason = reason.to_string();
+        }
+        Ok(response)
     }
 
     /// Why a pending request cannot be approved. It only explains the outcome, so a failed read
