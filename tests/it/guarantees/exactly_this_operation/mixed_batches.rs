@@ -1,6 +1,6 @@
 //! Commands of many namespaces in one batch.
 
-use approval_api::names::{Namespace, Text};
+use approval_api::names::{Namespace, OnBehalfOf, Text};
 use approval_core::{
     approval::{
         Approval, Decision, State,
@@ -14,7 +14,10 @@ use approval_engine::auth::commit_permissions::CommitPermissions;
 use futures_util::future::join_all;
 use uuid::Uuid;
 
-use crate::service::{Service, call, principal};
+use crate::{
+    poll,
+    service::{Service, call, principal},
+};
 
 const NAMESPACES: usize = 40;
 
@@ -142,4 +145,49 @@ async fn locked_log_delays_no_other_namespace() {
     }
     held.rollback().await.expect("released");
     assert!(matches!(stuck.await, Ok(GateOutcome::Pending { .. })));
+}
+
+/// Each namespace has an approved call, followed by one for Sam that nobody has approved. On one
+/// thread, all of them are queued before the executor takes the first.
+#[tokio::test]
+async fn calls_get_their_own_answers_beside_a_locked_log_and_a_locked_approval() {
+    const LOCKED_LOG: usize = 1;
+    const LOCKED_APPROVAL: usize = 3;
+    let service = Service::new().await;
+    let mut approved = Vec::new();
+    for number in 0..6 {
+        let id = pending(&service, number).await;
+        approved.push(decide(&service, number, id, Decision::Approve).await.unwrap().id());
+    }
+    let holder = service.database.connect().await;
+    let lock = format!(
+        "BEGIN; SELECT FROM approval_authority.log_locks WHERE namespace = '{}' FOR UPDATE;
+        SELECT FROM approval_authority.approvals WHERE id = '{}' FOR UPDATE",
+        namespace(LOCKED_LOG),
+        approved[LOCKED_APPROVAL]
+    );
+    holder.batch_execute(&lock).await.unwrap();
+
+    let ask_both = async |number: usize| {
+        let mut for_sam = call_in(number);
+        for_sam.operation.on_behalf_of = Some(OnBehalfOf::parse("sam").unwrap());
+        let (own, other) = tokio::join!(biased; service.require(call_in(number)), service.require(for_sam.clone()));
+        let Ok(GateOutcome::Approved { approval, replayed: false }) = own else {
+            panic!("{own:?}")
+        };
+        assert_eq!(approval.id(), approved[number]);
+        let Ok(GateOutcome::Pending { approval, .. }) = other else { panic!("{other:?}") };
+        assert_eq!(approval.request.namespace, for_sam.namespace);
+        assert!(approval.request.operation.is_same_as(&for_sam.operation));
+    };
+    let unlock = async {
+        let used = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'CONSUMED'";
+        while service.database.count(used).await < 4 {
+            poll::pause().await;
+        }
+        let batches = "SELECT count(DISTINCT batch_id) FROM approval_authority.events WHERE type = 'CONSUMED'";
+        assert_eq!(service.database.count(batches).await, 1);
+        holder.batch_execute("ROLLBACK").await.unwrap();
+    };
+    tokio::join!(join_all((0..6).map(ask_both)), unlock);
 }
