@@ -15,12 +15,17 @@ fn listed_files_exist_and_have_about_the_listed_size() {
     }
     let rows: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("| [`")).collect();
     assert!(rows.len() >= 30, "{rows:?}");
+    let mut total = 0;
     for row in rows {
         let (path, _) = row.split_once('`').expect("a path");
         let listed: usize = row.split(" | ").nth(1).and_then(|size| size.parse().ok()).expect(row);
         let actual = read(path).lines().count();
         assert!(listed.abs_diff(actual) <= 20 + listed / 4, "{path} has {actual} lines: {PAGE}");
+        total += listed;
     }
+    let (_, stated) = page.split_once("add up to about ").expect("a total");
+    let stated: usize = stated.split(' ').next().unwrap().replace(',', "").parse().unwrap();
+    assert!(stated.abs_diff(total) <= 100, "the rows of {PAGE} add up to {total}");
 }
 
 #[test]
@@ -33,7 +38,7 @@ fn only_one_line_approves_and_only_one_consumes() {
         Some((name, text.split("#[cfg(test)]\nmod tests {").next()?.to_owned()))
     });
     let sources: Vec<(String, String)> = sources.collect();
-    for (state, file) in [("Approved", "transition/mod.rs"), ("Consumed", "gate/mod.rs")] {
+    for (state, file) in [("Approved", "transition/verdict.rs"), ("Consumed", "gate/mod.rs")] {
         assert!(read(PAGE).contains(&format!("status.state = State::{state};")));
         let assignments = [format!("state = State::{state}"), format!("state: State::{state}")];
         let mut found = Vec::new();
