@@ -14,6 +14,7 @@ use crate::{
         rows::{Columns, column, ordinal_to_index, sql_limit},
         transaction::Transaction,
     },
+    log,
 };
 
 /// The maximum number of leaves that one statement reads. Its logs get equal shares.
@@ -77,7 +78,8 @@ WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.signed_size <= n.siz
 pub enum Growth {
     /// The new size and root are durable. The log may have more leaves.
     Grown(TreeRoot),
-    /// Another server holds the tree's lock, or the log has a new history.
+    /// Another server holds the tree's lock, the log has a new history, or retention has just
+    /// deleted events.
     Skipped,
     /// The tree does not match its log, and was not changed.
     Damaged(StoreError),
@@ -136,7 +138,10 @@ impl Store {
                 }
                 // If a statement failed, so will the next one, and nothing is committed.
                 Err(why @ (StoreError::Internal(_) | StoreError::Corrupt(_))) => {
-                    results[one.index] = Growth::Damaged(why)
+                    // Retention can delete events between the reads of the floor and the leaves.
+                    if log::read(&tx, &one.tree.namespace).await?.floor == one.floor {
+                        results[one.index] = Growth::Damaged(why);
+                    }
                 }
                 Err(failure) => return Err(failure),
             }

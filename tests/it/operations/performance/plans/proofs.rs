@@ -9,10 +9,17 @@ pub async fn proofs(store: &Store, approval: uuid::Uuid) {
     let default = Namespace::default_namespace();
     let (key, _) = PrivateKey::new("test", &[7; 32]).expect("a key");
     let tree = async || store.trees(Some(&default)).await.expect("trees").remove(0);
-    for _ in 0..2 {
+    let mut signed = 0;
+    while signed < 2 {
         let tree = tree().await;
         let results = store.grow_trees(&[(&tree, None)]).await.expect("grown");
-        let [Growth::Grown(grown)] = results[..] else { panic!("{results:?}") };
+        let grown = match results[..] {
+            [Growth::Grown(grown)] => grown,
+            // The server's retention is deleting this log's old events.
+            [Growth::Skipped] => continue,
+            _ => panic!("{results:?}"),
+        };
+        signed += 1;
         let origin = "test".to_owned();
         let size = grown.size.cast_unsigned();
         let head = key.sign(&Checkpoint { origin, size, root: grown.root }.to_string());
