@@ -20,7 +20,10 @@ use approval_store::{
 };
 use futures_util::future::join_all;
 
-use crate::service::{Service, call, jobs};
+use crate::{
+    server::ServerBuilder,
+    service::{Service, call, jobs},
+};
 
 /// A call with 65 KB of context and the longest reason.
 fn large_call(number: usize, person: &str) -> Require {
@@ -141,4 +144,22 @@ async fn related_requests_count_towards_the_limit_unless_a_command_is_alone() {
     let one = Subjects { named: vec![first.key()], ..two };
     let (_, reads) = service.store.lock_and_read(&one, LockMode::Wait).await.unwrap();
     assert_eq!(reads.snapshot.approvals.len(), 1101);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn move_cancels_requests_that_are_too_large_together_in_halves() {
+    let service = Service::new().await;
+    let server = ServerBuilder::new(&service.database.url).start().await;
+    let admin = server.caller("admin").await;
+    for (workspace, parent) in [("old", ""), ("new", ""), ("w1", "old")] {
+        admin.put_workspace(workspace, parent).await.unwrap();
+    }
+    join_all((0..128).map(|number| pending(&service, large_call(number, "sam")))).await;
+    admin.put_workspace("w1", "new").await.unwrap();
+    let chunks_of_64 = "SELECT count(*) FROM (
+        SELECT FROM approval_authority.events WHERE type = 'CANCELLED'
+        GROUP BY batch_id HAVING count(*) = 64
+    ) AS chunks";
+    assert_eq!(service.database.count(chunks_of_64).await, 2);
 }

@@ -178,9 +178,17 @@ impl TreeTransaction<'_> {
     ) -> Result<(), StoreError> {
         ids.sort_unstable();
         let keys = column(&ids, |id| (self.log.namespace.clone(), *id));
-        for keys in keys.chunks(CHUNK_SIZE) {
+        let mut chunks = Vec::from_iter(keys.chunks(CHUNK_SIZE).rev());
+        while let Some(keys) = chunks.pop() {
             self.flush().await?;
-            let snapshot = self.snapshot(keys).await?;
+            let snapshot = match self.snapshot(keys).await {
+                Err(StoreError::TooLarge) => {
+                    let (first, second) = keys.split_at(keys.len() / 2);
+                    chunks.extend([second, first]);
+                    continue;
+                }
+                snapshot => snapshot?,
+            };
             let (_, changes) = decide(snapshot, column(keys, |key| (key, step(key.clone()))));
             self.write(&changes).await?;
             let events = changes.entries.iter().filter_map(|(_, entry)| entry.of_approval());
@@ -191,8 +199,9 @@ impl TreeTransaction<'_> {
 
     async fn snapshot(&self, keys: &[ApprovalKey]) -> Result<Snapshot, StoreError> {
         let tx = &self.log.tx;
+        let limit = ReadLimit::for_commands(keys.len());
         // The transaction has locked them already, so none is skipped.
-        let approvals = locks::lock_approvals(tx, keys, ReadLimit::NONE).await?.approvals;
+        let approvals = locks::lock_approvals(tx, keys, limit).await?.approvals;
         let mut series = KnownSeries::default();
         series.read_for_approvals(tx, &approvals).await?;
         Ok(Snapshot {
