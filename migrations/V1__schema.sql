@@ -163,6 +163,9 @@ CREATE TABLE approval_authority.approvals (
     CONSTRAINT approvals_consumed_by_check CHECK ((state = 'CONSUMED') = (consumed_by IS NOT NULL)),
     CONSTRAINT approvals_consumed_key_check CHECK (state = 'CONSUMED' OR consumed_key IS NULL),
     CONSTRAINT approvals_consumed_before_expiry_check CHECK (consume_time < expire_time),
+    CONSTRAINT approvals_consumed_by_requester_check CHECK (consumed_by = requested_by),
+    CONSTRAINT approvals_lifetime_check CHECK (state = 'DENIED'
+        OR expire_time - decide_time <= approved_ttl_ms * interval '1 millisecond'),
     CONSTRAINT approvals_cooldown_end_check CHECK ((state = 'DENIED') = (cooldown_end IS NOT NULL)),
     CONSTRAINT approvals_result_state_check CHECK (state = 'CONSUMED' OR result IS NULL),
     CONSTRAINT approvals_close_state_check
@@ -1431,10 +1434,10 @@ CREATE TRIGGER approvals_expire_earlier AFTER UPDATE ON approval_authority.appro
 -- attacker could break them and leave no trace. An event is written before its approval is updated.
 -- Otherwise the order of statements does not matter.
 
--- Verdicts change while an approval is pending. Once approved, it keeps its times until it is
--- consumed. Once consumed, it only gets its result, and an unknown result can be replaced once. The
--- cooldown of a denial can end earlier. All other states are final. The WHEN clause checks this, so
--- a valid update calls no function.
+-- Verdicts change while an approval is pending. Once approved, it can only be consumed or closed.
+-- Once consumed, it only gets its result, and an unknown result can be replaced once. The cooldown
+-- of a denial can end earlier. All other states are final. The WHEN clause checks this, so a valid
+-- update calls no function.
 CREATE FUNCTION approval_authority.refuse_change() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -1448,23 +1451,31 @@ CREATE TRIGGER approvals_final_states AFTER UPDATE ON approval_authority.approva
     FOR EACH ROW WHEN ((
         OLD.state = 'PENDING' AND NEW.state <> 'CONSUMED'
         OR NEW.verdicts = OLD.verdicts AND NEW.additional_reasons = OLD.additional_reasons AND (
-            OLD.state = 'APPROVED' AND (
-                NEW.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')
-                OR NEW.state = 'CONSUMED'
-                    AND NEW.decide_time = OLD.decide_time AND NEW.expire_time = OLD.expire_time
-            )
+            OLD.state = 'APPROVED'
+                AND NEW.state IN ('CONSUMED', 'EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')
             OR OLD.state = 'CONSUMED' AND NEW.state = 'CONSUMED'
                 AND (
                     OLD.result IS NULL
                     OR OLD.result = 'UNKNOWN' AND NEW.result IN ('SUCCEEDED', 'FAILED')
                 )
-                AND NEW.consume_time = OLD.consume_time AND NEW.consumed_by = OLD.consumed_by
+                AND NEW.consume_time = OLD.consume_time
                 AND NEW.consumed_key IS NOT DISTINCT FROM OLD.consumed_key
-            OR OLD.state = 'DENIED' AND NEW.state = 'DENIED'
-                AND NEW.cooldown_end < OLD.cooldown_end AND NEW.decide_time = OLD.decide_time
+            OR OLD.state = 'DENIED' AND NEW.state = 'DENIED' AND NEW.cooldown_end < OLD.cooldown_end
         )
         OR OLD.state NOT IN ('PENDING', 'APPROVED') AND NEW.state = OLD.state
             AND OLD.erase_time IS NULL AND NEW.erase_time IS NOT NULL
+    ) IS NOT TRUE)
+    EXECUTE FUNCTION approval_authority.refuse_change();
+
+-- An earlier version would bring back the verdicts of an earlier event. The times change only once,
+-- with a decision before the request expires. Neither rule reads the clock, which can step back.
+CREATE TRIGGER approvals_version_and_times AFTER UPDATE ON approval_authority.approvals
+    FOR EACH ROW WHEN ((
+        NEW.version >= OLD.version AND (
+            NEW.expire_time = OLD.expire_time
+                AND NEW.decide_time IS NOT DISTINCT FROM OLD.decide_time
+            OR OLD.state = 'PENDING' AND NEW.decide_time < OLD.expire_time
+        )
     ) IS NOT TRUE)
     EXECUTE FUNCTION approval_authority.refuse_change();
 
@@ -1500,7 +1511,8 @@ CREATE TRIGGER approvals_denial_lifted AFTER UPDATE ON approval_authority.approv
     FOR EACH ROW WHEN (OLD.state = 'DENIED' AND NEW.cooldown_end <> OLD.cooldown_end)
     EXECUTE FUNCTION approval_authority.lift_denial();
 
--- The service can neither change the event nor delete it within a day.
+-- The service can neither change the event nor delete it within a day. A quorum counts principals,
+-- because only the policy knows which of them are one person.
 CREATE FUNCTION approval_authority.check_verdicts() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -1517,8 +1529,12 @@ BEGIN
             AND (
                 n.state <> 'APPROVED'
                 OR e.type = 'APPROVED'
-                    AND n.approvals_required <= jsonb_array_length(
-                        jsonb_path_query_array(e.verdicts, '$[*] ? (@.decision == "APPROVE")'))
+                    AND n.approvals_required <= (
+                        SELECT count(DISTINCT v.verdict ->> 'approver' COLLATE "C")
+                        FROM jsonb_array_elements(e.verdicts) AS v (verdict)
+                        WHERE v.verdict ->> 'decision' = 'APPROVE'
+                            AND v.verdict ->> 'approver' <> n.requested_by
+                    )
             )
         FROM approval_authority.events AS e
         WHERE e.namespace = n.namespace AND e.approval_id = n.id AND e.version = n.version
@@ -1527,7 +1543,7 @@ BEGIN
     IF FOUND THEN
         RAISE EXCEPTION
             'check_verdicts: approval % lacks an event with its state, verdicts and cooldown, '
-            'or has too few verdicts', id_
+            'or has too few approvers besides its requester', id_
             USING ERRCODE = 'insufficient_privilege';
     END IF;
     RETURN NULL;
@@ -1535,7 +1551,7 @@ END
 $$;
 COMMENT ON FUNCTION approval_authority.check_verdicts() IS
     'Checks that the last event of a changed approval shows the same state, verdicts and '
-    'cooldown, and that the verdicts are enough for an approval';
+    'cooldown, and that enough different principals, other than the requester, have approved';
 CREATE TRIGGER approvals_verdicts AFTER UPDATE ON approval_authority.approvals
     REFERENCING NEW TABLE AS new_approvals
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.check_verdicts();
@@ -1688,7 +1704,7 @@ INSERT INTO approval_authority.approvals (
     decide_time, consume_time, consumed_by, consumed_key, cooldown_end, close_time)
 SELECT 'sample', gen_random_uuid(), 'workspace-' || n % 500, 'action-' || n % 4, '{}',
     sha256(convert_to(n::text, 'UTF8')), 'tokens:backend-' || n % 3, '', '',
-    1, 1, 1, '', 0,
+    1, 3600000, 1, '', 0,
     t.time, s.state, 3, t.time + interval '1 hour',
     CASE WHEN s.state IN ('PENDING', 'EXPIRED') THEN NULL ELSE t.time END,
     CASE WHEN s.state = 'CONSUMED' THEN t.time END,

@@ -1,6 +1,7 @@
 //! Credentials: forged ones are refused, stolen ones can be stopped, and nobody reads them.
 
 pub mod database_tls;
+mod forged_changes;
 mod jwt;
 mod lost_permissions;
 mod printed_secrets;

@@ -179,13 +179,14 @@ async fn the_services_password_cannot_change_events() {
 /// Statements that the triggers refuse. w1 is pending and needs two approvers, w2 is approved, w3
 /// consumed, w4 denied.
 const UNLOGGED_CHANGES: &[&str] = &[
-    "UPDATE approval_authority.approvals SET state = 'APPROVED', version = version + 1, decide_time = create_time
-        WHERE workspace_id = 'w1'",
+    "UPDATE approval_authority.approvals SET state = 'APPROVED', version = version + 1, decide_time = create_time,
+        expire_time = create_time + interval '1 minute' WHERE workspace_id = 'w1'",
     "UPDATE approval_authority.approvals SET verdicts = '[{\"approver\": \"tokens:alice\", \"decision\": \"APPROVE\"}]'
         WHERE workspace_id = 'w1'",
     "UPDATE approval_authority.approvals SET verdicts = '[]' WHERE workspace_id = 'w2'",
     "UPDATE approval_authority.approvals SET verdicts = '[]', result = 'FAILED' WHERE workspace_id = 'w3'",
     "WITH a AS (UPDATE approval_authority.approvals SET state = 'APPROVED', version = 2, decide_time = create_time,
+                expire_time = create_time + interval '1 minute',
                 verdicts = '[{\"approver\": \"tokens:alice\", \"decision\": \"APPROVE\"}]'
             WHERE workspace_id = 'w1' RETURNING namespace, id, expire_time, create_time)
         INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state,
@@ -194,11 +195,13 @@ const UNLOGGED_CHANGES: &[&str] = &[
             'APPROVED', '[{\"approver\": \"tokens:alice\", \"decision\": \"APPROVE\"}]', a.expire_time, a.create_time,
             gen_random_uuid() FROM a",
     "UPDATE approval_authority.approvals SET state = 'CONSUMED', decide_time = create_time,
+        expire_time = create_time + interval '1 minute',
         consume_time = create_time, consumed_by = 'tokens:backend', consumed_key = 'k' WHERE workspace_id = 'w1'",
     "UPDATE approval_authority.approvals SET state = 'CONSUMED', consume_time = decide_time,
         consumed_by = 'tokens:backend' WHERE workspace_id = 'w2'",
     "UPDATE approval_authority.approvals SET state = 'WITHDRAWN' WHERE workspace_id = 'w1'",
-    "UPDATE approval_authority.approvals SET expire_time = expire_time + interval '1 year' WHERE workspace_id = 'w2'",
+    "UPDATE approval_authority.approvals SET expire_time = expire_time + interval '8760 hours',
+        decide_time = decide_time + interval '8760 hours' WHERE workspace_id = 'w2'",
     "UPDATE approval_authority.approvals SET state = 'APPROVED', consume_time = NULL, consumed_by = NULL
         WHERE workspace_id = 'w3'",
     "UPDATE approval_authority.approvals SET consumed_key = 'another' WHERE workspace_id = 'w3'",

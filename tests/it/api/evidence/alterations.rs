@@ -254,12 +254,14 @@ async fn an_audit_finds_an_approval_that_was_consumed_and_that_nobody_approved()
             "SET session_replication_role = replica;
             INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state, verdicts,
                 expire_time, decide_time, consume_time, consumed_by, actor, event_time, batch_id)
-            SELECT a.namespace, a.version + n, type, a.workspace_id, a.id, a.version + n, type, '[]', a.expire_time, a.create_time,
+            SELECT a.namespace, a.version + n, type, a.workspace_id, a.id, a.version + n, type, '[]',
+                a.create_time + interval '1 minute', a.create_time,
                 CASE type WHEN 'CONSUMED' THEN a.create_time END, CASE type WHEN 'CONSUMED' THEN a.requested_by END,
                 a.requested_by, a.create_time, gen_random_uuid()
             FROM approval_authority.approvals AS a CROSS JOIN unnest(ARRAY[{kinds}]) WITH ORDINALITY AS u (type, n);
             UPDATE approval_authority.approvals SET state = 'CONSUMED', version = version + cardinality(ARRAY[{kinds}]),
-                escalate_time = NULL, decide_time = create_time, consume_time = create_time, consumed_by = requested_by"
+                escalate_time = NULL, decide_time = create_time, consume_time = create_time, consumed_by = requested_by,
+                expire_time = create_time + interval '1 minute'"
         );
         site.database.connect().await.batch_execute(&consume).await.expect("consumed");
         let _server = site.server().await;

@@ -151,10 +151,12 @@ async fn forge_approval(site: &Site, id: &str, verdicts: &str) {
         INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state,
             verdicts, expire_time, decide_time, event_time, batch_id)
         SELECT a.namespace, (SELECT max(revision) + 1 FROM approval_authority.events), 'APPROVED', a.workspace_id, a.id, 2,
-            'APPROVED', {verdicts}, a.expire_time, now(), now(), gen_random_uuid()
+            'APPROVED', {verdicts}, now() + interval '1 minute', now(), now(), gen_random_uuid()
         FROM approval_authority.approvals AS a WHERE a.id = '{id}';
         UPDATE approval_authority.approvals
-        SET state = 'APPROVED', version = 2, verdicts = {verdicts}, decide_time = now(), escalate_time = NULL WHERE id = '{id}'"
+        SET state = 'APPROVED', version = 2, verdicts = {verdicts}, decide_time = now(), escalate_time = NULL,
+            expire_time = now() + interval '1 minute'
+        WHERE id = '{id}'"
     );
     connect(&site.database.url).await.batch_execute(&forgery).await.expect("forged");
 }

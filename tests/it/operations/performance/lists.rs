@@ -104,8 +104,8 @@ impl StoredApprovals {
                 request_hash, requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms,
                 policy_digest, recent_denials, create_time, state, version, expire_time, decide_time, consume_time,
                 consumed_by, cooldown_end)
-            SELECT 'default', r.id, r.workspace, r.action, '{}', sha256(r.id::text::bytea), 'tokens:backend', '', '', 1, 1, 1,
-                '', 0, t.time, r.state, 1, t.time + interval '1 day',
+            SELECT 'default', r.id, r.workspace, r.action, '{}', sha256(r.id::text::bytea), 'tokens:backend', '', '', 1,
+                86400000, 1, '', 0, t.time, r.state, 1, t.time + interval '1 day',
                 CASE WHEN r.state IN ('DENIED', 'CONSUMED') THEN t.time END, CASE WHEN r.state = 'CONSUMED' THEN t.time END,
                 CASE WHEN r.state = 'CONSUMED' THEN 'tokens:backend' END, CASE WHEN r.state = 'DENIED' THEN t.time END
             FROM unnest($1::uuid[], $2::text[], $3::text[], $4::text[]) AS r (id, workspace, action, state)

@@ -134,7 +134,7 @@ async fn the_schema_refuses_impossible_states() {
     for (set, constraint) in [
         ("state = 'CONSUMED'", "approvals_consume_time_check"),
         ("state = 'APPROVED'", "approvals_decide_time_check"),
-        ("decide_time = create_time", "approvals_pending_undecided_check"),
+        ("decide_time = expire_time", "approvals_pending_undecided_check"),
         ("approvals_required = 0", "approvals_quorum_check"),
         ("result = 'SUCCEEDED'", "approvals_result_state_check"),
         ("consumed_key = 'k'", "approvals_consumed_key_check"),

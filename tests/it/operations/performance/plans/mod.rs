@@ -83,7 +83,7 @@ pub(super) fn fill(
             policy_digest, recent_denials, create_time, state, version, verdicts, expire_time, decide_time, consume_time,
             consumed_by, consumed_key, cooldown_end, close_time)
         SELECT '{namespace}', f.id, f.workspace_id, 'delete_workspace', '{{}}', sha256(convert_to(f.n::text, 'UTF8')),
-            'tokens:backend', '', '', 1, 1, 1, '', 0, f.time, f.state, 2,
+            'tokens:backend', '', '', 1, 4320000000, 1, '', 0, f.time, f.state, 2,
             CASE WHEN f.state IN ('PENDING', 'EXPIRED') THEN '[]' ELSE jsonb_build_array(jsonb_build_object('approver', 'tokens:alice',
                 'decision', CASE f.state WHEN 'DENIED' THEN 'DENY' ELSE 'APPROVE' END, 'reason', '', 'time', f.time)) END,
             f.time + CASE WHEN f.n % 400 = 93 THEN interval '1 second' ELSE interval '50 days' END,
@@ -218,7 +218,8 @@ async fn no_statement_reads_too_much_of_millions() {
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await;
     let cluster = cluster.expect("its cluster");
     let database = Database::of(&cluster, "bench");
-    let lapse = "WITH woken AS (
+    let lapse = "SET session_replication_role = replica;
+        WITH woken AS (
             UPDATE approval_authority.open_approvals SET wake_time = clock_timestamp()
             WHERE namespace = 'default' AND approval_id IN (
                 SELECT o.approval_id FROM approval_authority.open_approvals AS o

@@ -29,7 +29,7 @@ const INSERT_APPROVALS: &str = "
         on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
         create_time, state, version, expire_time, decide_time, consume_time, consumed_by)
     SELECT 'default', lpad(to_hex(n), 32, '0')::uuid, CASE n WHEN 3 THEN 's1' WHEN 4 THEN 's200' ELSE 'l1' END, 'deploy', '{}',
-        sha256(n::text::bytea), 'tokens:backend', '', '', 1, 1, 1, '', 0, now(),
+        sha256(n::text::bytea), 'tokens:backend', '', '', 1, 86400000, 1, '', 0, now(),
         CASE WHEN n = 1 THEN 'CONSUMED' WHEN n <= 3 THEN 'PENDING' ELSE 'EXPIRED' END, 1, now() + interval '1 day',
         CASE n WHEN 1 THEN now() END, CASE n WHEN 1 THEN now() END, CASE n WHEN 1 THEN 'tokens:backend' END
     FROM generate_series(1, 12000) AS n";
