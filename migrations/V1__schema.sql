@@ -1540,13 +1540,22 @@ BEGIN
         WHERE e.namespace = n.namespace AND e.approval_id = n.id AND e.version = n.version
     ) IS NOT TRUE
     LIMIT 1;
-    IF FOUND THEN
-        RAISE EXCEPTION
-            'check_verdicts: approval % lacks an event with its state, verdicts and cooldown, '
-            'or has too few approvers besides its requester', id_
-            USING ERRCODE = 'insufficient_privilege';
+    IF NOT FOUND THEN
+        RETURN NULL;
     END IF;
-    RETURN NULL;
+    -- A forged event must not keep the owner from cancelling an approval, or from erasing it.
+    IF pg_has_role(
+            current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER')
+        AND NOT EXISTS (
+            SELECT n.id FROM new_approvals AS n
+            WHERE n.erase_time IS NULL AND n.cancellation IS DISTINCT FROM '{"cause": "RESTORE"}')
+    THEN
+        RETURN NULL;
+    END IF;
+    RAISE EXCEPTION
+        'check_verdicts: approval % lacks an event with its state, verdicts and cooldown, '
+        'or has too few approvers besides its requester', id_
+        USING ERRCODE = 'insufficient_privilege';
 END
 $$;
 COMMENT ON FUNCTION approval_authority.check_verdicts() IS
@@ -1821,12 +1830,12 @@ BEGIN
         RAISE EXCEPTION 'only the schema''s owner can stop a namespace permanently'
             USING ERRCODE = 'insufficient_privilege';
     END IF;
-    IF TG_OP = 'UPDATE'
-        AND NEW.stopped_by LIKE 'database:%' AND NEW.workspace_id = '*' AND NEW.requester IS NULL
+    -- A new history adds no stop to a namespace that already has this one.
+    IF NEW.stopped_by LIKE 'database:%' AND NEW.workspace_id = '*' AND NEW.requester IS NULL
         AND NOT pg_has_role(
             current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER')
     THEN
-        RAISE EXCEPTION 'only the schema''s owner can end the stop of a restore'
+        RAISE EXCEPTION 'only the schema''s owner can begin or end the stop of a restore'
             USING ERRCODE = 'insufficient_privilege';
     END IF;
     SELECT e.type, e.xmin = pg_current_xact_id()::xid AS is_new INTO event

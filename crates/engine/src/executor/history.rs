@@ -2,39 +2,61 @@
 
 use approval_api::names::Namespace;
 use approval_core::{
-    approval::{CancelCause, transition::Command},
+    approval::{ApprovalKey, CancelCause, transition::Command},
     error::Error,
 };
 use approval_store::log::MAX_LOGS_PER_TRANSACTION;
-use futures_util::{TryFutureExt, future::try_join_all};
+use futures_util::future::join_all;
 
 use super::Executor;
 use crate::auth::commit_permissions::CommitPermissions;
 
 impl Executor {
-    /// Cancels every open approval of some namespaces and gives their logs new epochs. Returns the
+    /// Gives the logs of some namespaces new epochs, and cancels their open approvals. Returns the
     /// number of cancelled approvals.
     ///
     /// After a restore, approvals that were consumed since the backup are open again, and old
     /// cursors could match new events. No server may run meanwhile. After a failure, run this
     /// again.
+    ///
+    /// An approval that cannot be cancelled is logged and **stays open**, because a forged row must
+    /// not keep every tenant down. Call [`cancel_remaining`] afterwards.
+    ///
+    /// [`cancel_remaining`]: approval_store::schema::new_history::NewHistory::cancel_remaining
     pub async fn begin_histories(&self, namespaces: &[Namespace]) -> Result<usize, Error> {
-        let cancel = Command::Cancel { cause: CancelCause::Restore, by: None };
+        let store = &self.shared.store;
         let mut cancelled = 0;
         for namespaces in namespaces.chunks(MAX_LOGS_PER_TRANSACTION) {
-            loop {
-                let open = self.shared.store.begin_epochs(namespaces).await?;
-                if open.is_empty() {
-                    break;
-                }
-                let commands = open.iter().map(|(namespace, id)| {
-                    let permissions = CommitPermissions::unchecked();
-                    // Together, the cancelled approvals could take hundreds of megabytes.
-                    self.own_command(namespace, *id, cancel.clone(), permissions).map_ok(drop)
-                });
-                cancelled += try_join_all(commands).await?.len();
+            store.begin_epochs(namespaces).await?;
+            let mut open = store.open_approvals_after(namespaces, None).await?;
+            while !open.is_empty() {
+                cancelled += self.cancel_each(&open).await;
+                open = store.open_approvals_after(namespaces, open.last()).await?;
             }
         }
         Ok(cancelled)
+    }
+
+    /// Returns the number of approvals that it has cancelled.
+    async fn cancel_each(&self, keys: &[ApprovalKey]) -> usize {
+        let results = join_all(keys.iter().map(|key| self.cancel_for_restore(key))).await;
+        let mut cancelled = 0;
+        for (key, mut result) in keys.iter().zip(results) {
+            // A huge forged approval can make its whole batch time out.
+            if matches!(result, Err(Error::StoreUnavailable | Error::OutcomeUnknown)) {
+                result = self.cancel_for_restore(key).await;
+            }
+            let (namespace, id) = key;
+            match result {
+                Ok(()) => cancelled += 1,
+                Err(error) => tracing::warn!(%error, %namespace, %id, "cannot cancel an approval"),
+            }
+        }
+        cancelled
+    }
+
+    async fn cancel_for_restore(&self, (namespace, id): &ApprovalKey) -> Result<(), Error> {
+        let cancel = Command::Cancel { cause: CancelCause::Restore, by: None };
+        self.own_command(namespace, *id, cancel, CommitPermissions::unchecked()).await.map(drop)
     }
 }

@@ -98,7 +98,7 @@ WHERE a.namespace = $1 AND a.id = ANY ($2)"
 /// A run's title quotes the context. Its time and result are kept.
 const ERASE_RUN: &str = "\
 UPDATE /* erase_run() */ approval_authority.series AS s SET last_run = s.last_run - 'title'
-WHERE s.namespace = $1 AND (s.last_run ->> 'approval_id')::uuid = $2";
+WHERE s.namespace = $1 AND s.last_run ->> 'approval_id' = $2::uuid::text";
 
 const LOCK_USE: &str = "\
 SELECT /* lock_use_to_erase() */ u.request_hash = decode(repeat('00', 32), 'hex') AS is_erased

@@ -96,7 +96,8 @@ pub(crate) struct Microseconds(pub(crate) i64);
 impl<'a> FromSql<'a> for Microseconds {
     fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn std::error::Error + Sync + Send>> {
         // PostgreSQL counts from 2000.
-        Ok(Self(i64::from_be_bytes(raw.try_into()?) + 946_684_800_000_000))
+        let time = i64::from_be_bytes(raw.try_into()?).checked_add(946_684_800_000_000);
+        Ok(Self(time.ok_or("the time is out of range")?))
     }
 
     accepts!(TIMESTAMPTZ);

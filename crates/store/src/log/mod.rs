@@ -303,8 +303,10 @@ const NAMESPACES: &str = "\
 SELECT /* namespaces() */ l.namespace FROM approval_authority.logs AS l ORDER BY l.namespace";
 
 const OPEN: &str = "\
-SELECT /* open_before_epoch() */ o.namespace, o.approval_id
-FROM approval_authority.open_approvals AS o WHERE o.namespace = ANY ($1::text[]) LIMIT 500";
+SELECT /* open_approvals_after() */ o.namespace, o.approval_id
+FROM approval_authority.open_approvals AS o
+WHERE o.namespace = ANY ($1::text[]) AND (o.namespace, o.approval_id) > ($2, $3)
+ORDER BY o.namespace, o.approval_id LIMIT 500";
 
 /// Invalidates all existing cursors of some logs.
 const NEW_EPOCH: &str = "\
@@ -319,23 +321,25 @@ impl Store {
         rows.iter().map(|row| Columns::of(row).parse("namespace", Namespace::parse)).collect()
     }
 
-    /// Gives some logs new epochs. If approvals are open there, it changes nothing, and returns up
-    /// to 500 of them.
-    pub async fn begin_epochs(
-        &self,
-        namespaces: &[Namespace],
-    ) -> Result<Vec<ApprovalKey>, StoreError> {
+    /// Gives some logs new epochs.
+    pub async fn begin_epochs(&self, namespaces: &[Namespace]) -> Result<(), StoreError> {
         let tx = self.begin().await?;
         let names = column(namespaces, Namespace::as_str);
         tx.with_timeout(lock_each(&tx, &names)).await?;
-        let open = tx.rows(OPEN, &[&names]).await?;
-        if open.is_empty() {
-            tx.with_timeout(tx.execute(NEW_EPOCH, &[&names])).await?;
-            tx.commit().await?;
-        } else {
-            tx.rollback().await?;
-        }
-        open.iter().map(crate::approvals::key).collect()
+        tx.with_timeout(tx.execute(NEW_EPOCH, &[&names])).await?;
+        tx.commit().await
+    }
+
+    /// Up to 500 open approvals of some namespaces, in the order of their keys.
+    pub async fn open_approvals_after(
+        &self,
+        namespaces: &[Namespace],
+        after: Option<&ApprovalKey>,
+    ) -> Result<Vec<ApprovalKey>, StoreError> {
+        let names = column(namespaces, Namespace::as_str);
+        let (namespace, id) = after.map_or(("", Uuid::nil()), |(name, id)| (name.as_str(), *id));
+        let rows = self.reading_connection().await?.rows(OPEN, &[&names, &namespace, &id]).await?;
+        rows.iter().map(crate::approvals::key).collect()
     }
 
     /// A namespace's log; [`Log::NONE`] if nothing was ever written there.

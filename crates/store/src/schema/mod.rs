@@ -9,6 +9,7 @@ use tokio_postgres::Row;
 use self::role::LogPrivileges;
 use super::{Connection, Store, StoreError};
 
+pub mod forgeries;
 pub mod new_history;
 pub mod role;
 

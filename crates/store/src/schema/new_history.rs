@@ -77,10 +77,12 @@ const RESTORED_REVISIONS: &str = "\
 SELECT /* restored_revisions() */ coalesce((r.revisions ->> $1::text)::bigint, 0) AS revision
 FROM approval_authority.restores AS r ORDER BY r.restore_time";
 
+/// Ignores a forged time far in the future, which may not be readable.
 const LAST_RESTORED_EVENT_TIME: &str = "\
 SELECT /* last_restored_event_time() */ max((
     SELECT e.event_time FROM approval_authority.events AS e
     WHERE e.namespace = l.key AND e.revision = l.value::bigint
+        AND e.event_time < approval_authority.clock() + interval '1 day'
 )) AS event_time
 FROM jsonb_each_text((
     SELECT r.revisions FROM approval_authority.restores AS r ORDER BY r.restore_time DESC LIMIT 1
@@ -95,7 +97,7 @@ pub struct NewHistory {
     /// The store that writes meanwhile. Other stores refuse to write.
     pub store: Store,
     /// Its session holds the server lock exclusively.
-    _lock: Client,
+    pub(super) client: Client,
 }
 
 impl Store {
@@ -120,7 +122,7 @@ impl Store {
         let store = Self { writes_new_history: true, ..self.clone() };
         store.change_mark(MARK).await?;
         store.change_mark(RECORD).await?;
-        Ok(NewHistory { store, _lock: client })
+        Ok(NewHistory { store, client })
     }
 
     /// Whether `migrate --new-history` is under way or was interrupted. For the schema's owner.

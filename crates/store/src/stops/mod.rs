@@ -41,10 +41,16 @@ mod covering;
 pub mod restore;
 
 /// When the newest approval was requested. After a failover, the clock of the new primary can be
-/// behind that of the old one. Ids sort by time.
+/// behind that of the old one. Ids sort by time. A forged time that cannot be read must not prevent
+/// a stop.
 const NEWEST: &str = "\
-SELECT /* newest_approval() */ a.create_time FROM approval_authority.approvals AS a
+SELECT /* newest_approval() */
+    CASE WHEN a.create_time BETWEEN 'epoch' AND '9999-01-01' THEN a.create_time END AS create_time
+FROM approval_authority.approvals AS a
 WHERE a.namespace = $1 ORDER BY a.namespace DESC, a.id DESC LIMIT 1";
+
+pub(crate) const ALL: &str =
+    concat!("SELECT /* all_stops() */ ", stop!(), " FROM approval_authority.stops AS s");
 
 const ACTIVE: &str = concat!(
     "\

@@ -18,7 +18,9 @@ use crate::{
 /// that a whole table is locked.
 const MAX_LOCKED_LOGS: usize = 5;
 
-/// As with any stop, its time is not before that of the newest approval.
+/// As with any stop, its time is not before that of the newest approval, nor here that of the
+/// newest budget use. A time more than a day ahead counts as forged: a stop at that time would end
+/// all idempotency keys until then.
 const INSERT: &str = concat!(
     "\
 INSERT /* stop_namespaces() */ INTO approval_authority.stops AS s
@@ -26,7 +28,12 @@ INSERT /* stop_namespaces() */ INTO approval_authority.stops AS s
 SELECT q.namespace, gen_random_uuid(), '*', '{}', $2::text, $3::text, true,
     greatest($4::timestamptz, (
         SELECT a.create_time FROM approval_authority.approvals AS a
-        WHERE a.namespace = q.namespace ORDER BY a.namespace DESC, a.id DESC LIMIT 1
+        WHERE a.namespace = q.namespace AND a.create_time < $4::timestamptz + interval '1 day'
+        ORDER BY a.namespace DESC, a.id DESC LIMIT 1
+    ), (
+        SELECT u.use_time FROM approval_authority.budget_uses AS u
+        WHERE u.namespace = q.namespace AND u.use_time < $4::timestamptz + interval '1 day'
+        ORDER BY u.namespace DESC, u.revision DESC LIMIT 1
     ))
 FROM unnest($1::text[]) AS q (namespace)
 RETURNING ",
@@ -52,8 +59,8 @@ pub struct Resumed {
 }
 
 impl Store {
-    /// Stops everything in some namespaces, which must have no open approvals. For the schema's
-    /// owner. After a failure, some may be stopped.
+    /// Stops everything in some namespaces, and leaves it to the caller to close their open
+    /// approvals. For the schema's owner. After a failure, some may be stopped.
     pub async fn stop_namespaces(
         &self,
         namespaces: &[Namespace],

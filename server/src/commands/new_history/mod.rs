@@ -13,7 +13,9 @@ use approval_engine::{
     background::checkpoint_file,
     executor::Executor,
 };
-use approval_store::{Store, client::pooler::SessionMode, passkeys::PasskeyState};
+use approval_store::{
+    Store, client::pooler::SessionMode, passkeys::PasskeyState, schema::forgeries::ChangedRow,
+};
 use jiff::Timestamp;
 
 use self::repeat_removals::repeat_removals;
@@ -48,15 +50,24 @@ pub(super) async fn begin_histories(
     let removals = removals::read(&config.database.removals_file)?;
     let to_stop = &known_namespaces(config, store).await? | &signed;
     let begun = store.begin_new_history().await?;
+    for stop in begun.replace_unreadable_stops().await? {
+        warn_of(&stop, "was an unreadable stop, and was replaced by a stop of everything");
+    }
     // A server refuses to start if a log that it has signed is missing, and the backup may be
-    // older than the namespace.
-    begun.store.create_logs(&signed).await?;
+    // older than the namespace. A forged log may lack its lock.
+    begun.store.create_logs(&to_stop).await?;
     let executor = Executor::new(begun.store.clone());
     let cancelled = executor.begin_histories(&store.namespaces().await?).await?;
     print_line!("Started a new history in every namespace; open approvals cancelled: {cancelled}");
     // Do this while servers still refuse to start, so that no call runs before the stops are
     // active.
     owner_stops::stop_after_restore(&begun.store, to_stop).await?;
+    for approval in begun.cancel_remaining().await? {
+        warn_of(&approval, "could not be cancelled normally, and was cancelled without an event");
+    }
+    for used in begun.end_postdated_keys().await? {
+        warn_of(&used, "is dated in the future, so its idempotency key was ended");
+    }
     let backup_time = backup_time.or(store.last_restored_event_time().await?);
     let mut warnings = repeat_removals(config, &begun.store, &removals, backup_time).await?;
     warnings.extend(missing_checkpoint_file(config));
@@ -85,6 +96,11 @@ pub(super) async fn begin_histories(
         eprintln!("warning: {warning}");
     }
     Ok(())
+}
+
+/// Prints at once, because another attempt would not find the row again.
+fn warn_of(ChangedRow { namespace, id }: &ChangedRow, what: &str) {
+    eprintln!("warning: {id} in the namespace {} {what}; it may be forged", quoted(namespace));
 }
 
 fn print_backup_time(config: &Config, backup_time: Option<Timestamp>, records: &[RemovalRecord]) {

@@ -48,16 +48,19 @@ pub(super) async fn repeat_removals(
                      run `erase {id} --namespace {namespace}`."
                 ),
                 Ok(Err(NotErased::Missing | NotErased::Already)) => {}
-                Err(StoreError::Corrupt(why)) => warnings.push(format!(
-                    "the names, reasons and context of {id} remain readable: {why}. Repair the \
-                     data, and then run `approval-authority erase {id} --namespace {namespace}`."
-                )),
-                Err(failure) => return Err(failure.into()),
+                Err(failure) => {
+                    let Some(why) = damage(&failure) else { return Err(failure.into()) };
+                    warnings.push(format!(
+                        "the names, reasons and context of {id} remain readable: {why}. Repair \
+                         the data, and then run \
+                         `approval-authority erase {id} --namespace {namespace}`."
+                    ));
+                }
             },
             Removal::Namespace { namespace } => match stop_and_erase(store, namespace).await {
                 Ok(()) => print_line!("Erased the namespace {namespace} again."),
                 Err(error) => {
-                    let Some(StoreError::Corrupt(why)) = error.downcast_ref() else {
+                    let Some(why) = error.downcast_ref().and_then(damage) else {
                         return Err(error);
                     };
                     warnings.push(format!(
@@ -88,6 +91,15 @@ pub(super) async fn repeat_removals(
         replace_lost_topics(file, records)?;
     }
     Ok(warnings)
+}
+
+/// Describes a failure that stored data has caused, and that would recur on every attempt.
+fn damage(failure: &StoreError) -> Option<String> {
+    match failure {
+        StoreError::Corrupt(why) => Some(why.clone()),
+        StoreError::NeedsNewerVersion { .. } => Some(failure.to_string()),
+        _ => None,
+    }
 }
 
 /// Removes the recorded `[[key]]` tables from a file. `owner_key` names the owner of each.

@@ -2,6 +2,7 @@
 
 pub mod database_tls;
 mod forged_changes;
+mod forged_rows;
 mod jwt;
 mod lost_permissions;
 mod printed_secrets;

@@ -1,0 +1,323 @@
+//! `migrate --new-history` finishes and leaves nothing usable, whatever a thief of the service's
+//! password has written.
+
+use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
+use tempfile::TempDir;
+use uuid::Uuid;
+
+use super::forged_changes::{approval, logged_change};
+use crate::{
+    api::policy::budgets::refund,
+    database::{Database, connect},
+    guarantees::fail_closed::stops::stop,
+    harness::{TestServer, id, refusal, request},
+    operations::documents::recipe,
+    program::RESUME_RESTORE,
+    server::{ServerBuilder, policy_text, program, write_deployment},
+};
+
+const NEXT_REVISION: &str = "(SELECT max(revision) + 1 FROM approval_authority.events)";
+
+/// A database whose servers are stopped. Its only approval is a pending request for w1.
+struct Site {
+    database: Database,
+    dir: TempDir,
+    pending: String,
+}
+
+impl Site {
+    async fn new() -> Self {
+        let (database, server) = TestServer::new().await;
+        let pending = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+        server.drain().await;
+        let dir = TempDir::new().unwrap();
+        write_deployment(dir.path(), &database.owner_url, "");
+        Self { database, dir, pending }
+    }
+
+    async fn forge(&self, statement: &str) {
+        connect(&self.database.url).await.batch_execute(statement).await.expect(statement);
+    }
+
+    /// Inserts a copy of the request for w1, for another workspace and with some other values.
+    async fn forge_request(&self, workspace: &str, values: &str) -> String {
+        let id = Uuid::new_v4();
+        let columns = "namespace, id, workspace_id, action, context, request_hash, requested_by,
+            on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms,
+            escalate_after_ms, policy_digest, recent_denials, create_time, state, version, expire_time";
+        self.forge(&format!(
+            "INSERT INTO approval_authority.approvals ({columns})
+            SELECT {columns} FROM (
+                SELECT (jsonb_populate_record(a, jsonb_build_object(
+                    'id', '{id}', 'workspace_id', '{workspace}',
+                    'request_hash', sha256('{workspace}'::bytea || '\\x00' || a.action::bytea || '\\x00' || a.context::bytea),
+                    {values}))).*
+                FROM approval_authority.approvals AS a WHERE a.workspace_id = 'w1') AS copy"
+        ))
+        .await;
+        id.to_string()
+    }
+
+    /// Appends an event about an approval, without changing its row.
+    async fn forge_event(&self, approval: &str, version: i32, time: &str, cancellation: &str) {
+        self.forge(&format!(
+            "INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id,
+                version, state, verdicts, expire_time, cancellation, event_time, batch_id)
+            VALUES ('default', {NEXT_REVISION}, 'CANCELLED', 'w1', '{approval}', {version}, 'CANCELLED',
+                '[]', {time}, {cancellation}, {time}, gen_random_uuid())"
+        ))
+        .await;
+    }
+
+    /// Runs one of the owner's commands, which must succeed. Returns its warnings.
+    async fn run(&self, arguments: &[&str]) -> String {
+        let output = program().current_dir(self.dir.path()).args(arguments).output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    }
+
+    async fn events(&self) -> Vec<String> {
+        let all = "SELECT e::text FROM approval_authority.events AS e";
+        let rows = self.database.connect().await.query(all, &[]).await.unwrap();
+        rows.iter().map(|row| row.get(0)).collect()
+    }
+
+    /// Follows the runbook, and returns the command's warnings.
+    async fn begin_history(&self) -> String {
+        let before = self.events().await;
+        let warnings = self.run(&["migrate", "--new-history"]).await;
+        let after = self.events().await;
+        assert!(before.iter().all(|event| after.contains(event)), "an event was changed");
+        let open = "SELECT count(*) FROM approval_authority.approvals
+            WHERE state IN ('PENDING', 'APPROVED')";
+        assert_eq!(self.database.count(open).await, 0);
+        self.run(RESUME_RESTORE).await;
+        warnings
+    }
+
+    async fn server(&self) -> TestServer {
+        ServerBuilder::new(&self.database.url).start().await
+    }
+
+    /// The operation on w1 needs a new approval, which works. So does an emergency stop.
+    async fn assert_works(&self) {
+        let server = self.server().await;
+        let backend = server.caller("backend").await;
+        let alice = server.caller("alice").await;
+        assert_eq!(alice.get(&self.pending).await.unwrap().state(), ApprovalState::Cancelled);
+        alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
+        assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
+        stop(&alice, "", "").await.unwrap();
+    }
+}
+
+#[track_caller]
+fn assert_names(warnings: &str, ids: &[String]) {
+    assert!(ids.iter().all(|id| warnings.contains(id)), "{ids:?}: {warnings}");
+    assert_eq!(warnings.lines().count(), ids.len(), "{warnings}");
+}
+
+#[tokio::test]
+async fn new_history_cancels_an_approval_whose_next_event_is_forged() {
+    let site = Site::new().await;
+    site.forge_event(&site.pending, 2, "now()", "NULL").await;
+    let warnings = site.begin_history().await;
+    assert_eq!(
+        warnings,
+        format!(
+            "warning: {} in the namespace default could not be cancelled normally, and was \
+             cancelled without an event; it may be forged\n",
+            site.pending
+        )
+    );
+    site.assert_works().await;
+    site.run(&["erase", &site.pending]).await;
+}
+
+#[tokio::test]
+async fn only_the_owner_cancels_without_an_event() {
+    let site = Site::new().await;
+    let cancel = |cause: &str| {
+        format!(
+            "UPDATE approval_authority.approvals
+            SET state = 'CANCELLED', close_time = now(), cancellation = '{{\"cause\": \"{cause}\"}}'"
+        )
+    };
+    let Database { url, owner_url, .. } = &site.database;
+    for (url, cause) in [(url, "RESTORE"), (owner_url, "WORKSPACE_MOVED")] {
+        let refused = connect(url).await.batch_execute(&cancel(cause)).await.unwrap_err();
+        assert!(format!("{refused:?}").contains("check_verdicts"), "{refused:?}");
+    }
+}
+
+#[tokio::test]
+async fn new_history_cancels_approvals_that_the_rules_cannot_read_or_change() {
+    let site = Site::new().await;
+    let mut forged = Vec::new();
+    for values in [
+        "'version', 2147483647",
+        "'requested_by', 'no principal'",
+        "'escalate_after_ms', '{}'::jsonb",
+        "'recent_denials', -1",
+        "'expire_time', 'infinity'",
+        "'create_time', '-infinity'",
+        "'namespace', 'without-a-log'",
+        "'namespace', '*'",
+        r"'namespace', E'two\nlines'",
+    ] {
+        forged.push(site.forge_request(&format!("f{}", forged.len()), values).await);
+    }
+    forged.push(site.forge_request("approved", "'reason', repeat('x', 100000)").await);
+    let in_a_minute = "now() + interval '1 minute'";
+    site.forge(&approval("approved", &["tokens:alice"], "now()", in_a_minute)).await;
+    forged.push(site.forge_request("verdicts", "'reason', ''").await);
+    site.forge(&logged_change("verdicts", "REVIEWED", "verdicts = '7'")).await;
+    // A stop takes its time from the newest approval.
+    let newest = format!("'id', '{}', 'state', 'EXPIRED', 'create_time', 'infinity'", Uuid::max());
+    site.forge_request("newest", &newest).await;
+    site.forge_event(&Uuid::new_v4().to_string(), i32::MAX, "'infinity'", "'7'").await;
+    site.forge("INSERT INTO approval_authority.logs VALUES ('without-a-lock', gen_random_uuid())")
+        .await;
+
+    assert_names(&site.begin_history().await, &forged);
+    site.assert_works().await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn new_history_cancels_the_other_approvals_normally_on_every_page() {
+    let site = Site::new().await;
+    site.forge(
+        "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context,
+            request_hash, requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms,
+            deny_cooldown_ms, policy_digest, recent_denials, create_time, state, version, expire_time)
+        SELECT 'default', lpad(to_hex(n), 32, '0')::uuid, 'f' || n, 'a', '{}', sha256(''),
+            CASE n WHEN 500 THEN 'no principal' ELSE 'tokens:backend' END, '', '', 1, 1, 1, '', 0,
+            now(), 'PENDING', 1, now()
+        FROM generate_series(1, 500) AS n",
+    )
+    .await;
+    assert_names(&site.begin_history().await, &[Uuid::from_u128(500).to_string()]);
+}
+
+/// A retry with the key of a forged use is allowed without any approver.
+#[tokio::test]
+async fn new_history_ends_the_keys_of_uses_that_are_dated_in_the_future() {
+    let site = Site::new().await;
+    let next_year = "now() + interval '1 year'";
+    let times = format!("'create_time', {next_year}, 'expire_time', 'infinity'");
+    let consumed = site.forge_request("w2", &times).await;
+    let expires = format!("{next_year} + interval '1 minute'");
+    site.forge(&approval("w2", &["tokens:alice"], next_year, &expires)).await;
+    let consume = "state = 'CONSUMED', consume_time = decide_time, consumed_by = requested_by,
+        consumed_key = 'approval'";
+    site.forge(&logged_change("w2", "CONSUMED", consume)).await;
+
+    let policy = policy_text() + &recipe("Budgets");
+    let start = async || ServerBuilder::new(&site.database.url).policy(&policy).start().await;
+    let server = start().await;
+    let backend = server.caller("backend").await;
+    backend.ask(refund("w3", 1.0)).await.unwrap();
+    let used = Uuid::new_v4().to_string();
+    site.forge(&format!(
+        "INSERT INTO approval_authority.events
+            (namespace, revision, type, workspace_id, actor, budget_use, event_time, batch_id)
+        SELECT namespace, {NEXT_REVISION}, type, workspace_id, actor,
+            budget_use || '{{\"id\": \"{used}\", \"key\": \"budget\"}}', {next_year}, gen_random_uuid()
+        FROM approval_authority.events WHERE type = 'BUDGET_USED'"
+    ))
+    .await;
+    let with_key =
+        |key: &str, call| RequireApprovalRequest { idempotency_key: key.to_owned(), ..call };
+    let of_approval = with_key("approval", request("w2", "delete_workspace"));
+    let of_budget = with_key("budget", refund("w3", 1.0));
+    assert_eq!(backend.ask(of_approval.clone()).await.unwrap().outcome(), Outcome::Approved);
+    assert_eq!(backend.ask(of_budget.clone()).await.unwrap().outcome(), Outcome::NotRequired);
+    server.drain().await;
+
+    let warnings = site.begin_history().await;
+    let server = start().await;
+    let backend = server.caller("backend").await;
+    assert_eq!(refusal(&backend.ask(of_approval).await.unwrap_err()).1, "IDEMPOTENCY_KEY_SPENT");
+    assert_eq!(backend.ask(of_budget).await.unwrap().outcome(), Outcome::Pending);
+    assert_names(&warnings, &[consumed, used]);
+}
+
+/// The new primary's clock is behind, so real uses are dated in its future.
+#[tokio::test]
+async fn new_history_changes_no_real_use_after_the_clock_has_stepped_back() {
+    let site = Site::new().await;
+    let policy = policy_text() + &recipe("Budgets");
+    let server = ServerBuilder::new(&site.database.url).policy(&policy).start().await;
+    let backend = server.caller("backend").await;
+    server.caller("alice").await.approve(&site.pending).await;
+    let calls = [("approval", request("w1", "delete_workspace")), ("budget", refund("w3", 1.0))]
+        .map(|(key, call)| RequireApprovalRequest { idempotency_key: key.to_owned(), ..call });
+    for call in &calls {
+        backend.ask(call.clone()).await.unwrap();
+    }
+    server.drain().await;
+    site.database.move_clock("-2 hours").await;
+
+    assert_eq!(site.begin_history().await, "");
+    let server = ServerBuilder::new(&site.database.url).policy(&policy).start().await;
+    for call in calls {
+        let refused = server.caller("backend").await.ask(call).await.unwrap_err();
+        assert_eq!(refusal(&refused).1, "STOPPED_AFTER_USE");
+    }
+}
+
+fn forged_stop(id: Uuid, stopped_by: &str, aliases: &str) -> String {
+    format!(
+        "INSERT INTO approval_authority.stops
+            (namespace, id, workspace_id, aliases, reason, stopped_by, stop_time)
+        VALUES ('default', '{id}', '*', '{aliases}', '', '{stopped_by}', 'epoch');
+        INSERT INTO approval_authority.events
+            (namespace, revision, type, workspace_id, stop_id, actor, event_time, batch_id)
+        VALUES ('default', {NEXT_REVISION}, 'STOPPED', '*', '{id}', 'tokens:alice', now(), gen_random_uuid())"
+    )
+}
+
+#[tokio::test]
+async fn new_history_replaces_a_stop_that_cannot_be_read() {
+    let site = Site::new().await;
+    let unreadable = Uuid::new_v4();
+    let readable = Uuid::new_v4();
+    site.forge(&forged_stop(unreadable, "no principal", "{}")).await;
+    site.forge(&forged_stop(readable, "tokens:alice", "{sam}")).await;
+    site.forge("INSERT INTO approval_authority.used_aliases VALUES ('sam', 'no principal')").await;
+
+    assert_names(&site.begin_history().await, &[unreadable.to_string()]);
+    site.run(&["force-resume", &readable.to_string(), "--reason", "forged"]).await;
+    let server = site.server().await;
+    let refused = server.caller("backend").await.ask(request("w1", "delete_workspace")).await;
+    assert_eq!(refusal(&refused.unwrap_err()).1, "STOPPED");
+    server.drain().await;
+    site.run(&["force-resume", &unreadable.to_string(), "--reason", "forged"]).await;
+    site.assert_works().await;
+}
+
+/// The command would add no stop of its own, and this one is too old to end any key.
+#[tokio::test]
+async fn stop_of_a_restore_cannot_be_forged() {
+    let site = Site::new().await;
+    let forgery = forged_stop(Uuid::new_v4(), "database:authority", "{}");
+    let refused = connect(&site.database.url).await.batch_execute(&forgery).await.unwrap_err();
+    assert!(format!("{refused:?}").contains("the stop of a restore"), "{refused:?}");
+}
+
+/// Every new history repeats the erasure of a namespace.
+#[tokio::test]
+async fn new_history_finishes_despite_forged_rows_in_an_erased_namespace() {
+    for (time, cancellation) in [("'infinity'", "NULL"), ("now()", r#"'{"cause": "NEW"}'"#)] {
+        let site = Site::new().await;
+        site.run(&["erase", "--namespace", "default", "--all", "--yes"]).await;
+        let open = "'state', 'PENDING'";
+        site.forge_request("w2", &format!("{open}, 'version', 2147483647")).await;
+        assert!(!site.begin_history().await.contains("remain readable"));
+
+        let forged = site.forge_request("w3", open).await;
+        site.forge_event(&forged, 1, time, cancellation).await;
+        assert!(site.begin_history().await.contains("remain readable"), "{time}");
+    }
+}
