@@ -88,7 +88,10 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> 
             }
             Err(StoreError::TooLarge) if jobs.len() > 1 => return Some(Split::Halves(jobs)),
             Err(
-                failure @ (StoreError::Internal(_) | StoreError::Corrupt(_) | StoreError::Busy(_)),
+                failure @ (StoreError::Internal(_)
+                | StoreError::Corrupt(_)
+                | StoreError::Denied(_)
+                | StoreError::Busy(_)),
             ) if jobs.len() > 1 => {
                 tracing::warn!(%failure, "a batch failed; running its commands one by one");
                 return Some(Split::OneByOne(jobs));

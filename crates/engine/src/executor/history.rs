@@ -1,5 +1,7 @@
 //! Starts a new history, for example after a restore from a backup.
 
+use std::slice;
+
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{ApprovalKey, CancelCause, transition::Command},
@@ -19,8 +21,9 @@ impl Executor {
     /// cursors could match new events. No server may run meanwhile. After a failure, run this
     /// again.
     ///
-    /// An approval that cannot be cancelled is logged and **stays open**, because a forged row must
-    /// not keep every tenant down. Call [`cancel_remaining`] afterwards.
+    /// An approval that cannot be cancelled although the database works is logged and **stays
+    /// open**, because a forged row must not keep every tenant down. Call [`cancel_remaining`]
+    /// afterwards.
     ///
     /// [`cancel_remaining`]: approval_store::schema::new_history::NewHistory::cancel_remaining
     pub async fn begin_histories(&self, namespaces: &[Namespace]) -> Result<usize, Error> {
@@ -30,7 +33,7 @@ impl Executor {
             store.begin_epochs(namespaces).await?;
             let mut open = store.open_approvals_after(namespaces, None).await?;
             while !open.is_empty() {
-                cancelled += self.cancel_each(&open).await;
+                cancelled += self.cancel_each(&open).await?;
                 open = store.open_approvals_after(namespaces, open.last()).await?;
             }
         }
@@ -38,21 +41,26 @@ impl Executor {
     }
 
     /// Returns the number of approvals that it has cancelled.
-    async fn cancel_each(&self, keys: &[ApprovalKey]) -> usize {
+    async fn cancel_each(&self, keys: &[ApprovalKey]) -> Result<usize, Error> {
+        let store = &self.shared.store;
         let results = join_all(keys.iter().map(|key| self.cancel_for_restore(key))).await;
         let mut cancelled = 0;
         for (key, mut result) in keys.iter().zip(results) {
-            // A huge forged approval can make its whole batch time out.
-            if matches!(result, Err(Error::StoreUnavailable | Error::OutcomeUnknown)) {
+            let (namespace, id) = key;
+            // A huge forged approval makes its whole batch time out, but so does a lock or an
+            // outage. Those must fail the command, or a genuine approval would be closed without
+            // its event.
+            if result.as_ref().is_err_and(|error| !matches!(error, Error::Internal(_))) {
+                store.wait_for_approval(key).await?;
+                store.begin_epochs(slice::from_ref(namespace)).await?;
                 result = self.cancel_for_restore(key).await;
             }
-            let (namespace, id) = key;
             match result {
                 Ok(()) => cancelled += 1,
                 Err(error) => tracing::warn!(%error, %namespace, %id, "cannot cancel an approval"),
             }
         }
-        cancelled
+        Ok(cancelled)
     }
 
     async fn cancel_for_restore(&self, (namespace, id): &ApprovalKey) -> Result<(), Error> {

@@ -1,7 +1,13 @@
 //! `migrate --new-history` finishes and leaves nothing usable, whatever a thief of the service's
 //! password has written.
 
+use approval_api::names::Namespace;
 use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
+use approval_core::{
+    approval::{CancelCause, transition::Command},
+    error::Error,
+};
+use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -320,4 +326,47 @@ async fn new_history_finishes_despite_forged_rows_in_an_erased_namespace() {
         site.forge_event(&forged, 1, time, cancellation).await;
         assert!(site.begin_history().await.contains("remain readable"), "{time}");
     }
+}
+
+/// The service writes the verdict back without its extra field, and the schema refuses that change.
+#[tokio::test]
+async fn approval_that_the_schema_keeps_open_does_not_cost_others_their_events() {
+    let site = Site::new().await;
+    let forged = site.forge_request("w2", "'reason', ''").await;
+    let approve = format!(
+        "SET session_replication_role = replica;
+        UPDATE approval_authority.approvals SET state = 'APPROVED', decide_time = create_time,
+            expire_time = create_time + interval '1 minute', verdicts = jsonb_build_array(
+                jsonb_build_object('approver', 'tokens:alice', 'decision', 'APPROVE', 'reason', '',
+                    'time', create_time, 'extra', 1))
+        WHERE id = '{forged}'"
+    );
+    site.database.connect().await.batch_execute(&approve).await.unwrap();
+    // On one thread, both cancellations are queued before the executor takes the first.
+    let executor = Executor::new(site.database.store());
+    let namespace = Namespace::default_namespace();
+    let cancel = |id: &str| {
+        let command = Command::Cancel { cause: CancelCause::Restore, by: None };
+        executor.command(&namespace, id.parse().unwrap(), command, CommitPermissions::unchecked())
+    };
+    let (refused, cancelled) = tokio::join!(cancel(&forged), cancel(&site.pending));
+    assert!(refused.is_err() && cancelled.is_ok(), "{refused:?} {cancelled:?}");
+    assert_names(&site.begin_history().await, &[forged]);
+    site.assert_works().await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn locked_approval_fails_a_new_history_instead_of_counting_as_forged() {
+    let site = Site::new().await;
+    let holder = site.database.connect().await;
+    holder
+        .batch_execute("BEGIN; SELECT FROM approval_authority.approvals FOR UPDATE")
+        .await
+        .unwrap();
+    let executor = Executor::new(site.database.owners_store());
+    let begun = executor.begin_histories(&[Namespace::default_namespace()]).await;
+    assert_eq!(begun, Err(Error::StoreUnavailable));
+    holder.batch_execute("ROLLBACK").await.unwrap();
+    assert_eq!(site.begin_history().await, "");
 }
