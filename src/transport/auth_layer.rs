@@ -234,8 +234,8 @@ where
             let protocol = head.extensions.remove::<Protocol>().unwrap_or_default();
             let caller = layer.authenticate(&head).await;
             let identity = caller.as_ref().ok().map(|it| (it.principal().clone(), it.grants()));
-            let status = |error| match &identity {
-                Some((principal, grants)) => to_status_for(error, principal, grants),
+            let status = |error, namespace: Option<&Namespace>| match &identity {
+                Some((principal, grants)) => to_status_for(error, principal, grants, namespace),
                 None => to_status(error),
             };
             let mut authenticated = match caller.and_then(|caller| layer.admit(caller, &head)) {
@@ -246,7 +246,7 @@ where
                     let limits = &layer.call_limits;
                     // Boxed, so that authenticated calls do not copy its state.
                     return Ok(Box::pin(protocol.refuse_unauthenticated(
-                        status(error),
+                        status(error, None),
                         request,
                         limits,
                     ))
@@ -257,7 +257,7 @@ where
                 Ok(body) => body,
                 Err(error) => {
                     return Ok(bodies::hold_slot(
-                        protocol.error_response(status(error)),
+                        protocol.error_response(status(error, None)),
                         authenticated.slot,
                     ));
                 }
@@ -265,7 +265,8 @@ where
             let mut request = http::Request::from_parts(head, body);
             let slot = authenticated.slot.clone();
             request.extensions_mut().insert(authenticated);
-            let response = map_error(service.call(request).await?, status);
+            let response = service.call(request).await?;
+            let response = map_error(response, |error| status(error, slot.namespace.get()));
             let response = protocol.response(response, &slot).await;
             Ok(bodies::hold_slot(response, slot))
         })
@@ -300,6 +301,10 @@ pub fn authenticated<T: Namespaced>(request: &mut Request<T>) -> Result<Authenti
         request.extensions_mut().remove::<AuthenticatedCall>().ok_or(Error::Unauthenticated)?;
     if let Some(namespace) = request.get_ref().namespace() {
         check_namespace(request.metadata(), namespace)?;
+        // The handler reports an invalid name.
+        if let Ok(namespace) = Namespace::parse(namespace) {
+            authenticated.slot.namespace.get_or_init(|| namespace);
+        }
     }
     Ok(authenticated)
 }

@@ -147,6 +147,7 @@ impl CallLimits {
             call_limits: self.clone(),
             kind,
             principal,
+            namespace: OnceLock::new(),
             connection: connection.clone(),
             released: AtomicBool::new(false),
             held: Mutex::default(),
@@ -178,6 +179,8 @@ pub struct CallSlot {
     kind: CallKind,
     /// `None` for a call without a credential.
     principal: Option<Principal>,
+    /// The namespace of the call's request, once a handler has read it.
+    pub(crate) namespace: OnceLock<Namespace>,
     connection: Arc<ConnectionHandle>,
     released: AtomicBool,
     /// Memory, in bytes.

@@ -1,6 +1,6 @@
 //! Domain errors. A single table defines the message, kind and reason of each.
 
-use approval_api::names::{Principal, Text};
+use approval_api::names::{Action, Principal, Text};
 
 use crate::model::{
     cancellation::CancelCause,
@@ -196,8 +196,8 @@ errors! {
         limit: u32,
     } => ResourceExhausted, "TOO_MANY_PENDING";
     /// The policy refuses actions that it does not list.
-    #[error("the policy does not list this action, and refuses unlisted actions")]
-    ActionUnknown => FailedPrecondition, "ACTION_UNKNOWN";
+    #[error("the policy does not list the action \"{0}\", and refuses unlisted actions")]
+    ActionUnknown(Action) => FailedPrecondition, "ACTION_UNKNOWN";
     /// The cursor is malformed, or belongs to another namespace.
     #[error("after_cursor is not a valid cursor for this namespace")]
     CursorInvalid => InvalidArgument, "CURSOR_INVALID";

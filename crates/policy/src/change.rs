@@ -63,13 +63,13 @@ impl Policy {
                 (is_stricter(terms) && !may_be_kept).then_some(PolicyChange::Stricter)
             }
             // The routes decide what happens to the requests of a removed action.
-            Ok(Requirement::Unlisted | Requirement::Exempt) | Err(Error::ActionUnknown)
+            Ok(Requirement::Unlisted | Requirement::Exempt) | Err(Error::ActionUnknown(_))
                 if is_proxied =>
             {
                 Some(PolicyChange::MaybeAllowed)
             }
             Ok(Requirement::Unlisted | Requirement::Exempt) => Some(PolicyChange::Allowed),
-            Err(Error::ActionUnknown) => {
+            Err(Error::ActionUnknown(_)) => {
                 Some(PolicyChange::Refused("the action is no longer listed".to_owned()))
             }
             Err(error) => Some(PolicyChange::Refused(error.to_string())),

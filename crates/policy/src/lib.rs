@@ -350,7 +350,7 @@ impl Policy {
             (Some(rule), _) => Ok(Some(rule)),
             (None, UnlistedActions::Gate) => Ok(Some(&self.defaults)),
             (None, UnlistedActions::Allow) => Ok(None),
-            (None, UnlistedActions::Refuse) => Err(Error::ActionUnknown),
+            (None, UnlistedActions::Refuse) => Err(Error::ActionUnknown(action.clone())),
         }
     }
 

@@ -186,7 +186,7 @@ pub(super) fn gate_outcome(
 /// `None`: the error is not about the request.
 fn refusing_rule(error: &Error) -> Option<RefusalRule> {
     match error {
-        Error::Invalid(_) | Error::ActionUnknown | Error::WorkspaceDeleted => {
+        Error::Invalid(_) | Error::ActionUnknown(_) | Error::WorkspaceDeleted => {
             Some(RefusalRule::InvalidOperation)
         }
         Error::Refused { .. } | Error::RefusedAfterUse { .. } => Some(RefusalRule::Policy),

@@ -2,7 +2,10 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use approval_api::{escape::quoted, names::Principal};
+use approval_api::{
+    escape::quoted,
+    names::{Namespace, Principal},
+};
 use approval_core::error::{Error, ErrorKind, Violation};
 use approval_engine::auth::permissions::Grant;
 use approval_runtime::telemetry::traces;
@@ -22,9 +25,15 @@ pub fn to_status(error: Error) -> Status {
     with_message(&error, message(&error))
 }
 
-/// Like [`to_status`], for a caller and the grants of its method. A missing role is explained by
-/// these two alone. The cause could reveal whether a workspace exists, or where it is.
-pub(crate) fn to_status_for(error: Error, principal: &Principal, grants: &[Grant]) -> Status {
+/// Like [`to_status`], for a caller, the grants of its method and the namespace of its request. A
+/// missing role is explained by these alone. The cause could reveal whether a workspace exists, or
+/// where it is.
+pub(crate) fn to_status_for(
+    error: Error,
+    principal: &Principal,
+    grants: &[Grant],
+    namespace: Option<&Namespace>,
+) -> Status {
     let roles: Vec<&str> = grants.iter().map(|(role, _)| role.as_str()).collect();
     let roles = match (&error, &roles[..]) {
         (Error::RoleMissing, [only]) => (*only).to_owned(),
@@ -32,7 +41,9 @@ pub(crate) fn to_status_for(error: Error, principal: &Principal, grants: &[Grant
         _ => return to_status(error),
     };
     let principal = quoted(principal.as_str());
-    with_message(&error, format!("{error}: you are {principal}, and it needs the role {roles}"))
+    let place = namespace.map(|name| format!(" in the namespace \"{name}\"")).unwrap_or_default();
+    let message = format!("{error}: you are {principal}, and it needs the role {roles}{place}");
+    with_message(&error, message)
 }
 
 /// Whether a status is that of [`Error::RoleMissing`].

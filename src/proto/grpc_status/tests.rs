@@ -107,7 +107,7 @@ table! {
         => Aborted, "IDEMPOTENCY_KEY_SPENT", None, false;
     Error::TooManyPending { .. }, Error::TooManyPending { limit: 100 }
         => ResourceExhausted, "TOO_MANY_PENDING", Some(("limit", "100")), false;
-    Error::ActionUnknown, Error::ActionUnknown
+    Error::ActionUnknown(_), Error::ActionUnknown(approval_api::names::Action::parse("reboot").unwrap())
         => FailedPrecondition, "ACTION_UNKNOWN", None, false;
     Error::CursorInvalid, Error::CursorInvalid
         => InvalidArgument, "CURSOR_INVALID", None, false;

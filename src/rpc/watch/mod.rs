@@ -57,6 +57,7 @@ pub(super) async fn watch_approvals(
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     let (principal, grants) = (caller.principal().clone(), caller.grants());
+    let namespace = slot.namespace.get().cloned();
     let write_timeout = service.write_timeout;
     let draining = service.draining.clone();
     let start =
@@ -66,7 +67,7 @@ pub(super) async fn watch_approvals(
     let on_timeout = OnTimeout::Continue(Error::TimedOut);
     let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), on_timeout, start).await?;
     let messages = delivery::stream(watch, slot, write_timeout, draining);
-    Ok(messages.map_err(move |error| to_status_for(error, &principal, grants)))
+    Ok(messages.map_err(move |error| to_status_for(error, &principal, grants, namespace.as_ref())))
 }
 
 /// A message before its conversion. A converted context takes more memory.

@@ -113,7 +113,7 @@ async fn each_error_reason_has_its_exit_code() {
         (Reason::NotConsumed, 6, "alice", &settle, "was not used; it is pending"),
         (Reason::TooManyPending, 7, "backend", &second, "1 pending"),
         (Reason::RefusedByPolicy, 5, "backend", &in_prod, "refused by the policy: never"),
-        (Reason::ActionUnknown, 5, "backend", &["require", "w1", "guess"], "not list this action"),
+        (Reason::ActionUnknown, 5, "backend", &["require", "w1", "guess"], "action \"guess\""),
     ])
     .await;
 

@@ -24,7 +24,7 @@ impl From<Error> for Rejection {
         match error {
             Error::Invalid(_) => Self::plain(RejectionKind::Invalid, why),
             Error::RoleMissing
-            | Error::ActionUnknown
+            | Error::ActionUnknown(_)
             | Error::Stopped { .. }
             | Error::Cancelled(_)
             | Error::WorkspaceDeleted => Self::plain(RejectionKind::Refused, why),

@@ -161,15 +161,16 @@ async fn a_principal_without_a_role_is_refused() {
 #[tokio::test]
 async fn missing_role_names_the_caller_and_the_roles_but_not_the_cause() {
     let (_, server) = TestServer::new().await;
-    // The first has no role at all, and the second has one only in another namespace.
-    for subject in ["stranger", "acme-only"] {
+    // The first has no role at all, and the second is an approver in another namespace. The request
+    // is read only if one of the caller's roles has the method. Only then is its namespace known.
+    for (subject, place) in [("stranger", ""), ("acme-only", " in the namespace \"default\"")] {
         let caller = server.caller(subject).await;
         let start = format!("none of your roles allows this call here: you are tokens:{subject}");
         let refused = caller.ask(request("w1", "secret_write")).await.expect_err("no role");
         assert_eq!(refused.message(), format!("{start}, and it needs the role requester"));
         let refused = caller.list(ListApprovalsRequest::default()).await.expect_err("no role");
         let roles = "viewer, approver or admin";
-        assert_eq!(refused.message(), format!("{start}, and it needs the role {roles}"));
+        assert_eq!(refused.message(), format!("{start}, and it needs the role {roles}{place}"));
     }
 }
 

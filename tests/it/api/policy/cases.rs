@@ -151,7 +151,7 @@ async fn another_policy_is_compared_with_past_requests() {
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
     assert_eq!(output.status.code(), Some(0), "{text}");
     assert!(text.contains("1 approval   3 approvals"), "{text}");
-    assert!(text.contains("2 approvals  refused: the policy does not list this action"), "{text}");
+    assert!(text.contains("2 approvals  refused: the policy does not list the action"), "{text}");
     assert!(text.contains("2 of 2 recorded requests would be treated differently."), "{text}");
 }
 

@@ -116,7 +116,7 @@ fn explain(
                 format!("allow: {what} needs no approval, because the policy does not list it");
             return Explanation::unlisted(Outcome::Allow, text);
         }
-        Err(Error::ActionUnknown) => {
+        Err(Error::ActionUnknown(_)) => {
             let text = format!("refuse: {what}, because the policy does not list the action");
             return Explanation::unlisted(Outcome::Refuse, text);
         }

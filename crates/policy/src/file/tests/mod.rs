@@ -103,7 +103,7 @@ fn file_without_actions_refuses_every_action() {
     let policy = policy("[defaults]\nmax_pending = 7\n");
     assert!(policy.actions().is_empty());
     let gating = policy.requirement(&of("delete_workspace"), None, &Text::empty(), None);
-    assert_eq!(gating, Err(Error::ActionUnknown));
+    assert!(matches!(gating, Err(Error::ActionUnknown(_))), "{gating:?}");
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn an_unlisted_action_is_treated_as_the_file_says() {
         policy.requirement(&of("unheard_of"), None, &Text::empty(), None)
     };
     assert_eq!(unlisted("allow"), Ok(Requirement::Unlisted));
-    assert_eq!(unlisted("refuse"), Err(Error::ActionUnknown));
+    assert!(matches!(unlisted("refuse"), Err(Error::ActionUnknown(_))));
     assert!(
         matches!(unlisted("gate"), Ok(Requirement::Gated(terms)) if terms.approvals_required == 1)
     );
