@@ -8,6 +8,9 @@ use std::{fmt, ops::Range};
 use approval_api::escape::Sentence;
 use serde::de::DeserializeOwned;
 
+/// The Jaro-Winkler similarity from which a known key is suggested for an unknown one.
+const MIN_KEY_SIMILARITY: f64 = 0.85;
+
 /// Why a table does not have the expected shape. The message names the key, but not its value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -50,7 +53,7 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Vec<FileError>> {
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, FileError> {
     toml::from_str(text).map_err(|error| {
         let offset = error.span().map_or(0, |span| span.start);
-        let message = without_value(error.message());
+        let message = explain(error.message());
         // Errors omit the value, so they must name the key. A secret in the key's position would
         // contain other characters.
         let before = text.get(..offset).and_then(|before| before.rsplit('\n').next());
@@ -76,7 +79,7 @@ pub fn convert<T: DeserializeOwned>(table: toml::Table) -> Result<T, InvalidTabl
     table
         .try_into()
         .map_err(|error: toml::de::Error| {
-            let message = without_value(error.message());
+            let message = explain(error.message());
             // The key appears only in the formatted error, on its last line.
             match error.to_string().trim_end().rsplit_once("\nin `") {
                 Some((_, key)) => format!("{}: {message}", key.trim_end_matches('`')),
@@ -88,6 +91,23 @@ pub fn convert<T: DeserializeOwned>(table: toml::Table) -> Result<T, InvalidTabl
 
 fn line_at(text: &str, offset: usize) -> usize {
     text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1
+}
+
+/// Rewords a message of serde for the file's author.
+fn explain(message: &str) -> String {
+    suggest_key(message).unwrap_or_else(|| without_value(message))
+}
+
+/// Replaces serde's list of all keys with the one that is nearest to an unknown key. `None` for
+/// other errors, or if no key is near.
+fn suggest_key(message: &str) -> Option<String> {
+    let (unknown, known) = message.strip_prefix("unknown field `")?.rsplit_once("`, expected ")?;
+    let keys = known.split('`').skip(1).step_by(2);
+    let (_, nearest) = keys
+        .map(|key| (strsim::jaro_winkler(unknown, key), key))
+        .filter(|(similarity, _)| *similarity >= MIN_KEY_SIMILARITY)
+        .max_by(|a, b| a.0.total_cmp(&b.0))?;
+    Some(format!("unknown field `{unknown}`; did you mean `{nearest}`?"))
 }
 
 /// Removes the value that serde quotes before its expectation.

@@ -31,6 +31,20 @@ fn unknown_keys_are_refused_wherever_they_are() {
     assert_error(&misspelt, 4, "unknown field `principal`");
 }
 
+#[test]
+fn misspelt_key_gets_the_nearest_key_instead_of_all() {
+    for (typed, advice) in [
+        ("aprovals_required", "; did you mean `approvals_required`?"),
+        ("approvals", "; did you mean `approvals_required`?"),
+        ("self-approval", "; did you mean `self_approval`?"),
+        ("titel", "; did you mean `title`?"),
+        ("colour", ", expected one of"),
+    ] {
+        let text = format!("[actions.deploy]\n{typed} = 2\n");
+        assert_error(&text, 2, &format!("unknown field `{typed}`{advice}"));
+    }
+}
+
 /// A value may be a misplaced secret.
 #[test]
 fn typos_are_reported_without_their_values() {
