@@ -16,6 +16,7 @@ use approval_command::{Program, files::write_private, shell};
 use approval_engine::auth::PASSKEYS;
 use approval_inbox as inbox;
 use approval_inbox::auth::login::{LoginMethod, OneTimeLink};
+use approval_policy::parse::document::{self, FileError};
 use approval_runtime::process::stop_signal;
 use approval_service::urls::PublicUrl;
 use approval_store::postgres::IfMissing;
@@ -24,6 +25,7 @@ use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
 };
+use tracing::{instrument::WithSubscriber, subscriber::NoSubscriber};
 
 use super::{
     init::{
@@ -121,7 +123,8 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         has_ntfy: arguments.ntfy.is_some(),
         has_personal_topics: false,
     };
-    let config = write_installation(&dir, &settings, &arguments)?;
+    write_installation(&dir, &arguments)?;
+    let config = write_config(&dir, &settings, arguments.extra_config.as_deref())?;
 
     let data_dir = dir.join(DATA_DIR);
     let mut database = tokio::select! {
@@ -136,6 +139,8 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         // With the checkpoints of an earlier database, the server would refuse this one.
         fs::remove_file(dir.join(CHECKPOINT_FILE))?;
     }
+    // The migration's log lines would bury the instructions below. Its errors are still reported.
+    database.migrate().with_subscriber(NoSubscriber::new()).await?;
 
     let (inbox, link) = match &arguments.public_url {
         Some(_) => None,
@@ -157,8 +162,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
             let principal = Principal::new(PASSKEYS, FIRST_APPROVER).map_err(Error::msg)?;
             print_invitation(&OwnerStore::new(&config, None)?.store, url, &principal).await?;
         }
-        welcome(&dir, &environment);
-        Ok(())
+        welcome(&dir, &environment)
     };
     let serving = async {
         drop(admin);
@@ -182,13 +186,11 @@ fn closed_terminal() -> Result<impl Future<Output = ()>> {
 }
 
 /// Writes the files of `init`, with sample data. Keeps existing keys, tokens and policy.
-fn write_installation(dir: &Path, settings: &Settings, arguments: &DevArgs) -> Result<Config> {
+fn write_installation(dir: &Path, arguments: &DevArgs) -> Result<()> {
     let write = |name: &str, content: &str| write_private(&dir.join(name), content.trim_end());
     let is_missing = |name: &str| !dir.join(name).exists();
-    let approvers = [FIRST_APPROVER, SECOND_APPROVER].map(Approver::parse);
-    let approvers = approvers.into_iter().collect::<Result<Vec<_>, _>>().map_err(Error::msg)?;
     if is_missing(TOKENS_FILE) {
-        for NewFile { name, content } in templates::tokens(&approvers, SAMPLE_TOKENS)? {
+        for NewFile { name, content } in templates::tokens(&approvers()?, SAMPLE_TOKENS)? {
             write(&name, &content)?;
         }
     }
@@ -202,27 +204,49 @@ fn write_installation(dir: &Path, settings: &Settings, arguments: &DevArgs) -> R
         write(&private_key.name, &private_key.content)?;
     }
     if is_missing(POLICY_FILE) {
-        write(POLICY_FILE, &(templates::policy(&approvers) + &sample_policy()))?;
+        write(POLICY_FILE, &sample_policy()?)?;
     }
     if let Some(topic) = &arguments.ntfy {
         write(NTFY_FILE, topic)?;
     }
-    let mut config = templates::config(settings);
-    if let Some(file) = &arguments.extra_config {
-        config +=
-            &fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-    }
-    write(DEV_CONFIG_FILE, &config)?;
-    Config::load_without_environment(&dir.join(DEV_CONFIG_FILE)).map_err(Error::msg)
+    Ok(())
 }
 
-/// The sample actions, and the roles of the sample tokens.
-fn sample_policy() -> String {
-    let actions = include_str!("sample_actions.toml");
-    format!(
-        r#"
-# The rest is sample data. It lets tokens approve, which is only safe for trying things out.
-{actions}
+/// Writes the configuration, followed by the sections of `extra_file`, and loads it.
+fn write_config(dir: &Path, settings: &Settings, extra_file: Option<&Path>) -> Result<Config> {
+    let file = dir.join(DEV_CONFIG_FILE);
+    let own = templates::config(settings);
+    write_private(&file, own.trim_end())?;
+    let config = Config::load_without_environment(&file).map_err(Error::msg)?;
+    let Some(extra_file) = extra_file else { return Ok(config) };
+
+    // Our own sections have loaded, so any further error is in the user's file.
+    let name = extra_file.display();
+    let extra = fs::read_to_string(extra_file).with_context(|| format!("cannot read {name}"))?;
+    let own_lines = own.lines().count();
+    let combined = own + &extra;
+    if let Err(FileError { line, message }) = document::parse::<toml::Table>(&combined) {
+        bail!("{name}: {}", FileError { line: line.saturating_sub(own_lines), message });
+    }
+    write_private(&file, combined.trim_end())?;
+    Config::load_without_environment(&file).map_err(|error| {
+        let error = error.to_string();
+        anyhow!("{name}: {}", error.trim_start_matches(&format!("{}: ", file.display())))
+    })
+}
+
+fn approvers() -> Result<Vec<Approver>> {
+    let approvers = [FIRST_APPROVER, SECOND_APPROVER].map(Approver::parse);
+    approvers.into_iter().collect::<Result<_, _>>().map_err(Error::msg)
+}
+
+/// The actions of the README, the policy of `init`, and the roles of the sample tokens.
+fn sample_policy() -> Result<String> {
+    let actions = concat!(include_str!("sample_actions.toml"), "\n");
+    let policy = templates::policy_starting_with(actions, &approvers()?);
+    Ok(format!(
+        r#"{policy}
+# The roles of the sample tokens. They let tokens approve, which is only safe for trying things out.
 [[bindings]]
 role = "requester"
 principals = ["tokens:{BACKEND}", "tokens:{AGENT}"]
@@ -243,7 +267,7 @@ groups = ["tokens:{APPROVER_GROUP}"]
 namespaces = ["*"]
 workspaces = ["*"]
 "#
-    )
+    ))
 }
 
 async fn bind_inbox(address: Option<SocketAddr>) -> Result<TcpListener> {
@@ -332,25 +356,38 @@ fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
 }
 
 /// Prints the next steps.
-fn welcome(dir: &Path, environment: &Path) {
+fn welcome(dir: &Path, environment: &Path) -> Result<()> {
     if !config::executable_path().with_file_name(Program::Ctl.name()).exists() {
         println!("\nThe commands below need approvalctl. Install it if it is not on your PATH.");
     }
+    let policy = dir.join(POLICY_FILE);
+    // Another policy may refuse these commands.
+    let next_step = if fs::read_to_string(&policy)?.trim_end() == sample_policy()?.trim_end() {
+        format!(
+            "Then ask as the backend, approve as {FIRST_APPROVER}, and ask again:
+
+approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
+approvalctl approve w1
+approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace"
+        )
+    } else {
+        format!(
+            "In your policy, {FIRST_APPROVER} is tokens:{FIRST_APPROVER}, and $BACKEND_TOKEN_FILE \
+             is the token of tokens:{BACKEND}."
+        )
+    };
     println!(
         r#"
 Paste this line into another terminal, to use approvalctl as {FIRST_APPROVER}:
 
 . {environment}
 
-Then ask as the backend, approve as {FIRST_APPROVER}, and ask again:
-
-approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
-approvalctl approve w1
-approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
+{next_step}
 
 The policy is {policy}.
 Ctrl-C stops the server; the data is kept."#,
         environment = quoted(environment),
-        policy = dir.join(POLICY_FILE).display(),
+        policy = policy.display(),
     );
+    Ok(())
 }

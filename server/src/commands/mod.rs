@@ -290,7 +290,13 @@ pub fn main() -> ExitCode {
 fn default_config(command: &Command) -> PathBuf {
     let file = match command {
         Command::Reload => reload::find_config(),
-        Command::Receipt(_) | Command::Audit(_) if !Path::new(CONFIG_FILE).exists() => {
+        Command::Receipt(_)
+        | Command::Audit(_)
+        | Command::Health { .. }
+        | Command::Notify(NotifyCommand::Test { .. })
+        | Command::Passkeys(passkeys::PasskeysCommand::List { .. })
+            if !Path::new(CONFIG_FILE).exists() =>
+        {
             config::dev_config_file()
         }
         _ => None,

@@ -20,10 +20,18 @@ async fn config_is_accepted_before_between_and_after_the_commands() {
 }
 
 #[tokio::test]
-async fn command_that_changes_data_never_uses_the_configuration_of_dev() {
+async fn only_commands_that_change_no_data_use_the_configuration_of_dev() {
     let dir = tempfile::tempdir().expect("a directory");
-    for (name, file) in [("audit", "of-dev.toml"), ("migrate", "approval-authority.toml")] {
-        let mut command = bare_server(&[name]);
+    for (name, file) in [
+        ("audit", "of-dev.toml"),
+        ("health", "of-dev.toml"),
+        ("notify test phone", "of-dev.toml"),
+        ("passkeys list", "of-dev.toml"),
+        ("migrate", "approval-authority.toml"),
+        ("notify replay phone", "approval-authority.toml"),
+        ("passkeys remove alice", "approval-authority.toml"),
+    ] {
+        let mut command = bare_server(&name.split(' ').collect::<Vec<_>>());
         command.current_dir(dir.path()).env("APPROVAL_AUTHORITY_DEV_CONFIG", "of-dev.toml");
         let ran = run(command).await;
         assert!(ran.err.contains(file), "{name}: {ran:?}");

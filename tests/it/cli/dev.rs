@@ -280,7 +280,7 @@ async fn dev_on_a_busy_port_fails_with_one_error_that_names_the_remedy() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn receipt_works_with_the_environment_of_dev() {
+async fn commands_that_read_work_with_the_environment_of_dev() {
     let dev = Dev::start_fresh().await;
     let approval =
         id(&dev.caller("workspace-server").await.require("w1", "delete_workspace").await);
@@ -295,5 +295,62 @@ async fn receipt_works_with_the_environment_of_dev() {
         }
         assert!(String::from_utf8_lossy(&ran.stderr).contains("no signed events"), "{ran:?}");
         crate::poll::pause().await;
+    }
+    let checks = "approval-authority health && approval-authority passkeys list";
+    let mut shell = tokio::process::Command::new("bash");
+    shell.args(["-c", &format!("{}\n{checks}", dev.environment())]).current_dir(elsewhere.path());
+    let ran = super::run(shell).await;
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+}
+
+/// Starts `dev`, and returns its output and its log up to the end of its instructions.
+async fn banner_in(dir: &Path) -> String {
+    let mut shell = tokio::process::Command::new("bash");
+    let script = r#"exec "$0" dev --listen 127.0.0.1:0 --data-dir "$1" 2>&1"#;
+    shell.args(["-c", script, crate::program::SERVER]).arg(dir).env_remove("RUST_LOG");
+    let mut child = shell.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("a shell");
+    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    let mut banner = String::new();
+    while !banner.contains("Ctrl-C") {
+        let line = lines.next_line().await.expect("output");
+        banner += &(line.unwrap_or_else(|| panic!("{banner}")) + "\n");
+    }
+    kill(Pid::from_raw(child.id().expect("running").cast_signed()), Signal::SIGINT).expect("sent");
+    child.wait().await.expect("exited");
+    banner
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn banner_has_no_migration_log_and_suggests_commands_only_for_the_sample_policy() {
+    let dir = Dev::new_dir();
+    let banner = banner_in(&dir).await;
+    assert!(banner.contains("approvalctl approve w1") && !banner.contains("migrat"), "{banner}");
+
+    let file = dir.join("policy.toml");
+    let policy = std::fs::read_to_string(&file).expect("a policy");
+    let first_action = policy.lines().find(|line| line.starts_with("[actions."));
+    assert_eq!(first_action, Some("[actions.delete_workspace]"));
+
+    std::fs::write(&file, policy.replace("tokens:workspace-server", "tokens:shop")).unwrap();
+    let banner = banner_in(&dir).await;
+    assert!(!banner.contains("w1") && banner.contains("tokens:workspace-server"), "{banner}");
+    std::fs::remove_dir_all(dir).expect("removed");
+}
+
+#[tokio::test]
+async fn mistake_in_the_extra_configuration_names_that_file() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for (extra, expected) in [
+        ("\n[auth.jwt.app\n", "extra.toml: line 2: "),
+        ("\n\n[server]\n", "extra.toml: line 3: "),
+        ("[auth.jwt.app]\nisuer = \"me\"\n", "extra.toml: auth.jwt.app: unknown field `isuer`"),
+    ] {
+        std::fs::write(dir.path().join("extra.toml"), extra).unwrap();
+        let mut command = program();
+        command.args(["dev", "--listen", "127.0.0.1:0", "--data-dir", "data"]);
+        command.args(["--extra-config", "extra.toml"]).current_dir(dir.path());
+        let ran = super::run(command).await;
+        assert!(ran.err.contains(expected) && !ran.err.contains("dev.toml"), "{ran:?}");
     }
 }

@@ -116,6 +116,11 @@ login = "passkeys"
 }
 
 pub(in crate::commands) fn policy(approvers: &[Approver]) -> String {
+    policy_starting_with("", approvers)
+}
+
+/// A policy whose first tables are `tables`, which must end with an empty line.
+pub(in crate::commands) fn policy_starting_with(tables: &str, approvers: &[Approver]) -> String {
     let principals = approvers.iter().map(|name| format!("passkeys:{name}"));
     let principals = toml::Value::from(principals.collect::<Vec<String>>());
     let policy = format!(
@@ -126,7 +131,7 @@ version = 1
 # An action that is not listed here needs one approval, too.
 unlisted_actions = "gate"
 
-# A coding agent's shell command.
+{tables}# A coding agent's shell command.
 [actions.run_command]
 title = "{{command}}, for {{workspace}}"
 fields = {{ command = "shell", cwd = "string", tool = "string" }}

@@ -95,7 +95,10 @@ pub(super) async fn run(config: PathBuf) -> Result<()> {
     };
     let serving = serve(&config, None, on_listening, stop);
     match &database {
-        Some(database) => with_database(database, serving).await,
+        Some(database) => {
+            database.migrate().await?;
+            with_database(database, serving).await
+        }
         None => serving.await,
     }
 }
@@ -106,13 +109,12 @@ pub(super) async fn start_database(dir: &Path, if_missing: IfMissing) -> Result<
     database.with_context(|| format!("another server is using {}", dir.display()))
 }
 
-/// Migrates the private database, and then serves. Fails as soon as PostgreSQL exits, so that the
-/// service manager restarts both.
+/// Serves with the private database, which must be migrated. Fails as soon as PostgreSQL exits, so
+/// that the service manager restarts both.
 pub(super) async fn with_database(
     database: &PrivateDatabase,
     serving: impl Future<Output = Result<()>>,
 ) -> Result<()> {
-    database.migrate().await?;
     database.share()?;
     tokio::select! {
         served = serving => served,
