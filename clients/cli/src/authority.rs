@@ -3,13 +3,13 @@
 use std::{
     fs,
     os::unix::fs::MetadataExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
 use approval_api::escape::{Visible, quoted};
 use approval_client::{
-    Error, Gate, Token, is_loopback,
+    Error, Gate, Token, is_loopback, is_misplaced_token,
     proto::{
         ActionPolicy, Approval, ApprovalState, GetApprovalRequest, GetPolicyRequest,
         GetPolicyResponse, GetStatusRequest, GetStatusResponse, ListApprovalsRequest,
@@ -66,7 +66,12 @@ pub struct ConnectionArgs {
     namespace: String,
     /// A file that contains your token. Or set APPROVAL_AUTHORITY_TOKEN to the token itself
     /// [default: the token from `login`]
-    #[arg(long, value_name = "FILE", env = "APPROVAL_AUTHORITY_TOKEN_FILE")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "APPROVAL_AUTHORITY_TOKEN_FILE",
+        hide_env_values = true
+    )]
     token_file: Option<PathBuf>,
     /// The CA certificates that verify the server, in PEM [default: the system's]
     #[arg(long, value_name = "FILE", env = "APPROVAL_AUTHORITY_CA")]
@@ -115,6 +120,9 @@ impl ConnectionArgs {
     pub(super) fn to_arguments(&self) -> Result<Vec<String>, CommandFailure> {
         if self.token_file.is_none() && self.cert.is_none() {
             return Err(CommandFailure::new(Exit::Usage, AGENT_NEEDS_TOKEN));
+        }
+        if let Some(file) = &self.token_file {
+            refuse_token_as_path(file)?;
         }
         let mut arguments = vec![format!("--server={}", url(&self.server))];
         if !self.namespace.is_empty() {
@@ -186,7 +194,18 @@ fn credential(why: impl std::fmt::Display) -> CommandFailure {
     CommandFailure::new(Exit::Credential, why)
 }
 
+fn refuse_token_as_path(file: &Path) -> Result<(), CommandFailure> {
+    if is_misplaced_token(file) {
+        return Err(credential(
+            "the value of --token-file looks like a token: pass a file's path, or set \
+             APPROVAL_AUTHORITY_TOKEN to the token",
+        ));
+    }
+    Ok(())
+}
+
 async fn open(file: PathBuf) -> Result<Token, CommandFailure> {
+    refuse_token_as_path(&file)?;
     if fs::metadata(&file).is_ok_and(|about| is_open_to_others(about.mode())) {
         let file = Visible(&file.display().to_string()).to_string();
         print_stderr(&format!(

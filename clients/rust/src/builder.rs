@@ -133,7 +133,8 @@ impl Builder {
     }
 
     /// How long the authority waits for a decision before it answers that the approval is pending.
-    /// At most a minute, and less than the deadline. Default: no wait.
+    /// At most a minute, and less than the deadline. It ends after four fifths of the deadline at
+    /// the latest. Default: no wait.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait;
         self

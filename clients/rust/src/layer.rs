@@ -7,9 +7,9 @@
 //! |---|---|---|
 //! | 202 | `{"status":"pending_approval","approval_id","action","reason"}`, with `url` and `blocked_reason` unless they are empty | the approval is pending; the reason is the requester's |
 //! | 403 | `{"status":"denied","approval_id","action","reason"}` and `Retry-After` | an approver denied it; the reason is theirs |
-//! | 403 | `{"status":"refused","reason"}` | the authority refused the call; the reason is its `ErrorReason`, such as `STOPPED` |
-//! | 400 | `{"status":"invalid","reason"}` | the operation is invalid |
-//! | 503 | `{"status":"unavailable","reason"}` | the authority is unavailable, rejects your credential or sends an invalid response; the log says why |
+//! | 403 | `{"status":"refused","code","message"}` | the authority refused the call; the code is its `ErrorReason`, such as `STOPPED` |
+//! | 400 | `{"status":"invalid","code","message"}` | the operation is invalid; the message says why |
+//! | 503 | `{"status":"unavailable","code","message"}` | the authority is unavailable, rejects your credential or sends an invalid response; the log says why |
 //!
 //! **Authenticate and authorise before this layer.** It uses the approval before it passes the
 //! request on. If a later check refuses the user, the approval is used up and nothing was executed.
@@ -34,6 +34,7 @@ use std::{
 use http::{HeaderValue, Request, Response, StatusCode, header, request::Parts};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::JoinError};
+use tonic::Code;
 use tower_layer::Layer;
 use tower_service::Service;
 use tracing::Instrument;
@@ -207,8 +208,17 @@ pub fn response<Body: From<String>>(held: &ApprovalError) -> Response<Body> {
             "reason": reason,
         })
     };
-    let plain =
-        |status: &str, reason: &str| serde_json::json!({"status": status, "reason": reason});
+    let error_body = |status: &str, code: &str, message: &str| {
+        serde_json::json!({
+            "status": status,
+            "code": code,
+            "message": message,
+        })
+    };
+    let code_of = |error: &Error, default: &str| match error.reason() {
+        reason if reason.is_empty() => default.to_owned(),
+        reason => reason,
+    };
     let (code, body) = match held {
         ApprovalError::Pending(pending) => {
             let approval = &*pending.approval;
@@ -226,19 +236,26 @@ pub fn response<Body: From<String>>(held: &ApprovalError) -> Response<Body> {
             (StatusCode::FORBIDDEN, with_approval("denied", &denied.approval, denied.reason()))
         }
         ApprovalError::Call(Error::InvalidOperation(why)) => {
-            (StatusCode::BAD_REQUEST, plain("invalid", why))
+            (StatusCode::BAD_REQUEST, error_body("invalid", "FIELD_INVALID", why))
+        }
+        ApprovalError::Call(error @ Error::Refused(status))
+            if status.code() == Code::InvalidArgument =>
+        {
+            let code = code_of(error, "FIELD_INVALID");
+            (StatusCode::BAD_REQUEST, error_body("invalid", &code, status.message()))
         }
         // The message stays in the log, because it can contain a stop's reason.
         ApprovalError::Call(error @ Error::Refused(_)) => {
             tracing::warn!(%error, reason = error.reason(), "an operation is refused");
-            (StatusCode::FORBIDDEN, plain("refused", &error.reason()))
+            let message = "the approval authority refused the call";
+            (StatusCode::FORBIDDEN, error_body("refused", &code_of(error, "REFUSED"), message))
         }
         ApprovalError::Call(
             error @ (Error::Unauthenticated(_) | Error::Unavailable(_) | Error::InvalidResponse(_)),
         ) => {
             tracing::warn!(%error, reason = error.reason(), "an operation is held");
-            let why = "the approval authority is unavailable";
-            (StatusCode::SERVICE_UNAVAILABLE, plain("unavailable", why))
+            let message = "the approval authority is unavailable";
+            (StatusCode::SERVICE_UNAVAILABLE, error_body("unavailable", "UNAVAILABLE", message))
         }
     };
     let mut response = Response::new(Body::from(body.to_string()));

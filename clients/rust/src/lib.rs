@@ -51,7 +51,7 @@ pub use self::{
     workspaces::{Parent, WorkspaceSpec},
 };
 #[doc(hidden)]
-pub use self::{operation::ValidOperation, status::http_status};
+pub use self::{operation::ValidOperation, status::http_status, token::is_misplaced_token};
 use self::{proto::Namespaced, servers::Servers, testing::FakeAuthority};
 
 #[doc(hidden)]

@@ -31,6 +31,9 @@ use crate::proto::{NAMESPACE_KEY, Namespaced};
 /// The shortest timeout of an attempt, unless the deadline is nearer.
 const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The authority waits for a decision for at most this share of an attempt's timeout.
+const MAX_WAIT_SHARE: f64 = 0.8;
+
 /// The servers of one authority.
 #[derive(Clone)]
 pub struct Servers {
@@ -134,9 +137,11 @@ impl Servers {
             let wait = waited.saturating_duration_since(now);
             let left = end.saturating_duration_since(now);
             // Half of the remaining time, so that a server that never answers leaves time for the
-            // next one.
-            let attempt_timeout =
-                (wait + left.saturating_sub(wait) / 2).max(MIN_ATTEMPT_TIMEOUT).min(left);
+            // next one, but enough for the whole wait.
+            let attempt_timeout = (wait + left.saturating_sub(wait) / 2)
+                .max(wait.div_f64(MAX_WAIT_SHARE))
+                .max(MIN_ATTEMPT_TIMEOUT)
+                .min(left);
             let channel = &self.channels[server];
             let send = |credential: Option<Credential>| {
                 let mut request = self.request(message(wait), credential);

@@ -59,6 +59,10 @@ impl Pem {
     fn error(&self, why: impl std::fmt::Display) -> ConfigError {
         match self {
             Self::Fixed(_) => ConfigError(format!("TLS: {why}")),
+            // It may be a private key.
+            Self::File(path) if path.to_string_lossy().contains("-----BEGIN") => {
+                ConfigError("TLS: expected the path of a file, but got its contents in PEM".into())
+            }
             Self::File(path) => ConfigError(format!("{}: {why}", path.display())),
         }
     }

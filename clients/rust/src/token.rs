@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     pin::Pin,
     time::{Duration, Instant},
 };
@@ -21,6 +21,9 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// The authority's limit for all headers of a call. It rejects longer ones without a reason.
 const MAX_TOKEN_BYTES: usize = 16 * 1024;
+
+/// The length of the tokens that `approval-authority token new` generates.
+const GENERATED_TOKEN_BYTES: usize = 46;
 
 /// Why a token is unusable. The message never includes the token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,6 +54,11 @@ impl Token {
     ///
     /// If the file cannot be read, or as for [`Token::fixed`].
     pub async fn open(path: PathBuf) -> Result<Self, TokenError> {
+        if is_misplaced_token(&path) {
+            let why = "the token file's path looks like a token: pass a file's path, or pass the \
+                       token with Builder::token and Token::fixed";
+            return Err(TokenError(why.to_owned()));
+        }
         let last = Mutex::new((read(&path).await.map_err(TokenError)?, Instant::now()));
         Ok(Self(Source::File(TokenFile { path, last })))
     }
@@ -132,6 +140,18 @@ impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Token").finish_non_exhaustive()
     }
+}
+
+/// Whether a path names no file, and contains one of the authority's tokens or a JWT. An error must
+/// not quote such a path.
+pub fn is_misplaced_token(path: &Path) -> bool {
+    let is_separator = |c: char| !c.is_ascii_alphanumeric() && !"_-.".contains(c);
+    let is_token = |word: &str| {
+        let is_generated = word.starts_with("aa_") && word.len() >= GENERATED_TOKEN_BYTES;
+        let is_jwt = word.starts_with("eyJ") && word.matches('.').count() >= 2;
+        is_generated || is_jwt
+    };
+    path.to_string_lossy().split(is_separator).any(is_token) && !path.exists()
 }
 
 async fn read(path: &PathBuf) -> Result<Credential, String> {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
+use approval_client::is_misplaced_token;
 use approval_routes::changes_request;
 use approval_runtime::{telemetry::outage::failing, token::TokenHash};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -95,6 +96,11 @@ fn has_token(value: &HeaderValue, token: TokenHash) -> bool {
 impl Files {
     fn read(&self) -> Result<Secrets> {
         let read = |option: &str, file: &Path| {
+            if is_misplaced_token(file) {
+                bail!(
+                    "the value of {option} looks like a token: put it in a file, and pass its path"
+                );
+            }
             fs::read_to_string(file)
                 .with_context(|| format!("cannot read {option} {}", file.display()))
         };

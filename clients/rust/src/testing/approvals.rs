@@ -10,7 +10,10 @@ use super::{State, or_default, refusal, truncate_to_page, unsupported};
 use crate::{
     ValidOperation,
     answer::matches_operation,
-    proto::{self, Approval, ApprovalState, CancellationCause, Decision, OperationResult, Outcome},
+    proto::{
+        self, Approval, ApprovalState, CancellationCause, Decision, Eligibility, OperationResult,
+        Outcome,
+    },
 };
 
 impl State {
@@ -63,7 +66,7 @@ impl State {
         request: &proto::GetApprovalRequest,
     ) -> Result<proto::GetApprovalResponse, Status> {
         let index = self.find(&request.namespace, &request.approval_id)?;
-        Ok(proto::GetApprovalResponse { approval: Some(self.approvals[index].clone()) })
+        Ok(proto::GetApprovalResponse { approval: Some(self.for_reader(&self.approvals[index])) })
     }
 
     pub(super) fn list(
@@ -91,8 +94,8 @@ impl State {
                 && (request.on_behalf_of.is_empty()
                     || request.on_behalf_of == approval.on_behalf_of)
         };
-        let mut approvals: Vec<Approval> =
-            self.approvals[..end].iter().rev().filter(is_listed).cloned().collect();
+        let listed = self.approvals[..end].iter().rev().filter(is_listed);
+        let mut approvals: Vec<Approval> = listed.map(|one| self.for_reader(one)).collect();
         let next_page_token =
             truncate_to_page(&mut approvals, request.page_size, |last| last.id.clone());
         Ok(proto::ListApprovalsResponse { approvals, next_page_token, ..Default::default() })
@@ -163,6 +166,27 @@ impl State {
         Ok(proto::ReportResultResponse { approval: Some(approval.clone()) })
     }
 
+    /// An approval as the calls that read return it. Everybody may decide.
+    fn for_reader(&self, approval: &Approval) -> Approval {
+        let eligibility = if approval.state() == ApprovalState::Pending {
+            Eligibility::Allowed
+        } else {
+            Eligibility::NotPending
+        };
+        let name = self.workspace_name(approval);
+        let mut approval = approval.clone();
+        if !name.is_empty() {
+            approval.title += &format!(" ({name})");
+        }
+        approval.reader_view = Some(proto::ReaderView {
+            approve: eligibility.into(),
+            deny: eligibility.into(),
+            workspace_display_name: name.to_owned(),
+            ..Default::default()
+        });
+        approval
+    }
+
     /// Closes the duplicates of a denied request.
     fn apply_denial(&mut self, index: usize, has_cooldown: bool) {
         self.denials.extend(has_cooldown.then_some(index));
@@ -213,6 +237,7 @@ impl State {
         self.approvals.push(Approval {
             id: Uuid::new_v4().to_string(),
             state: ApprovalState::Pending.into(),
+            title: default_title(&request.action, &request.workspace_id),
             namespace: request.namespace,
             workspace_id: request.workspace_id,
             action: request.action,
@@ -236,6 +261,15 @@ pub(super) fn cancel_if_open(approval: &mut Approval, cause: CancellationCause, 
             ..Default::default()
         });
     }
+}
+
+/// The title of an action that has none in the policy, such as "Rotate keys in w1".
+fn default_title(action: &str, workspace_id: &str) -> String {
+    let mut words = action.replace('_', " ");
+    if let Some(first) = words.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    format!("{words} in {workspace_id}")
 }
 
 fn is_open(approval: &Approval) -> bool {

@@ -24,7 +24,8 @@ mod tree;
 ///
 /// Its gate can require, prepare, get, list, decide, withdraw and report, and has a tree of
 /// workspaces. It has no policy, roles, quorums or expiry. It refuses other calls, such as
-/// subscriptions.
+/// subscriptions. Approvals have a default title, such as "Rotate keys in w1", and their
+/// `reader_view` lets everybody decide.
 #[derive(Debug, Default)]
 pub struct FakeGate(Arc<FakeAuthority>);
 

@@ -51,6 +51,13 @@ impl State {
         tree.is_some_and(|tree| tree.is_in_subtree(&approval.workspace_id, root))
     }
 
+    /// The display name of an approval's workspace. Empty if it has none.
+    pub(super) fn workspace_name(&self, approval: &Approval) -> &str {
+        let tree = self.trees.get(&approval.namespace);
+        let workspace = tree.and_then(|tree| tree.workspaces.get(&approval.workspace_id));
+        workspace.map_or("", |workspace| &workspace.display_name)
+    }
+
     pub(super) fn put_workspace(
         &mut self,
         request: &proto::PutWorkspaceRequest,

@@ -11,11 +11,13 @@ use crate::{
     certificates::Authority,
     clients::rust::Token,
     database::Database,
+    harness::binding,
     operations::documents::read,
-    server::{ServerBuilder, policy_text},
+    server::{ServerBuilder, TestServer, policy_text},
 };
 
 mod endpoints;
+mod mistakes;
 mod rust;
 mod rust_endings;
 mod script;
@@ -41,9 +43,21 @@ action = "add_note"
 workspace_id = "arguments:/workspace"
 "#;
 
+/// A server whose policy refuses unlisted actions, and lets `stranger` request in `acme` only.
+async fn strict_server() -> (Database, TestServer) {
+    let database = Database::new().await;
+    let policy =
+        policy_text().replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"");
+    let scope = "namespaces = [\"acme\"]\nworkspaces = [\"*\"]";
+    let policy = policy + &binding("requester", "stranger", scope);
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    (database, server)
+}
+
 /// Runs `clients/LANGUAGE/test`, with the servers that `clients/conformance/README.md` describes.
 async fn run(language: &str) {
-    let (database, endpoints) = tokio::join!(Database::new(), Endpoints::open());
+    let (database, endpoints, (_strict_database, strict)) =
+        tokio::join!(Database::new(), Endpoints::open(), strict_server());
     let server = ServerBuilder::new(&database.url)
         .policy(&format!("{}{ACTIONS}", policy_text()))
         .inbox()
@@ -51,7 +65,7 @@ async fn run(language: &str) {
         .await;
     let authority = Authority::new("servers");
     let clients = Authority::new("clients");
-    let shown = authority.certify(&[SERVER_NAME]);
+    let shown = authority.certify(&[SERVER_NAME, "localhost"]);
     let own = clients.certify(&["backend.test"]);
     let requester = ("requester", "backend.test");
     let secure =
@@ -59,12 +73,19 @@ async fn run(language: &str) {
     let backend = Token::of("backend");
     let approver = Token::of("alice");
     let admin = Token::of("admin");
+    let tenant = Token::of("stranger");
     let urls = Endpoints::NAMES.map(|name| (name, format!("http://{}", endpoints.address(name))));
     let urls: Map<String, Value> =
         urls.map(|(name, url)| (name.to_owned(), url.into())).into_iter().collect();
     let servers_json = json!({
         "authority": format!("http://{}", server.address),
-        "tokens": { "backend": backend.path(), "approver": approver.path(), "admin": admin.path() },
+        "strict": format!("http://{}", strict.address),
+        "tokens": {
+            "backend": backend.path(),
+            "approver": approver.path(),
+            "admin": admin.path(),
+            "tenant": tenant.path(),
+        },
         "binary": crate::program::ctl(),
         "port": crate::port::free_port().to_string(),
         "endpoints": urls,

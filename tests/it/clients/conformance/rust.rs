@@ -32,7 +32,9 @@ fn operation(gates: &Gates, case: &GateCase) -> Operation {
 }
 
 /// The outcome, the reason and the seconds of a denial, as the cases write them.
-fn describe_outcome(outcome: Result<Permit, ApprovalError>) -> (&'static str, String, Option<u64>) {
+pub(super) fn describe_outcome(
+    outcome: Result<Permit, ApprovalError>,
+) -> (&'static str, String, Option<u64>) {
     match outcome {
         Ok(_) => ("permitted", String::new(), None),
         Err(ApprovalError::Pending(_)) => ("pending", String::new(), None),

@@ -168,7 +168,7 @@ async fn layer_holds_requests_wherever_axum_mounts_it() {
     ] {
         let (status, body) = delete(&format!("{}/api/w1", serve(router).await)).await;
         assert_eq!(status, StatusCode::BAD_REQUEST);
-        assert_eq!(body["reason"], seen_path);
+        assert_eq!(body["message"], seen_path);
     }
 }
 
@@ -202,9 +202,10 @@ async fn handlers_finish_without_their_client_and_a_permit_works_once() {
 
 #[tokio::test]
 async fn refusal_is_403_and_outage_is_503() {
-    let unavailable = ["unavailable", "the approval authority is unavailable"];
+    let refused = ["refused", "STOPPED", "the approval authority refused the call"];
+    let unavailable = ["unavailable", "UNAVAILABLE", "the approval authority is unavailable"];
     for (code, reason, status, body) in [
-        (Code::FailedPrecondition, "STOPPED", 403, ["refused", "STOPPED"]),
+        (Code::FailedPrecondition, "STOPPED", 403, refused),
         (Code::Internal, "INTERNAL", 503, unavailable),
         (Code::Unauthenticated, "UNAUTHENTICATED", 503, unavailable),
     ] {
@@ -216,7 +217,10 @@ async fn refusal_is_403_and_outage_is_503() {
         let router = Router::new().fallback(|| ready("executed")).layer(layer);
         let (actual, json) = delete(&serve(router).await).await;
         assert_eq!(actual.as_u16(), status);
-        assert_eq!(json, serde_json::json!({"status": body[0], "reason": body[1]}));
+        assert_eq!(
+            json,
+            serde_json::json!({"status": body[0], "code": body[1], "message": body[2]})
+        );
     }
 }
 

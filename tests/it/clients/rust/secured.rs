@@ -15,7 +15,7 @@ async fn gate_verifies_the_server_and_presents_its_own_certificate() {
     let database = Database::new().await;
     let authority = Authority::new("servers");
     let clients = Authority::new("clients");
-    let shown = authority.certify(&[SERVER_NAME]);
+    let shown = authority.certify(&[SERVER_NAME, "localhost"]);
     let requester = ("requester", "backend.test");
     let server =
         ServerBuilder::new(&database.url).certificates(&shown, &clients, requester).spawn().await;
@@ -28,6 +28,8 @@ async fn gate_verifies_the_server_and_presents_its_own_certificate() {
     };
     let token = Token::of("backend");
     pending(ask(trusting().token_file(token.path())).await);
+    let localhost = Gate::builder(format!("https://localhost:{}", server.address.port()));
+    pending(ask(localhost.ca_certificates(authority.pem()).token_file(token.path())).await);
     let own = clients.certify(&["backend.test"]);
     pending(ask(trusting().identity(&own.cert, &own.key)).await);
     assert_eq!(call_error(ask(trusting()).await).reason(), "UNAUTHENTICATED");
