@@ -43,7 +43,7 @@ type Config struct {
 	// s.
 	Deadline time.Duration
 	// Wait is how long the authority may wait for a decision: at most a minute, and less than the
-	// deadline. Default: no wait.
+	// deadline. It ends after four fifths of the deadline at the latest. Default: no wait.
 	Wait time.Duration
 }
 
@@ -58,6 +58,9 @@ func (c *Config) check() error {
 		return errors.New("set either Token or TokenFile")
 	case (c.CertificateFile == "") != (c.KeyFile == ""):
 		return errors.New("set both CertificateFile and KeyFile")
+	case strings.Contains(c.CAFile+c.CertificateFile+c.KeyFile, "-----BEGIN"):
+		// The error of a read would quote the private key.
+		return errors.New("CAFile, CertificateFile and KeyFile: each must be the path of a file, not its contents")
 	case c.Deadline < 0 || c.Deadline > time.Hour:
 		return errors.New("Deadline: must be at most an hour")
 	case c.Wait < 0 || c.Wait >= c.Deadline || c.Wait > time.Minute:
@@ -85,10 +88,6 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 	default:
 		port = cmp.Or(port, "80")
 	}
-	if host == "localhost" {
-		// Many systems try ::1 first, where another user of the machine could listen.
-		host = "127.0.0.1"
-	}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(transport),
 		// Idle connections are pinged too, so that the next call does not hit a dead one.
@@ -104,6 +103,14 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 	if at.Scheme == "http" {
 		// A proxy from HTTPS_PROXY could read the token.
 		options = append(options, grpc.WithNoProxy())
+	}
+	if host == "localhost" {
+		// Many systems try ::1 first, where another user of the machine could listen. The certificate
+		// is still verified against the name, unless the TLS settings have their own.
+		if c.TLS == nil || c.TLS.ServerName == "" {
+			options = append(options, grpc.WithAuthority(net.JoinHostPort(host, port)))
+		}
+		host = "127.0.0.1"
 	}
 	return grpc.NewClient(net.JoinHostPort(host, port), options...)
 }

@@ -2,6 +2,7 @@ package approvals
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -166,6 +167,9 @@ func WriteError(w http.ResponseWriter, err error) {
 			"status": status, "approval_id": approval.GetId(), "action": approval.GetAction(), "reason": reason,
 		}
 	}
+	errorFields := func(status, code, message string) map[string]string {
+		return map[string]string{"status": status, "code": code, "message": message}
+	}
 	var pending *Pending
 	var denied *Denied
 	var invalid *InvalidOperation
@@ -186,15 +190,16 @@ func WriteError(w http.ResponseWriter, err error) {
 		// Rounded up, because a client that returns too early is refused again.
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(denied.RetryAfter.Seconds()))))
 	case errors.As(err, &invalid):
-		code, body = http.StatusBadRequest, map[string]string{"status": "invalid", "reason": err.Error()}
+		code, body = http.StatusBadRequest, errorFields("invalid", cmp.Or(invalid.Reason, "FIELD_INVALID"), err.Error())
 	case errors.As(err, &refused):
 		// The message stays in the log, because it can contain a stop's reason.
 		slog.Warn("an operation is refused", "error", err)
-		code, body = http.StatusForbidden, map[string]string{"status": "refused", "reason": refused.Reason}
+		message := "the approval authority refused the call"
+		code, body = http.StatusForbidden, errorFields("refused", cmp.Or(refused.Reason, "REFUSED"), message)
 	default:
 		slog.Warn("an operation is held", "error", err)
-		reason := "the approval authority is unavailable"
-		code, body = http.StatusServiceUnavailable, map[string]string{"status": "unavailable", "reason": reason}
+		message := "the approval authority is unavailable"
+		code, body = http.StatusServiceUnavailable, errorFields("unavailable", "UNAVAILABLE", message)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)

@@ -1,9 +1,11 @@
 package approvals_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -19,18 +21,16 @@ import (
 // heldCases are the scripted server's cases, selected by workspace.
 var heldCases = []struct {
 	workspace string
-	http      int
-	body      string
 	grpc      codes.Code
 }{
-	{"the approval is pending", 202, "pending_approval", codes.FailedPrecondition},
-	{"nobody can approve", 202, "pending_approval", codes.FailedPrecondition},
-	{"another user was denied the same", 403, "denied", codes.PermissionDenied},
-	{"INVALID_ARGUMENT", 400, "invalid", codes.InvalidArgument},
-	{"STOPPED", 403, "refused", codes.PermissionDenied},
-	{"UNAUTHENTICATED", 503, "unavailable", codes.Unavailable},
-	{"INTERNAL", 503, "unavailable", codes.Unavailable},
-	{"", 400, "invalid", codes.InvalidArgument},
+	{"the approval is pending", codes.FailedPrecondition},
+	{"nobody can approve", codes.FailedPrecondition},
+	{"another user was denied the same", codes.PermissionDenied},
+	{"INVALID_ARGUMENT", codes.InvalidArgument},
+	{"STOPPED", codes.PermissionDenied},
+	{"UNAUTHENTICATED", codes.Unavailable},
+	{"INTERNAL", codes.Unavailable},
+	{"", codes.InvalidArgument},
 }
 
 func scripted(t *testing.T) *approvals.Gate {
@@ -68,22 +68,20 @@ func TestMiddleware(t *testing.T) {
 		gated.ServeHTTP(response, request)
 		return response.Result()
 	}
-	for _, c := range heldCases {
-		response := ask(c.workspace)
+	for _, c := range cases[mistakes]("mistakes.json").Responses {
+		response := ask(c.Case)
 		var body map[string]string
 		if err := json.NewDecoder(response.Body).Decode(&body); err != nil {
 			t.Fatal(err)
 		}
-		if response.StatusCode != c.http || body["status"] != c.body || (response.Header.Get("Retry-After") == "900") != (c.body == "denied") {
-			t.Errorf("%s: %v %v", c.workspace, response, body)
+		for name, value := range c.Body {
+			c.Body[name] = cmp.Or(value, body[name])
 		}
-		if c.workspace == "nobody can approve" && (body["url"] == "" || body["blocked_reason"] != "too few approvers") {
-			t.Error(body)
-		}
-		if c.http == 202 && (body["reason"] != "unused" || body["action"] != "delete_workspace" || body["approval_id"] == "") {
-			t.Error(body)
+		if response.StatusCode != c.Status || !maps.Equal(body, c.Body) || response.Header.Get("Retry-After") != c.RetryAfter {
+			t.Errorf("%s: %v %v", c.Case, response, body)
 		}
 	}
+	equal(t, ask("").StatusCode, 400)
 	if done != 0 || ask("an approval is consumed").StatusCode != 204 || ask("ungated").StatusCode != 204 || done != 2 {
 		t.Error(done)
 	}

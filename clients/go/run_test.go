@@ -12,9 +12,10 @@ import (
 // run holds the servers and the cases for this test run. See ../conformance/README.md.
 var run struct {
 	Authority string
+	Strict    string
 	Cases     string
 	Port      string
-	Tokens    struct{ Backend, Approver, Admin string }
+	Tokens    struct{ Backend, Approver, Admin, Tenant string }
 	Endpoints map[string]string
 	Secure    struct {
 		URL, Name, Certificate, Key string

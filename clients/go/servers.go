@@ -25,6 +25,9 @@ import (
 
 const minAttemptTimeout = 500 * time.Millisecond
 
+// The authority waits for a decision for at most this share of an attempt's timeout.
+const maxWaitShare = 0.8
+
 var serverFailureCodes = []codes.Code{codes.Internal, codes.Unknown, codes.DataLoss}
 
 // gRPC reports the HTTP status of a response that is not gRPC only in its message.
@@ -139,8 +142,9 @@ func (s *servers) call(
 			return outage
 		}
 		waitLeft, left := max(time.Until(waitEnd), 0), max(time.Until(end), 0)
-		// Half of the remaining time, so that a server that never answers leaves time for the next one.
-		timeout := max(waitLeft+(left-waitLeft)/2, minAttemptTimeout)
+		// Half of the remaining time, so that a server that never answers leaves time for the next one,
+		// but enough for the whole wait.
+		timeout := max(waitLeft+(left-waitLeft)/2, time.Duration(float64(waitLeft)/maxWaitShare), minAttemptTimeout)
 		request := message(waitLeft)
 		attempt, cancel := context.WithTimeout(withMetadata(ctx, token, request), timeout)
 		var reached peer.Peer

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 )
+
+var tokenOrJWT = regexp.MustCompile(`\b(aa_[\w-]{43}|eyJ[\w-]+\.[\w-]+\.)`)
 
 // TokenSource returns the current bearer token. It is called for each attempt, possibly from
 // several goroutines. If it fails, the call is not sent, and its error is *Unavailable. It must
@@ -64,6 +67,10 @@ func fileToken(path string) (TokenSource, error) {
 
 func readToken(path string) (string, error) {
 	text, err := os.ReadFile(path)
+	if err != nil && tokenOrJWT.MatchString(path) {
+		// The error would quote the path.
+		return "", errors.New("TokenFile looks like a token: set it to a file's path, or set Token to StaticToken(token)")
+	}
 	if err != nil {
 		return "", err
 	}

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/structpb"
 
 	"example.com/approvals"
 	pb "example.com/approvals/approvalsv1"
@@ -59,7 +58,10 @@ func (f *Fake) prepare(request *pb.PrepareApprovalRequest) (proto.Message, error
 
 func (f *Fake) get(request *pb.GetApprovalRequest) (proto.Message, error) {
 	approval, err := f.find(request.Namespace, request.ApprovalId)
-	return &pb.GetApprovalResponse{Approval: approval}, err
+	if err != nil {
+		return nil, err
+	}
+	return &pb.GetApprovalResponse{Approval: f.forReader(approval)}, nil
 }
 
 func (f *Fake) list(request *pb.ListApprovalsRequest) (proto.Message, error) {
@@ -80,12 +82,27 @@ func (f *Fake) list(request *pb.ListApprovalsRequest) (proto.Message, error) {
 			(request.OnBehalfOf == "" || request.OnBehalfOf == approval.OnBehalfOf) &&
 			(len(request.States) == 0 || slices.Contains(request.States, approval.State)) &&
 			(len(request.Actions) == 0 || slices.Contains(request.Actions, approval.Action)) {
-			listed = append(listed, approval)
+			listed = append(listed, f.forReader(approval))
 		}
 	}
 	slices.Reverse(listed)
 	page, token := firstPage(listed, request.PageSize)
 	return &pb.ListApprovalsResponse{Approvals: page, NextPageToken: token}, nil
+}
+
+// forReader returns an approval as the calls that read return it. Everybody may decide.
+func (f *Fake) forReader(approval *pb.Approval) *pb.Approval {
+	eligibility := pb.Eligibility_ELIGIBILITY_NOT_PENDING
+	if approval.State == pending {
+		eligibility = pb.Eligibility_ELIGIBILITY_ALLOWED
+	}
+	name := f.tree(approval.Namespace).workspaces[approval.WorkspaceId].GetDisplayName()
+	shown := proto.Clone(approval).(*pb.Approval)
+	shown.ReaderView = &pb.ReaderView{Approve: eligibility, Deny: eligibility, WorkspaceDisplayName: name}
+	if name != "" {
+		shown.Title += " (" + name + ")"
+	}
+	return shown
 }
 
 func (f *Fake) decide(request *pb.DecideRequest) (proto.Message, error) {
@@ -96,7 +113,7 @@ func (f *Fake) decide(request *pb.DecideRequest) (proto.Message, error) {
 	case request.Decision == approvals.Deny && strings.TrimSpace(request.Reason) != "":
 		state = denied
 	default:
-		return nil, refusal(codes.InvalidArgument, "FIELD_INVALID")
+		return nil, invalid("a verdict must approve without allow_retry, or deny with a reason")
 	}
 	approval, err := f.find(request.Namespace, request.ApprovalId)
 	if err != nil {
@@ -164,17 +181,10 @@ func (f *Fake) report(request *pb.ReportResultRequest) (proto.Message, error) {
 	return nil, refusal(codes.FailedPrecondition, "RESULT_RECORDED")
 }
 
-// operation has the fields that RequireApproval and PrepareApproval share.
-type operation interface {
-	GetNamespace() string
-	GetWorkspaceId() string
-	GetAction() string
-	GetContext() *structpb.Struct
-	GetOnBehalfOf() string
-	GetReason() string
-}
-
 func (f *Fake) approvalFor(request operation, id string) (*pb.Approval, error) {
+	if err := checkOperation(request); err != nil {
+		return nil, err
+	}
 	hash, err := approvals.RequestHash(request.GetWorkspaceId(), request.GetAction(), request.GetContext().AsMap())
 	if err != nil {
 		return nil, err
@@ -183,6 +193,7 @@ func (f *Fake) approvalFor(request operation, id string) (*pb.Approval, error) {
 		Id: "fake-" + strconv.Itoa(len(f.approvals)+1), State: pending, ApprovalsRequired: 1,
 		Namespace: orDefault(request.GetNamespace()), WorkspaceId: request.GetWorkspaceId(), Action: request.GetAction(),
 		Context: request.GetContext(), RequestHash: hash, OnBehalfOf: request.GetOnBehalfOf(), Reason: request.GetReason(),
+		Title: defaultTitle(request),
 	}
 	if id != "" {
 		return f.named(requested, id)
@@ -237,5 +248,5 @@ func isDuplicate(a, b *pb.Approval) bool {
 
 func wrongState(reason string, approval *pb.Approval) error {
 	state := strings.TrimPrefix(approval.State.String(), "APPROVAL_STATE_")
-	return errorWithInfo(codes.FailedPrecondition, &errdetails.ErrorInfo{Reason: reason, Metadata: map[string]string{"state": state}})
+	return errorWithInfo(codes.FailedPrecondition, reason, &errdetails.ErrorInfo{Reason: reason, Metadata: map[string]string{"state": state}})
 }

@@ -20,7 +20,8 @@ import (
 
 // Fake holds every operation until the test decides. Its gate can require, prepare, get, list,
 // decide, withdraw and report, and has a tree of workspaces. It has no policy, roles, quorums,
-// expiry or subscriptions.
+// expiry or subscriptions. Approvals have a default title, such as "Rotate keys in w1", and their
+// ReaderView lets everybody decide.
 type Fake struct {
 	// Gate replaces the real gate in the code under test.
 	Gate *approvals.Gate
@@ -128,11 +129,15 @@ func unary[Request any](stream grpc.ServerStream, respond func(*Request) (proto.
 }
 
 func refusal(code codes.Code, reason string) error {
-	return errorWithInfo(code, &errdetails.ErrorInfo{Reason: reason})
+	return errorWithInfo(code, reason, &errdetails.ErrorInfo{Reason: reason})
 }
 
-func errorWithInfo(code codes.Code, info *errdetails.ErrorInfo) error {
-	detailed, err := status.New(code, info.Reason).WithDetails(info)
+func invalid(message string) error {
+	return errorWithInfo(codes.InvalidArgument, message, &errdetails.ErrorInfo{Reason: "FIELD_INVALID"})
+}
+
+func errorWithInfo(code codes.Code, message string, info *errdetails.ErrorInfo) error {
+	detailed, err := status.New(code, message).WithDetails(info)
 	if err != nil {
 		return err
 	}
