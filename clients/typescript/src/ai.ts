@@ -63,6 +63,15 @@ export interface OtherPause {
 /** A new message arrived while a tool call waited, so the SDK will never run it. */
 export class PauseDropped extends ApprovalError {
   override readonly name = "PauseDropped";
+
+  constructor(
+    message: string,
+    /** The approval that the call waited for. To give the call up, withdraw it. */
+    readonly approvalId: string,
+    readonly namespace: string,
+  ) {
+    super(message);
+  }
 }
 
 /**
@@ -234,6 +243,8 @@ async function checkDroppedPauses(gate: Gate, operations: Operations, messages: 
       throw new PauseDropped(
         `a new message arrived while ${call.toolName} waited for approval ${pause.approval}, so the AI SDK ` +
           "will not run it: resume without the later messages, and hold back new messages while a call waits",
+        pause.approval,
+        pause.namespace,
       );
     }
   }

@@ -131,8 +131,10 @@ class Session {
 }
 
 function openSocket({ protocol, hostname, port }: URL, tls: ConnectionOptions): Socket {
-  const host = hostname.replace(/^\[|\]$/g, "");
+  const name = hostname.replace(/^\[|\]$/g, "");
+  // Many systems try ::1 first for localhost, where another user of the machine could listen.
+  const host = name === "localhost" ? "127.0.0.1" : name;
   if (protocol !== "https:") return connectPlain({ host, port: Number(port || 80) });
-  const servername = isIP(host) ? "" : host;
+  const servername = isIP(name) ? "" : name;
   return connectSecure({ servername, ...tls, host, port: Number(port || 443), ALPNProtocols: ["h2"] });
 }

@@ -7,10 +7,11 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { requestHash } from "./context.js";
 import { ErrorInfoSchema } from "./gen/details_pb.js";
 import * as proto from "./proto.js";
-import { type Approval, ApprovalState, CancellationCause, Decision, Outcome } from "./proto.js";
+import { type Approval, ApprovalState, CancellationCause, Decision, Eligibility, Outcome } from "./proto.js";
 
 const DEFAULT_PAGE_SIZE = 50;
 const MAX_NAME_CHARACTERS = 200;
+const MAX_REASON_CHARACTERS = 2000;
 const MAX_TAGS = 16;
 
 /** A namespace's workspaces by id. Deleted ones keep their place. */
@@ -51,7 +52,7 @@ export class FakeAuthority {
   }
 
   getApproval(request: proto.GetApprovalRequest) {
-    return { approval: this.#find(request) };
+    return { approval: this.#forReader(this.#find(request)) };
   }
 
   listApprovals(request: proto.ListApprovalsRequest) {
@@ -67,12 +68,12 @@ export class FakeAuthority {
       ["", onBehalfOf].includes(request.onBehalfOf) &&
       allows(actions, action);
     const { items, nextPageToken } = page(this.#approvalsIn(namespace).reverse(), matches, request);
-    return { approvals: items, nextPageToken };
+    return { approvals: items.map((approval) => this.#forReader(approval)), nextPageToken };
   }
 
   decide(request: proto.DecideRequest) {
     const { decision, reason, requestHash, allowRetry } = request;
-    if (decision !== Decision.APPROVE && !reason.trim()) throw refusal("FIELD_INVALID");
+    if (decision !== Decision.APPROVE && !reason.trim()) throw invalid("a denial needs a reason");
     const approval = this.#find(request);
     if (requestHash && requestHash !== approval.requestHash) throw refusal("HASH_MISMATCH");
     if (approval.verdicts[0]?.decision === decision) return { approval };
@@ -155,6 +156,7 @@ export class FakeAuthority {
   }
 
   #approvalFor(request: proto.RequireApprovalRequest | proto.PrepareApprovalRequest, approvalId: string): Approval {
+    checkOperation(request);
     const { workspaceId, action, context = {}, onBehalfOf, reason } = request;
     const namespace = request.namespace || "default";
     const hash = requestHash(workspaceId, action, context);
@@ -173,11 +175,21 @@ export class FakeAuthority {
       ...operation,
       id: randomUUID(),
       state: ApprovalState.PENDING,
+      title: `${action.replaceAll("_", " ").replace(/^./, (first) => first.toUpperCase())} in ${workspaceId}`,
       approvalsRequired: 1,
       createTime: timestampNow(),
     });
     this.approvals.push(approval);
     return approval;
+  }
+
+  /** An approval as the calls that read return it. Everybody may decide. */
+  #forReader(approval: Approval): Approval {
+    const eligibility = approval.state === ApprovalState.PENDING ? Eligibility.ALLOWED : Eligibility.NOT_PENDING;
+    const name = this.#tree(approval.namespace).get(approval.workspaceId)?.workspace.displayName ?? "";
+    const view = { approve: eligibility, deny: eligibility, workspaceDisplayName: name };
+    const title = name ? `${approval.title} (${name})` : approval.title;
+    return { ...approval, title, readerView: create(proto.ReaderViewSchema, view) };
   }
 
   #approvalsIn(namespace: string): Approval[] {
@@ -209,6 +221,29 @@ export class FakeAuthority {
   }
 }
 
+/** Refuses the names and reasons that the authority would refuse. */
+function checkOperation(request: proto.RequireApprovalRequest | proto.PrepareApprovalRequest): void {
+  const { namespace, workspaceId, action, onBehalfOf, reason } = request;
+  const isPrintable = (text: string, maxBytes: number) => Buffer.byteLength(text) <= maxBytes && !/\p{Cc}/u.test(text);
+  const problems = [];
+  if (!/^[A-Za-z0-9_-]{0,63}$/.test(namespace)) {
+    problems.push("namespace must be 1 to 63 characters of A-Z, a-z, 0-9, '_' and '-'");
+  }
+  if (!workspaceId || !isPrintable(workspaceId, 512)) {
+    problems.push("workspace_id must be 1 to 512 bytes, without control characters");
+  }
+  if (!/^[a-z0-9_.-]{1,64}$/.test(action)) {
+    problems.push("action must be 1 to 64 characters of a-z, 0-9, '_', '.' and '-'");
+  }
+  if (!isPrintable(onBehalfOf, 256) || onBehalfOf !== onBehalfOf.trim()) {
+    problems.push("on_behalf_of must be at most 256 bytes, without control characters or surrounding spaces");
+  }
+  if ([...reason].length > MAX_REASON_CHARACTERS) {
+    problems.push(`reason must be at most ${MAX_REASON_CHARACTERS} characters`);
+  }
+  if (problems.length > 0) throw invalid(problems.join("; "));
+}
+
 function isOpen({ state }: Approval): boolean {
   return state === ApprovalState.PENDING || state === ApprovalState.APPROVED;
 }
@@ -235,6 +270,11 @@ function page<Item extends { id: string }>(
   const rest = all.slice(start).filter(matches);
   const size = pageSize || DEFAULT_PAGE_SIZE;
   return { items: rest.slice(0, size), nextPageToken: rest[size]?.id ?? "" };
+}
+
+function invalid(message: string): ConnectError {
+  const info = { desc: ErrorInfoSchema, value: { reason: "FIELD_INVALID" } };
+  return new ConnectError(message, Code.InvalidArgument, undefined, [info]);
 }
 
 /** Pass the approval if its state is the cause. */

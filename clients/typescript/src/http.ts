@@ -82,11 +82,15 @@ export function responseFor(held: ApprovalError): { status: number; headers: Rec
     return { status: 403, headers, body: { status: "denied", approval_id: id, action, reason: held.reason } };
   }
   if (held instanceof InvalidOperation) {
-    return { status: 400, headers: {}, body: { status: "invalid", reason: held.message } };
+    const body = { status: "invalid", code: held.reason || "FIELD_INVALID", message: held.message };
+    return { status: 400, headers: {}, body };
   }
   process.emitWarning(`an operation is held: ${held.message}`);
   // The message stays in the log, because it can contain a stop's reason.
-  if (held instanceof Refused) return { status: 403, headers: {}, body: { status: "refused", reason: held.reason } };
-  const reason = "the approval authority is unavailable";
-  return { status: 503, headers: {}, body: { status: "unavailable", reason } };
+  if (held instanceof Refused) {
+    const message = "the approval authority refused the call";
+    return { status: 403, headers: {}, body: { status: "refused", code: held.reason || "REFUSED", message } };
+  }
+  const message = "the approval authority is unavailable";
+  return { status: 503, headers: {}, body: { status: "unavailable", code: "UNAVAILABLE", message } };
 }

@@ -1,8 +1,9 @@
 // An operation, and the request for its approval.
 
-import { create } from "@bufbuild/protobuf";
+import { create, type JsonObject } from "@bufbuild/protobuf";
 import { canonical, requestHash } from "./context.js";
 import { InvalidOperation } from "./errors.js";
+import { typeProblems } from "./fields.js";
 import { type RequireApprovalRequest, RequireApprovalRequestSchema } from "./proto.js";
 
 /** In place of a user: the backend acts for itself. */
@@ -36,23 +37,26 @@ export interface ValidOperation {
 
 /** The request for an operation. Throws `InvalidOperation` if it is invalid. */
 export function requestFor(operation: Operation): ValidOperation {
-  const { workspaceId, action, onBehalfOf, context = {}, reason = "", namespace = "default" } = operation;
-  if (onBehalfOf !== NOBODY && (typeof onBehalfOf !== "string" || onBehalfOf === "")) {
-    throw new InvalidOperation("onBehalfOf is empty: set it to the user, or to NOBODY");
-  }
+  const {
+    workspaceId = "",
+    action = "",
+    onBehalfOf = "",
+    context = {},
+    reason = "",
+    namespace = "default",
+  } = operation;
+  const fields = { namespace, workspaceId, action, reason, onBehalfOf: onBehalfOf === NOBODY ? "" : onBehalfOf };
+  const problems = typeProblems(RequireApprovalRequestSchema, fields);
+  if (onBehalfOf === "") problems.push("onBehalfOf is empty: set it to the user, or to NOBODY");
+  if (namespace === "") problems.push("namespace is empty: set it to the tenant, or omit it");
+  let checked: JsonObject = {};
   try {
     // Copy what was checked, because the caller's object may change or have computed properties.
-    const checked = JSON.parse(canonical(context));
-    const request = create(RequireApprovalRequestSchema, {
-      namespace,
-      workspaceId,
-      action,
-      reason,
-      context: checked,
-      onBehalfOf: onBehalfOf === NOBODY ? "" : onBehalfOf,
-    });
-    return { request, hash: requestHash(workspaceId, action, checked) };
-  } catch (cause) {
-    throw new InvalidOperation(`context ${(cause as Error).message}`, "", { cause });
+    checked = JSON.parse(canonical(context));
+  } catch (error) {
+    problems.push(`context ${(error as Error).message}`);
   }
+  if (problems.length > 0) throw new InvalidOperation(problems.join("; "));
+  const request = create(RequireApprovalRequestSchema, { ...fields, context: checked });
+  return { request, hash: requestHash(workspaceId, action, checked) };
 }

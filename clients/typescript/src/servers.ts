@@ -10,6 +10,7 @@ import { abortable, childController, pause } from "./abort.js";
 import { Backoff } from "./backoff.js";
 import { SessionManager } from "./connection.js";
 import { Closed, InvalidOperation, Refused, Unauthenticated, Unavailable } from "./errors.js";
+import { checkTypes } from "./fields.js";
 import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
 import { ApprovalService, WorkspaceService } from "./proto.js";
 import { reloadingTls, type TlsFiles } from "./tls.js";
@@ -17,6 +18,8 @@ import { credential, type Token } from "./token.js";
 
 /** The shortest timeout of an attempt in milliseconds, unless the deadline is nearer. */
 const MIN_ATTEMPT_TIMEOUT_MS = 500;
+/** The authority waits for a decision for at most this share of an attempt's timeout. */
+const MAX_WAIT_SHARE = 0.8;
 const TEMPORARY_CODES = [Code.Unavailable, Code.DeadlineExceeded, Code.Canceled];
 const SERVER_FAILURE_CODES = [Code.Internal, Code.Unknown, Code.DataLoss];
 
@@ -34,7 +37,10 @@ export interface GateOptions {
   readonly keepOrder?: boolean;
   /** The maximum duration of a call in seconds, including retries. Default: 10. */
   readonly deadline?: number;
-  /** How many of these seconds the authority may wait for a decision. At most 60. Default: 0. */
+  /**
+   * How many of these seconds the authority may wait for a decision: at most 60, and in effect at
+   * most four fifths of them. Default: 0.
+   */
   readonly wait?: number;
 }
 
@@ -78,7 +84,7 @@ export class Servers {
     // biome-ignore lint/style/noNonNullAssertion: There is at least one URL.
     const baseUrl = this.#urls[server % this.#urls.length]!;
     const sessionManager = new SessionManager(baseUrl, this.#tls);
-    const transport = createGrpcTransport({ baseUrl, sessionManager, interceptors: [sendNamespace] });
+    const transport = createGrpcTransport({ baseUrl, sessionManager, interceptors: [checkTypes, sendNamespace] });
     return {
       approvals: createClient(ApprovalService, transport),
       workspaces: createClient(WorkspaceService, transport),
@@ -144,8 +150,9 @@ export class Servers {
       const waitLeft = Math.max(started + wait - now, 0);
       const left = Math.max(end - now, 0);
       // Half of the remaining time, so that a server that never answers leaves time for the next
-      // one.
-      const timeoutMs = Math.ceil(Math.min(Math.max(waitLeft + (left - waitLeft) / 2, MIN_ATTEMPT_TIMEOUT_MS), left));
+      // one, but enough for the whole wait.
+      const wanted = Math.max(waitLeft + (left - waitLeft) / 2, waitLeft / MAX_WAIT_SHARE, MIN_ATTEMPT_TIMEOUT_MS);
+      const timeoutMs = Math.ceil(Math.min(wanted, left));
       let error: ConnectError;
       try {
         const options = { headers, timeoutMs, signal };
@@ -157,6 +164,7 @@ export class Servers {
       } catch (cause) {
         // Connect wraps the errors of a call, so this one is from the code around it.
         if (!(cause instanceof ConnectError)) throw unknownOutcome ?? cause;
+        if (cause.cause instanceof InvalidOperation) throw cause.cause;
         error = cause;
       }
       if (error.code === Code.Unauthenticated && !hasRenewedToken) {
@@ -283,7 +291,5 @@ function validateUrl(text: string, tls: boolean, allowPlaintext: boolean): strin
   if (url.protocol === "http:" && !isLoopback && !allowPlaintext) {
     throw new TypeError(`${text}: is a remote address without TLS; use https, or set allowPlaintext`);
   }
-  // Many systems try ::1 first for localhost, where another user of the machine could listen.
-  if (hostname === "localhost") url.hostname = "127.0.0.1";
   return url.origin;
 }

@@ -5,6 +5,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { abortable, childController, pause } from "./abort.js";
 import { Backoff } from "./backoff.js";
 import { ApprovalError } from "./errors.js";
+import { checkFields } from "./fields.js";
 import {
   type WatchApprovalsRequest,
   WatchApprovalsRequestSchema,
@@ -82,6 +83,7 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
     this.#servers = servers;
     this.#token = token;
     this.#signals = signals;
+    checkFields(WatchApprovalsRequestSchema, request);
     // A copy, because it tracks the cursor. `create` returns a message as it is.
     this.#request = clone(WatchApprovalsRequestSchema, create(WatchApprovalsRequestSchema, request));
   }

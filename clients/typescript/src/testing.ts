@@ -3,6 +3,7 @@
 import { create } from "@bufbuild/protobuf";
 import { createClient, createRouterTransport } from "@connectrpc/connect";
 import { FakeAuthority } from "./fake-authority.js";
+import { checkTypes } from "./fields.js";
 import { Gate } from "./gate.js";
 import { type Approval, ApprovalService, DecideRequestSchema, Decision, WorkspaceService } from "./proto.js";
 import { type Connection, Servers } from "./servers.js";
@@ -10,15 +11,17 @@ import { type Connection, Servers } from "./servers.js";
 /**
  * Pass it wherever your code takes a `Gate`. It needs no server, and holds every operation until
  * the test decides. It keeps a tree of workspaces, and can get, list, decide and withdraw
- * approvals. It has no policy, roles, quorums, expiry, stops or subscriptions.
+ * approvals. It has no policy, roles, quorums, expiry, stops or subscriptions. Approvals have a
+ * default title, such as "Rotate keys in w1", and their `readerView` lets everybody decide.
  */
 export class FakeGate extends Gate {
   readonly #authority: FakeAuthority;
 
   constructor() {
     const authority = new FakeAuthority();
-    const transport = createRouterTransport((router) =>
-      router.service(ApprovalService, authority).service(WorkspaceService, authority),
+    const transport = createRouterTransport(
+      (router) => router.service(ApprovalService, authority).service(WorkspaceService, authority),
+      { transport: { interceptors: [checkTypes] } },
     );
     class FakeServers extends Servers {
       override connect(): Connection {

@@ -20,6 +20,12 @@ export interface TlsFiles {
 /** Returns the options of the next connection. Throws if the files are invalid now. */
 export function reloadingTls(options: ConnectionOptions, files: TlsFiles): () => ConnectionOptions {
   if ((files.cert === undefined) !== (files.key === undefined)) throw new TypeError("tlsFiles: set both cert and key");
+  for (const [name, file] of Object.entries(files)) {
+    // The error of a read would quote the private key.
+    if (String(file).includes("-----BEGIN")) {
+      throw new TypeError(`tlsFiles: ${name} must be the path of a file, not its contents`);
+    }
+  }
   let lastValid = load(options, files);
   return () => {
     try {

@@ -1,12 +1,18 @@
 // The sources of a bearer token.
 
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 
 /** A token, or a function that returns the current one. It is called for each attempt. */
 export type Token = string | (() => string | Promise<string>);
 
+const TOKEN_OR_JWT = /\b(aa_[\w-]{43}|eyJ[\w-]+\.[\w-]+\.)/;
+
 /** Reads a file for each call, so that a new token takes effect at once. */
 export function fromFile(file: string): Token {
+  // This comes before the read, whose error would quote the path.
+  if (TOKEN_OR_JWT.test(file) && !existsSync(file)) {
+    throw new TypeError("tokenFile looks like a token: pass a file's path, or new Gate(url, undefined, { token })");
+  }
   const read = () => {
     const token = readFileSync(file, "utf8").trim();
     if (!isValid(token)) throw new TypeError(`${file} does not contain a token`);

@@ -121,9 +121,10 @@ const news = { role: "user", content: "Any news?" };
 
 test("a new message during the wait is an error until the app holds it back", async () => {
   const agent = await start();
-  const { approval } = JSON.parse(agent.request.reason);
+  const { approval, namespace } = JSON.parse(agent.request.reason);
   agent.messages.push(news);
   await assert.rejects(agent.resume(), PauseDropped);
+  await assert.rejects(agent.resume(), { approvalId: approval, namespace });
   await agent.approve();
   await assert.rejects(agent.resume(), new RegExp(`while deleteWorkspace waited for approval ${approval}`));
   agent.messages.pop();

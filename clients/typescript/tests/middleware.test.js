@@ -10,7 +10,7 @@ import * as forFastify from "approval-client/fastify";
 import express from "express";
 import fastify from "fastify";
 import oldestFastify from "fastify-5.0";
-import { run } from "./run.js";
+import { cases, run } from "./run.js";
 
 const deletion = (request) => ({
   workspaceId: request.params.id,
@@ -63,25 +63,12 @@ for (const [name, start] of Object.entries(applications)) {
       return 204;
     });
     const ask = (id, headers = {}) => fetch(`${app.url}/${encodeURIComponent(id)}`, { method: "DELETE", headers });
-    const blocked = await (await ask("nobody can approve")).json();
-    assert.deepEqual(
-      [blocked.url, blocked.blocked_reason],
-      ["https://approvals.example.com/approvals/a1", "too few approvers"],
-    );
-    for (const [id, code, status, reason] of [
-      ["the approval is pending", 202, "pending_approval", "unused"],
-      ["another user was denied the same", 403, "denied", "it holds the payroll"],
-      ["INVALID_ARGUMENT", 400, "invalid"],
-      ["STOPPED", 403, "refused", "STOPPED"],
-      ["UNAUTHENTICATED", 503, "unavailable"],
-      ["INTERNAL", 503, "unavailable"],
-    ]) {
-      const response = await ask(id);
+    for (const expected of cases("mistakes.json").responses) {
+      const response = await ask(expected.case);
       const body = await response.json();
-      assert.deepEqual([response.status, body.status], [code, status]);
-      assert.equal(response.headers.get("retry-after"), status === "denied" ? "900" : null);
-      if (reason)
-        assert.deepEqual([body.reason, body.action], [reason, status === "refused" ? undefined : "delete_workspace"]);
+      const fields = Object.entries(expected.body).map(([name, value]) => [name, value ?? body[name]]);
+      assert.deepEqual([response.status, body], [expected.status, Object.fromEntries(fields)]);
+      assert.equal(response.headers.get("retry-after"), expected.retry_after ?? null);
     }
     assert.equal((await ask("an approval is consumed", { "x-user": "" })).status, 400);
     assert.deepEqual(done, []);
