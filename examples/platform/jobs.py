@@ -89,5 +89,5 @@ def read(user: User, approval_id: str) -> JSONResponse:
             raise HTTPException(404, "there is no such job")
         if json.loads(job["operation"])["action"] in operations.ACTIONS_WITH_SECRET_RESULTS:
             db.execute("UPDATE jobs SET result = NULL WHERE approval_id = ?", (approval_id,))
-    body = {"status": job["state"], "result": job["result"], "reason": job["error"], "finish_time": job["finish_time"]}
+    body = {"status": job["state"], "result": job["result"], "error": job["error"], "finish_time": job["finish_time"]}
     return JSONResponse(body, headers={"Cache-Control": "no-store"})

@@ -11,6 +11,7 @@ from starlette.testclient import TestClient
 
 from approval_client import AsyncGate, Operation
 from approval_client.asgi import HeldMiddleware
+from servers import cases
 
 PATH = "/workspaces/{workspace_id}"
 
@@ -49,25 +50,11 @@ def test_held_request_gets_a_response_and_has_no_effect(run, application):
             return JSONResponse("deleted")
 
     with TestClient(application(delete)) as client:
-        blocked = client.delete("/workspaces/nobody can approve").json()
-        assert blocked["url"].endswith("/a1") and blocked["blocked_reason"] == "too few approvers"
-        for case, code, status in [
-            ("the approval is pending", 202, "pending_approval"),
-            ("another user was denied the same", 403, "denied"),
-            ("INVALID_ARGUMENT", 400, "invalid"),
-            ("STOPPED", 403, "refused"),
-            ("UNAUTHENTICATED", 503, "unavailable"),
-            ("INTERNAL", 503, "unavailable"),
-        ]:
-            response = client.delete(f"/workspaces/{case}")
-            assert (response.status_code, response.json()["status"]) == (code, status)
-            assert response.headers.get("retry-after") == ("900" if status == "denied" else None)
-            if status == "refused":
-                assert response.json()["reason"] == "STOPPED"
-            elif code in (202, 403):
-                about = {"approval_id", "action", "reason", "status"}
-                assert response.json().keys() == about and response.json()["action"] == "delete_workspace"
-        assert client.delete("/workspaces/the approval is pending").json()["reason"] == "unused"
+        for case in cases("mistakes.json")["responses"]:
+            response = client.delete(f"/workspaces/{case['case']}")
+            body = {name: value or response.json()[name] for name, value in case["body"].items()}
+            assert (response.status_code, response.json()) == (case["status"], body)
+            assert response.headers.get("retry-after") == case.get("retry_after")
         assert client.delete("/workspaces/an approval is consumed?user=").status_code == 400
         assert done == []
         assert client.delete("/workspaces/an approval is consumed").json() == "deleted"

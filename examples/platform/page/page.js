@@ -34,7 +34,7 @@ async function api(method, path, body) {
     body: JSON.stringify(body),
   });
   const result = await response.json();
-  if (!response.ok) throw new Error(result.reason ?? result.detail);
+  if (!response.ok) throw new Error(result.code ? `${result.message} (${result.code})` : result.detail);
   return result;
 }
 

@@ -65,12 +65,13 @@ def _status_and_fields(held: ApprovalError) -> tuple[int, dict[str, str]]:
         case Denied():
             return 403, _approval_fields("denied", held.approval, held.reason)
         case InvalidOperation():
-            return 400, {"status": "invalid", "reason": str(held)}
+            return 400, {"status": "invalid", "code": held.reason or "FIELD_INVALID", "message": str(held)}
     log.warning("an operation is held: %s", held)
     if isinstance(held, Refused):
         # The message stays in the log, because it can contain a stop's reason.
-        return 403, {"status": "refused", "reason": held.reason}
-    return 503, {"status": "unavailable", "reason": "the approval authority is unavailable"}
+        message = "the approval authority refused the call"
+        return 403, {"status": "refused", "code": held.reason or "REFUSED", "message": message}
+    return 503, {"status": "unavailable", "code": "UNAVAILABLE", "message": "the approval authority is unavailable"}
 
 
 def _approval_fields(status: str, approval: proto.Approval, reason: str) -> dict[str, str]:

@@ -8,6 +8,7 @@ from google.protobuf.message import Message
 
 from . import proto
 from .answer import approval_of, workspace_of
+from .fields import build
 from .listing import AsyncListing
 from .requests import (
     RESULTS,
@@ -36,37 +37,43 @@ class AsyncMethods(ABC):
 
     async def get_approval(self, approval_id: str, *, namespace: str = "default") -> proto.Approval:
         """Like `Gate.get_approval`."""
-        return approval_of(await self.call(proto.GetApprovalRequest(namespace=namespace, approval_id=approval_id)))
+        return approval_of(
+            await self.call(build(proto.GetApprovalRequest, namespace=namespace, approval_id=approval_id))
+        )
 
     def list_approvals(
         self, **filters: "Unpack[ApprovalFilters]"
     ) -> AsyncListing[proto.Approval, proto.ListApprovalsResponse]:
         """Like `Gate.list_approvals`."""
-        return AsyncListing(self.call, proto.ListApprovalsRequest(**filters), lambda page: page.approvals)
+        return AsyncListing(self.call, build(proto.ListApprovalsRequest, **filters), lambda page: page.approvals)
 
     async def withdraw_approval(
         self, approval_id: str, *, reason: str = "", namespace: str = "default"
     ) -> proto.Approval:
         """Like `Gate.withdraw_approval`."""
-        request = proto.WithdrawApprovalRequest(namespace=namespace, approval_id=approval_id, reason=reason)
+        request = build(proto.WithdrawApprovalRequest, namespace=namespace, approval_id=approval_id, reason=reason)
         return approval_of(await self.call(request))
 
     async def revoke_approval(self, approval_id: str, *, reason: str, namespace: str = "default") -> proto.Approval:
         """Like `Gate.revoke_approval`."""
-        request = proto.RevokeApprovalRequest(namespace=namespace, approval_id=approval_id, reason=reason)
+        request = build(proto.RevokeApprovalRequest, namespace=namespace, approval_id=approval_id, reason=reason)
         return approval_of(await self.call(request))
 
     async def lift_denial(self, approval_id: str, *, reason: str, namespace: str = "default") -> proto.Approval:
         """Like `Gate.lift_denial`."""
-        request = proto.LiftDenialRequest(namespace=namespace, approval_id=approval_id, reason=reason)
+        request = build(proto.LiftDenialRequest, namespace=namespace, approval_id=approval_id, reason=reason)
         return approval_of(await self.call(request))
 
     async def report_result(
         self, approval_id: str, result: OperationResult, *, detail: str = "", namespace: str = "default"
     ) -> proto.Approval:
         """Like `Gate.report_result`."""
-        request = proto.ReportResultRequest(
-            namespace=namespace, approval_id=approval_id, result=RESULTS[result], detail=detail
+        request = build(
+            proto.ReportResultRequest,
+            namespace=namespace,
+            approval_id=approval_id,
+            result=RESULTS[result],
+            detail=detail,
         )
         return approval_of(await self.call(request))
 
@@ -74,19 +81,21 @@ class AsyncMethods(ABC):
         self, *, reason: str, workspace_id: str = "", requester: str = "", namespace: str = "default"
     ) -> proto.StopResponse:
         """Like `Gate.stop`."""
-        request = proto.StopRequest(namespace=namespace, workspace_id=workspace_id, requester=requester, reason=reason)
+        request = build(
+            proto.StopRequest, namespace=namespace, workspace_id=workspace_id, requester=requester, reason=reason
+        )
         response: proto.StopResponse = await self.call(request)
         return response
 
     async def resume(self, stop_id: str, *, reason: str, namespace: str = "default") -> None:
         """Like `Gate.resume`."""
-        await self.call(proto.ResumeRequest(namespace=namespace, stop_id=stop_id, reason=reason))
+        await self.call(build(proto.ResumeRequest, namespace=namespace, stop_id=stop_id, reason=reason))
 
     def list_stops(
         self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""
     ) -> AsyncListing[proto.Stop, proto.ListStopsResponse]:
         """Like `Gate.list_stops`."""
-        request = proto.ListStopsRequest(namespace=namespace, page_size=page_size, page_token=page_token)
+        request = build(proto.ListStopsRequest, namespace=namespace, page_size=page_size, page_token=page_token)
         return AsyncListing(self.call, request, lambda page: page.stops)
 
     async def get_policy(self) -> proto.GetPolicyResponse:
@@ -96,7 +105,7 @@ class AsyncMethods(ABC):
 
     async def get_status(self, *, namespace: str = "default") -> proto.GetStatusResponse:
         """Like `Gate.get_status`."""
-        response: proto.GetStatusResponse = await self.call(proto.GetStatusRequest(namespace=namespace))
+        response: proto.GetStatusResponse = await self.call(build(proto.GetStatusRequest, namespace=namespace))
         return response
 
     async def put_workspace(
@@ -116,9 +125,11 @@ class AsyncMethods(ABC):
         self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""
     ) -> AsyncListing[proto.Workspace, proto.ListWorkspacesResponse]:
         """Like `Gate.list_workspaces`."""
-        request = proto.ListWorkspacesRequest(namespace=namespace, page_size=page_size, page_token=page_token)
+        request = build(proto.ListWorkspacesRequest, namespace=namespace, page_size=page_size, page_token=page_token)
         return AsyncListing(self.call, request, lambda page: page.workspaces)
 
     async def delete_workspace(self, workspace_id: str, *, force: bool = False, namespace: str = "default") -> None:
         """Like `Gate.delete_workspace`."""
-        await self.call(proto.DeleteWorkspaceRequest(namespace=namespace, workspace_id=workspace_id, force=force))
+        await self.call(
+            build(proto.DeleteWorkspaceRequest, namespace=namespace, workspace_id=workspace_id, force=force)
+        )

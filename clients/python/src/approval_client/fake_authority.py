@@ -14,8 +14,10 @@ from . import proto
 from .context import request_hash
 from .errors import Closed, InvalidOperation, Refused
 
+CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 DEFAULT_PAGE_SIZE = 50
 MAX_NAME_CHARACTERS = 200
+MAX_REASON_CHARACTERS = 2000
 MAX_TAGS = 16
 OPEN_STATES = (proto.APPROVAL_STATE_PENDING, proto.APPROVAL_STATE_APPROVED)
 
@@ -52,7 +54,7 @@ class _Namespace:
             case proto.PrepareApprovalRequest():
                 return proto.PrepareApprovalResponse(approval=self._approval_for(request, ""))
             case proto.GetApprovalRequest():
-                return proto.GetApprovalResponse(approval=self._find(request.approval_id))
+                return proto.GetApprovalResponse(approval=self._for_reader(self._find(request.approval_id)))
             case proto.ListApprovalsRequest():
                 return self._list_approvals(request)
             case proto.DecideRequest():
@@ -95,6 +97,7 @@ class _Namespace:
         return proto.RequireApprovalResponse(outcome=outcome, approval=approval)
 
     def _approval_for(self, request: _OperationRequest, approval_id: str) -> proto.Approval:
+        _check_operation(request)
         digest = request_hash(request.workspace_id, request.action, MessageToDict(request.context))
 
         def is_own(approval: proto.Approval) -> bool:
@@ -112,6 +115,7 @@ class _Namespace:
         approval = proto.Approval(
             id=str(uuid.uuid4()),
             state=proto.APPROVAL_STATE_PENDING,
+            title=f"{request.action.replace('_', ' ').capitalize()} in {request.workspace_id}",
             namespace=self._name,
             workspace_id=request.workspace_id,
             action=request.action,
@@ -141,7 +145,18 @@ class _Namespace:
             )
 
         approvals, token = _page(list(reversed(self._approvals.values())), matches, request)
-        return proto.ListApprovalsResponse(approvals=approvals, next_page_token=token)
+        return proto.ListApprovalsResponse(approvals=map(self._for_reader, approvals), next_page_token=token)
+
+    def _for_reader(self, approval: proto.Approval) -> proto.Approval:
+        """An approval as the calls that read return it. Everybody may decide."""
+        is_pending = approval.state == proto.APPROVAL_STATE_PENDING
+        shown = copy.deepcopy(approval)
+        view = shown.reader_view
+        view.approve = view.deny = proto.ELIGIBILITY_ALLOWED if is_pending else proto.ELIGIBILITY_NOT_PENDING
+        view.workspace_display_name = self._workspaces.get(approval.workspace_id, proto.Workspace()).display_name
+        if view.workspace_display_name:
+            shown.title += f" ({view.workspace_display_name})"
+        return shown
 
     def _decide(self, request: proto.DecideRequest) -> proto.Approval:
         if request.decision != proto.DECISION_APPROVE and not request.reason.strip():
@@ -241,13 +256,34 @@ class _Namespace:
         return self._approvals[approval_id]
 
 
+def _check_operation(request: _OperationRequest) -> None:
+    """Refuses the names and reasons that the authority would refuse."""
+    problems = []
+    if not re.fullmatch("[A-Za-z0-9_-]{0,63}", request.namespace):
+        problems.append("namespace must be 1 to 63 characters of A-Z, a-z, 0-9, '_' and '-'")
+    if not request.workspace_id or not _is_printable(request.workspace_id, 512):
+        problems.append("workspace_id must be 1 to 512 bytes, without control characters")
+    if not re.fullmatch("[a-z0-9_.-]{1,64}", request.action):
+        problems.append("action must be 1 to 64 characters of a-z, 0-9, '_', '.' and '-'")
+    if not _is_printable(request.on_behalf_of, 256) or request.on_behalf_of != request.on_behalf_of.strip():
+        problems.append("on_behalf_of must be at most 256 bytes, without control characters or surrounding spaces")
+    if len(request.reason) > MAX_REASON_CHARACTERS:
+        problems.append(f"reason must be at most {MAX_REASON_CHARACTERS} characters")
+    if problems:
+        raise InvalidOperation("; ".join(problems), "FIELD_INVALID")
+
+
+def _is_printable(text: str, max_bytes: int) -> bool:
+    return len(text.encode()) <= max_bytes and not CONTROL_CHARACTER.search(text)
+
+
 def _wrong_state(approval: proto.Approval, reason: str) -> Closed:
     state = proto.ApprovalState.Name(approval.state).removeprefix("APPROVAL_STATE_")
     return Closed(f"the approval is {state.lower()}", reason, state)
 
 
 def _clean_name(name: str) -> str:
-    name = re.sub(r"[\x00-\x1f\x7f-\x9f]", " ", name)
+    name = CONTROL_CHARACTER.sub(" ", name)
     return name if len(name) <= MAX_NAME_CHARACTERS else name[: MAX_NAME_CHARACTERS - 1] + "…"
 
 

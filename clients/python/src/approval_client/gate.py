@@ -21,6 +21,7 @@ from .answer import check_operation, validate_response
 from .async_methods import AsyncMethods
 from .channels import Channels
 from .errors import ApprovalError, Closed, InvalidOperation
+from .fields import build
 from .methods import Methods
 from .operation import Operation, approval_request_for, request_for
 from .requests import RESULTS, OperationResult
@@ -55,9 +56,9 @@ class _Gate:
         as a string or as a function that returns the current one.
         `allow_plaintext` allows non-TLS URLs to other hosts, for a service mesh that encrypts
         the connection. `deadline` is the maximum duration of a call in seconds, including
-        retries. `wait` is how many of those seconds the authority may wait for a decision, at
-        most 60. The gate shuffles `urls` once, so that gates spread their load, unless `keep_order`
-        is set.
+        retries. `wait` is how many of those seconds the authority may wait for a decision: at
+        most 60, and in effect at most four fifths of them. The gate shuffles `urls` once, so that
+        gates spread their load, unless `keep_order` is set.
         """
         if token is not None and token_file is not None:
             raise ValueError("pass either token or token_file")
@@ -141,7 +142,12 @@ def _require_request(
     if key and not approval_id:
         raise InvalidOperation("idempotency_key needs an approval_id")
     request, request_hash = request_for(operation)
-    request.idempotency_key, request.approval_id = key or str(uuid.uuid4()), approval_id or ""
+    attempt = build(
+        proto.RequireApprovalRequest,
+        approval_id="" if approval_id is None else approval_id,
+        idempotency_key=str(uuid.uuid4()) if key is None else key,
+    )
+    request.MergeFrom(attempt)
     return request, request_hash
 
 

@@ -8,6 +8,7 @@ from google.protobuf.message import Message
 
 from . import proto
 from .answer import approval_of, workspace_of
+from .fields import build
 from .listing import Listing
 from .requests import (
     RESULTS,
@@ -43,31 +44,31 @@ class Methods(ABC):
 
     def get_approval(self, approval_id: str, *, namespace: str = "default") -> proto.Approval:
         """Raises Refused with APPROVAL_NOT_FOUND if there is none that the caller may see."""
-        return approval_of(self.call(proto.GetApprovalRequest(namespace=namespace, approval_id=approval_id)))
+        return approval_of(self.call(build(proto.GetApprovalRequest, namespace=namespace, approval_id=approval_id)))
 
     def list_approvals(
         self, **filters: "Unpack[ApprovalFilters]"
     ) -> Listing[proto.Approval, proto.ListApprovalsResponse]:
         """The approvals that match all filters, newest first. Budget uses are only in `pages()`."""
-        return Listing(self.call, proto.ListApprovalsRequest(**filters), lambda page: page.approvals)
+        return Listing(self.call, build(proto.ListApprovalsRequest, **filters), lambda page: page.approvals)
 
     def withdraw_approval(self, approval_id: str, *, reason: str = "", namespace: str = "default") -> proto.Approval:
         """Withdraws the caller's pending or unused approval. Raises Closed if it is too late."""
-        request = proto.WithdrawApprovalRequest(namespace=namespace, approval_id=approval_id, reason=reason)
+        request = build(proto.WithdrawApprovalRequest, namespace=namespace, approval_id=approval_id, reason=reason)
         return approval_of(self.call(request))
 
     def revoke_approval(self, approval_id: str, *, reason: str, namespace: str = "default") -> proto.Approval:
         """Revokes an approved, unused request. Needs the approver role. Raises Closed if it is
         pending, or was closed in another way.
         """
-        request = proto.RevokeApprovalRequest(namespace=namespace, approval_id=approval_id, reason=reason)
+        request = build(proto.RevokeApprovalRequest, namespace=namespace, approval_id=approval_id, reason=reason)
         return approval_of(self.call(request))
 
     def lift_denial(self, approval_id: str, *, reason: str, namespace: str = "default") -> proto.Approval:
         """Ends a denial's cooldown, so that the operation can be requested again. This approves
         nothing. Needs the approver role.
         """
-        request = proto.LiftDenialRequest(namespace=namespace, approval_id=approval_id, reason=reason)
+        request = build(proto.LiftDenialRequest, namespace=namespace, approval_id=approval_id, reason=reason)
         return approval_of(self.call(request))
 
     def report_result(
@@ -76,8 +77,12 @@ class Methods(ABC):
         """Records the result of a consumed approval, if you no longer have its permit. Only
         "unknown" can be corrected; otherwise it raises Refused with RESULT_RECORDED.
         """
-        request = proto.ReportResultRequest(
-            namespace=namespace, approval_id=approval_id, result=RESULTS[result], detail=detail
+        request = build(
+            proto.ReportResultRequest,
+            namespace=namespace,
+            approval_id=approval_id,
+            result=RESULTS[result],
+            detail=detail,
         )
         return approval_of(self.call(request))
 
@@ -88,19 +93,21 @@ class Methods(ABC):
         a workspace or a requester, it stops the whole namespace. Needs the approver role. Show the
         `warning` of the response.
         """
-        request = proto.StopRequest(namespace=namespace, workspace_id=workspace_id, requester=requester, reason=reason)
+        request = build(
+            proto.StopRequest, namespace=namespace, workspace_id=workspace_id, requester=requester, reason=reason
+        )
         response: proto.StopResponse = self.call(request)
         return response
 
     def resume(self, stop_id: str, *, reason: str, namespace: str = "default") -> None:
         """Ends a stop. Raises Refused with STOP_NOT_FOUND if there is no such stop."""
-        self.call(proto.ResumeRequest(namespace=namespace, stop_id=stop_id, reason=reason))
+        self.call(build(proto.ResumeRequest, namespace=namespace, stop_id=stop_id, reason=reason))
 
     def list_stops(
         self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""
     ) -> Listing[proto.Stop, proto.ListStopsResponse]:
         """The active stops, oldest first. A page has 50 by default, and at most 100."""
-        request = proto.ListStopsRequest(namespace=namespace, page_size=page_size, page_token=page_token)
+        request = build(proto.ListStopsRequest, namespace=namespace, page_size=page_size, page_token=page_token)
         return Listing(self.call, request, lambda page: page.stops)
 
     def get_policy(self) -> proto.GetPolicyResponse:
@@ -110,7 +117,7 @@ class Methods(ABC):
 
     def get_status(self, *, namespace: str = "default") -> proto.GetStatusResponse:
         """The caller's identity and roles, its pending count, and up to ten active stops."""
-        response: proto.GetStatusResponse = self.call(proto.GetStatusRequest(namespace=namespace))
+        response: proto.GetStatusResponse = self.call(build(proto.GetStatusRequest, namespace=namespace))
         return response
 
     def put_workspace(
@@ -144,7 +151,7 @@ class Methods(ABC):
         """The workspaces in order of id, without deleted ones. A root has an empty `parent_id`. A
         page has 50 by default, and at most 500.
         """
-        request = proto.ListWorkspacesRequest(namespace=namespace, page_size=page_size, page_token=page_token)
+        request = build(proto.ListWorkspacesRequest, namespace=namespace, page_size=page_size, page_token=page_token)
         return Listing(self.call, request, lambda page: page.workspaces)
 
     def delete_workspace(self, workspace_id: str, *, force: bool = False, namespace: str = "default") -> None:
@@ -152,4 +159,4 @@ class Methods(ABC):
         call this last. Needs the admin role. Raises Refused with WORKSPACE_HAS_CHILDREN unless
         `force` is set, which deletes them too.
         """
-        self.call(proto.DeleteWorkspaceRequest(namespace=namespace, workspace_id=workspace_id, force=force))
+        self.call(build(proto.DeleteWorkspaceRequest, namespace=namespace, workspace_id=workspace_id, force=force))

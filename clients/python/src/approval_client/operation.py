@@ -3,13 +3,14 @@
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from google.protobuf import json_format
 
 from . import proto
 from .context import canonical, request_hash
 from .errors import InvalidOperation
+from .fields import type_problems
 
 
 class Nobody(enum.Enum):
@@ -58,21 +59,25 @@ def request_for(operation: Operation) -> tuple[proto.RequireApprovalRequest, str
     """The request for an operation, without an idempotency key, and its hash. Raises
     InvalidOperation if it is invalid.
     """
-    on_behalf_of = operation.on_behalf_of
-    if on_behalf_of is NOBODY:
-        on_behalf_of = ""
-    elif not on_behalf_of:
-        raise InvalidOperation("on_behalf_of is empty: set it to the user, or to NOBODY")
+    fields: dict[str, Any] = {
+        "namespace": operation.namespace,
+        "workspace_id": operation.workspace_id,
+        "action": operation.action,
+        "reason": operation.reason,
+        "on_behalf_of": "" if operation.on_behalf_of is NOBODY else operation.on_behalf_of,
+    }
+    problems = type_problems(proto.RequireApprovalRequest, fields)
+    if operation.on_behalf_of == "":
+        problems.append("on_behalf_of is empty: set it to the user, or to NOBODY")
+    if operation.namespace == "":
+        problems.append("namespace is empty: set it to the tenant, or omit it")
+    context = {} if operation.context is None else operation.context
     try:
-        request = proto.RequireApprovalRequest(
-            namespace=operation.namespace,
-            workspace_id=operation.workspace_id,
-            action=operation.action,
-            reason=operation.reason,
-            on_behalf_of=on_behalf_of,
-        )
-        context = operation.context or {}
-        json_format.Parse(canonical(context), request.context)
-        return request, request_hash(operation.workspace_id, operation.action, context)
-    except (TypeError, ValueError) as error:
-        raise InvalidOperation(f"invalid operation: {error}") from error
+        context_json = canonical(context)
+    except ValueError as error:
+        problems.append(f"context {error}")
+    if problems:
+        raise InvalidOperation(f"invalid operation: {'; '.join(problems)}")
+    request = proto.RequireApprovalRequest(**fields)
+    json_format.Parse(context_json, request.context)
+    return request, request_hash(operation.workspace_id, operation.action, context)

@@ -8,6 +8,7 @@ from typing import Final, Literal, TypedDict
 
 from . import proto
 from .errors import InvalidOperation
+from .fields import build
 
 Decision = Literal["approve", "deny"]
 DECISIONS = {"approve": proto.DECISION_APPROVE, "deny": proto.DECISION_DENY}
@@ -72,7 +73,8 @@ def decide_request(
     # The authority skips the comparison if the hash is empty.
     if decision == "approve" and not shown.request_hash:
         raise InvalidOperation("request_hash is empty: pass the hash that the approver was shown")
-    return proto.DecideRequest(
+    return build(
+        proto.DecideRequest,
         namespace=shown.namespace,
         approval_id=shown.id,
         request_hash=shown.request_hash,
@@ -90,9 +92,11 @@ def put_workspace_request(
         parent_id = ""
     elif not parent_id:
         raise InvalidOperation("parent_id is empty: set it to the parent, or to ROOT")
-    workspace = proto.Workspace(namespace=namespace, id=workspace_id, parent_id=parent_id, display_name=display_name)
+    workspace = build(
+        proto.Workspace, namespace=namespace, id=workspace_id, parent_id=parent_id, display_name=display_name
+    )
     if isinstance(tags, str):
         raise InvalidOperation("tags must be a list of names")
     if tags is not None:
-        workspace.tags.CopyFrom(proto.WorkspaceTags(names=tags))
+        workspace.tags.CopyFrom(build(proto.WorkspaceTags, names=tags))
     return proto.PutWorkspaceRequest(workspace=workspace)

@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 import grpc
@@ -23,6 +23,8 @@ from .tls import ReloadingTls, Tls
 TEMPORARY_CODES = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 SERVER_FAILURE_CODES = {grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN, grpc.StatusCode.DATA_LOSS}
 MIN_ATTEMPT_TIMEOUT_SECONDS = 0.5
+MAX_WAIT_SHARE = 0.8
+"""The authority waits for a decision for at most this share of an attempt's timeout."""
 
 CHANNEL_OPTIONS = [
     # A gate and its subscriptions use separate connections, so that a slowly read stream cannot
@@ -51,6 +53,14 @@ METHODS = {
     for method in service.methods
 }
 """The method path and the response type for each request type."""
+
+
+class _Address(NamedTuple):
+    is_secure: bool
+    host: str
+    """As the user wrote it, which is the name in the server's certificate."""
+    target: str
+    """The host and the port that gRPC connects to."""
 
 
 @dataclass
@@ -96,13 +106,21 @@ class Servers:
 
     def channel(self, api: Any, server: int, tls: Tls) -> Any:
         """A lazy `grpc` or `grpc.aio` channel to one of the servers, in rotation."""
-        secure, address = self.addresses[server % len(self.addresses)]
-        if not secure:
+        address = self.addresses[server % len(self.addresses)]
+        if not address.is_secure:
             # gRPC sends even loopback calls to `http_proxy`, which could read the token.
-            return api.insecure_channel(address, [*CHANNEL_OPTIONS, ("grpc.enable_http_proxy", 0)])
-        name = [("grpc.ssl_target_name_override", tls.server_name)] if tls.server_name else []
+            return api.insecure_channel(address.target, [*CHANNEL_OPTIONS, ("grpc.enable_http_proxy", 0)])
+        options: list[tuple[str, int | str]] = [*CHANNEL_OPTIONS]
+        if tls.server_name or address.host == "localhost":
+            options.append(("grpc.ssl_target_name_override", tls.server_name or address.host))
         credentials = grpc.ssl_channel_credentials(tls.ca_certificates, tls.key, tls.certificate)
-        return api.secure_channel(address, credentials, [*CHANNEL_OPTIONS, *name])
+        return api.secure_channel(address.target, credentials, options)
+
+    def describe(self, server: int, error: grpc.RpcError) -> str:
+        """The message of an error. For a failed connection, the remedy comes before gRPC's words."""
+        address, details = self.addresses[server % len(self.addresses)], error.details() or ""
+        remedy = _remedy(address, details)
+        return f"cannot connect to {address.target}: {remedy} ({details})" if remedy else details
 
     def metadata(self, request: Message) -> list[tuple[str, str]]:
         """The namespace and the credential. Raises Unavailable if there is no token."""
@@ -136,8 +154,8 @@ class Attempts:
             if wait:
                 request.wait.FromMilliseconds(int(wait * 1000))
         # Half of the remaining time, so that a server that never answers leaves time for the next
-        # one.
-        timeout = min(max(wait + (left - wait) / 2, MIN_ATTEMPT_TIMEOUT_SECONDS), left)
+        # one, but enough for the whole wait.
+        timeout = min(max(wait + (left - wait) / 2, wait / MAX_WAIT_SHARE, MIN_ATTEMPT_TIMEOUT_SECONDS), left)
         self.request, self.metadata = request, self._metadata(request)
         return {"timeout": timeout, "metadata": self.metadata}
 
@@ -178,7 +196,7 @@ class Attempts:
                 raise InvalidOperation(message, reason)
             # Errors about an approval include its state.
             raise Closed(message, reason, state) if state else Refused(message, reason)
-        outage = Unavailable(f"the authority is unavailable: {details}", reason)
+        outage = Unavailable(f"the authority is unavailable: {self.servers.describe(self.server, error)}", reason)
         if self.foreign_error and not reason and time.monotonic() >= self.end:
             # The deadline has cut this attempt short, so the previous one says more.
             outage = self.foreign_error
@@ -237,6 +255,24 @@ def http_rejection(error: grpc.RpcError) -> str | None:
     return f"the server or its load balancer answered HTTP {match[1]}"
 
 
+def _remedy(address: _Address, details: str) -> str | None:
+    """None unless the connection failed. gRPC has the cause only in its message."""
+    details = details.lower()
+    if details.startswith(("errors resolving", "dns resolution failed")):
+        return "check the URL's host"
+    if not details.startswith("failed to connect to all addresses"):
+        return None
+    if "connection refused" in details:
+        return "check the URL's port, and that the server is running"
+    if "certificate_verify_failed" in details:
+        return "if the server's certificate is private, pass its CA as tls=Tls(ca_file=...)"
+    if "hostname verification" in details or "is not in peer certificate" in details:
+        return "use the name in the server's certificate, in the URL or as tls=Tls(server_name=...)"
+    if address.is_secure:
+        return "check the URL, and that the server uses TLS"
+    return "check the URL; if the server uses TLS, start it with https://"
+
+
 def _namespace(request: Message) -> list[tuple[str, str]]:
     """The namespace of a request as metadata, so that a proxy can route the call."""
     namespace = getattr(getattr(request, "workspace", request), "namespace", None)
@@ -247,8 +283,8 @@ def _namespace(request: Message) -> list[tuple[str, str]]:
     return [("x-approval-namespace", namespace or "default")] if re.fullmatch("[A-Za-z0-9_-]*", namespace) else []
 
 
-def _address(url: str, tls: Tls | None, allow_plaintext: bool) -> tuple[bool, str]:
-    """Whether a URL has TLS, and its address for gRPC."""
+def _address(url: str, tls: Tls | None, allow_plaintext: bool) -> _Address:
+    """Raises ValueError if the URL is invalid, or would send the token in the clear."""
     parts = urlsplit(url)
     host = parts.hostname or ""
     if parts.scheme not in ("http", "https") or not host or parts.path.strip("/"):
@@ -259,8 +295,8 @@ def _address(url: str, tls: Tls | None, allow_plaintext: bool) -> tuple[bool, st
     if not secure and not allow_plaintext and not _is_loopback(host):
         raise ValueError(f"{url}: is a remote address without TLS; use https, or set allow_plaintext")
     # Many systems try ::1 first for localhost, where another user of the machine could listen.
-    host = "127.0.0.1" if host == "localhost" else f"[{host}]" if ":" in host else host
-    return secure, f"{host}:{parts.port or (443 if secure else 80)}"
+    target = "127.0.0.1" if host == "localhost" else f"[{host}]" if ":" in host else host
+    return _Address(secure, host, f"{target}:{parts.port or (443 if secure else 80)}")
 
 
 def _is_loopback(host: str) -> bool:

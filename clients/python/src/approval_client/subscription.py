@@ -125,7 +125,7 @@ class _Subscription:
             or (error.code() == grpc.StatusCode.PERMISSION_DENIED and not self._was_accepted)
         ):
             raise SubscriptionError(reason, error.details()) from error
-        log.warning("resuming the stream of approvals: %s", error.details())
+        log.warning("resuming the stream of approvals: %s", self._servers.describe(self._attempts - 1, error))
 
 
 class Subscription(_Subscription):

@@ -1,6 +1,7 @@
 """Fake gates for your unit tests. They need no server, and hold every operation until the test
 decides. They keep a tree of workspaces, and can get, list, decide and withdraw approvals. They have
-no policy, roles, quorums, expiry, stops or subscriptions.
+no policy, roles, quorums, expiry, stops or subscriptions. Approvals have a default title, such as
+"Rotate keys in w1", and their `reader_view` lets everybody decide.
 """
 
 from typing import Any, NoReturn

@@ -38,6 +38,10 @@ class ReloadingTls:
         """Raises ValueError if a file is unreadable or invalid."""
         if (settings.certificate_file is None) != (settings.key_file is None):
             raise ValueError("tls: pass both certificate_file and key_file")
+        for name in "ca_file", "certificate_file", "key_file":
+            # The error of a read would quote the private key.
+            if "-----BEGIN" in str(getattr(settings, name)):
+                raise ValueError(f"tls: {name} must be the path of a file, not its contents")
         self._settings = settings
         self._last_valid = self._validated(self._read())
         self._last_warning = ""

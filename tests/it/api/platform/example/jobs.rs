@@ -114,7 +114,7 @@ lena.revoke_approval('{revoked}', reason='a mistake', namespace='acme')"
     let _worker = example.worker("examples/platform/worker.py");
     for (id, reason) in [(revoked, "the request is revoked"), (expired, "the request is expired")] {
         let job = example.finished_job("acme.sam", &id).await;
-        assert!(job["status"] == "failed" && job["reason"] == reason, "{job}");
+        assert!(job["status"] == "failed" && job["error"] == reason, "{job}");
     }
 }
 
@@ -133,7 +133,7 @@ async fn verdict_of_a_removed_owner_does_not_count() {
 
     let _worker = example.worker("examples/platform/worker.py");
     let job = example.finished_job("acme.sam", &id).await;
-    assert!(job["status"] == "failed" && job["reason"] == "an approver has left", "{job}");
+    assert!(job["status"] == "failed" && job["error"] == "an approver has left", "{job}");
 }
 
 #[tokio::test]

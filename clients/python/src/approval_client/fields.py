@@ -1,0 +1,42 @@
+"""Builds requests, and names the fields whose values have the wrong type."""
+
+from collections.abc import Mapping
+from typing import Any, TypeVar
+
+from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.message import Message
+
+from .errors import InvalidOperation
+
+_Request = TypeVar("_Request", bound=Message)
+
+
+def build(kind: type[_Request], /, **fields: Any) -> _Request:
+    """Like `kind(**fields)`, but raises InvalidOperation, which names every invalid field."""
+    if problems := type_problems(kind, fields):
+        raise InvalidOperation("; ".join(problems))
+    return kind(**fields)
+
+
+def type_problems(kind: type[Message], fields: Mapping[str, Any]) -> list[str]:
+    """A sentence for each value that its field cannot hold. None of them quotes the value."""
+    return [f"{name} {problem}" for name, value in fields.items() if (problem := _problem(kind, name, value))]
+
+
+def _problem(kind: type[Message], name: str, value: Any) -> str | None:
+    field = kind.DESCRIPTOR.fields_by_name.get(name)
+    if field is None:
+        return f"is not a field of {kind.DESCRIPTOR.name}"
+    actual = type(value).__name__
+    # Protobuf would take a string for a list of its letters, and None for an unset field. An unset
+    # filter matches everything, and a stop without a workspace stops all of them.
+    if field.is_repeated:
+        if value is None or isinstance(value, str | bytes):
+            return f"must be a list, not {actual}"
+    elif field.type == FieldDescriptor.TYPE_STRING and not isinstance(value, str):
+        return f"must be a string, not {actual}"
+    try:
+        kind(**{name: value})
+    except (TypeError, ValueError):
+        return f"cannot be this {actual}"
+    return None
