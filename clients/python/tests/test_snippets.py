@@ -5,11 +5,14 @@ Those of the large frameworks run in large/.
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
+from uuid import uuid4
 
 import pytest
 from fastapi.testclient import TestClient
 
 import pages
+from approval_client import Gate, Operation
 
 HEADINGS = {
     "langgraph": "LangChain",
@@ -72,3 +75,30 @@ def test_readme_snippets_run(approver):
     with subprocess.Popen(follow, stdout=subprocess.PIPE, text=True) as following:
         assert following.stdout.readline()
         following.kill()
+
+
+def test_page_of_the_guide_lists_denies_and_approves(run, monkeypatch):
+    user = SimpleNamespace(tenant=str(uuid4()))
+    token = Path(run["tokens"]["approver"]).read_text()
+    accounts = SimpleNamespace(User=object, session_user=lambda: user, token_for=lambda _: token)
+    monkeypatch.setitem(sys.modules, "accounts", accounts)
+    names = {"__name__": "snippet"}
+    exec(*pages.snippets(pages.FRAMEWORKS.with_name("own-product.md"), "The two routes of your page"), names)
+    backend = Gate(run["authority"], run["tokens"]["backend"])
+    for workspace in "w1", "w2":
+        backend.prepare_approval(
+            Operation(namespace=user.tenant, workspace_id=workspace, action="delete_workspace", on_behalf_of="sam")
+        )
+
+    with TestClient(names["app"]) as client:
+
+        def decide(shown, **verdict):
+            return client.post(f"/approvals/{shown['id']}", json={"request_hash": shown["requestHash"], **verdict})
+
+        second, first = client.get("/approvals").json()
+        assert first["title"] == "Delete workspace w1"
+        without_reason = decide(first, decision="deny")
+        assert without_reason.status_code == 400 and "reason" in without_reason.json()["message"]
+        assert decide(first, decision="deny", reason="still in use").status_code == 200
+        assert decide(second, decision="approve").status_code == 200
+        assert client.get("/approvals").json() == []
