@@ -221,7 +221,7 @@ async def strands(model):
 
     async def resume(answer):
         nonlocal result
-        answers, others = resume_answers(agent, result.interrupts or ())
+        answers, others = resume_answers(result.interrupts or ())
         if answer is not None:
             answers += [{"interruptResponse": {"interruptId": other.id, "response": answer}} for other in others]
         if answers:

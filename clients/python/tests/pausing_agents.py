@@ -86,10 +86,8 @@ async def openai_agents(message, saved):
             assert not await pending_approvals.answer(gate, message)
         result = await Runner.run(agent, message)
     if result.interruptions:
-        return [pending_approvals[call.call_id]["approval"] for call in result.interruptions], [
-            result.to_state().to_json(),
-            pending_approvals,
-        ]
+        waits = [call["approval"] for one in result.interruptions for call in pending_approvals[one.call_id]]
+        return waits, [result.to_state().to_json(), pending_approvals]
     return [], result.final_output
 
 
@@ -169,7 +167,7 @@ async def strands(message, saved):
     tools = [gated(gate, operation)(delete), tool(other)]
     agent = Agent(models.strands(calls), tools=tools, session_manager=sessions, callback_handler=None)
     if saved:
-        message, _ = resume_answers(agent, [Interrupt(**one) for one in saved])
+        message, _ = resume_answers([Interrupt(**one) for one in saved])
     try:
         result = await agent.invoke_async(message)
     except ValueError as ended:  # Strands resumes a run only while it is interrupted.

@@ -1,11 +1,16 @@
 """The gate's pauses are recognised when they come from an agent inside another one."""
 
+import ast
 import asyncio
+import json
+from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 import models
-from approval_client import NOBODY, Operation
+import pages
+from approval_client import NOBODY, Operation, proto
 from approval_client.testing import AsyncFakeGate, FakeGate
 
 
@@ -66,3 +71,120 @@ def test_openai_agent_as_a_tool_resumes_unless_the_app_rejects(is_rejected):
             return (await agents.Runner.run(outer, state)).final_output
 
     assert ("deleted w1" in asyncio.run(run())) != is_rejected
+
+
+def openai_agents_with_one_call_id(gate, tools, workspaces):
+    """An agent that calls two others. Each of those calls its tool, with the call id `c`."""
+    agents = pytest.importorskip("agents")
+
+    def inner(name, tool, workspace):
+        model = models.openai_agents(lambda _: {"c": ("delete", {"workspace": workspace})})
+        return agents.Agent(name, model=model, tools=[tool]).as_tool(name, "Tidies up")
+
+    model = models.openai_agents(lambda _: {name: (name, {"input": "go"}) for name in "ab"})
+    outer = agents.Agent("outer", model=model, tools=list(map(inner, "ab", tools, workspaces)))
+
+    async def run(stored=None):
+        """Returns what to store, the interruptions that were left to the app, and the output."""
+        from approval_client.openai_agents import PendingApprovals
+
+        state, calls = json.loads(stored) if stored else (None, {})
+        with PendingApprovals(calls) as pending:
+            state = state and await agents.RunState.from_json(outer, state)
+            others = await pending.answer(gate, state) if state else []
+            result = await agents.Runner.run(outer, state or "go")
+        return json.dumps([result.to_state().to_json(), pending]), others, result.final_output
+
+    return lambda stored=None: asyncio.run(run(stored))
+
+
+def states(gate):
+    return [proto.ApprovalState.Name(one.state).removeprefix("APPROVAL_STATE_") for one in gate.approvals]
+
+
+def test_openai_agents_that_reuse_a_call_id_each_resume_after_their_approval():
+    gated = pytest.importorskip("approval_client.openai_agents").gated
+    gate = AsyncFakeGate()
+    run = openai_agents_with_one_call_id(gate, [gated(gate, deletion)(delete)] * 2, ["w1", "w2"])
+    stored, _, _ = run()
+    gate.approve(gate.approvals[0].id)
+    stored, others, _ = run(stored)
+    assert others == [] and states(gate) == ["CONSUMED", "PENDING"]
+    gate.approve(gate.approvals[1].id)
+    _, _, output = run(stored)
+    assert "deleted w1" in output and "deleted w2" in output and states(gate) == ["CONSUMED"] * 2
+
+
+def test_openai_agents_that_reuse_a_call_id_and_its_arguments_use_their_own_approvals():
+    gated = pytest.importorskip("approval_client.openai_agents").gated
+    gate = AsyncFakeGate()
+    operations = deletion, lambda workspace: replace(deletion(workspace), namespace="acme")
+    run = openai_agents_with_one_call_id(gate, [gated(gate, one)(delete) for one in operations], ["w1", "w1"])
+    stored, _, _ = run()
+    for approval in gate.approvals:
+        gate.approve(approval.id)
+    run(stored)
+    assert states(gate) == ["CONSUMED"] * 2
+
+
+@pytest.mark.parametrize("needs_approval", [(True, False), (False, True)])
+@pytest.mark.parametrize("second_workspace", ["w1", "w2"])
+def test_reused_call_id_never_lifts_the_approval_of_the_app(needs_approval, second_workspace):
+    gated = pytest.importorskip("approval_client.openai_agents").gated
+    gate = AsyncFakeGate()
+    tools = [gated(gate, deletion, needs_approval=needs)(delete) for needs in needs_approval]
+    run = openai_agents_with_one_call_id(gate, tools, ["w1", second_workspace])
+    stored, _, _ = run()
+    for approval in gate.approvals:
+        gate.approve(approval.id)
+    guarded = needs_approval.index(True)
+    for _ in range(2):
+        stored, others, output = run(stored)
+        assert output is None and "ab"[guarded] in [other.agent.name for other in others]
+    assert ["w1", second_workspace][guarded] in [
+        one.workspace_id for one in gate.approvals if one.state == proto.APPROVAL_STATE_APPROVED
+    ]
+
+
+def test_snippet_of_google_adk_resumes_all_parallel_agents():
+    agents = pytest.importorskip("google.adk.agents")
+    from google.adk.apps import App, ResumabilityConfig
+    from google.adk.runners import InMemoryRunner
+    from google.genai.types import Content
+
+    from approval_client.google_adk import gated, resume_answers
+
+    gate = AsyncFakeGate()
+
+    def inner(workspace):
+        model = models.google_adk(lambda _: {workspace: ("delete", {"workspace": workspace})})
+        return agents.LlmAgent(name=workspace, model=model, tools=[gated(gate, deletion)(delete)])
+
+    outer = agents.ParallelAgent(name="outer", sub_agents=[inner("w1"), inner("w2")])
+    app = App(name="app", root_agent=outer, resumability_config=ResumabilityConfig(is_resumable=True))
+    runner = InMemoryRunner(app=app)
+    _, resume = pages.snippets(pages.FRAMEWORKS, "Google ADK")
+
+    async def run():
+        session = await runner.session_service.create_session(app_name="app", user_id="sam")
+        await runner.run_debug("go", user_id="sam", session_id=session.id, quiet=True)
+        for approval in gate.approvals:
+            gate.approve(approval.id)
+        names = {
+            "Content": Content,
+            "gate": gate,
+            "resume_answers": resume_answers,
+            "runner": runner,
+            "session": session,
+        }
+        await eval(compile(resume, "snippet", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), names)
+
+    asyncio.run(run())
+    assert states(gate) == ["CONSUMED"] * 2
+
+
+@pytest.mark.parametrize("scene", ["agent_as_tool", "graph", "swarm", "name_from_the_model"])
+def test_strands_tells_the_pauses_of_nested_agents_from_the_apps(scene, forks, tmp_path):
+    program = Path(__file__).with_name("nested_strands.py")
+    with forks("strands").start(program.read_text(), tmp_path, program, scene) as lines:
+        assert list(lines)[-1] == "ended 0"

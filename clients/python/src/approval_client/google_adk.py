@@ -77,9 +77,10 @@ async def resume_answers(gate: AsyncGate, session: Session) -> tuple[list[types.
     """The responses to the gate's pauses whose approvals are decided, and the unanswered calls that
     the gate did not make. Raises ApprovalError if it cannot read an approval.
 
-    Append your own responses, and pass `Content(role="user", parts=answers)` as `new_message`.
-    Calls without a response keep waiting. The gate's responses approve nothing: the tool asks the
-    authority again.
+    Append your own responses, and run the agent once for each, with `Content(role="user",
+    parts=[answer])` as `new_message`. If one message answers several parallel agents, ADK resumes
+    only one of them. Calls without a response keep waiting. The gate's responses approve nothing:
+    the tool asks the authority again.
     """
     pending, others = _unanswered_calls(session)
     answers = [

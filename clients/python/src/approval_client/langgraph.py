@@ -15,7 +15,11 @@ from .tools import gated_with, is_gate_pause, message_for_model, pending_details
 
 
 class PauseDropped(ApprovalError):
-    """A new message arrived while a tool call waited, so resuming the graph will never run it."""
+    """A new message arrived while a tool call waited, so resuming the graph will never run it.
+
+    It has no approval id, because LangGraph has discarded the interrupt. Keep the id from the
+    interrupt's value when the run pauses.
+    """
 
 
 def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callable[[Callable[..., Any]], Any]:

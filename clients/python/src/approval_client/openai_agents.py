@@ -2,7 +2,9 @@
 
 import asyncio
 import functools
+import hashlib
 import inspect
+import json
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar
@@ -27,22 +29,26 @@ from pydantic_core import from_json
 from . import proto
 from .errors import ApprovalError
 from .gate import AsyncGate, AsyncPermit
-from .operation import Operation
+from .operation import Operation, request_for
 from .tools import call_builder, check_async_gate, gated_with, is_decided, message_for_model
 
 
 class PendingCall(TypedDict):
-    """The approvals that a call of a gated tool waits for."""
+    """A call of a gated tool, and the approvals that it waits for."""
 
     approval: str
     """The approval's id. Empty if the call has none."""
     namespace: str
     needs_app_approval: bool
     """Whether the tool's own `needs_approval` applies too, so that only the app may answer."""
+    arguments_digest: str
+    operation_digest: str
+    """Empty if the arguments or the operation are invalid."""
 
 
-class PendingApprovals(dict[str, PendingCall]):
-    """The approvals that a run is waiting for, keyed by tool call id. It can be stored as JSON.
+class PendingApprovals(dict[str, list[PendingCall]]):
+    """The calls that a run is waiting for, keyed by tool call id. It can be stored as JSON. An id
+    can have several calls, because the model chooses it, and nested agents often reuse one.
 
     Run an agent with gated tools in `with PendingApprovals() as pending:`. If the result has
     interruptions, store `result.to_state()` and `pending`. Once an approval is decided, call
@@ -64,16 +70,37 @@ class PendingApprovals(dict[str, PendingCall]):
         for interruption in state.get_interruptions():
             if _is_answered(state, interruption):
                 continue
-            call = self.get(interruption.call_id or "")
+            arguments = _parse_object(interruption.arguments or "")
+            calls = self._calls_with(interruption.call_id or "", arguments)
+            requested = [call for call in calls if call["approval"]]
             if not _is_gated(interruption):
                 others.append(interruption)
-            elif not _is_json_object(interruption.arguments or ""):
+            elif arguments is None:
                 state.reject(interruption, rejection_message="Not executed: the arguments must be a JSON object.")
-            elif not call or not call["approval"] or call["needs_app_approval"]:
+            elif not requested or any(call["needs_app_approval"] for call in calls):
                 others.append(interruption)
-            elif await is_decided(gate, call["approval"], call["namespace"]):
+            elif all([await is_decided(gate, call["approval"], call["namespace"]) for call in requested]):
                 state.approve(interruption)
         return others
+
+    def _calls_with(self, call_id: str, arguments: dict[str, Any] | None) -> list[PendingCall]:
+        """The calls with this id and these arguments. An interruption could be for any of them."""
+        return [call for call in self.get(call_id, []) if call["arguments_digest"] == _digest(arguments)]
+
+    def _record(self, call_id: str, call: PendingCall) -> PendingCall:
+        """Adds a call, or updates the same one. Returns it as stored."""
+        calls = self.setdefault(call_id, [])
+        digests = call["arguments_digest"], call["operation_digest"]
+        for earlier in calls:
+            if (earlier["arguments_digest"], earlier["operation_digest"]) != digests:
+                continue
+            # A reused id must not lift the app's approval.
+            earlier["needs_app_approval"] |= call["needs_app_approval"]
+            if call["approval"]:
+                earlier["approval"], earlier["namespace"] = call["approval"], call["namespace"]
+            return earlier
+        calls.append(call)
+        return call
 
     def __enter__(self) -> "PendingApprovals":
         self._token = _PENDING_APPROVALS.set(self)
@@ -84,8 +111,8 @@ class PendingApprovals(dict[str, PendingCall]):
 
 
 _PENDING_APPROVALS: ContextVar[PendingApprovals] = ContextVar("pending_approvals")
-_APPROVAL: ContextVar[str] = ContextVar("approval")
-"""The id of the approval for which the tool call has waited. Empty: none."""
+_CALLS: ContextVar[list[PendingCall]] = ContextVar("calls")
+"""The recorded calls with the id and the arguments of the tool call that is running."""
 _GATE_RULES: WeakSet[Callable[..., Any]] = WeakSet()
 """The `needs_approval` functions that `gated` has made."""
 
@@ -117,12 +144,18 @@ def gated(
             return await asyncio.to_thread(function, *args, **kwargs)
 
         async def require(operation: Operation) -> AsyncPermit:
-            return await gate.require(operation, _APPROVAL.get() or None)
+            return await gate.require(operation, _approval_id(_CALLS.get(), operation))
 
         async def needs_approval(context: RunContextWrapper[Any], arguments: dict[str, Any], call_id: str) -> bool:
             """Requests approval, and returns whether the call must wait for it."""
             pending_approvals = _pending_approvals()
-            call = PendingCall(approval="", namespace="", needs_app_approval=bool(app_rule))
+            call = PendingCall(
+                approval="",
+                namespace="",
+                needs_app_approval=bool(app_rule),
+                arguments_digest=_digest(arguments),
+                operation_digest="",
+            )
             is_pending = False
             # After these errors, the call below tells the model why it did not run.
             with suppress(ApprovalError, ValidationError, ModelBehaviorError):
@@ -131,17 +164,12 @@ def gated(
                     applies = app_rule(context, parsed.model_dump(mode="json"), call_id)
                     call["needs_app_approval"] = bool(await applies if inspect.isawaitable(applies) else applies)
                 args, kwargs = schema.to_call_args(parsed)
-                response = await gate.prepare_approval(
-                    build_call(*([context] if schema.takes_context else []), *args, **kwargs).operation
-                )
+                requested = build_call(*([context] if schema.takes_context else []), *args, **kwargs).operation
+                call["operation_digest"] = _operation_digest(requested)
+                response = await gate.prepare_approval(requested)
                 call["approval"], call["namespace"] = response.approval.id, response.approval.namespace
                 is_pending = response.approval.state == proto.APPROVAL_STATE_PENDING
-            if earlier := pending_approvals.get(call_id):
-                # A nested agent can reuse a call id, which must not lift the app's approval.
-                call["needs_app_approval"] |= earlier["needs_app_approval"]
-                if not call["approval"]:
-                    call["approval"], call["namespace"] = earlier["approval"], earlier["namespace"]
-            pending_approvals[call_id] = call
+            call = pending_approvals._record(call_id, call)
             return is_pending or call["needs_app_approval"]
 
         _GATE_RULES.add(needs_approval)
@@ -157,12 +185,11 @@ def gated(
             except ValidationError as error:
                 # The SDK's own message does not say that nothing was executed.
                 return f"Not executed: {error}"
-            call = _pending_approvals().get(context.tool_call_id)
-            token = _APPROVAL.set(call["approval"] if call else "")
+            token = _CALLS.set(_pending_approvals()._calls_with(context.tool_call_id, _parse_object(arguments)))
             try:
                 return await invoke(context, arguments)
             finally:
-                _APPROVAL.reset(token)
+                _CALLS.reset(token)
 
         return replace(tool, on_invoke_tool=guarded)
 
@@ -193,11 +220,33 @@ def _is_answered(state: RunState[Any, Any], interruption: ToolApprovalItem) -> b
     return status is not None
 
 
-def _is_json_object(arguments: str) -> bool:
+def _approval_id(calls: list[PendingCall], operation: Operation) -> str | None:
+    """The approval for which an operation has waited.
+
+    If the operation has changed since, it still names an approval, so that the authority refuses
+    it instead of asking approvers again.
+    """
+    digest = _operation_digest(operation)
+    candidates = [call for call in calls if call["operation_digest"] == digest] or calls
+    return next((call["approval"] for call in reversed(candidates) if call["approval"]), None)
+
+
+def _operation_digest(operation: Operation) -> str:
+    request, request_hash = request_for(operation)
+    return _digest([request.namespace, request.on_behalf_of, request_hash])
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()
+
+
+def _parse_object(arguments: str) -> dict[str, Any] | None:
+    """None unless the arguments are a JSON object."""
     try:
-        return isinstance(from_json(arguments, allow_inf_nan=False), dict)
+        parsed = from_json(arguments, allow_inf_nan=False)
     except ValueError:
-        return False
+        return None
+    return parsed if isinstance(parsed, dict) else None
 
 
 def _pending_approvals() -> PendingApprovals:

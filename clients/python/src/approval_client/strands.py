@@ -3,9 +3,8 @@
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar
 from typing import Any
-from uuid import uuid4
 
-from strands import Agent, ToolContext, tool
+from strands import ToolContext, tool
 from strands.interrupt import Interrupt
 
 from .arguments import is_declared
@@ -22,7 +21,10 @@ from .tools import (
     with_context,
 )
 
-_ORIGIN_KEY = "gate_origin"
+_NAME_PREFIX = "approval-client:"
+"""Marks the gate's interrupts. A name survives nested agents, graphs and restarts, and a model cannot
+get this one through a tool's name, which has no colon.
+"""
 _CALL: ContextVar[ToolContext[Any]] = ContextVar("call")
 
 
@@ -41,8 +43,6 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation], **options: Any) 
     async def require(operation: Operation) -> AsyncPermit:
         call = _CALL.get()
         key, attempt = f"approval-{call.tool_use['toolUseId']}", 0
-        origin = call.agent.state.get(_ORIGIN_KEY) or str(uuid4())
-        call.agent.state.set(_ORIGIN_KEY, origin)
         while True:
             approval_id = call.agent.state.get(key) or ""
             # Some models reuse tool call ids. If this process dies now, the session still has the
@@ -52,8 +52,9 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation], **options: Any) 
                 return await require_after_pause(gate, operation, approval_id)
             except Pending as held:
                 call.agent.state.set(key, held.approval.id)
+                name = f"{_NAME_PREFIX}{held.approval.id}-{attempt}"
                 # It returns if the app has answered this interrupt already.
-                call.interrupt(f"{held.approval.id}-{attempt}", reason=pending_details(held, origin))
+                call.interrupt(name, reason=pending_details(held, name))
                 attempt += 1
 
     def decorate(function: Callable[..., Any]) -> Any:
@@ -67,17 +68,19 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation], **options: Any) 
     return decorate
 
 
-def resume_answers(agent: Agent, interrupts: Iterable[Interrupt]) -> tuple[list[Any], list[Interrupt]]:
+def resume_answers(interrupts: Iterable[Interrupt]) -> tuple[list[Any], list[Interrupt]]:
     """The responses to the gate's interrupts, for `agent.invoke_async(answers)`, and all other
-    interrupts.
+    interrupts. Pass the interrupts of the outermost agent, graph or swarm, and resume that one.
 
     Append your own responses. Interrupts without one keep waiting. The gate's responses approve
     nothing: whatever their value, the tool asks the authority again.
     """
     answers, others = [], []
     for interrupt in interrupts:
-        if is_gate_pause(interrupt.reason, agent.state.get(_ORIGIN_KEY)):
-            answers.append({"interruptResponse": {"interruptId": interrupt.id, "response": "resume"}})
+        # An app may build a name from a tool's argument, so the reason must repeat it. If the app
+        # lets the model choose both, the model can only get its own call the answer False.
+        if interrupt.name.startswith(_NAME_PREFIX) and is_gate_pause(interrupt.reason, interrupt.name):
+            answers.append({"interruptResponse": {"interruptId": interrupt.id, "response": False}})
         else:
             others.append(interrupt)
     return answers, others

@@ -39,7 +39,7 @@ def message_for_model(held: ApprovalError) -> str:
 def pending_details(pending: Pending, origin: str) -> dict[str, str]:
     """Describes a waiting call to the app: the approval's id, namespace, title and page URL.
 
-    `origin` is a random id that the model never sees, such as the framework's id of the run.
+    `origin` is a value that the model cannot choose, such as the framework's id of the run.
     Another tool may pause with data that the model chose, so the other fields cannot prove that the
     gate made a pause.
     """
