@@ -307,7 +307,7 @@ mod tests {
                 route("PUT"),
                 route("POST")
             );
-            let warnings = file::warnings(&text, &file::parse(&text).unwrap(), |_| false);
+            let warnings = file::warnings(&text, &file::parse(&text).unwrap());
             let starts = warnings.iter().filter_map(|one| one.message.split(" of the").next());
             starts.collect::<Vec<_>>().join(", ")
         };

@@ -1,6 +1,7 @@
 //! Reads the policy, tokens and key files, at startup and for each reload.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -16,7 +17,11 @@ use approval_engine::auth::{
     mtls,
     tokens::Tokens,
 };
-use approval_policy::{Policy, file, proxy_config::ProxyConfig};
+use approval_policy::{
+    Policy,
+    file::{self, KnownNames},
+    proxy_config::ProxyConfig,
+};
 use approval_runtime::telemetry::{metrics::METRICS, outage::failing};
 use futures_util::future::join_all;
 use tokio::{
@@ -39,6 +44,15 @@ pub(super) struct ReloadRequest {
     pub(super) reply: oneshot::Sender<String>,
 }
 
+/// The content of valid files.
+pub(super) struct CheckedFiles {
+    pub(super) access: Access,
+    /// See [`fingerprint`].
+    pub(super) fingerprint: String,
+    /// About the names in the policy that nobody can sign in as, each with its file and line.
+    pub(super) warnings: Vec<String>,
+}
+
 /// Loads the files, and reloads them after each SIGHUP or request. If all are valid, they replace
 /// the old ones atomically. Otherwise nothing changes.
 pub(super) fn access(
@@ -48,9 +62,9 @@ pub(super) fn access(
     // Before the first read, so that no signal is missed.
     let mut hangups = signal(SignalKind::hangup())?;
     let files = AccessFiles::of(config, |_| true)?;
-    let (first, _) = files.read()?;
-    announce(first.policy());
-    let (active, access) = watch::channel(Arc::new(first));
+    let first = files.read()?;
+    announce(&first);
+    let (active, access) = watch::channel(Arc::new(first.access));
     tokio::spawn(async move {
         loop {
             // A signal that arrives during a reload causes another one.
@@ -64,11 +78,10 @@ pub(super) fn access(
     Ok(access)
 }
 
-/// Checks the files as a server does. Returns the policy and their [`fingerprint`].
-pub(super) fn check(config: &Config) -> Result<(Arc<Policy>, String), FileErrors> {
+/// Checks the files as a server does.
+pub(super) fn check(config: &Config) -> Result<CheckedFiles, FileErrors> {
     let files = AccessFiles::of(config, |keys| matches!(keys, JwksSource::File(_)));
-    let (access, fingerprint) = files.map_err(|why| FileErrors(vec![why.to_string()]))?.read()?;
-    Ok((access.policy().clone(), fingerprint))
+    files.map_err(|why| FileErrors(vec![why.to_string()]))?.read()
 }
 
 /// Reads a policy, and the descriptor sets that it names.
@@ -85,7 +98,7 @@ pub(super) fn fingerprint(policy: &Policy, key_digests: &str, tokens: &str) -> S
 async fn reload_on_signal(files: &AccessFiles, active: &watch::Sender<Arc<Access>>) {
     files.fetch_keys().await;
     match files.reread().await {
-        Some((access, _)) => replace(active, access).await,
+        Some(checked) => replace(active, checked).await,
         None => {
             failing("policy_reload").set(1);
             tracing::error!("kept the old policy and tokens");
@@ -98,25 +111,25 @@ async fn reload_on_request(
     active: &watch::Sender<Arc<Access>>,
     request: ReloadRequest,
 ) {
-    let read = files.reread().await.filter(|(_, found)| *found == request.fingerprint);
-    let Some((access, _)) = read else {
+    let read = files.reread().await.filter(|read| read.fingerprint == request.fingerprint);
+    let Some(checked) = read else {
         tracing::warn!("ignored a reload request: its sender has checked different files");
         drop(request);
         return sleep(WRONG_FINGERPRINT_DELAY).await;
     };
     files.fetch_keys().await;
-    let digest = access.policy().digest().to_owned();
-    replace(active, access).await;
+    let digest = checked.access.policy().digest().to_owned();
+    replace(active, checked).await;
     // The sender may have stopped waiting.
     let _ = request.reply.send(digest);
 }
 
 /// Activates the new files. When this returns, no commit relies on the old ones any more.
-async fn replace(active: &watch::Sender<Arc<Access>>, access: Access) {
-    let policy = access.policy().clone();
-    announce(&policy);
+async fn replace(active: &watch::Sender<Arc<Access>>, checked: CheckedFiles) {
+    let policy = checked.access.policy().clone();
+    announce(&checked);
     failing("policy_reload").set(0);
-    let old = active.send_replace(Arc::new(access));
+    let old = active.send_replace(Arc::new(checked.access));
     old.retire().await;
     tracing::info!(policy_digest = policy.digest(), "reloaded the policy and the tokens");
 }
@@ -128,6 +141,7 @@ struct AccessFiles {
     tokens: Option<PathBuf>,
     mtls: Option<mtls::SubjectKind>,
     issuers: Vec<ConfiguredIssuer>,
+    authenticators: BTreeSet<String>,
     proxy: ProxyConfig,
 }
 
@@ -203,6 +217,7 @@ impl AccessFiles {
             tokens: config.auth.tokens.as_ref().map(|tokens| tokens.file.clone()),
             mtls: config.auth.mtls.as_ref().map(|mtls| mtls.subject),
             issuers: issuers.collect::<Result<_>>()?,
+            authenticators: config.authenticators(),
             proxy: config.proxy.clone(),
         })
     }
@@ -217,7 +232,7 @@ impl AccessFiles {
     }
 
     /// Like [`read`](Self::read), but it blocks no task, and logs the errors.
-    async fn reread(&self) -> Option<(Access, String)> {
+    async fn reread(&self) -> Option<CheckedFiles> {
         let files = self.clone();
         let errors = match spawn_blocking(move || files.read()).await {
             Ok(Ok(read)) => return Some(read),
@@ -230,8 +245,7 @@ impl AccessFiles {
         None
     }
 
-    /// The files' content, and their [`fingerprint`].
-    fn read(&self) -> Result<(Access, String), FileErrors> {
+    fn read(&self) -> Result<CheckedFiles, FileErrors> {
         let mut errors = Vec::new();
         let policy = collect_errors(read_policy(&self.policy), &mut errors);
         let backends = policy.iter().map(|policy| policy.backends());
@@ -247,18 +261,30 @@ impl AccessFiles {
         match (policy, tokens) {
             (Some(policy), Some((tokens, tokens_text))) if errors.is_empty() => {
                 let fingerprint = fingerprint(&policy, &key_digests, &tokens_text);
-                Ok((Access::new(tokens, issuers, self.mtls, Arc::new(policy)), fingerprint))
+                let warnings = self.unknown_names(&policy, &tokens);
+                let access = Access::new(tokens, issuers, self.mtls, Arc::new(policy));
+                Ok(CheckedFiles { access, fingerprint, warnings })
             }
             _ => Err(FileErrors(errors)),
         }
+    }
+
+    fn unknown_names(&self, policy: &Policy, tokens: &Tokens) -> Vec<String> {
+        let authenticators = self.authenticators.clone();
+        let known = KnownNames { authenticators, tokens: Some(tokens.names()) };
+        let warnings = file::unknown_names(policy.text(), &known);
+        warnings.iter().map(|warning| format!("{}: {warning}", self.policy.display())).collect()
     }
 }
 
 /// Warns about a policy that takes effect. The backends in observe mode also appear in the metrics,
 /// so that nobody assumes they are protected.
-fn announce(policy: &Policy) {
+fn announce(checked: &CheckedFiles) {
+    for warning in &checked.warnings {
+        tracing::warn!("{warning}");
+    }
     METRICS.backend_observed.reset();
-    for backend in policy.backends().observed() {
+    for backend in checked.access.policy().backends().observed() {
         METRICS.backend_observed.with_label_values(&[backend.name.as_str()]).set(1);
         tracing::warn!("{}", backend.observed_warning());
     }

@@ -58,7 +58,7 @@ impl Installation {
         let config = Config::load(config_file).map_err(|why| anyhow!(why))?;
         let lock = File::open(config_file)?;
         lock.lock().with_context(|| format!("cannot lock {}", config_file.display()))?;
-        let (policy, _) = files::check(&config)?;
+        let policy = files::check(&config)?.access.policy().clone();
         EndpointGroup::check_topics(&config.notify)?;
         Ok(Self { config, config_file: config_file.to_owned(), policy, _lock: lock })
     }

@@ -27,7 +27,7 @@ use reqwest::{StatusCode, Url};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    files::{self, ReloadRequest},
+    files::{self, CheckedFiles, ReloadRequest},
     health::reachable,
     init::templates::{CONFIG_FILE, DEV_CONFIG_FILE},
 };
@@ -54,10 +54,12 @@ pub(super) async fn run(file: &Path) -> Result<()> {
         Config::load(file)
     };
     let config = config.map_err(|why| anyhow!(why))?;
-    let (policy, fingerprint) = files::check(&config).map_err(|mut errors| {
-        errors.0.push("nothing was reloaded: the server keeps its old policy".to_owned());
-        errors
-    })?;
+    let CheckedFiles { access, fingerprint, warnings } =
+        files::check(&config).map_err(|mut errors| {
+            errors.0.push("nothing was reloaded: the server keeps its old policy".to_owned());
+            errors
+        })?;
+    let policy = access.policy();
     EndpointGroup::check_topics(&config.notify).context("nothing was reloaded")?;
     let address = reachable(&config, "reload")?;
     let url = Url::parse(&format!("http://{address}{PATH}"))?;
@@ -77,7 +79,11 @@ pub(super) async fn run(file: &Path) -> Result<()> {
             file.display()
         );
     }
-    print_line!("reloaded {}: policy digest {digest}{}", reloaded_files(&config), modes(&policy));
+    print_line!("reloaded {}: policy digest {digest}{}", reloaded_files(&config), modes(policy));
+    print_line!("A change of the configuration file needs a restart.");
+    for warning in warnings {
+        print_line!("warning: {warning}");
+    }
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! Reads the configuration file and the environment. No other module reads the environment.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     env,
     ffi::{OsStr, OsString},
     fs,
@@ -9,6 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_engine::auth::{PASSKEYS, mtls, tokens};
 use approval_inbox::config::InboxConfig;
 use approval_notify::config::NotifyConfig;
 use approval_policy::{
@@ -84,6 +85,9 @@ pub struct Config {
     pub stop: StopConfig,
     /// The proofs of events. `None` if there are none.
     pub evidence: Option<EvidenceConfig>,
+    /// Whether it was loaded as that of `dev`.
+    #[serde(skip)]
+    is_dev: bool,
 }
 
 /// `[server]`
@@ -321,7 +325,7 @@ impl Config {
     ///
     /// If the file cannot be read, or a setting is unknown or invalid.
     pub fn load_without_environment(file: &Path) -> Result<Self, ConfigError> {
-        Self::read(file, Vec::new()).map_err(ConfigError)
+        Ok(Self { is_dev: true, ..Self::read(file, Vec::new()).map_err(ConfigError)? })
     }
 
     fn read(file: &Path, overrides: Vec<(String, String)>) -> Result<Self, String> {
@@ -374,6 +378,22 @@ impl Config {
         files.extend(self.notify.iter().filter_map(|endpoint| endpoint.topics_file.clone()));
         files.extend(self.evidence.as_ref().map(|evidence| evidence.key_file.clone()));
         files
+    }
+
+    /// The prefixes of the principals that can sign in.
+    pub fn authenticators(&self) -> BTreeSet<String> {
+        let mut names: BTreeSet<String> = self.auth.jwt.keys().cloned().collect();
+        for (name, is_configured) in [
+            (tokens::AUTHENTICATOR, self.auth.tokens.is_some()),
+            (mtls::AUTHENTICATOR, self.auth.mtls.is_some()),
+            // The sample policy of `dev` names passkeys, for a later start with `--public-url`.
+            (PASSKEYS, self.is_dev || self.inbox.as_ref().is_some_and(InboxConfig::has_passkeys)),
+        ] {
+            if is_configured {
+                names.insert(name.to_owned());
+            }
+        }
+        names
     }
 
     fn check(&self) -> Result<(), String> {

@@ -9,7 +9,9 @@ use approval_api::{
 };
 use approval_command::files;
 use approval_policy::{
-    ActionRefusal, Binding, CaseTerms, Confirmation, Policy, Role, Rule, file, severity::Severity,
+    ActionRefusal, Binding, CaseTerms, Confirmation, Policy, Role, Rule,
+    file::{self, KnownNames},
+    severity::Severity,
 };
 use approval_routes::{
     ClosedPath, GateRule, RefuseRule, Routes,
@@ -37,12 +39,16 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
         ensure!(missing.is_empty(), "{}", missing.join("\n"));
     }
     let mut printed = describe(&policy);
-    let tokens = config.as_ref().map(Config::token_groups);
-    let is_empty = |group: &Principal| matches!(&tokens, Some(Ok(groups)) if groups.lacks(group));
-    let warnings = file::warnings(&text, &policy, is_empty).into_iter();
-    let warnings = warnings.map(|warning| format!("{}: {warning}", file.display()));
-    let unread = tokens.as_ref().and_then(|tokens| tokens.as_ref().err());
-    let unread = unread.map(|why| format!("the groups of tokens were not checked: {why}"));
+    let mut warnings = file::warnings(&text, &policy);
+    let mut unread = None;
+    if let Some(config) = &config {
+        let tokens = config.token_names();
+        unread = tokens.as_ref().err().map(|why| format!("the tokens were not checked: {why}"));
+        let known =
+            KnownNames { authenticators: config.authenticators.clone(), tokens: tokens.ok() };
+        warnings.extend(file::unknown_names(&text, &known));
+    }
+    let warnings = warnings.iter().map(|warning| format!("{}: {warning}", file.display()));
     let lacks_key = config.as_ref().is_some_and(|config| config.proxy.redaction_key_file.is_none());
     let no_key = (lacks_key && policy.backends().gate_rules().next().is_some()).then(|| {
         "proxy.redaction_key_file is not set, so a gated request is refused if it carries a credential \

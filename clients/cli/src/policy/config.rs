@@ -8,9 +8,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use approval_api::names::Principal;
 use approval_command::files::{self, FileErrors};
-use approval_policy::{parse::document, proxy_config::ProxyConfig};
+use approval_evidence::passkey::PASSKEYS;
+use approval_policy::{file::TokenNames, parse::document, proxy_config::ProxyConfig};
 use serde::{Deserialize, de::IgnoredAny};
 
 /// Top-level keys that a policy has and a configuration does not.
@@ -22,6 +22,8 @@ pub(super) struct Config {
     /// `None` if the file does not set it. The server's environment may.
     pub(super) policy: Option<PathBuf>,
     pub(super) proxy: ProxyConfig,
+    /// The prefixes of the principals that can sign in.
+    pub(super) authenticators: BTreeSet<String>,
     tokens: Option<PathBuf>,
 }
 
@@ -31,12 +33,21 @@ struct ConfigFile {
     policy: FileTable,
     proxy: ProxyConfig,
     auth: AuthTable,
+    inbox: InboxTable,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct AuthTable {
     tokens: FileTable,
+    mtls: Option<IgnoredAny>,
+    jwt: BTreeMap<String, IgnoredAny>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct InboxTable {
+    login: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -53,12 +64,10 @@ struct TokensFile {
 
 #[derive(Deserialize)]
 struct TokenEntry {
+    subject: String,
     #[serde(default)]
     groups: Vec<String>,
 }
-
-/// The groups that have at least one token.
-pub(super) struct TokenGroups(BTreeSet<String>);
 
 impl Config {
     pub(super) fn load(file: &Path) -> Result<Self> {
@@ -71,25 +80,31 @@ impl Config {
             "{name} is a policy, but --config expects the configuration file, which refers to the \
              policy in policy.file"
         );
-        let ConfigFile { policy, proxy, auth } =
+        let ConfigFile { policy, proxy, auth, inbox } =
             document::parse(&text).map_err(|error| anyhow!("{name}: {error}"))?;
         let dir = file.parent().unwrap_or(Path::new("."));
         let resolve = |table: FileTable| table.file.map(|file| dir.join(file));
-        Ok(Self { policy: resolve(policy), proxy, tokens: resolve(auth.tokens) })
+        let mut authenticators: BTreeSet<String> = auth.jwt.into_keys().collect();
+        for (name, is_configured) in [
+            ("tokens", auth.tokens.file.is_some()),
+            ("mtls", auth.mtls.is_some()),
+            (PASSKEYS, inbox.login == PASSKEYS),
+        ] {
+            if is_configured {
+                authenticators.insert(name.to_owned());
+            }
+        }
+        Ok(Self { policy: resolve(policy), proxy, authenticators, tokens: resolve(auth.tokens) })
     }
 
-    pub(super) fn token_groups(&self) -> Result<TokenGroups, FileErrors> {
-        let read = |file: &PathBuf| files::read(file, document::read::<TokensFile>);
-        let entries = self.tokens.as_ref().map(read).transpose()?.into_iter();
-        Ok(TokenGroups(
-            entries.flat_map(|file| file.tokens).flat_map(|entry| entry.groups).collect(),
-        ))
-    }
-}
-
-impl TokenGroups {
-    /// Whether `group` is a group of tokens, and no token has it.
-    pub(super) fn lacks(&self, group: &Principal) -> bool {
-        group.as_str().strip_prefix("tokens:").is_some_and(|name| !self.0.contains(name))
+    pub(super) fn token_names(&self) -> Result<TokenNames, FileErrors> {
+        let mut names = TokenNames::default();
+        if let Some(file) = &self.tokens {
+            for entry in files::read(file, document::read::<TokensFile>)?.tokens {
+                names.subjects.insert(entry.subject);
+                names.groups.extend(entry.groups);
+            }
+        }
+        Ok(names)
     }
 }

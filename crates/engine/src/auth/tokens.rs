@@ -7,7 +7,10 @@ use approval_api::{
     names::{NameError, Principal},
 };
 use approval_core::error::Error;
-use approval_policy::parse::document::{self, FileError, FileErrors};
+use approval_policy::{
+    file::TokenNames,
+    parse::document::{self, FileError, FileErrors},
+};
 use approval_runtime::token::TokenHash;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
@@ -114,6 +117,16 @@ impl Tokens {
     /// The principal of each token, including expired ones.
     pub fn holders(&self) -> impl Iterator<Item = &Principal> {
         self.by_hash.values().map(|identity| &identity.principal)
+    }
+
+    /// The subjects and groups of all tokens, including expired ones.
+    pub fn names(&self) -> TokenNames {
+        let without_prefix = |name: &Principal| name.subject().to_owned();
+        let groups = self.by_hash.values().flat_map(|identity| &identity.groups);
+        TokenNames {
+            subjects: self.holders().map(without_prefix).collect(),
+            groups: groups.map(without_prefix).collect(),
+        }
     }
 
     /// The holders of tokens that expire, and when.

@@ -30,6 +30,7 @@ mod bindings;
 mod budgets;
 mod cases;
 mod descriptors;
+mod names;
 mod presentation;
 mod routes;
 mod series;
@@ -38,6 +39,7 @@ mod warnings;
 
 pub use self::{
     descriptors::{ReadFile, named_files},
+    names::{KnownNames, TokenNames, unknown_names},
     warnings::warnings,
 };
 

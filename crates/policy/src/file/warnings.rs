@@ -1,21 +1,13 @@
 //! Warnings about a valid policy, with their lines.
 
-use approval_api::names::Principal;
-use toml::Spanned;
-
-use super::{PolicyFile, RuleTable, WHOLE_FILE};
+use super::{PolicyFile, WHOLE_FILE};
 use crate::{
-    GroupPattern, Policy, UnlistedActions, lint,
+    Policy, UnlistedActions, lint,
     parse::document::{self, FileError, FileErrors},
 };
 
-/// Warns about parts of a valid policy that its author may not intend. `is_empty` returns whether a
-/// group cannot have any members.
-pub fn warnings(
-    text: &str,
-    policy: &Policy,
-    is_empty: impl Fn(&Principal) -> bool,
-) -> Vec<FileError> {
+/// Warns about parts of a valid policy that its author may not intend.
+pub fn warnings(text: &str, policy: &Policy) -> Vec<FileError> {
     let Ok(file) = document::read::<PolicyFile>(text) else { return Vec::new() };
     let mut warnings = FileErrors::of(text);
     let actions = file.actions.unwrap_or_default();
@@ -43,15 +35,6 @@ pub fn warnings(
             warnings.add(&steps.span(), message);
         }
     }
-    let is_literal = |group: &Principal| matches!(GroupPattern::parse(group), Ok(None));
-    let written = |table: &RuleTable| table.approvers_from.clone();
-    for groups in [&file.defaults].into_iter().chain(actions.values()).filter_map(written) {
-        for group in groups.get_ref().iter().filter(|group| is_literal(group) && is_empty(group)) {
-            let message =
-                format!("no token has the group {group}, so nobody can approve as that group");
-            warnings.add(&Spanned::span(&groups), message);
-        }
-    }
     policy.unusable_routes().into_iter().for_each(|warning| warnings.add(&WHOLE_FILE, warning));
     warnings.finish().err().unwrap_or_default()
 }
@@ -70,7 +53,7 @@ mod tests {
             ("escalate_after = ['1h']", "escalate_after = []", vec![]),
         ] {
             let text = format!("[defaults]\n{defaults}\n[actions.a]\n{own}\npending_ttl = '10m'\n");
-            let warnings = file::warnings(&text, &file::parse(&text).unwrap(), |_| false);
+            let warnings = file::warnings(&text, &file::parse(&text).unwrap());
             assert_eq!(Vec::from_iter(warnings.iter().map(|one| one.line)), lines, "{text}");
         }
     }

@@ -270,7 +270,7 @@ mod tests {
         let names = ["dave", "dave.miller", "agent"];
         let text = policy(&names.map(|name| Approver::parse(name).expect("a name")));
         let policy = file::parse(&text).expect("valid");
-        assert_eq!(file::warnings(&text, &policy, |_| false), []);
+        assert_eq!(file::warnings(&text, &policy), []);
         let principals =
             names.map(|name| [format!("passkeys:{name}"), format!("tokens:{name}-agent")]);
         let actors = principals.as_flattened().iter().map(|principal| Actor {

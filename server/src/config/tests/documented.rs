@@ -89,7 +89,7 @@ fn parse_policy(text: &str) -> Result<policy::Policy, Vec<FileError>> {
 /// The warnings of `policy check`, if `text` is a policy.
 fn warnings(text: &str) -> Vec<FileError> {
     let policy = parse_policy(text).ok();
-    policy.map(|policy| policy::file::warnings(text, &policy, |_| false)).unwrap_or_default()
+    policy.map(|policy| policy::file::warnings(text, &policy)).unwrap_or_default()
 }
 
 #[test]

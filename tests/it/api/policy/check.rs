@@ -137,8 +137,7 @@ allow = true
         command.args(["policy", "check", "--config"]).arg(dir.path().join("server.toml"));
         let output = command.output().await.expect("the program");
         let printed = String::from_utf8(output.stdout).expect("text");
-        let warning =
-            "line 4: no token has the group tokens:finance, so nobody can approve as that group";
+        let warning = "line 4: no token has the group tokens:finance, so nobody is a member";
         assert_eq!(printed.contains(warning), is_empty, "{printed}");
         assert_eq!(output.status.code(), Some(0), "{printed}");
     }

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use approval_engine::auth::tokens;
+
 use crate::{program::approvalctl, snapshot::assert_snapshot};
 
 /// Explains a request under the policy of the example.
@@ -119,6 +121,8 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
         "[[backends.api.tools]]",
         "[[backends.api.tools]]\nredact = [\"arguments:/password\"]",
     );
+    let token = tokens::entry("workspace-server", "a token", &["approvers"]).unwrap();
+    std::fs::write(dir.path().join("tokens.toml"), token).unwrap();
     let config = dir.path().join("authority.toml");
     for (policy, more, code, words) in [
         (&hiding, "[proxy]\non_behalf_of = \"nobody\"", 1, "set proxy.redaction_key_file"),
@@ -136,7 +140,8 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
         ),
     ] {
         std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
-        std::fs::write(&config, format!("[policy]\nfile = \"policy.toml\"\n{more}")).unwrap();
+        let files = "[policy]\nfile = \"policy.toml\"\n[auth.tokens]\nfile = \"tokens.toml\"\n";
+        std::fs::write(&config, format!("{files}{more}")).unwrap();
         let output =
             approvalctl().args(["policy", "check", "--config"]).arg(&config).output().await;
         let output = output.expect("the program");

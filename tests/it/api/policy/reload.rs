@@ -17,12 +17,15 @@ use tokio::{io::AsyncWriteExt, net::unix::pipe};
 use tonic::Code;
 
 use crate::{
+    cli::dev::Dev,
     database::Database,
     harness::{Caller, id, outcome_and_state, refusal},
     operations::telemetry::numbers,
+    program::approvalctl,
     server::{
         Process, ServerBuilder, log_of, policy_text, program, tokens_text, until, write_deployment,
     },
+    snapshot::assert_snapshot,
 };
 
 /// Logged when both files are valid.
@@ -328,10 +331,58 @@ async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
 
     let (is_success, text) = reload(&config).await;
     let expected = format!("digest {}\nshop: enforced\nwiki: only observed\n", digest(&new));
-    assert!(is_success && text.ends_with(&expected), "{text}");
+    assert!(is_success && text.contains(&expected), "{text}");
+    assert!(text.contains("A change of the configuration file needs a restart.\n"), "{text}");
     assert_eq!(active_digest(&backend).await, digest(&new));
 
     process.child.kill().await.expect("killed");
     let (is_success, text) = reload(&config).await;
     assert!(!is_success && text.contains("is not confirmed"), "{text}");
+}
+
+#[tokio::test]
+async fn unknown_names_are_reported_by_check_reload_and_serve() {
+    let policy = "\
+distrusted = ['token:alice', 'tokens:Bob', 'tokens:deleted', 'corp:carol', 'sso:carol']
+[[bindings]]
+role = 'viewer'
+principals = ['tokens:alice', 'tokens:alcie', 'passkeys:dave', 'mtls:backend']
+workspaces = ['*']
+";
+    let issuer = "[auth.jwt.sso]\nissuer = 'https://a.test'\naudience = 'a'\n\
+                  jwks = 'http://127.0.0.1:1/keys'\n";
+    let database = Database::new().await;
+    let mut process = ServerBuilder::new(&database.url).policy(policy).config(issuer).spawn().await;
+    let admin = process.admin().await.to_string();
+    let mut outputs = vec![process.logs("accepting up to").await.join("\n")];
+    let mut check = approvalctl();
+    check.args(["policy", "check"]);
+    let mut reload = program();
+    reload.arg("reload").env("APPROVAL_AUTHORITY_ADMIN__LISTEN", admin);
+    for mut command in [check, reload] {
+        command.arg("--config").arg(process.file("approval-authority.toml"));
+        let output = command.output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        outputs.push(String::from_utf8(output.stdout).unwrap());
+    }
+    outputs.push(process.logs(RELOADED_MESSAGE).await.join("\n"));
+
+    let warnings = |output: &str| {
+        let lines = output.lines().filter_map(|line| line.split_once("policy.toml: line "));
+        lines.map(|(_, warning)| format!("line {warning}\n")).collect::<String>()
+    };
+    assert_snapshot!("unknown_names", warnings(&outputs[0]));
+    for output in &outputs {
+        assert_eq!(warnings(output), warnings(&outputs[0]), "{output}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn sample_policy_of_dev_has_no_unknown_names() {
+    let dev = Dev::start_fresh().await;
+    let mut reload = program();
+    let output = reload.args(["reload", "--config"]).arg(dev.dir.join("dev.toml")).output().await;
+    let printed = String::from_utf8(output.unwrap().stdout).unwrap();
+    assert!(printed.starts_with("reloaded") && !printed.contains("warning"), "{printed}");
 }
