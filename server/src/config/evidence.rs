@@ -17,11 +17,15 @@ pub struct EvidenceConfig {
     /// The private key that signs the checkpoints of the logs.
     pub key_file: PathBuf,
     /// Where the server remembers the latest checkpoints, to notice a restored database. `None`:
-    /// beside the key.
+    /// [`Self::DEFAULT_CHECKPOINT_FILE`] beside the key.
     checkpoint_file: Option<PathBuf>,
 }
 
 impl EvidenceConfig {
+    /// It does not depend on the key's name. Otherwise a new key would start with an empty file,
+    /// and accept a restored database.
+    pub const DEFAULT_CHECKPOINT_FILE: &str = "evidence.checkpoints";
+
     /// Resolves the paths relative to `dir`.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
         let checkpoint_file = self.checkpoint_file.map(|file| dir.join(file));
@@ -42,6 +46,7 @@ impl EvidenceConfig {
     }
 
     pub fn checkpoint_file(&self) -> PathBuf {
-        self.checkpoint_file.clone().unwrap_or_else(|| self.key_file.with_extension("checkpoints"))
+        let default = || self.key_file.with_file_name(Self::DEFAULT_CHECKPOINT_FILE);
+        self.checkpoint_file.clone().unwrap_or_else(default)
     }
 }

@@ -39,6 +39,11 @@ impl SavedFile {
         Ok(Self { path, mode: fs::metadata(file)?.permissions().mode(), content: fs::read(file)? })
     }
 
+    /// A file that only the archive has. It holds no secret.
+    pub(super) fn generated(name: String, content: String) -> Self {
+        Self { path: name.into(), mode: 0o644, content: content.into_bytes() }
+    }
+
     /// Its path in the archive.
     pub(super) fn entry_name(&self) -> PathBuf {
         match self.path.strip_prefix("/") {

@@ -17,7 +17,7 @@ use super::{
     archive::{Archive, SavedFile},
     list,
 };
-use crate::config::Config;
+use crate::config::{Config, EvidenceConfig};
 
 /// Refuses another evidence key than the archive's, as after an `init`, because nobody who verifies
 /// this log's receipts would know it. A directory that has served the log may have rotated its key.
@@ -31,7 +31,9 @@ pub(super) fn check_evidence_key(
     let Some((path, saved_key)) = saved else { return Ok(()) };
     let (key_file, checkpoint_file) = match config.and_then(|config| config.evidence.as_ref()) {
         Some(evidence) => (evidence.key_file.clone(), evidence.checkpoint_file()),
-        None => (dir.join(path), dir.join(path).with_extension("checkpoints")),
+        None => {
+            (dir.join(path), dir.join(path).with_file_name(EvidenceConfig::DEFAULT_CHECKPOINT_FILE))
+        }
     };
     let own_key = fs::read(&key_file).ok().and_then(|content| public_key(&content));
     if own_key.is_none_or(|own_key| own_key == saved_key) {

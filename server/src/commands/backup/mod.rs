@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
+use approval_api::digest::sha256_hex;
 use approval_command::files::path_beside;
 use approval_policy::file::named_files;
 use approval_store::{postgres::PrivateDatabase, schema::MigrationState};
@@ -16,7 +17,7 @@ use self::{
     dump::Programs,
 };
 use super::{
-    init::templates::{CADDYFILE, PUBLIC_KEY_FILE, TOKEN_EXTENSION},
+    init::templates::{CADDYFILE, TOKEN_EXTENSION},
     migrate::explain_denied,
     open_store::{OwnerStore, start_existing},
     removals::{self, Removal},
@@ -27,6 +28,9 @@ mod archive;
 mod dump;
 mod existing_files;
 pub(super) mod restore;
+
+/// Receipts from before a rotation need the old public keys, so a backup saves all such files.
+const PUBLIC_KEY_EXTENSION: &str = "pub";
 
 /// Arguments of `backup`.
 #[derive(clap::Args)]
@@ -102,11 +106,12 @@ fn installation_files(config: &Config, config_file: &Path, dir: &Path) -> Result
     paths.extend(named_files(&text).iter().map(|name| path_beside(policy, name)));
     let checkpoint_file = config.evidence.as_ref().map(|evidence| evidence.checkpoint_file());
     let used_marker = config.database.data_dir.as_deref().map(PrivateDatabase::used_marker);
-    let mut optional = BTreeSet::from([dir.join(CADDYFILE), dir.join(PUBLIC_KEY_FILE)]);
+    let mut optional = BTreeSet::from([dir.join(CADDYFILE)]);
     optional.extend(checkpoint_file.into_iter().chain(used_marker));
     for entry in fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == TOKEN_EXTENSION) {
+        let extension = path.extension().unwrap_or_default();
+        if extension == TOKEN_EXTENSION || extension == PUBLIC_KEY_EXTENSION {
             optional.insert(path);
         }
     }
@@ -120,7 +125,20 @@ fn installation_files(config: &Config, config_file: &Path, dir: &Path) -> Result
             files.push(file);
         }
     }
+    if let Some(public_key) = missing_public_key(config, &files) {
+        files.insert(0, public_key);
+    }
     Ok(files)
+}
+
+/// The current public key, unless a file has it. After a rotation, they may all be outdated.
+fn missing_public_key(config: &Config, files: &[SavedFile]) -> Option<SavedFile> {
+    let key = config.evidence.as_ref()?.private_key().ok()?.public().to_string();
+    if files.iter().any(|file| file.content.trim_ascii() == key.as_bytes()) {
+        return None;
+    }
+    let name = format!("evidence-{}.{PUBLIC_KEY_EXTENSION}", &sha256_hex(&key)[..8]);
+    Some(SavedFile::generated(name, key))
 }
 
 /// The absolute path of the directory that holds a file.

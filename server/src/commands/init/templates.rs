@@ -7,7 +7,7 @@ use approval_engine::auth::tokens;
 use approval_service::urls::PublicUrl;
 
 use super::names::{Approver, BACKEND, VIEWER};
-use crate::commands::evidence::random_key;
+use crate::{commands::evidence::random_key, config::EvidenceConfig};
 
 pub(in crate::commands) const CONFIG_FILE: &str = "approval-authority.toml";
 /// `dev` rewrites it at each start. Its name distinguishes a `dev` directory from an `init` one.
@@ -17,7 +17,7 @@ pub(in crate::commands) const TOKENS_FILE: &str = "tokens.toml";
 pub(in crate::commands) const NTFY_FILE: &str = "ntfy-url";
 pub(super) const TOPICS_FILE: &str = "ntfy-topics.toml";
 /// The server writes it, beside the key for evidence.
-pub(in crate::commands) const CHECKPOINT_FILE: &str = "evidence.checkpoints";
+pub(in crate::commands) const CHECKPOINT_FILE: &str = EvidenceConfig::DEFAULT_CHECKPOINT_FILE;
 pub(in crate::commands) const DATA_DIR: &str = "postgres";
 /// The only file that others may read: Caddy often runs as a separate user.
 pub(in crate::commands) const CADDYFILE: &str = "Caddyfile";

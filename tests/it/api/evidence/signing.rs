@@ -244,6 +244,27 @@ async fn a_restored_database_is_refused_until_it_has_a_new_history() {
 }
 
 #[tokio::test]
+async fn restored_database_is_refused_with_a_new_key() {
+    let mut site = Site::new().await;
+    let backup = site.database.copy().await;
+    let server = site.server().await;
+    one_operation(&server, "w1").await;
+    while std::fs::read(server.file("evidence.checkpoints")).unwrap().is_empty() {
+        crate::poll::pause().await;
+    }
+    keep_checkpoints(&site, &server);
+    drop(server);
+
+    site.database = backup;
+    let created = site.run(&["key", "new", "approvals.example.com", "second.key"]).await;
+    assert!(created.status.success(), "{created:?}");
+    let config = CONFIG.replace("evidence.key", "second.key");
+    write_deployment(site.dir.path(), &site.database.url, &config);
+    let why = refuses(site.dir.path()).await;
+    assert!(why.contains("the database was restored"), "{why}");
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn receipt_from_before_a_restore_verifies_if_no_event_was_lost() {
     let site = Site::new().await;
