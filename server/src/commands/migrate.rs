@@ -44,7 +44,7 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
     let MigrateArgs { status, new_history, release_budgets } = *arguments;
     let owner = open_as_owner(config).await?;
     let store = &owner.store;
-    let applied_now = if status { Vec::new() } else { store.migrate().await? };
+    let applied_now = if status { Vec::new() } else { owner.migrate().await? };
     let mut is_compatible = true;
     for migration in store.migrations().await? {
         let state = match migration.state {

@@ -15,7 +15,7 @@ use crate::config::Config;
 pub(super) struct OwnerStore {
     pub(super) store: Store,
     /// The private PostgreSQL, if no server is running it. It stops when this is dropped.
-    _database: Option<PrivateDatabase>,
+    database: Option<PrivateDatabase>,
 }
 
 /// Connects lazily, so an error means that the settings are invalid.
@@ -47,7 +47,17 @@ pub(super) async fn open_as_owner(config: &Config) -> Result<OwnerStore> {
 impl OwnerStore {
     pub(super) fn new(config: &Config, database: Option<PrivateDatabase>) -> Result<Self> {
         let url = config.database.owner_url().map_err(anyhow::Error::msg)?;
-        Ok(Self { store: open(config, url, None)?, _database: database })
+        Ok(Self { store: open(config, url, None)?, database })
+    }
+
+    /// Applies missing migrations and returns their names. A private database also gets the
+    /// service's login, which a dump lacks and `audit` needs.
+    pub(super) async fn migrate(&self) -> Result<Vec<String>> {
+        let applied = self.store.migrate().await?;
+        if let Some(database) = &self.database {
+            database.add_service_login().await?;
+        }
+        Ok(applied)
     }
 }
 

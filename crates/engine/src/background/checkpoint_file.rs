@@ -42,7 +42,8 @@ struct SavedCheckpoint {
 /// The last checkpoint of each history, by namespace. The newest history is the last.
 type Checkpoints = BTreeMap<Namespace, Vec<SavedCheckpoint>>;
 
-#[derive(Debug)]
+/// The default has no path, so it cannot be saved.
+#[derive(Debug, Default)]
 pub(super) struct CheckpointFile {
     path: PathBuf,
     checkpoints: Checkpoints,

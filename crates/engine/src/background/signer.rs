@@ -66,8 +66,26 @@ impl Signer {
         checkpoint_file: &Path,
     ) -> Result<Self, CheckpointFileError> {
         let seen = CheckpointFile::open(checkpoint_file).map_err(CheckpointFileError)?;
+        Ok(Self::with_checkpoints(store, key, seen))
+    }
+
+    fn with_checkpoints(store: &Store, key: PrivateKey, seen: CheckpointFile) -> Self {
         let changed = store.announcer().changed_logs();
-        Ok(Self { store: store.for_background(), key, seen, changed, replaces_checkpoints: true })
+        Self { store: store.for_background(), key, seen, changed, replaces_checkpoints: true }
+    }
+
+    /// Signs all logs once, right after a restore. Returns whether that covered every event.
+    ///
+    /// It leaves the checkpoint file alone. That has nothing about a new history yet, and if the
+    /// restore is only a rehearsal, it may belong to servers that are still running.
+    ///
+    /// # Errors
+    ///
+    /// If the database fails.
+    pub async fn sign_new_history(store: &Store, key: PrivateKey) -> Result<bool, StoreError> {
+        let mut signer = Self::with_checkpoints(store, key, CheckpointFile::default());
+        let trees = store.trees_of(&Selector::All).await?;
+        Ok(signer.sign_logs(&trees, None).await?.is_empty())
     }
 
     /// The trees of some logs.
@@ -150,12 +168,24 @@ impl Signer {
                 tree.signed = None;
             }
         }
-        trees.retain(|tree| tree.signed_size() < tree.newest);
-        let deadline = Instant::now() + INTERVAL;
-        let mut growing: Vec<&Tree> = trees.iter().collect();
+        let postponed = self.sign_logs(&trees, Some(Instant::now() + INTERVAL)).await?;
+        // Keep them marked as changed until a round finds them signed, by this server or another.
+        postponed.iter().for_each(|tree| self.changed.insert(&tree.namespace));
+        self.replaces_checkpoints &= !postponed.is_empty();
+        Ok(postponed.is_empty())
+    }
+
+    /// Signs the new events of some logs. Returns those that still have unsigned events.
+    async fn sign_logs<'a>(
+        &mut self,
+        trees: &'a [Tree],
+        deadline: Option<Instant>,
+    ) -> Result<Vec<&'a Tree>, StoreError> {
+        let mut growing: Vec<&Tree> =
+            trees.iter().filter(|tree| tree.signed_size() < tree.newest).collect();
         let mut postponed = Vec::new();
         // Every log gets a step before any gets its next, and a long backlog takes several rounds.
-        while !growing.is_empty() && Instant::now() < deadline {
+        while !growing.is_empty() && deadline.is_none_or(|deadline| Instant::now() < deadline) {
             for batch in std::mem::take(&mut growing).chunks(MAX_BATCH_SIZE) {
                 let sizes = self.sign_batch(batch).await?;
                 for (&tree, size) in batch.iter().zip(sizes) {
@@ -168,10 +198,7 @@ impl Signer {
             }
         }
         postponed.extend(growing);
-        // Keep them marked as changed until a round finds them signed, by this server or another.
-        postponed.iter().for_each(|tree| self.changed.insert(&tree.namespace));
-        self.replaces_checkpoints &= !postponed.is_empty();
-        Ok(postponed.is_empty())
+        Ok(postponed)
     }
 
     fn has_signed(&self, tree: &Tree) -> bool {

@@ -128,6 +128,11 @@ impl PrivateDatabase {
             tracing::info!(?applied, "migrated");
         }
         Self::mark_used(&self.dir);
+        self.add_service_login().await
+    }
+
+    /// Creates the service's login, unless it exists. It needs the role that migrating creates.
+    pub async fn add_service_login(&self) -> Result<()> {
         self.cluster.add_login(PRIVATE_SERVICE_LOGIN, ROLE).await
     }
 

@@ -2,8 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow, bail};
-use approval_store::postgres::{IfMissing, PrivateDatabase};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use approval_engine::background::signer::Signer;
+use approval_store::{
+    Store,
+    postgres::{IfMissing, PrivateDatabase},
+};
 
 use super::{
     archive::Archive,
@@ -68,15 +72,28 @@ async fn restore(arguments: &RestoreArgs, config_file: &Path) -> Result<()> {
     }
 
     let finish = async {
-        owner.store.migrate().await?;
+        owner.migrate().await?;
         if let Some(newer) = owner.store.needs_newer_server().await? {
             bail!("the backup needs version {newer} or newer");
         }
         begin_histories(&config, &owner.store, Some(archive.time)).await
     };
-    finish
-        .await
-        .with_context(|| format!("the restore is unfinished; fix this error and run `{LAST_STEP}`"))
+    finish.await.with_context(|| {
+        format!("the restore is unfinished; fix this error and run `{LAST_STEP}`")
+    })?;
+    if let Err(error) = sign(&config, &owner.store).await {
+        eprintln!("warning: `audit` and `receipt` work only after a server has started: {error:#}");
+    }
+    Ok(())
+}
+
+/// Signs the new history as the first server would, so that a backup can be checked without one.
+async fn sign(config: &Config, store: &Store) -> Result<()> {
+    if let Some(evidence) = &config.evidence {
+        let is_signed = Signer::sign_new_history(store, evidence.private_key()?).await?;
+        ensure!(is_signed, "a log could not be signed");
+    }
+    Ok(())
 }
 
 /// Opens the database, and refuses one that a dump cannot be loaded into.

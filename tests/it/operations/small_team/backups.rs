@@ -299,3 +299,44 @@ async fn restore_explains_older_data_and_tokens_that_were_deleted_by_hand() {
     let output = site.succeeds(&["restore", ARCHIVE]).await;
     assert!(output.contains("deleted by hand are valid again"), "{output}");
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn backup_after_a_rotation_can_be_checked_without_a_server() {
+    let (old, held) = Installation::backed_up().await;
+    let key = old.succeeds(&["key", "new", "approvals.example.com", "second.key"]).await;
+    let config = old.read("approval-authority.toml").replace("evidence.key", "second.key");
+    fs::write(old.dir.join("approval-authority.toml"), config).unwrap();
+    old.succeeds(&["backup", ARCHIVE]).await;
+
+    let new = Installation::empty();
+    fs::write(new.dir.join(ARCHIVE), old.archive()).unwrap();
+    new.succeeds(&["restore", ARCHIVE]).await;
+    let public_keys = new.files().into_iter().filter(|name| name.ends_with(".pub"));
+    let public_keys: Vec<String> = public_keys.map(|name| new.read(&name)).collect();
+    assert_eq!(public_keys, [key.clone(), old.read("evidence.pub")]);
+    assert_eq!(new.read("evidence.checkpoints"), old.read("evidence.checkpoints"));
+
+    new.succeeds(&["audit"]).await;
+    new.succeeds(&["receipt", &held, "--output", "receipt.json"]).await;
+    let checked = new.ctl(&["verify", "receipt.json", "--key", key.trim()]).await;
+    assert_eq!(checked.code, Some(0), "{checked:?}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn restore_finds_the_checkpoints_of_a_key_with_another_name() {
+    let (site, _) = Installation::backed_up().await;
+    fs::rename(site.dir.join("evidence.key"), site.dir.join("second.key")).unwrap();
+    let config = site.read("approval-authority.toml").replace("evidence.key", "second.key");
+    fs::write(site.dir.join("approval-authority.toml"), config).unwrap();
+    site.succeeds(&["backup", ARCHIVE]).await;
+
+    // Only the checkpoints show that this directory has served the backup's log.
+    fs::remove_dir_all(site.dir.join("postgres")).unwrap();
+    for file in ["second.key", "approval-authority.toml"] {
+        fs::remove_file(site.dir.join(file)).unwrap();
+    }
+    site.succeeds(&["key", "new", "approvals.example.com", "second.key"]).await;
+    site.succeeds(&["restore", ARCHIVE]).await;
+}
