@@ -123,6 +123,11 @@ impl StoreError {
         }
     }
 
+    /// Adds the name of the file whose statement has failed.
+    pub(super) fn within(self, file: &str) -> Self {
+        self.of_host(file, None)
+    }
+
     /// Adds the host, and the failures of the hosts before it.
     fn of_host(self, host: &str, before: Option<&Self>) -> Self {
         let with_host = |why: &str| match before.and_then(Self::why) {

@@ -61,7 +61,7 @@ impl Pooler {
         }
     }
 
-    fn url_of(&self, user: &str, database: &str) -> String {
+    pub fn url_of(&self, user: &str, database: &str) -> String {
         let host = self.address.ip();
         let port = self.address.port();
         format!("host={host} port={port} user={user} dbname={database}")

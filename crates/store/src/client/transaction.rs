@@ -105,6 +105,12 @@ impl Store {
     }
 }
 
+/// Commits a migration, which has its own connection and no timeout. Nothing is allowed because of
+/// it: if a failover loses it, servers refuse to start until it is applied again.
+pub(crate) async fn commit_migration(client: &tokio_postgres::Client) -> Result<(), StoreError> {
+    Ok(client.batch_execute("COMMIT").await?)
+}
+
 impl Lease {
     /// Returns once everything that this connection has read is durable, on the synchronous standby
     /// too. No transaction may be open.

@@ -1,6 +1,6 @@
 //! The database role that has the service's privileges, and no others (`migrations/grants.sql`).
 
-use tokio_postgres::Client;
+use tokio_postgres::{Client, error::SqlState};
 use uuid::Uuid;
 
 use crate::{Lease, Store, StoreConfig, StoreError, client::url::Url};
@@ -48,16 +48,20 @@ pub enum LogPrivileges {
 }
 
 /// Creates the role if it is missing. Roles belong to the whole cluster: when two databases are
-/// migrated at once, one of the two fails here and tries again.
+/// migrated at once, the other one may create it first.
 pub(super) async fn ensure(client: &Client) -> Result<(), StoreError> {
     if client.query_one(ROLE_EXISTS, &[]).await?.try_get("has_role")? {
         return Ok(());
     }
-    match client.batch_execute(CREATE_ROLE).await.map_err(StoreError::from) {
-        Err(StoreError::Denied(_)) => Err(StoreError::Denied(format!(
-            "this login cannot create roles; ask a database administrator to run: {CREATE_ROLE}"
+    let Err(error) = client.batch_execute(CREATE_ROLE).await else { return Ok(()) };
+    match error.code() {
+        Some(&(SqlState::DUPLICATE_OBJECT | SqlState::UNIQUE_VIOLATION)) => Ok(()),
+        // Not `Denied`, whose remedy is the owner's login: the owner can lack this privilege too.
+        Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Err(StoreError::Internal(format!(
+            "this login lacks the privilege CREATEROLE; ask a database administrator to run: \
+             {CREATE_ROLE}"
         ))),
-        result => result,
+        _ => Err(error.into()),
     }
 }
 
@@ -87,9 +91,8 @@ pub async fn create_service_login(owner: &StoreConfig) -> anyhow::Result<String>
 }
 
 /// Grants the role its privileges, and revokes all others.
-pub(super) async fn grant(client: &Client) -> Result<(), StoreError> {
-    // Sent as one query, and so one transaction.
-    Ok(client.batch_execute(GRANTS).await?)
+pub(super) async fn grant(client: &Client) -> Result<(), tokio_postgres::Error> {
+    client.batch_execute(GRANTS).await
 }
 
 /// The privileges of a session in a schema that exists.

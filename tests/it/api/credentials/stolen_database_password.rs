@@ -3,7 +3,7 @@
 use approval_client::proto::StopRequest;
 use approval_core::approval::{Decision, gate::GateOutcome};
 use approval_store::{
-    Store, StoreError,
+    Store,
     postgres::{Cluster, Keep},
     schema::{
         SchemaStatus,
@@ -17,7 +17,7 @@ use crate::{
     database::{Database, cluster_dir, connect, installation, store},
     harness::{TestServer, id},
     processes::refuses,
-    server::{ServerBuilder, write_deployment},
+    server::{ServerBuilder, program, write_deployment},
     service::{Service, call},
 };
 
@@ -406,7 +406,11 @@ async fn migrate_makes_the_role_or_says_what_to_run() {
         administrator.batch_execute(statement).await.expect("prepared");
     }
     let owner = store(&cluster.url_as("owner", "approvals"));
-    let Err(StoreError::Denied(why)) = owner.migrate().await else { panic!("may not make roles") };
+    let files = tempfile::tempdir().unwrap();
+    write_deployment(files.path(), &cluster.url_as("owner", "approvals"), "");
+    let refused = program().arg("migrate").current_dir(files.path()).output().await.unwrap();
+    let why = String::from_utf8(refused.stderr).unwrap();
+    assert!(why.contains("CREATEROLE") && !why.contains("owner's login"), "{why}");
     assert!(why.contains("CREATE ROLE approval_authority_service NOLOGIN"), "{why}");
     let schemas = "SELECT count(*) FROM pg_namespace WHERE nspname = 'approval_authority'";
     let there = connect(&cluster.url("approvals")).await.query_one(schemas, &[]).await;

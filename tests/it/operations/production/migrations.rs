@@ -29,7 +29,7 @@ SELECT coalesce(string_agg(line, E'\\n' ORDER BY line), '') FROM (
 ) AS shape (line)
 WHERE line NOT LIKE '%schema_history%'";
 
-async fn shape(database: &Database) -> String {
+pub(super) async fn shape(database: &Database) -> String {
     database.connect().await.query_one(DESCRIBE_SCHEMA, &[]).await.expect("a shape").get(0)
 }
 

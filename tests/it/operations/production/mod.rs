@@ -9,4 +9,5 @@ mod migrations;
 mod poolers;
 pub mod processes;
 mod restarts;
+mod second_migration;
 mod upgrades;

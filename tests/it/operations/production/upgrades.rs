@@ -1,9 +1,10 @@
 //! A schema that becomes newer than the servers on it.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use approval_client::proto::ApprovalState;
-use refinery::{Migration, Runner};
+use approval_store::{StoreError, schema::own_migrations};
+use refinery::Migration;
 
 use super::{
     load::Load,
@@ -11,14 +12,14 @@ use super::{
 };
 use crate::{
     cli::{CommandOutput, run},
-    database::{Database, connect},
+    database::{Database, store},
     harness::id,
     processes::refuses,
     server::{ServerBuilder, program, write_deployment},
 };
 
 /// A migration of a future version. It only adds, and allows servers of this version to continue.
-const EXPAND: &str = "
+pub(super) const EXPAND: &str = "
 ALTER TABLE approval_authority.approvals ADD COLUMN ticket text;
 ALTER TABLE approval_authority.events ADD COLUMN ticket text;
 CREATE TABLE approval_authority.tickets (name text PRIMARY KEY, opened timestamptz NOT NULL DEFAULT now());
@@ -26,21 +27,19 @@ CREATE INDEX approvals_by_ticket ON approval_authority.approvals (namespace, tic
 INSERT INTO approval_authority.schema_compatibility (migration, oldest_server) VALUES (99, '0.1.0');
 ";
 
-/// `migrate`, as that release would.
+/// `migrate` of a future release, whose last migration has this text.
+pub(super) async fn upgrade(owner_url: &str, sql: &str) -> Result<Vec<String>, StoreError> {
+    let mut migrations = own_migrations();
+    migrations.push(Migration::unapplied("V99__tickets", sql).expect("a migration"));
+    store(owner_url).migrate_to(&migrations).await
+}
+
 async fn expand(owner_url: &str) {
-    let dir = Path::new(env!("CARGO_WORKSPACE_DIR")).join("migrations");
-    let mut migrations = refinery::load_sql_migrations(dir).expect("ours");
-    migrations.push(Migration::unapplied("V99__tickets", EXPAND).expect("a migration"));
-    let mut runner = Runner::new(&migrations);
-    runner.set_migration_table_name("approval_authority.schema_history");
-    let mut client = connect(owner_url).await;
-    let report = runner.run_async(&mut client).await.expect("migrated");
-    let applied = report.applied_migrations().iter().map(|migration| migration.version());
-    assert_eq!(applied.collect::<Vec<_>>(), [99]);
+    assert_eq!(upgrade(owner_url, EXPAND).await.expect("migrated"), ["V99__tickets"]);
 }
 
 /// `migrate` of this release.
-async fn migrate(owner_url: &str, flags: &[&str]) -> CommandOutput {
+pub(super) async fn migrate(owner_url: &str, flags: &[&str]) -> CommandOutput {
     let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), owner_url, "");
     let mut command = program();

@@ -11,6 +11,9 @@ use crate::{database::Database, operations::performance::labels::label};
 /// A few run only after a failure of the database.
 pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "migrations",
+    "try_migration_lock",
+    "migration_lock",
+    "record_migration",
     "check_standby",
     "check_server",
     "verify_event",

@@ -1,0 +1,234 @@
+//! Applies the files in `migrations/`.
+//!
+//! Each migration has its own transaction, which first takes a lock and only then looks at what is
+//! missing. So any number of processes can migrate at once. The lock ends with the transaction, so
+//! it works through a pooler, and outlives a killed process for as long as its statement runs.
+//!
+//! Refinery embeds the files and computes their checksums. Its runner cannot hold such a lock,
+//! because it reads the history and applies a migration in separate transactions.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use refinery::Migration;
+use tokio_postgres::{Client, error::SqlState};
+
+use super::{CREATE_SCHEMA, has_schema, role};
+use crate::{Store, StoreError, client::transaction::commit_migration};
+
+mod embedded {
+    //! `migrations/`, compiled in.
+    #![allow(missing_docs)]
+    refinery::embed_migrations!("../../migrations");
+}
+
+/// Key of the advisory lock. Running servers hold another one.
+const MIGRATION_LOCK_KEY: i64 = 1_835_624_306;
+
+/// How often a migration is attempted while other sessions lock its tables.
+const MAX_ATTEMPTS: usize = 10;
+
+/// The delay between two attempts, in which the servers catch up.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// Overrides the defaults of the login, because another migration can take any time.
+const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; \
+    SET LOCAL statement_timeout = 0; \
+    SET LOCAL lock_timeout = 0";
+
+const TRY_LOCK: &str =
+    "SELECT /* try_migration_lock() */ pg_try_advisory_xact_lock($1) AS is_locked";
+
+const LOCK: &str = "SELECT /* migration_lock() */ pg_advisory_xact_lock($1)";
+
+/// A migration that waits for a table blocks every query behind it, so it gives up quickly.
+const SET_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '2s'";
+
+const CREATE_HISTORY: &str = "\
+CREATE TABLE IF NOT EXISTS approval_authority.schema_history (
+    version integer PRIMARY KEY, name varchar(255), applied_on varchar(255), checksum varchar(255)
+)";
+
+const RECORD: &str = r#"
+INSERT /* record_migration() */ INTO approval_authority.schema_history
+    (version, name, applied_on, checksum)
+VALUES ($1, $2,
+    to_char(approval_authority.clock() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), $3)"#;
+
+/// The migrations that the database has, named like their files.
+const APPLIED: &str = "\
+SELECT /* migrations() */ h.version, format('V%s__%s', h.version, h.name) AS name, h.checksum
+FROM approval_authority.schema_history AS h";
+
+#[derive(Clone, Debug)]
+pub struct MigrationStatus {
+    /// The name of its file: `V1__schema`.
+    pub name: String,
+    pub state: MigrationState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MigrationState {
+    /// The database has it.
+    Applied,
+    /// The database lacks it.
+    Missing,
+    /// The database has it, but its file has changed since.
+    Changed,
+    /// The database has it, and this release does not know it.
+    Newer,
+}
+
+/// What one transaction has done.
+enum Step {
+    Applied(String),
+    /// It has changed nothing, because another session holds a lock that it needs.
+    Blocked(StoreError),
+    /// No migration is missing.
+    Finished,
+}
+
+/// The migrations of this release, oldest first.
+pub fn own_migrations() -> Vec<Migration> {
+    let mut migrations = embedded::migrations::runner().get_migrations().clone();
+    // Refinery sorts by file name: V10 before V2.
+    migrations.sort_by_key(Migration::version);
+    migrations
+}
+
+impl Store {
+    /// All known migrations with their states, then unknown ones.
+    pub async fn migrations(&self) -> Result<Vec<MigrationStatus>, StoreError> {
+        statuses(&self.unpooled().await?, &own_migrations()).await
+    }
+
+    /// Applies missing migrations and returns their names. Waits while another process migrates,
+    /// and leaves a schema of a newer release as it is.
+    ///
+    /// # Errors
+    ///
+    /// The error names the migration and has PostgreSQL's reason. Earlier migrations stay applied.
+    /// It is [`StoreError::Busy`] if a table has stayed locked for about 40 seconds.
+    pub async fn migrate(&self) -> Result<Vec<String>, StoreError> {
+        self.migrate_to(&own_migrations()).await
+    }
+
+    /// Like [`Self::migrate`], for a release with these migrations, oldest first.
+    pub async fn migrate_to(&self, known: &[Migration]) -> Result<Vec<String>, StoreError> {
+        let client = self.unpooled().await?;
+        // Create the role before anything else, so that no schema is left without it.
+        role::ensure(&client).await?;
+        let mut applied = Vec::new();
+        let mut attempts = 0;
+        loop {
+            match step(&client, known).await? {
+                Step::Applied(name) => {
+                    applied.push(name);
+                    attempts = 0;
+                }
+                Step::Blocked(failure) => {
+                    client.batch_execute("ROLLBACK").await?;
+                    attempts += 1;
+                    if attempts == MAX_ATTEMPTS {
+                        return Err(failure);
+                    }
+                    tracing::info!(%failure, "retrying the migration");
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                Step::Finished => return Ok(applied),
+            }
+        }
+    }
+}
+
+/// Applies the next migration, or else the grants. Unless it succeeds, its transaction stays open.
+async fn step(client: &Client, known: &[Migration]) -> Result<Step, StoreError> {
+    client.batch_execute(BEGIN).await?;
+    if !client.query_one(TRY_LOCK, &[&MIGRATION_LOCK_KEY]).await?.try_get("is_locked")? {
+        tracing::info!("waiting for another process that is migrating this database");
+        client.execute(LOCK, &[&MIGRATION_LOCK_KEY]).await?;
+    }
+    client.batch_execute(SET_LOCK_TIMEOUT).await?;
+    let statuses = statuses(client, known).await?;
+    let mut step = Step::Finished;
+    if let Some(index) = next_missing(&statuses)? {
+        let name = &statuses[index].name;
+        if let Err(error) = apply(client, &known[index]).await {
+            return failed(name, error);
+        }
+        step = Step::Applied(name.clone());
+    } else if statuses.iter().all(|it| it.state != MigrationState::Newer) {
+        // On a newer schema, this would revoke privileges that its servers need.
+        if let Err(error) = role::grant(client).await {
+            return failed("grants.sql", error);
+        }
+    }
+    commit_migration(client).await?;
+    Ok(step)
+}
+
+/// Only a busy lock is worth another attempt.
+fn failed(name: &str, error: tokio_postgres::Error) -> Result<Step, StoreError> {
+    match error.code() {
+        Some(&(SqlState::LOCK_NOT_AVAILABLE | SqlState::T_R_DEADLOCK_DETECTED)) => {
+            Ok(Step::Blocked(StoreError::Busy(format!(
+                "{name} needs a table that another session has locked, such as that of a pg_dump"
+            ))))
+        }
+        _ => Err(StoreError::from(error).within(name)),
+    }
+}
+
+/// The index of the migration to apply. Refuses a history that this release cannot continue.
+fn next_missing(statuses: &[MigrationStatus]) -> Result<Option<usize>, StoreError> {
+    let mut missing = None;
+    for (index, MigrationStatus { name, state }) in statuses.iter().enumerate() {
+        let problem = match (state, missing) {
+            (MigrationState::Applied | MigrationState::Newer, None) => continue,
+            (MigrationState::Missing, _) => {
+                missing.get_or_insert(index);
+                continue;
+            }
+            (MigrationState::Changed, _) => "differs from the file of this release",
+            (MigrationState::Applied | MigrationState::Newer, Some(_)) => {
+                "was applied, but an earlier one is missing"
+            }
+        };
+        return Err(StoreError::Internal(format!("the database's migration {name} {problem}")));
+    }
+    Ok(missing)
+}
+
+async fn apply(client: &Client, migration: &Migration) -> Result<(), tokio_postgres::Error> {
+    for statements in [CREATE_SCHEMA, CREATE_HISTORY].into_iter().chain(migration.sql()) {
+        client.batch_execute(statements).await?;
+    }
+    let checksum = migration.checksum().to_string();
+    client.execute(RECORD, &[&migration.version(), &migration.name(), &checksum]).await.map(drop)
+}
+
+/// The states of the `known` migrations in their order, then those of the database's others.
+async fn statuses(
+    client: &Client,
+    known: &[Migration],
+) -> Result<Vec<MigrationStatus>, StoreError> {
+    let rows =
+        if has_schema(client).await? { client.query(APPLIED, &[]).await? } else { Vec::new() };
+    let mut applied: BTreeMap<i32, (String, String)> = BTreeMap::new();
+    for row in rows {
+        applied.insert(row.try_get("version")?, (row.try_get("name")?, row.try_get("checksum")?));
+    }
+    let status = |name: String, state| MigrationStatus { name, state };
+    let mut all = Vec::new();
+    for known in known {
+        let state = match applied.remove(&known.version()) {
+            Some((_, checksum)) if checksum == known.checksum().to_string() => {
+                MigrationState::Applied
+            }
+            Some(_) => MigrationState::Changed,
+            None => MigrationState::Missing,
+        };
+        all.push(status(known.to_string(), state));
+    }
+    all.extend(applied.into_values().map(|(name, _)| status(name, MigrationState::Newer)));
+    Ok(all)
+}
