@@ -127,6 +127,29 @@ WHERE h.name = $1 AND h.holder = $2 AND c.retry_time IS NULL
     )
 ORDER BY l.namespace";
 
+/// A log without a cursor is read from the beginning if the endpoint has the row `*`, whose
+/// revision is 0.
+const DELIVERED_REVISION: &str = "\
+SELECT /* delivered_revision() */ max(c.revision) AS revision
+FROM approval_authority.endpoint_cursors AS c
+WHERE c.endpoint = $1 AND c.namespace IN ($2, '*')";
+
+/// The endpoints of personal topics, `NAME/PERSON/HASH`, count as their `NAME`.
+const ABANDONED_BACKLOGS: &str = "\
+SELECT /* abandoned_backlogs() */ split_part(h.name, '/', 1) AS endpoint, l.namespace,
+    min(greatest(c.revision, l.floor_revision)) + 1 AS first_revision, count(*) OVER () AS total
+FROM approval_authority.endpoints AS h
+CROSS JOIN approval_authority.logs AS l
+CROSS JOIN LATERAL (
+    SELECT max(c.revision) AS revision FROM approval_authority.endpoint_cursors AS c
+    WHERE c.endpoint = h.name AND c.namespace IN (l.namespace, '*')
+) AS c
+WHERE split_part(h.name, '/', 1) <> ALL ($1::text[]) AND c.revision < (
+    SELECT e.revision FROM approval_authority.events AS e
+    WHERE e.namespace = l.namespace ORDER BY e.namespace DESC, e.revision DESC LIMIT 1
+)
+GROUP BY 1, 2 ORDER BY 1, 2 LIMIT 100";
+
 /// One server's exclusive right to deliver to an endpoint.
 #[derive(Clone, Debug)]
 pub struct EndpointLease {
@@ -163,7 +186,47 @@ pub struct StuckLogs {
     pub oldest_event_time: Option<Timestamp>,
 }
 
+/// The undelivered events of one namespace, for an endpoint that is no longer configured.
+#[derive(Debug)]
+pub struct AbandonedBacklog {
+    pub endpoint: String,
+    pub namespace: Namespace,
+    /// The first undelivered event that retention has not deleted.
+    pub first_revision: i64,
+}
+
 impl Deliveries {
+    /// The revision up to which an endpoint has received a log. `None` if it has never followed it.
+    pub async fn delivered_revision(
+        &self,
+        endpoint: &str,
+        namespace: &Namespace,
+    ) -> Result<Option<i64>, StoreError> {
+        let connection = self.store.reading_connection().await?;
+        let rows = connection.rows(DELIVERED_REVISION, &[&endpoint, &namespace.as_str()]).await?;
+        rows.first().map_or(Ok(None), |row| Columns::of(row).get("revision"))
+    }
+
+    /// The first 100 backlogs of the endpoints that are not `configured`, and the number of all.
+    pub async fn abandoned_backlogs(
+        &self,
+        configured: &[&str],
+    ) -> Result<(Vec<AbandonedBacklog>, usize), StoreError> {
+        let connection = self.store.reading_connection().await?;
+        let rows = connection.rows(ABANDONED_BACKLOGS, &[&configured]).await?;
+        let mut backlogs = Vec::new();
+        let mut total: i64 = 0;
+        for columns in rows.iter().map(Columns::of) {
+            total = columns.get("total")?;
+            backlogs.push(AbandonedBacklog {
+                endpoint: columns.get("endpoint")?,
+                namespace: columns.parse("namespace", Namespace::parse)?,
+                first_revision: columns.get("first_revision")?,
+            });
+        }
+        Ok((backlogs, total.try_into().map_err(StoreError::corrupt)?))
+    }
+
     /// Acquires an endpoint's lease, unless another server holds it. `force` acquires it
     /// regardless.
     pub async fn take_endpoint(

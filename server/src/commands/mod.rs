@@ -187,9 +187,9 @@ enum NotifyCommand {
         /// The first revision to send. A revision after the next undelivered one skips events.
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
         from: Option<i64>,
-        /// The namespace of the revision.
-        #[arg(long, default_value = "default", value_parser = |name: &str| Namespace::parse(name))]
-        namespace: Namespace,
+        /// The namespace of the revision [default: default]
+        #[arg(long, value_parser = |name: &str| Namespace::parse(name))]
+        namespace: Option<Namespace>,
     },
 }
 
@@ -277,7 +277,7 @@ pub fn main() -> ExitCode {
         }
         Command::Notify(NotifyCommand::Test { name }) => in_runtime(notify::test(&config, &name)),
         Command::Notify(NotifyCommand::Replay { name, from, namespace }) => {
-            in_runtime(notify::replay(&config, &name, &namespace, from))
+            in_runtime(notify::replay(&config, &name, namespace, from))
         }
         Command::Completions(script) => script.run(CommandLine::command()).map_err(Into::into),
         Command::Man(man) => man.run(CommandLine::command()).map_err(Into::into),

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
-use approval_api::names::Namespace;
+use approval_api::{escape::quoted, names::Namespace, selector::Selector};
 use approval_notify::{
     EndpointGroup,
     config::{EndpointKind, NotifyConfig},
 };
-use approval_store::{Store, log::Position};
+use approval_store::{Store, endpoints::AbandonedBacklog, log::Position};
 
 use crate::{commands::open_store::open_store, config::Config};
 
@@ -39,11 +39,24 @@ pub(super) async fn test(config: &Path, name: &str) -> Result<()> {
 pub(super) async fn replay(
     config: &Path,
     name: &str,
-    namespace: &Namespace,
+    namespace: Option<Namespace>,
     from: Option<i64>,
 ) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let endpoint = endpoint(&config, name)?;
+    // A plain retry applies to all of the endpoint's namespaces.
+    let uses_namespace = namespace.is_some() || from.is_some();
+    let namespace = &namespace.unwrap_or_else(Namespace::default_namespace);
+    if uses_namespace
+        && let Selector::Some(followed) = &endpoint.namespaces
+        && !followed.contains(namespace)
+    {
+        let followed: Vec<&str> = followed.iter().map(Namespace::as_str).collect();
+        bail!(
+            "{name} does not follow the namespace {namespace}; pass --namespace with one of: {}",
+            followed.join(", ")
+        );
+    }
     let names = match endpoint.topics_file {
         Some(_) => EndpointGroup::read(endpoint)?.names(),
         None => vec![name.to_owned()],
@@ -55,15 +68,19 @@ pub(super) async fn replay(
     };
     // The delivering server loses its lease, and rereads the cursors when it acquires a new one.
     let deliveries = store.deliveries();
+    let mut skipped = 0;
     for name in &names {
         let lease = deliveries
             .take_endpoint(name, true)
             .await?
             .context("cannot acquire the endpoint's lease")?;
-        if let Some(cursor) = cursor
-            && !deliveries.move_cursors(&lease, &[(namespace.clone(), cursor)]).await?
-        {
-            bail!("another replay of this endpoint is in progress; nothing was changed");
+        if let Some(Cursor { position, floor }) = cursor {
+            if let Some(delivered) = deliveries.delivered_revision(name, namespace).await? {
+                skipped = skipped.max(position.revision - delivered.max(floor));
+            }
+            if !deliveries.move_cursors(&lease, &[(namespace.clone(), position)]).await? {
+                bail!("another replay of this endpoint is in progress; nothing was changed");
+            }
         }
         deliveries.clear_retries(&lease).await?;
         deliveries.extend_lease(&lease, std::time::Duration::ZERO).await?;
@@ -74,11 +91,46 @@ pub(super) async fn replay(
         ),
         None => print_line!("retrying the next event for {name} now"),
     }
+    if skipped > 0 {
+        print_line!("undelivered events skipped: {skipped}");
+    }
     Ok(())
 }
 
-/// The position before a revision.
-async fn before(store: &Store, namespace: &Namespace, revision: i64) -> Result<Position> {
+/// Logs the undelivered events of endpoints that were renamed or removed. Cursors belong to names,
+/// so a new name gets only new events.
+pub(super) async fn warn_of_abandoned_backlogs(config: &Config, store: &Store) {
+    let configured: Vec<&str> = config.notify.iter().map(|endpoint| &endpoint.name[..]).collect();
+    let (backlogs, total) = match store.deliveries().abandoned_backlogs(&configured).await {
+        Ok(found) => found,
+        Err(failure) => return failure.log("cannot look for endpoints that were renamed"),
+    };
+    for AbandonedBacklog { endpoint, namespace, first_revision } in &backlogs {
+        tracing::warn!(
+            "the endpoint {} has undelivered events, but is no longer configured; if you have just \
+             renamed it, run `approval-authority notify replay NEW_NAME --namespace {namespace} \
+             --from {first_revision}`",
+            quoted(endpoint)
+        );
+    }
+    if total > backlogs.len() {
+        tracing::warn!(
+            "{} more such backlogs are in the table approval_authority.endpoint_cursors",
+            total - backlogs.len()
+        );
+    }
+}
+
+/// Where a replay begins.
+#[derive(Clone, Copy)]
+struct Cursor {
+    position: Position,
+    /// The last revision that retention has deleted.
+    floor: i64,
+}
+
+/// The cursor before a revision.
+async fn before(store: &Store, namespace: &Namespace, revision: i64) -> Result<Cursor> {
     let before = revision.saturating_sub(1);
     let mut tag = None;
     let log = store.validate_position(namespace, before, |log, tag_there| {
@@ -87,7 +139,7 @@ async fn before(store: &Store, namespace: &Namespace, revision: i64) -> Result<P
     });
     let log = log.await?;
     match tag {
-        Some(tag) => Ok(Position { revision: before, tag }),
+        Some(tag) => Ok(Cursor { position: Position { revision: before, tag }, floor: log.floor }),
         None => {
             bail!("--from must be between {} and {} in {namespace}", log.floor + 1, log.head + 1)
         }

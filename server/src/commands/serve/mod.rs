@@ -37,6 +37,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     files::{self, ReloadRequest},
+    notify::warn_of_abandoned_backlogs,
     reload,
 };
 use crate::{
@@ -214,6 +215,7 @@ async fn prepare(
         None => None,
     };
     let notify = config.notify.iter().map(EndpointGroup::read).collect::<Result<_>>()?;
+    warn_of_abandoned_backlogs(config, &store).await;
     let settings = Settings {
         store,
         access,

@@ -9,7 +9,7 @@ use super::{Endpoint, KEYS, Receiver, check_signature, programs::until_followed}
 use crate::{
     database::Database,
     processes::refuses,
-    server::{Process, program, write_deployment},
+    server::{Process, ServerBuilder, program, write_deployment},
 };
 
 async fn run(mut command: Command) -> Result<String, String> {
@@ -71,6 +71,52 @@ async fn a_replay_sends_events_again_with_the_same_ids() {
     assert!(why.contains("--from must be between 1 and 4 in default"), "{why}");
     backend.require("w4", "delete_workspace").await;
     assert_eq!(receiver.next().await.json()["revision"], "4");
+}
+
+#[tokio::test]
+async fn renamed_endpoint_is_reported_with_the_replay_that_delivers_its_backlog() {
+    let database = Database::new().await;
+    let mut receiver = Receiver::new().await;
+    let down = Endpoint::new("old", "webhook", "http://127.0.0.1:1/", "namespaces = ['*']");
+    let server = down.server(&database.url).await;
+    until_followed(&database, "old").await;
+    server.caller("backend").await.require("w1", "delete_workspace").await;
+    server.stop().await;
+    let log = down.server(&database.url).await.stop().await.join("\n");
+    assert!(!log.contains("no longer configured"), "{log}");
+
+    let renamed = Endpoint::audit(&receiver);
+    let mut server = renamed.server(&database.url).await;
+    let warning = server.logs("no longer configured").await.pop().unwrap();
+    assert!(warning.contains("the endpoint old has undelivered events"), "{warning}");
+    let command = warning.split('`').nth(1).unwrap().replace("NEW_NAME", "audit");
+    assert_eq!(command, "approval-authority notify replay audit --namespace default --from 1");
+    notify(&server, &Vec::from_iter(command.split(' ').skip(2))).await.unwrap();
+    assert_eq!(receiver.next().await.json()["revision"], "1");
+}
+
+#[tokio::test]
+async fn replay_refuses_another_namespace_and_counts_the_events_that_it_skips() {
+    let database = Database::new().await;
+    let acme = Endpoint::new("acme", "webhook", "http://127.0.0.1:1/", "namespaces = ['acme']");
+    let down = Endpoint::new("down", "webhook", "http://127.0.0.1:1/", "");
+    let server =
+        ServerBuilder::new(&database.url).config(&acme.config).config(&down.config).spawn().await;
+    until_followed(&database, "down").await;
+    let backend = server.caller("backend").await;
+    for workspace in ["w1", "w2", "w3"] {
+        backend.require(workspace, "delete_workspace").await;
+    }
+    for flags in [["--from", "1"], ["--namespace", "amce"]] {
+        let why = notify(&server, &[&["replay", "acme"][..], &flags].concat()).await.unwrap_err();
+        assert!(why.contains("does not follow") && why.contains("one of: acme"), "{why}");
+    }
+    notify(&server, &["replay", "acme"]).await.expect("a retry needs no namespace");
+    for (from, skipped) in [("3", Some("2")), ("4", Some("1")), ("4", None), ("1", None)] {
+        let printed = notify(&server, &["replay", "down", "--from", from]).await.unwrap();
+        let count = printed.trim().split_once("undelivered events skipped: ");
+        assert_eq!(count.map(|(_, count)| count), skipped, "{printed}");
+    }
 }
 
 /// The URL of most receivers is a secret.

@@ -15,6 +15,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "migration_lock",
     "record_migration",
     "check_standby",
+    "abandoned_backlogs",
     "check_server",
     "verify_event",
     "report_loss",

@@ -200,6 +200,7 @@ async fn notifications(store: &Store) {
     assert!(store.deliveries().extend_lease(&lease, LEASE).await.expect("asked"));
     assert!(store.deliveries().stuck_logs(&lease, &all).await.expect("read").is_none());
     store.deliveries().clear_retries(&lease).await.expect("cleared");
+    store.deliveries().delivered_revision("new", &Namespace::default_namespace()).await.unwrap();
     let news = store.deliveries().logs_with_undelivered_events(&lease, &all).await.expect("logs");
     assert!(news.len() >= 1_000, "{}", news.len());
     let workspace = WorkspaceId::parse("w1").expect("a name");
