@@ -10,7 +10,7 @@ use approval_command::{
     generate::{Completions, Man},
     help,
 };
-use approval_runtime::logs::{self, LogFormat};
+use approval_runtime::logs::{LogFormat, ServerLog};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
 use self::{
@@ -179,8 +179,11 @@ fn run(command: Command) -> ExitCode {
         Command::Mcp(mcp) => return mcp::main(mcp).unwrap_or_else(report_error),
         // A single thread is enough, and saves the wake-ups between cores.
         Command::Proxy(proxy) => {
-            logs::init(LogFormat::Human);
-            return on_this_thread(proxy::run(*proxy)).unwrap_or_else(report_error);
+            let log = ServerLog::start(LogFormat::Human);
+            let served = on_this_thread(proxy::run(*proxy));
+            // An error comes after the queued lines.
+            drop(log);
+            return served.unwrap_or_else(report_error);
         }
     })
 }

@@ -2,6 +2,7 @@
 //! configuration and keys.
 
 use std::{
+    io::{self, Write},
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -250,7 +251,7 @@ pub fn main() -> ExitCode {
     let done = match command {
         Command::Dev(arguments) => in_runtime(dev::run(arguments)),
         Command::Init(arguments) => in_runtime(init::run(arguments)),
-        Command::Serve => in_runtime(serve::run(config)),
+        Command::Serve => return serve::main(&config),
         Command::Reload => in_runtime(reload::run(&config)),
         Command::Migrate(arguments) => in_runtime(migrate::run(arguments, &config)),
         Command::Backup(arguments) => in_runtime(backup::run(arguments, &config)),
@@ -306,13 +307,18 @@ fn default_config(command: &Command) -> PathBuf {
 
 /// Prints an error and returns the exit code for it.
 fn report_error(error: anyhow::Error) -> ExitCode {
+    // Unlike `eprintln!`, this does not panic on a full disk.
+    let _ = writeln!(io::stderr(), "{}", describe_error(&error));
+    ExitCode::FAILURE
+}
+
+fn describe_error(error: &anyhow::Error) -> String {
     if error.is::<FileErrors>() {
         // Each of these errors names its file.
-        eprintln!("{error}");
+        error.to_string()
     } else {
-        eprintln!("approval-authority: {error:#}");
+        format!("approval-authority: {error:#}")
     }
-    ExitCode::FAILURE
 }
 
 fn in_runtime<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {

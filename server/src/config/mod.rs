@@ -436,6 +436,17 @@ impl Config {
     }
 }
 
+/// The log's format for a configuration that has errors, so that those are reported in it.
+pub fn log_format_in(file: &Path) -> LogFormat {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let mut table: Table = document::parse(&text).unwrap_or_default();
+    if let Ok(format) = env::var(format!("{ENV_PREFIX}LOG__FORMAT")) {
+        set(&mut table, "log__format", format);
+    }
+    let log = table.remove("log").and_then(|log| log.try_into::<LogConfig>().ok());
+    log.unwrap_or_default().format
+}
+
 /// Warns of the variables that have our prefix but no effect. They are not errors, because
 /// Kubernetes sets `APPROVAL_AUTHORITY_SERVICE_HOST` and others for a Service of our name.
 pub fn warn_of_ignored_variables() {

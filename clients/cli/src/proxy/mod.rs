@@ -9,20 +9,14 @@
 //! It decides nothing itself. After the check, it only makes the changes that the authority asks
 //! for, and adds the backend's credential.
 
-use std::{
-    io::{Write, stdout},
-    net::SocketAddr,
-    path::PathBuf,
-    process::ExitCode,
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use approval_api::names::{BackendName, OnBehalfOf};
 use approval_policy::parse::duration;
 use approval_runtime::{
     admin::{self, Phase, Readiness},
+    logs,
     process::{open_files, stop_signal},
     tls::TlsConfig,
     tls_reload,
@@ -194,8 +188,7 @@ pub async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
             admin::routes(readiness.clone(), record::metrics_page),
         ));
     }
-    // A closed pipe is no reason to stop serving.
-    let _ = writeln!(stdout(), "listening on {}", listener.local_addr()?);
+    logs::announce_address(listener.local_addr()?);
 
     tokio::select! {
         () = server::accept(listener, tls, max_connections, &gateway) => {}

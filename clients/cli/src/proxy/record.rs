@@ -37,10 +37,11 @@ const OUTCOMES: [&str; 15] = [
 ];
 
 /// The prefixes of the metrics that apply to a proxy. The others would trigger the server's alerts.
-const EXPORTED_METRICS: [&str; 6] = [
+const EXPORTED_METRICS: [&str; 7] = [
     "approval_authority_build_info",
     "approval_authority_expires",
     "approval_authority_failing",
+    "approval_authority_log_lines_dropped",
     "approval_authority_ready",
     "approval_proxy_",
     "process_",

@@ -37,6 +37,7 @@ pub struct Metrics {
     /// By component, such as `database`. The runbook lists them.
     pub failing: IntGaugeVec,
     pub lost_histories: IntCounter,
+    pub log_lines_dropped: IntCounter,
     pub calls_handled: IntCounterVec,
     pub calls_seconds: HistogramVec,
     pub refused_by_principal_limit: IntCounter,
@@ -147,6 +148,10 @@ impl Metrics {
             lost_histories: register_int_counter!(
                 "approval_authority_lost_histories_total",
                 "Times that a log was missing events that this server had seen"
+            )?,
+            log_lines_dropped: register_int_counter!(
+                "approval_authority_log_lines_dropped_total",
+                "Lines of the log that were dropped, because stderr was stalled or not writable"
             )?,
             ready: register_int_gauge!(
                 "approval_authority_ready",

@@ -2,8 +2,9 @@
 
 use std::{
     net::SocketAddr,
-    path::{Path, PathBuf},
+    path::Path,
     pin::pin,
+    process::ExitCode,
     time::{Duration, Instant},
 };
 
@@ -17,7 +18,7 @@ use approval_inbox::{
 use approval_notify::{Delays, EndpointGroup};
 use approval_runtime::{
     admin::{self, Readiness},
-    logs,
+    logs::{self, LogFormat, ServerLog},
     process::{open_files, stop_signal},
     telemetry::{metrics::METRICS, outage::failing},
     tls_reload,
@@ -32,17 +33,21 @@ use approval_store::{
         role::{LogPrivileges, ROLE},
     },
 };
+use jiff::Timestamp;
+use serde_json::json;
 use tokio::{net::TcpListener, sync::mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
+    describe_error,
     files::{self, ReloadRequest},
+    in_runtime,
     notify::warn_of_abandoned_backlogs,
     reload,
 };
 use crate::{
     commands::open_store::open_store,
-    config::{Config, LimitsConfig, warn_of_ignored_variables},
+    config::{Config, LimitsConfig, log_format_in, warn_of_ignored_variables},
     wiring::{self, Extensions},
 };
 
@@ -78,9 +83,27 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// machine has failed would stay open forever.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(config: PathBuf) -> Result<()> {
-    let config = Config::load(&config).map_err(|why| anyhow!(why))?;
-    logs::init(config.log.format);
+/// Runs the service, and logs the error that ends it.
+pub(super) fn main(file: &Path) -> ExitCode {
+    let config = Config::load(file);
+    let format = config.as_ref().map_or_else(|_| log_format_in(file), |config| config.log.format);
+    let mut log = ServerLog::start(format);
+    let served = config.map_err(Into::into).and_then(|config| in_runtime(run(config)));
+    let Err(error) = served else { return ExitCode::SUCCESS };
+    log.write_line(&match format {
+        LogFormat::Human => describe_error(&error),
+        LogFormat::Json => json!({
+            "timestamp": Timestamp::now(),
+            "level": "ERROR",
+            "message": format!("{error:#}"),
+            "target": module_path!(),
+        })
+        .to_string(),
+    });
+    ExitCode::FAILURE
+}
+
+async fn run(config: Config) -> Result<()> {
     warn_of_ignored_variables();
     let mut stop = pin!(stop_signal()?);
     let database = match &config.database.data_dir {
@@ -91,7 +114,7 @@ pub(super) async fn run(config: PathBuf) -> Result<()> {
         None => None,
     };
     let on_listening = async |address: SocketAddr| {
-        println!("listening on {address}");
+        logs::announce_address(address);
         Ok(())
     };
     let serving = serve(&config, None, on_listening, stop);

@@ -27,6 +27,7 @@ use crate::{
 mod background;
 pub mod collector;
 mod documents;
+mod log_output;
 mod metrics;
 mod outages;
 mod traces;
