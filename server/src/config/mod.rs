@@ -151,6 +151,19 @@ pub struct TelemetryConfig {
 }
 
 impl TelemetryConfig {
+    /// The collector, unless `OTEL_SDK_DISABLED` is `true`.
+    pub fn active_endpoint(&self) -> Option<&str> {
+        if env::var("OTEL_SDK_DISABLED").is_ok_and(|value| value.eq_ignore_ascii_case("true")) {
+            return None;
+        }
+        self.otlp_endpoint.as_deref()
+    }
+
+    /// `OTEL_SERVICE_NAME`, unless it is empty.
+    pub fn service_name() -> Option<String> {
+        env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty())
+    }
+
     fn check(&self) -> Result<(), String> {
         match &self.otlp_endpoint {
             Some(url) if !url.starts_with("http://") && !url.starts_with("https://") => {

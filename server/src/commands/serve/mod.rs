@@ -167,7 +167,7 @@ pub(super) async fn serve(
         Some(evidence) => Some(signing::start(evidence, &settings.store).await?),
         None => None,
     };
-    let traces = config.telemetry.otlp_endpoint.as_deref().map(TraceExporter::start).transpose()?;
+    let traces = config.telemetry.active_endpoint().map(TraceExporter::start).transpose()?;
     let grace = settings.drain_grace;
     let listen = config.server.listen;
     let listener =

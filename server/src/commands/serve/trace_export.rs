@@ -15,6 +15,8 @@ use opentelemetry_sdk::{
 };
 use tonic::transport::ClientTlsConfig;
 
+use crate::config::TelemetryConfig;
+
 /// The longest time that a collector can delay a shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -27,6 +29,8 @@ impl TraceExporter {
             exporter = exporter.with_tls_config(ClientTlsConfig::new().with_native_roots());
         }
         let exporter = exporter.build().context("telemetry.otlp_endpoint")?;
+        let service_name =
+            TelemetryConfig::service_name().map(|name| KeyValue::new("service.name", name));
         let resource = Resource::builder_empty()
             .with_attributes([
                 KeyValue::new("service.name", "approval-authority"),
@@ -36,6 +40,8 @@ impl TraceExporter {
                 Box::new(TelemetryResourceDetector),
                 Box::new(EnvResourceDetector::new()),
             ])
+            // Last, because it takes precedence over OTEL_RESOURCE_ATTRIBUTES.
+            .with_attributes(service_name)
             .build();
         let provider = SdkTracerProvider::builder()
             .with_resource(resource)

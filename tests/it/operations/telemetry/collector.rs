@@ -67,6 +67,14 @@ impl Collector {
         of_scopes.flat_map(|scope| scope.spans.clone()).collect()
     }
 
+    /// The `service.name` of each export.
+    pub fn service_names(&self) -> Vec<String> {
+        let exports = self.exports.borrow();
+        let of_resources = exports.iter().flat_map(|request| &request.resource_spans);
+        let resources = of_resources.filter_map(|spans| spans.resource.as_ref());
+        resources.filter_map(|resource| attribute(&resource.attributes, "service.name")).collect()
+    }
+
     /// Everything it received, as bytes.
     pub fn bytes(&self) -> Vec<u8> {
         self.exports.borrow().iter().flat_map(Message::encode_to_vec).collect()

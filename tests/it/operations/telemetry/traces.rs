@@ -268,6 +268,24 @@ async fn no_spans_are_sent_without_an_endpoint() {
     assert_eq!(connected.kind(), std::io::ErrorKind::WouldBlock);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn standard_variables_name_the_service_and_disable_the_export() {
+    let database = Database::new().await;
+    let attributes = ("OTEL_RESOURCE_ATTRIBUTES", "service.name=other");
+    for (variables, names) in [
+        ([("OTEL_SERVICE_NAME", "staging"), attributes], &["staging"][..]),
+        ([("OTEL_SERVICE_NAME", ""), ("OTEL_SDK_DISABLED", "false")], &["approval-authority"]),
+        ([("OTEL_SDK_DISABLED", "TRUE"), attributes], &[]),
+    ] {
+        let collector = Collector::new().await;
+        let builder = ServerBuilder::new(&database.url).config(&collector.config());
+        let process = builder.variables(&[EXPORT_ON_DRAIN]).variables(&variables).spawn().await;
+        process.caller("backend").await.require("w1", "delete_workspace").await;
+        process.stop().await;
+        assert_eq!(collector.service_names(), names, "{variables:?}");
+    }
+}
+
 /// The server logs the failure once, and sends spans when the collector is back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_succeed_without_the_collector() {
