@@ -1,10 +1,18 @@
 # Prometheus alerts. docs/guides/runbook.md has a section for each, with what to do.
+# Each installation alerts by itself. Installations must differ in one of the target labels cluster, namespace and job.
 # Tested by alerts_test.yml.
 groups:
   - name: approval-authority
     rules:
       - alert: ApprovalAuthorityNoServerReady
-        expr: absent(approval_authority_ready == 1)
+        # An installation is remembered for a day after its targets have vanished. absent() covers a Prometheus that remembers none.
+        # `approvalctl proxy` reports its readiness under the same name, so it is excluded.
+        expr: |
+          (
+            group by (cluster, namespace, job) (last_over_time(approval_authority_ready[1d]) unless last_over_time(approval_proxy_open_requests[1d]))
+            unless group by (cluster, namespace, job) (approval_authority_ready == 1 unless approval_proxy_open_requests)
+          )
+          or absent(last_over_time(approval_authority_ready[1d]) unless last_over_time(approval_proxy_open_requests[1d]))
         for: 1m
         labels:
           severity: critical
@@ -12,7 +20,7 @@ groups:
           summary: No server is ready; everything that needs an approval is held.
           runbook: docs/guides/runbook.md#approvalauthoritynoserverready
       - alert: ApprovalAuthorityDatabaseUnreachable
-        expr: sum(rate(approval_authority_database_connection_failures_total[2m])) > 0
+        expr: sum by (cluster, namespace, job) (rate(approval_authority_database_connection_failures_total[2m])) > 0
         for: 1m
         labels:
           severity: critical
@@ -20,7 +28,7 @@ groups:
           summary: Servers cannot connect to the database.
           runbook: docs/guides/runbook.md#approvalauthoritydatabaseunreachable
       - alert: ApprovalAuthorityCallsFail
-        expr: sum(rate(grpc_server_handled_total{grpc_service=~"approvals[.].+",grpc_code=~"Unavailable|Unknown|DataLoss"}[5m])) / sum(rate(grpc_server_handled_total{grpc_service=~"approvals[.].+"}[5m])) > 0.05
+        expr: sum by (cluster, namespace, job) (rate(grpc_server_handled_total{grpc_service=~"approvals[.].+",grpc_code=~"Unavailable|Unknown|DataLoss"}[5m])) / sum by (cluster, namespace, job) (rate(grpc_server_handled_total{grpc_service=~"approvals[.].+"}[5m])) > 0.05
         for: 5m
         labels:
           severity: critical
@@ -28,21 +36,21 @@ groups:
           summary: More than 5% of calls fail with UNAVAILABLE.
           runbook: docs/guides/runbook.md#approvalauthoritycallsfail
       - alert: ApprovalAuthorityInternalErrors
-        expr: sum by (grpc_method) (increase(grpc_server_handled_total{grpc_service=~"approvals[.].+",grpc_code="Internal"}[15m])) > 0
+        expr: sum by (cluster, namespace, job, grpc_method) (increase(grpc_server_handled_total{grpc_service=~"approvals[.].+",grpc_code="Internal"}[15m])) > 0
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.grpc_method }} fails with INTERNAL, which indicates a bug in the service."
           runbook: docs/guides/runbook.md#approvalauthorityinternalerrors
       - alert: ApprovalAuthorityCommitOutcomeUnknown
-        expr: sum(increase(approval_authority_unconfirmed_commits_total{outcome="unresolved"}[15m])) > 0
+        expr: sum by (cluster, namespace, job) (increase(approval_authority_unconfirmed_commits_total{outcome="unresolved"}[15m])) > 0
         labels:
           severity: critical
         annotations:
           summary: The outcome of a COMMIT is unknown and could not be determined.
           runbook: docs/guides/runbook.md#approvalauthoritycommitoutcomeunknown
       - alert: ApprovalAuthorityBackgroundJobStuck
-        expr: time() - max by (task) (approval_authority_background_job_last_run_timestamp_seconds) > 120
+        expr: time() - max by (cluster, namespace, job, task) (approval_authority_background_job_last_run_timestamp_seconds) > 120
         for: 1m
         labels:
           severity: warning
@@ -50,7 +58,7 @@ groups:
           summary: "No server has completed the background job {{ $labels.task }} for two minutes."
           runbook: docs/guides/runbook.md#approvalauthoritybackgroundjobstuck
       - alert: ApprovalAuthorityFeedLags
-        expr: max by (instance) (approval_authority_feed_lag_seconds) > 10
+        expr: max by (cluster, namespace, job, instance) (approval_authority_feed_lag_seconds) > 10
         for: 1m
         labels:
           severity: warning
@@ -66,7 +74,7 @@ groups:
           summary: "{{ $labels.instance }} has exhausted its database connection pool."
           runbook: docs/guides/runbook.md#approvalauthoritypoolexhausted
       - alert: ApprovalAuthorityRefusesCalls
-        expr: sum by (limit) (rate(approval_authority_refused_calls_total[5m])) > 0
+        expr: sum by (cluster, namespace, job, limit) (rate(approval_authority_refused_calls_total[5m])) > 0
         for: 5m
         labels:
           severity: warning
@@ -74,14 +82,14 @@ groups:
           summary: "Calls are being refused by the limits of the {{ $labels.limit }}."
           runbook: docs/guides/runbook.md#approvalauthorityrefusescalls
       - alert: ApprovalAuthorityCredentialExpires
-        expr: min by (credential) (approval_authority_expires_timestamp_seconds) - time() < 14 * 86400
+        expr: min by (cluster, namespace, job, credential) (approval_authority_expires_timestamp_seconds) - time() < 14 * 86400
         labels:
           severity: warning
         annotations:
           summary: "A {{ $labels.credential }} expires within two weeks, or has expired."
           runbook: docs/guides/runbook.md#approvalauthoritycredentialexpires
       - alert: ApprovalAuthorityNobodyDecides
-        expr: max(approval_authority_pending_oldest_seconds) > 14400
+        expr: max by (cluster, namespace, job) (approval_authority_pending_oldest_seconds) > 14400
         for: 15m
         labels:
           severity: warning
@@ -89,22 +97,22 @@ groups:
           summary: A request has been pending for more than four hours.
           runbook: docs/guides/runbook.md#approvalauthoritynobodydecides
       - alert: ApprovalAuthorityNotificationsLate
-        expr: max by (endpoint) (time() - (approval_authority_notify_waiting_since_timestamp_seconds > 0)) > 600
+        expr: max by (cluster, namespace, job, endpoint) (time() - (approval_authority_notify_waiting_since_timestamp_seconds > 0)) > 600
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.endpoint }} has not been notified of an event for ten minutes."
           runbook: docs/guides/runbook.md#approvalauthoritynotificationslate
       - alert: ApprovalAuthorityEventsLost
-        expr: max(approval_authority_lost_histories_total) > 0
+        expr: max by (cluster, namespace, job) (approval_authority_lost_histories_total) > 0
         labels:
           severity: critical
         annotations:
-          summary: The database has lost events; a consumed approval may be open again.
+          summary: The database has lost events; a consumed approval may be open again. Stop the servers that have the labels of this alert.
           runbook: docs/guides/runbook.md#approvalauthorityeventslost
       - alert: ApprovalAuthorityComponentFailing
         # An unreachable database and the endpoints have their own alerts.
-        expr: max by (instance, component) (approval_authority_failing{component!~"database|notify_endpoint"}) > 0
+        expr: max by (cluster, namespace, job, instance, component) (approval_authority_failing{component!~"database|notify_endpoint"}) > 0
         for: 5m
         labels:
           severity: warning

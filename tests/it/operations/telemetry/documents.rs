@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, process::Stdio};
 
+use serde_json::{Value, json};
 use tokio::{io::AsyncWriteExt, process::Command};
 
 use super::get;
@@ -141,4 +142,31 @@ async fn every_alert_fires_when_it_should_and_is_in_the_runbook() {
             "{name}"
         );
     }
+}
+
+#[tokio::test]
+#[ignore = "needs promtool"]
+async fn dashboard_shows_only_the_selected_installation() {
+    const SELECTOR: &str = r#"{cluster="$cluster",namespace="$namespace",job="$job""#;
+    let dashboard: Value =
+        serde_json::from_str(&read("deploy/grafana/approval-authority.json")).unwrap();
+    let variables = dashboard["templating"]["list"].as_array().unwrap();
+    let names = Vec::from_iter(variables.iter().map(|variable| &variable["name"]));
+    assert_eq!(names, ["datasource", "cluster", "namespace", "job"]);
+    let panels = dashboard["panels"].as_array().unwrap();
+    let mut rules = Vec::new();
+    for target in panels.iter().flat_map(|panel| panel["targets"].as_array().unwrap()) {
+        let query = target["expr"].as_str().unwrap();
+        for metric in metrics_in(query) {
+            for (position, _) in query.match_indices(metric) {
+                let rest = query[position + metric.len()..].trim_start_matches("_bucket");
+                assert!(rest.starts_with(SELECTOR), "{query}");
+            }
+        }
+        let record = format!("query{}", rules.len());
+        rules.push(json!({"record": record, "expr": query.replace("$__rate_interval", "5m")}));
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, json!({"groups": [{"name": "a", "rules": rules}]}).to_string()).unwrap();
+    promtool(&["check", "rules", file.path().to_str().unwrap()], "").await;
 }
