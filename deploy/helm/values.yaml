@@ -8,6 +8,18 @@ image:
 
 replicas: 2
 
+# The name of the objects. By default it is the release's name, followed by the chart's if this chart is a dependency.
+fullnameOverride: ""
+
+# For the servers' pods. Yours are added to these; set one to null to remove it.
+podAnnotations:
+  prometheus.io/scrape: "true"
+  prometheus.io/port: "9464"
+  prometheus.io/path: /metrics
+
+# Additional environment variables of the servers, such as `- {name: RUST_LOG, value: debug}`.
+env: []
+
 # The policy file.
 policy: ""                            # required
 

@@ -1,15 +1,26 @@
-{{- /* What both pods have in common. */ -}}
+{{- /* What both pods have in common. Templates are global, so a parent chart would replace any without the prefix. */ -}}
 
-{{- define "labels" -}}
-app.kubernetes.io/name: approval-authority
-app.kubernetes.io/instance: {{ .Release.Name }}
+{{- /* A dependency shares its release with the parent, whose objects may have the release's name. */ -}}
+{{- define "approval-authority.fullname" -}}
+{{- if .Values.fullnameOverride }}
+{{- .Values.fullnameOverride }}
+{{- else if .Chart.IsRoot }}
+{{- .Release.Name }}
+{{- else }}
+{{- .Release.Name }}-{{ lower .Chart.Name }}
+{{- end }}
 {{- end }}
 
-{{- define "image" -}}
+{{- define "approval-authority.labels" -}}
+app.kubernetes.io/name: approval-authority
+app.kubernetes.io/instance: {{ include "approval-authority.fullname" . }}
+{{- end }}
+
+{{- define "approval-authority.image" -}}
 {{ required "set image.repository" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.Version }}
 {{- end }}
 
-{{- define "pod" -}}
+{{- define "approval-authority.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false             # their variables could share our prefix
 {{- with .Values.image.pullSecrets }}
@@ -27,14 +38,14 @@ securityContext:
     type: RuntimeDefault
 {{- end }}
 
-{{- define "container" -}}
+{{- define "approval-authority.container" -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true
 capabilities:
   drop: [ALL]
 {{- end }}
 
-{{- define "database" -}}
+{{- define "approval-authority.database" -}}
 - name: APPROVAL_AUTHORITY_DATABASE__URL_FILE
   value: /run/database/url
 {{- with .Values.database.ca }}

@@ -3,8 +3,8 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-migrate
-  labels: {{- include "labels" . | nindent 4 }}
+  name: {{ include "approval-authority.fullname" . }}-migrate
+  labels: {{- include "approval-authority.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation
@@ -14,14 +14,14 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "labels" . | nindent 8 }}
+        {{- include "approval-authority.labels" . | nindent 8 }}
         app.kubernetes.io/component: migrate
     spec:
       restartPolicy: Never
-      {{- include "pod" . | nindent 6 }}
+      {{- include "approval-authority.pod" . | nindent 6 }}
       containers:
         - name: migrate
-          image: {{ include "image" . }}
+          image: {{ include "approval-authority.image" . }}
           {{- if and .Values.newHistory .Values.forceResume }}
           {{- fail "set newHistory and forceResume in separate upgrades, as docs/guides/runbook.md describes" }}
           {{- else if .Values.forceResume }}
@@ -30,7 +30,7 @@ spec:
           args: [migrate, --config, /dev/null{{ if .Values.newHistory }}, --new-history{{ end }}]
           {{- end }}
           env:
-            {{- include "database" . | nindent 12 }}
+            {{- include "approval-authority.database" . | nindent 12 }}
             # A configuration needs a way to authenticate callers. The migration does not read it.
             - name: APPROVAL_AUTHORITY_AUTH__TOKENS__FILE
               value: /nowhere
@@ -49,7 +49,7 @@ spec:
           resources:
             requests: {cpu: 100m, memory: 64Mi}
             limits: {memory: 256Mi}
-          securityContext: {{- include "container" . | nindent 12 }}
+          securityContext: {{- include "approval-authority.container" . | nindent 12 }}
           volumeMounts:
             - name: database
               mountPath: /run/database
@@ -70,7 +70,7 @@ spec:
         {{- end }}
         - name: policy
           configMap:
-            name: {{ .Release.Name }}-migrate
+            name: {{ include "approval-authority.fullname" . }}-migrate
         - name: database
           secret:
             secretName: {{ .Values.database.ownerSecret }}
@@ -80,8 +80,8 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}-migrate
-  labels: {{- include "labels" . | nindent 4 }}
+  name: {{ include "approval-authority.fullname" . }}-migrate
+  labels: {{- include "approval-authority.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"

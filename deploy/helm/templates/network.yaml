@@ -2,12 +2,12 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{- include "labels" . | nindent 4 }}
+  name: {{ include "approval-authority.fullname" . }}
+  labels: {{- include "approval-authority.labels" . | nindent 4 }}
 spec:
   clusterIP: None
   selector:
-    {{- include "labels" . | nindent 4 }}
+    {{- include "approval-authority.labels" . | nindent 4 }}
     app.kubernetes.io/component: server
   ports:
     - name: grpc
@@ -20,12 +20,12 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{- include "labels" . | nindent 4 }}
+  name: {{ include "approval-authority.fullname" . }}
+  labels: {{- include "approval-authority.labels" . | nindent 4 }}
 spec:
   podSelector:
     matchLabels:
-      {{- include "labels" . | nindent 6 }}
+      {{- include "approval-authority.labels" . | nindent 6 }}
       app.kubernetes.io/component: server
   policyTypes: [Ingress]
   ingress:
@@ -44,11 +44,11 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $.Release.Name }}-inbox
-  labels: {{- include "labels" $ | nindent 4 }}
+  name: {{ include "approval-authority.fullname" $ }}-inbox
+  labels: {{- include "approval-authority.labels" $ | nindent 4 }}
 spec:
   selector:
-    {{- include "labels" $ | nindent 4 }}
+    {{- include "approval-authority.labels" $ | nindent 4 }}
     app.kubernetes.io/component: server
   ports:
     - name: http
@@ -58,8 +58,8 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
-  name: {{ $.Release.Name }}-inbox
-  labels: {{- include "labels" $ | nindent 4 }}
+  name: {{ include "approval-authority.fullname" $ }}-inbox
+  labels: {{- include "approval-authority.labels" $ | nindent 4 }}
   {{- with .annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -80,7 +80,7 @@ spec:
             pathType: Prefix
             backend:
               service:
-                name: {{ $.Release.Name }}-inbox
+                name: {{ include "approval-authority.fullname" $ }}-inbox
                 port:
                   name: http
 {{- end }}

@@ -2,13 +2,13 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{- include "labels" . | nindent 4 }}
+  name: {{ include "approval-authority.fullname" . }}
+  labels: {{- include "approval-authority.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
   selector:
     matchLabels: &labels
-      {{- include "labels" . | nindent 6 }}
+      {{- include "approval-authority.labels" . | nindent 6 }}
       app.kubernetes.io/component: server
   strategy:
     rollingUpdate:
@@ -20,9 +20,12 @@ spec:
       annotations:
         # The servers restart if it changes.
         checksum/configuration: {{ include (print .Template.BasePath "/configuration.yaml") . | sha256sum }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     spec:
-      serviceAccountName: {{ .Release.Name }}
-      {{- include "pod" . | nindent 6 }}
+      serviceAccountName: {{ include "approval-authority.fullname" . }}
+      {{- include "approval-authority.pod" . | nindent 6 }}
       # 5 s for callers to notice the shutdown, 10 s of server.drain_grace, and a margin.
       terminationGracePeriodSeconds: 30
       topologySpreadConstraints:
@@ -33,10 +36,10 @@ spec:
             matchLabels: *labels
       containers:
         - name: server
-          image: {{ include "image" . }}
+          image: {{ include "approval-authority.image" . }}
           args: [serve]
           env:
-            {{- include "database" . | nindent 12 }}
+            {{- include "approval-authority.database" . | nindent 12 }}
             - name: APPROVAL_AUTHORITY_SERVER__LISTEN
               value: 0.0.0.0:50051
             - name: APPROVAL_AUTHORITY_ADMIN__LISTEN
@@ -70,6 +73,9 @@ spec:
             - name: APPROVAL_AUTHORITY_INBOX__PUBLIC_URL
               value: https://{{ . }}
             {{- end }}
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - name: grpc
               containerPort: 50051
@@ -98,7 +104,7 @@ spec:
               sleep:
                 seconds: 5
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          securityContext: {{- include "container" . | nindent 12 }}
+          securityContext: {{- include "approval-authority.container" . | nindent 12 }}
           volumeMounts:
             # Folders, not single files: new contents of folders arrive while the server runs.
             - name: configuration
@@ -118,7 +124,7 @@ spec:
       volumes:
         - name: configuration
           configMap:
-            name: {{ .Release.Name }}
+            name: {{ include "approval-authority.fullname" . }}
         {{- if .Values.evidence.secret }}
         - name: checkpoints
           persistentVolumeClaim:
@@ -137,19 +143,19 @@ spec:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{- include "labels" . | nindent 4 }}
+  name: {{ include "approval-authority.fullname" . }}
+  labels: {{- include "approval-authority.labels" . | nindent 4 }}
 automountServiceAccountToken: false
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{- include "labels" . | nindent 4 }}
+  name: {{ include "approval-authority.fullname" . }}
+  labels: {{- include "approval-authority.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
-      {{- include "labels" . | nindent 6 }}
+      {{- include "approval-authority.labels" . | nindent 6 }}
       app.kubernetes.io/component: server

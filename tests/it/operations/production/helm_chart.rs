@@ -1,6 +1,12 @@
 //! The Helm chart: the program runs with the variables and files that its pods have.
 
-use std::{net::SocketAddr, path::Path, process::Stdio, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
 
 use approval_evidence::note::PrivateKey;
 use serde_json::{Value, json};
@@ -18,7 +24,14 @@ use crate::{
 
 /// The objects that `helm template` renders.
 async fn rendered(helm: &str, values: &Value) -> Vec<Value> {
-    let chart = Path::new(env!("CARGO_WORKSPACE_DIR")).join("deploy/helm");
+    rendered_chart(helm, &our_chart(), values).await
+}
+
+fn our_chart() -> PathBuf {
+    Path::new(env!("CARGO_WORKSPACE_DIR")).join("deploy/helm")
+}
+
+async fn rendered_chart(helm: &str, chart: &Path, values: &Value) -> Vec<Value> {
     let mut command = Command::new(helm);
     command.args(["template", "approvals", "--values", "-"]).arg(chart);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Helm");
@@ -26,6 +39,7 @@ async fn rendered(helm: &str, values: &Value) -> Vec<Value> {
     input.write_all(values.to_string().as_bytes()).await.unwrap();
     drop(input);
     let output = child.wait_with_output().await.expect("ended");
+    assert!(output.status.success(), "{values}");
     serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).expect("objects")
 }
 
@@ -222,4 +236,75 @@ async fn new_history_of_the_chart_knows_the_namespaces_that_servers_have_signed(
     assert!(output.status.success(), "{output:?}");
     let stops = database.store().active_stops().await.unwrap();
     assert!(stops.iter().any(|stop| stop.namespace.as_str() == "acme"), "{stops:?}");
+}
+
+fn names(objects: &[Value]) -> BTreeSet<&str> {
+    objects.iter().map(|object| text(&object["metadata"]["name"])).collect()
+}
+
+#[tokio::test]
+#[ignore = "needs Helm"]
+async fn pods_have_scrape_annotations_and_the_users_annotations_and_variables() {
+    let variable = json!({"name": "OTEL_SERVICE_NAME", "value": "staging"});
+    let values = json!({
+        "image": {"repository": "registry.test/a"},
+        "policy": "unused",
+        "podAnnotations": {"team": "security"},
+        "env": [variable],
+    });
+    let objects = rendered(&tool("helm"), &values).await;
+    assert_eq!(names(&objects), ["approvals", "approvals-migrate"].into());
+    let pod = &find(&objects, "Deployment")["spec"]["template"];
+    let container = &pod["spec"]["containers"][0];
+    assert!(list(&container["env"]).contains(&variable));
+    let admin = list(&container["ports"]).iter().find(|port| port["name"] == "admin").unwrap();
+    for (name, value) in [
+        ("prometheus.io/scrape", "true"),
+        ("prometheus.io/port", &admin["containerPort"].to_string()),
+        ("prometheus.io/path", "/metrics"),
+        ("team", "security"),
+    ] {
+        assert_eq!(pod["metadata"]["annotations"][name], value);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Helm"]
+async fn chart_keeps_its_image_and_has_its_own_names_as_a_dependency() {
+    let helm = tool("helm");
+    let parent = tempfile::tempdir().unwrap();
+    for dir in ["charts", "templates"] {
+        std::fs::create_dir(parent.path().join(dir)).unwrap();
+    }
+    let mut copy = Command::new("cp");
+    copy.arg("-r").arg(our_chart()).arg(parent.path().join("charts/approval-authority"));
+    assert!(copy.status().await.unwrap().success());
+    let chart = json!({
+        "apiVersion": "v2", "name": "shop", "version": "1.0.0",
+        "dependencies": [
+            {"name": "approval-authority", "version": "*", "condition": "approval-authority.enabled"},
+        ],
+    });
+    std::fs::write(parent.path().join("Chart.yaml"), chart.to_string()).unwrap();
+    let templates = ["image", "labels", "pod", "container", "database", "fullname"]
+        .map(|name| format!("{{{{ define \"{name}\" }}}}of-the-parent{{{{ end }}}}"));
+    std::fs::write(parent.path().join("templates/_helpers.tpl"), templates.concat()).unwrap();
+
+    for (fullname, expected) in [("", "approvals-approval-authority"), ("gate", "gate")] {
+        let values = json!({"approval-authority": {
+            "enabled": true,
+            "fullnameOverride": fullname,
+            "image": {"repository": "registry.test/a"},
+            "policy": "unused",
+            "inbox": {"host": "approvals.test"},
+        }});
+        let objects = rendered_chart(&helm, parent.path(), &values).await;
+        let expected = ["", "-inbox", "-migrate"].map(|suffix| format!("{expected}{suffix}"));
+        assert_eq!(Vec::from_iter(names(&objects)), expected);
+        // Neither the parent's templates nor its name appear anywhere, also in references.
+        let all = json!(objects).to_string();
+        for foreign in ["of-the-parent", "\"approvals\"", "approvals-inbox", "approvals-migrate"] {
+            assert!(!all.contains(foreign), "{foreign}: {all}");
+        }
+    }
 }
