@@ -54,7 +54,10 @@ static_resources:
       typed_extension_protocol_options:
         envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-          explicit_http_config: { http2_protocol_options: {} }
+          explicit_http_config:
+            http2_protocol_options:
+              # Replaces a connection that has gone silent.
+              connection_keepalive: { interval: 15s, timeout: 10s }
       transport_socket:
         name: tls
         typed_config:

@@ -29,6 +29,7 @@ use crate::{
 
 mod deployment;
 mod drivers;
+mod silence;
 
 /// Long enough for every client to connect twice on a busy machine.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(20);

@@ -4,6 +4,7 @@
 use std::{
     net::SocketAddr,
     path::PathBuf,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -52,6 +53,8 @@ struct Shared {
     connections: AtomicUsize,
     /// Whether the server's data is held back.
     is_paused: watch::Sender<bool>,
+    /// Changes when the open connections go silent.
+    silences: watch::Sender<()>,
 }
 
 impl Relay {
@@ -71,6 +74,7 @@ impl Relay {
             room,
             connections,
             is_paused: watch::Sender::new(false),
+            silences: watch::Sender::new(()),
         });
         let (cuts, cut) = watch::channel(0);
         let listening = tokio::spawn(listen(listener, shared.clone(), cut));
@@ -102,6 +106,11 @@ impl Relay {
         self.shared.is_paused.send_replace(is_paused);
     }
 
+    /// The open connections pass nothing any more, not even their end. New ones work.
+    pub fn silence(&self) {
+        self.shared.silences.send_replace(());
+    }
+
     /// Closes all connections.
     pub fn cut(&self) {
         self.cuts.send_modify(|cuts| *cuts += 1);
@@ -119,11 +128,15 @@ async fn listen(listener: TcpListener, shared: Arc<Shared>, cut: watch::Receiver
         let shared = shared.clone();
         let mut cut = cut.clone();
         cut.mark_unchanged();
+        let mut silenced = shared.silences.subscribe();
         tokio::spawn(async move {
+            // It owns the sockets, which must stay open during a silence.
+            let mut forwarding = pin!(forward(caller, &shared));
             tokio::select! {
                 biased;
                 _ = cut.changed() => {}
-                _ = forward(caller, &shared) => {}
+                _ = silenced.changed() => drop(cut.changed().await),
+                _ = &mut forwarding => {}
             }
         });
     }
