@@ -25,6 +25,25 @@ static CEL: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 /// The string functions that conditions may use.
 const STRING_FUNCTIONS: [&str; 3] = ["contains", "startsWith", "endsWith"];
 
+/// The operators that conditions may use, each with some types.
+const OPERATORS: [&str; 15] = [
+    op::LOGICAL_AND,
+    op::LOGICAL_OR,
+    op::LOGICAL_NOT,
+    op::EQUALS,
+    op::NOT_EQUALS,
+    op::LESS,
+    op::LESS_EQUALS,
+    op::GREATER,
+    op::GREATER_EQUALS,
+    op::ADD,
+    op::SUBSTRACT,
+    op::MULTIPLY,
+    op::DIVIDE,
+    op::NEGATE,
+    op::IN,
+];
+
 /// The variable with the ids of the shell rules that match.
 const RULES_VARIABLE: &str = "rules";
 
@@ -411,9 +430,15 @@ impl<'a> TypeChecker<'a> {
             {
                 Ok(ExprType::Boolean)
             }
-            (name, operands) => {
-                let name = op::find_operator(name).unwrap_or(name);
+            (function, operands) => {
+                let name = op::find_operator(function).unwrap_or(function);
                 let name = name.trim_matches(['_', '@', '!']);
+                if !OPERATORS.contains(&function) && !STRING_FUNCTIONS.contains(&function) {
+                    return Err(format!(
+                        "uses {name:?}, which is not available; the functions are {}",
+                        STRING_FUNCTIONS.join(", ")
+                    ));
+                }
                 let kinds = operands.iter().map(ExprType::to_string).collect::<Vec<_>>().join(", ");
                 Err(format!("uses {name:?} with unsupported argument types: {kinds}"))
             }
@@ -574,8 +599,12 @@ mod tests {
             ("on_behalf_of == 'sam'", "can only read"),
             ("has(context.amount)", "always true"),
             ("context.amount != null", "unsupported literal"),
-            ("int(context.amount) <= 20", "unsupported"),
-            ("size(context.currency) == 3", "unsupported"),
+            ("int(context.amount) <= 20", "not available"),
+            ("size(context.currency) == 3", "not available"),
+            ("context.currency.matches('^E')", "\"matches\", which is not available"),
+            ("context.currency.upperAscii() == 'EUR'", "not available"),
+            ("context.amount % 2 == 0", "not available"),
+            ("context.currency.startsWith(1)", "unsupported argument types"),
             ("path.exists(a, path.exists(b, a == b))", "nested macro"),
             ("path.exists(context, context == 'x')", "reserved name"),
             ("'Prod' in tags", "a tag must be"),
