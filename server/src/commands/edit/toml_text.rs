@@ -87,6 +87,15 @@ pub(in crate::commands) fn remove_principals(text: &str, principals: &[&str]) ->
     } else if let Some(before) = text[..start].trim_end_matches(' ').strip_suffix(',') {
         start = before.len();
     }
+    // A comment on the principal's own line would seem to be about the next one.
+    let line = line_start(text, start);
+    if text[line..start].trim().is_empty()
+        && let Some((rest, _)) = text[end..].split_once('\n')
+        && rest.trim_start().starts_with('#')
+    {
+        start = line;
+        end += rest.len() + 1;
+    }
     remove_principals(&splice(text, start..end, ""), principals)
 }
 
@@ -100,18 +109,71 @@ pub(in crate::commands) fn add_principal(
     let mut bindings = tables(&document, "bindings");
     bindings.retain(|binding| matches(binding));
     let [binding] = bindings[..] else { return Ok(None) };
-    let last = values(binding, "principals").pop().and_then(Value::span);
-    let new = format!(", {}", Value::from(principal));
-    Ok(last.map(|last| splice(text, last.end..last.end, &new)))
+    let list = binding.get("principals").and_then(Item::as_array);
+    Ok(list.and_then(|list| push(text, list, principal)))
+}
+
+/// Adds a string to the end of a list. A comment after the last entry stays with that entry, so the
+/// string then gets a new line.
+fn push(text: &str, list: &Array, new: &str) -> Option<String> {
+    let new = Value::from(new);
+    let bracket = list.span()?.end - 1;
+    let Some(last) = list.iter().last() else {
+        return Some(splice(text, bracket..bracket, &new.to_string()));
+    };
+    let last = last.span()?;
+    let rest = text[last.end..].lines().next().unwrap_or_default();
+    let line_end = last.end + rest.len();
+    let Some(comment) = rest.find('#') else {
+        return Some(splice(text, last.end..last.end, &format!(", {new}")));
+    };
+    let comment = &rest[rest[..comment].trim_end().len()..];
+    let before = &text[line_start(text, last.start)..last.start];
+    let indent = match &before[..before.len() - before.trim_start().len()] {
+        "" => "    ",
+        indent => indent,
+    };
+    // The comma or the bracket that followed the last entry.
+    let punctuation = &rest[..rest.len() - comment.len()];
+    Some(splice(text, last.end..line_end, &format!(",{comment}\n{indent}{new}{punctuation}")))
 }
 
 /// Adds a string to the policy's `distrusted`.
 pub(in crate::commands) fn distrust(text: &str, principal: &str) -> Result<String> {
     let document = parse(text)?;
-    let principal = Value::from(principal);
-    if let Some(list) = document.get("distrusted").and_then(Item::as_array).and_then(Array::span) {
-        return Ok(splice(text, list.start + 1..list.start + 1, &format!("{principal}, ")));
+    if let Some(list) = document.get("distrusted").and_then(Item::as_array) {
+        return push(text, list, principal).context("a list has no position");
     }
     // A top-level key must come before the first table.
-    Ok(format!("distrusted = [{principal}]\n\n{text}"))
+    Ok(format!("distrusted = [{}]\n\n{text}", Value::from(principal)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn binding(list: &str) -> String {
+        format!("[[bindings]]\nprincipals = {list}\n").replace('\'', "\"")
+    }
+
+    #[test]
+    fn comment_is_removed_with_its_principal() {
+        let text = binding("[\n  'a', # on call\n  'b', # lead\n]");
+        assert_eq!(remove_principals(&text, &["a"]).unwrap(), binding("[\n  'b', # lead\n]"));
+    }
+
+    #[test]
+    fn comment_stays_with_its_principal_when_another_is_added() {
+        for (before, after) in [
+            ("['a']", "['a', 'new']"),
+            ("[\n  'a', # on call\n]", "[\n  'a', # on call\n  'new',\n]"),
+            ("[\n  'a'  # on call\n]", "[\n  'a',  # on call\n  'new'\n]"),
+            ("['a#1', 'b'] # on call", "['a#1', 'b', # on call\n    'new']"),
+        ] {
+            let added = add_principal(&binding(before), "new", |_| true).unwrap();
+            assert_eq!(added, Some(binding(after)));
+        }
+        let distrusting = distrust("distrusted = [\"a\"] # stolen\n", "new").unwrap();
+        assert_eq!(distrusting, "distrusted = [\"a\", # stolen\n    \"new\"]\n");
+    }
 }
