@@ -1535,6 +1535,10 @@ BEGIN
                         WHERE v.verdict ->> 'decision' = 'APPROVE'
                             AND v.verdict ->> 'approver' <> n.requested_by
                     )
+                    AND (
+                        n.approvers_from = '[]'
+                        OR n.approvers_from <@ jsonb_path_query_array(e.verdicts, '$[*].groups[*]')
+                    )
             )
         FROM approval_authority.events AS e
         WHERE e.namespace = n.namespace AND e.approval_id = n.id AND e.version = n.version
@@ -1554,13 +1558,14 @@ BEGIN
     END IF;
     RAISE EXCEPTION
         'check_verdicts: approval % lacks an event with its state, verdicts and cooldown, '
-        'or has too few approvers besides its requester', id_
+        'or has too few approvers besides its requester, or none from a required group', id_
         USING ERRCODE = 'insufficient_privilege';
 END
 $$;
 COMMENT ON FUNCTION approval_authority.check_verdicts() IS
     'Checks that the last event of a changed approval shows the same state, verdicts and '
-    'cooldown, and that enough different principals, other than the requester, have approved';
+    'cooldown, and that enough different principals, other than the requester, have approved, '
+    'with every required group among them';
 CREATE TRIGGER approvals_verdicts AFTER UPDATE ON approval_authority.approvals
     REFERENCING NEW TABLE AS new_approvals
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.check_verdicts();

@@ -11,7 +11,7 @@ use crate::{
 /// approvers and has none, w2 has the first of two, and w3 is approved.
 struct Thief {
     client: Client,
-    _database: Database,
+    database: Database,
 }
 
 impl Thief {
@@ -23,7 +23,7 @@ impl Thief {
         alice.approve(&id(&backend.require("w2", "org_token_mint").await)).await;
         alice.approve(&id(&backend.require("w3", "delete_workspace").await)).await;
         server.drain().await;
-        Self { client: connect(&database.url).await, _database: database }
+        Self { client: connect(&database.url).await, database }
     }
 
     /// The error of a statement, or `None`. It is rolled back.
@@ -139,6 +139,20 @@ async fn quorum_counts_each_principal_once_and_never_the_requester() {
         thief.assert_refused(&by(&["tokens:alice", other]), "too few approvers").await;
         thief.assert_accepted(&by(&["tokens:alice", other, "tokens:bob"])).await;
     }
+}
+
+#[tokio::test]
+async fn quorum_needs_a_verdict_from_each_required_group() {
+    let thief = Thief::new().await;
+    let require = r#"SET session_replication_role = replica;
+        UPDATE approval_authority.approvals SET approvers_from = '["tokens:finance", "tokens:legal"]'"#;
+    thief.database.connect().await.batch_execute(require).await.unwrap();
+    let approved = approval("w1", QUORUM, "now()", "now() + interval '1 minute'");
+    let in_groups =
+        |groups: &str| approved.replace(r#""reason""#, &format!(r#""groups":[{groups}],"reason""#));
+    thief.assert_refused(&approved, "required group").await;
+    thief.assert_refused(&in_groups(r#""tokens:finance""#), "required group").await;
+    thief.assert_accepted(&in_groups(r#""tokens:legal", "tokens:finance""#)).await;
 }
 
 #[tokio::test]
