@@ -71,6 +71,9 @@ func (c *Config) check() error {
 
 // connect returns a lazy connection to one endpoint.
 func (c *Config) connect(endpoint string, secure credentials.TransportCredentials) (*grpc.ClientConn, error) {
+	if tokenOrJWT.MatchString(endpoint) {
+		return nil, errors.New("an endpoint looks like a token: set it to the server's URL")
+	}
 	at, err := url.Parse(endpoint)
 	if err != nil || at.Hostname() == "" || strings.Trim(at.Path, "/") != "" || at.Scheme != "https" && at.Scheme != "http" {
 		return nil, fmt.Errorf("%s: must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine", endpoint)

@@ -69,13 +69,32 @@ def test_error_names_what_is_wrong_with_the_operation(case, run):
         (lambda gate: gate.stop(reason="an incident", workspace_id=None), "workspace_id must be a string"),
         (lambda gate: gate.list_approvals(on_behalf_of=None), "on_behalf_of must be a string, not NoneType"),
         (lambda gate: gate.list_approvals(workspace_ids="w1"), "workspace_ids must be a list, not str"),
-        (lambda gate: gate.list_approvals(states=["pending"]), "states cannot be this list"),
+        (lambda gate: gate.list_approvals(states=["pending"]), "states must use constants such as proto.APPROVAL_"),
+        (lambda gate: gate.report_result("a1", "success"), "result must be one of 'succeeded'"),
         (lambda gate: gate.list_approvals(state=[]), "state is not a field"),
     ],
 )
 def test_every_method_names_a_field_of_the_wrong_type(call, message):
     with pytest.raises(InvalidOperation, match=message):
         call(FakeGate())
+
+
+def test_iterator_is_sent_with_its_items():
+    gate = FakeGate()
+    for workspace in ("4711", "w2"):
+        gate.prepare_approval(deletion(workspace_id=workspace))
+    assert [one.workspace_id for one in gate.list_approvals(workspace_ids=map(str, [4711]))] == ["4711"]
+    assert gate.put_workspace("w1", parent_id=ROOT, tags=iter(["prod"])).tags.names == ["prod"]
+
+
+def test_token_in_place_of_the_url_is_not_printed():
+    with pytest.raises(ValueError, match="looks like a token") as raised:
+        Gate(MISTAKES["paths"][0]["path"])
+    assert "hidden" not in str(raised.value)
+
+
+def test_key_in_place_of_its_file_is_not_in_the_repr():
+    assert "hidden" not in repr(Tls(key_file="hidden"))
 
 
 def test_call_waits_as_long_as_it_asks_to(run):

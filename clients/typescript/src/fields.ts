@@ -2,14 +2,22 @@
 // and any object as "[object Object]", so plain JavaScript could send what its author never meant.
 
 import { type DescField, type DescMessage, ScalarType } from "@bufbuild/protobuf";
-import type { Interceptor } from "@connectrpc/connect";
+import type { Transport } from "@connectrpc/connect";
 import { InvalidOperation } from "./errors.js";
 
-/** Refuses a unary call before it is sent. Connect makes the error the `cause` of its own. */
-export const checkTypes: Interceptor = (next) => (request) => {
-  if (!request.stream) checkFields(request.method.input, request.message);
-  return next(request);
-};
+/**
+ * Refuses a unary call before it is sent. An interceptor would be too late: by then, a `null` has
+ * become an unset field, and a stop without a workspace stops all of them.
+ */
+export function checkingTypes(transport: Transport): Transport {
+  return {
+    async unary(method, signal, timeoutMs, header, input, values) {
+      checkFields(method.input, input);
+      return transport.unary(method, signal, timeoutMs, header, input, values);
+    },
+    stream: transport.stream.bind(transport),
+  };
+}
 
 /** Throws `InvalidOperation`, which names every field of the wrong type. */
 export function checkFields(schema: DescMessage, fields: object): void {

@@ -10,11 +10,11 @@ import { abortable, childController, pause } from "./abort.js";
 import { Backoff } from "./backoff.js";
 import { SessionManager } from "./connection.js";
 import { Closed, InvalidOperation, Refused, Unauthenticated, Unavailable } from "./errors.js";
-import { checkTypes } from "./fields.js";
+import { checkingTypes } from "./fields.js";
 import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
 import { ApprovalService, WorkspaceService } from "./proto.js";
 import { reloadingTls, type TlsFiles } from "./tls.js";
-import { credential, type Token } from "./token.js";
+import { credential, TOKEN_OR_JWT, type Token } from "./token.js";
 
 /** The shortest timeout of an attempt in milliseconds, unless the deadline is nearer. */
 const MIN_ATTEMPT_TIMEOUT_MS = 500;
@@ -84,7 +84,7 @@ export class Servers {
     // biome-ignore lint/style/noNonNullAssertion: There is at least one URL.
     const baseUrl = this.#urls[server % this.#urls.length]!;
     const sessionManager = new SessionManager(baseUrl, this.#tls);
-    const transport = createGrpcTransport({ baseUrl, sessionManager, interceptors: [checkTypes, sendNamespace] });
+    const transport = checkingTypes(createGrpcTransport({ baseUrl, sessionManager, interceptors: [sendNamespace] }));
     return {
       approvals: createClient(ApprovalService, transport),
       workspaces: createClient(WorkspaceService, transport),
@@ -164,7 +164,6 @@ export class Servers {
       } catch (cause) {
         // Connect wraps the errors of a call, so this one is from the code around it.
         if (!(cause instanceof ConnectError)) throw unknownOutcome ?? cause;
-        if (cause.cause instanceof InvalidOperation) throw cause.cause;
         error = cause;
       }
       if (error.code === Code.Unauthenticated && !hasRenewedToken) {
@@ -280,6 +279,7 @@ function shuffled(urls: readonly string[]): string[] {
 
 /** A URL for the transport. Throws if it would send the token in the clear. */
 function validateUrl(text: string, tls: boolean, allowPlaintext: boolean): string {
+  if (TOKEN_OR_JWT.test(text)) throw new TypeError("the URL looks like a token: pass the server's URL first");
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (!url || !["http:", "https:"].includes(url.protocol) || url.pathname !== "/") {
     throw new TypeError(`${text}: must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine`);

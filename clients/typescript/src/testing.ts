@@ -3,7 +3,7 @@
 import { create } from "@bufbuild/protobuf";
 import { createClient, createRouterTransport } from "@connectrpc/connect";
 import { FakeAuthority } from "./fake-authority.js";
-import { checkTypes } from "./fields.js";
+import { checkingTypes } from "./fields.js";
 import { Gate } from "./gate.js";
 import { type Approval, ApprovalService, DecideRequestSchema, Decision, WorkspaceService } from "./proto.js";
 import { type Connection, Servers } from "./servers.js";
@@ -19,9 +19,10 @@ export class FakeGate extends Gate {
 
   constructor() {
     const authority = new FakeAuthority();
-    const transport = createRouterTransport(
-      (router) => router.service(ApprovalService, authority).service(WorkspaceService, authority),
-      { transport: { interceptors: [checkTypes] } },
+    const transport = checkingTypes(
+      createRouterTransport((router) =>
+        router.service(ApprovalService, authority).service(WorkspaceService, authority),
+      ),
     );
     class FakeServers extends Servers {
       override connect(): Connection {

@@ -5,7 +5,7 @@ import { existsSync, readFileSync } from "node:fs";
 /** A token, or a function that returns the current one. It is called for each attempt. */
 export type Token = string | (() => string | Promise<string>);
 
-const TOKEN_OR_JWT = /\b(aa_[\w-]{43}|eyJ[\w-]+\.[\w-]+\.)/;
+export const TOKEN_OR_JWT = /\b(aa_[\w-]{43}|eyJ[\w-]+\.[\w-]+\.)/;
 
 /** Reads a file for each call, so that a new token takes effect at once. */
 export function fromFile(file: string): Token {

@@ -23,6 +23,13 @@ for (const { name, setting, path, says } of mistakes.paths) {
   });
 }
 
+test("a token in place of the URL is not printed", () => {
+  assert.throws(
+    () => new Gate(mistakes.paths[0].path),
+    (error) => error.message.includes("looks like a token") && !inspect(error).includes("hidden"),
+  );
+});
+
 for (const { name, operation: changes, gate: outcome, says } of mistakes.operations) {
   test(`the error names what is wrong with the operation: ${name}`, async () => {
     const fields = Object.entries({ ...mistakes.operation, ...changes });
@@ -55,6 +62,8 @@ test("every method names a field of the wrong type", async () => {
       [() => gate.require({ ...deletion, workspaceId: "w\ud800" }), /workspaceId contains an unpaired surrogate/],
       [() => gate.require(deletion, { approvalId: 17 }), /approvalId must be of type string, not number/],
       [() => gate.getApproval({ namespace: 7, approvalId: {} }), /namespace must .*; approvalId must/],
+      [() => gate.stop({ workspaceId: null, reason: "an incident" }), /workspaceId must be of type string, not null/],
+      [() => gate.listApprovals({ onBehalfOf: null }).pages().next(), /onBehalfOf must be of type string, not null/],
       [() => gate.putWorkspace({ id: 4711, parentId: ROOT }), /workspace.id must be of type string/],
       [() => gate.deleteWorkspace({ workspaceId: "w1", force: "false" }), /force must be of type boolean/],
       [() => gate.listApprovals({ workspaceIds: "w1" }).pages().next(), /workspaceIds must be an array/],

@@ -11,7 +11,6 @@ from .answer import approval_of, workspace_of
 from .fields import build
 from .listing import AsyncListing
 from .requests import (
-    RESULTS,
     ApprovalFilters,
     Decision,
     OperationResult,
@@ -19,6 +18,7 @@ from .requests import (
     ShownApproval,
     decide_request,
     put_workspace_request,
+    result_of,
 )
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ class AsyncMethods(ABC):
             proto.ReportResultRequest,
             namespace=namespace,
             approval_id=approval_id,
-            result=RESULTS[result],
+            result=result_of(result),
             detail=detail,
         )
         return approval_of(await self.call(request))

@@ -1,6 +1,6 @@
 """Builds requests, and names the fields whose values have the wrong type."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, TypeVar
 
 from google.protobuf.descriptor import FieldDescriptor
@@ -13,6 +13,8 @@ _Request = TypeVar("_Request", bound=Message)
 
 def build(kind: type[_Request], /, **fields: Any) -> _Request:
     """Like `kind(**fields)`, but raises InvalidOperation, which names every invalid field."""
+    # The check would exhaust an iterator, and an empty filter matches everything.
+    fields = {name: list(value) if isinstance(value, Iterator) else value for name, value in fields.items()}
     if problems := type_problems(kind, fields):
         raise InvalidOperation("; ".join(problems))
     return kind(**fields)
@@ -38,5 +40,7 @@ def _problem(kind: type[Message], name: str, value: Any) -> str | None:
     try:
         kind(**{name: value})
     except (TypeError, ValueError):
+        if field.enum_type is not None:
+            return f"must use constants such as proto.{field.enum_type.values[1].name}"
         return f"cannot be this {actual}"
     return None

@@ -24,7 +24,7 @@ from .errors import ApprovalError, Closed, InvalidOperation
 from .fields import build
 from .methods import Methods
 from .operation import Operation, approval_request_for, request_for
-from .requests import RESULTS, OperationResult
+from .requests import OperationResult, result_of
 from .servers import METHODS, Attempts, Servers
 from .subscription import AsyncSubscription, Subscription, close_channel
 from .tls import Tls
@@ -179,7 +179,7 @@ class _Permit:
         if self.approval is None:
             return None
         namespace, approval_id = self.approval.namespace, self.approval.id
-        return proto.ReportResultRequest(namespace=namespace, approval_id=approval_id, result=RESULTS[result])
+        return proto.ReportResultRequest(namespace=namespace, approval_id=approval_id, result=result_of(result))
 
     def _exit_report(self, error: type[BaseException] | None) -> proto.ReportResultRequest | None:
         """The request at the end of a `with` block. None if the block has reported a result itself."""

@@ -14,11 +14,18 @@ Decision = Literal["approve", "deny"]
 DECISIONS = {"approve": proto.DECISION_APPROVE, "deny": proto.DECISION_DENY}
 
 OperationResult = Literal["succeeded", "failed", "unknown"]
-RESULTS = {
+_RESULTS = {
     "succeeded": proto.OPERATION_RESULT_SUCCEEDED,
     "failed": proto.OPERATION_RESULT_FAILED,
     "unknown": proto.OPERATION_RESULT_UNKNOWN,
 }
+
+
+def result_of(name: OperationResult) -> proto.OperationResult:
+    """Raises InvalidOperation for an unknown name."""
+    if not isinstance(name, str) or name not in _RESULTS:
+        raise InvalidOperation(f"result must be one of {', '.join(map(repr, _RESULTS))}")
+    return _RESULTS[name]
 
 
 class Root(enum.Enum):

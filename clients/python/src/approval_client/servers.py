@@ -285,6 +285,8 @@ def _namespace(request: Message) -> list[tuple[str, str]]:
 
 def _address(url: str, tls: Tls | None, allow_plaintext: bool) -> _Address:
     """Raises ValueError if the URL is invalid, or would send the token in the clear."""
+    if tokens.TOKEN_OR_JWT.search(url):
+        raise ValueError("the URL looks like a token: pass the server's URL first")
     parts = urlsplit(url)
     host = parts.hostname or ""
     if parts.scheme not in ("http", "https") or not host or parts.path.strip("/"):

@@ -26,7 +26,7 @@ class Tls:
     """The key of the client's certificate."""
     ca_file: str | Path | None = None
     certificate_file: str | Path | None = None
-    key_file: str | Path | None = None
+    key_file: str | Path | None = field(default=None, repr=False)
     server_name: str | None = None
     """The name in the server's certificate. Default: the URL's host."""
 

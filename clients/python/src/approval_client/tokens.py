@@ -12,7 +12,7 @@ Token = str | Callable[[], str]
 block an event loop.
 """
 
-_TOKEN_OR_JWT = re.compile(r"\b(aa_[\w-]{43}|eyJ[\w-]+\.[\w-]+\.)")
+TOKEN_OR_JWT = re.compile(r"\b(aa_[\w-]{43}|eyJ[\w-]+\.[\w-]+\.)")
 
 
 class TokenFile:
@@ -21,7 +21,7 @@ class TokenFile:
     def __init__(self, path: str | Path) -> None:
         # This comes before the read, whose error would quote the path. Unlike `Path.exists`,
         # `os.path.exists` raises nothing for a name that is too long.
-        if _TOKEN_OR_JWT.search(str(path)) and not os.path.exists(path):
+        if TOKEN_OR_JWT.search(str(path)) and not os.path.exists(path):
             raise ValueError("token_file looks like a token: pass a file's path, or pass the token as token=...")
         self._path = Path(path)
         self._last = self._read()
