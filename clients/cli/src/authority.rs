@@ -124,6 +124,10 @@ impl ConnectionArgs {
         if let Some(file) = &self.token_file {
             refuse_token_as_path(file)?;
         }
+        if is_misplaced_token(Path::new(&self.server)) {
+            let why = "the value of --server looks like a token: pass the server's URL";
+            return Err(CommandFailure::new(Exit::Usage, why));
+        }
         let mut arguments = vec![format!("--server={}", url(&self.server))];
         if !self.namespace.is_empty() {
             arguments.push(format!("--namespace={}", self.namespace));

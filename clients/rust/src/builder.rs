@@ -1,6 +1,11 @@
 //! The configuration of a gate.
 
-use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    net::IpAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use http::{Uri, uri::InvalidUri};
 use rustls::pki_types::ServerName;
@@ -10,7 +15,7 @@ use super::{
     ConfigError, Gate,
     servers::{Server, Servers},
     tls::{CONNECT_TIMEOUT, Connector, Pem, Tls, TlsSettings},
-    token::Token,
+    token::{Token, is_misplaced_token},
 };
 
 /// The time without data after which a connection is pinged, and the time to answer the ping. Idle
@@ -186,6 +191,9 @@ impl Builder {
         &self,
         url: &str,
     ) -> Result<(Endpoint, Option<ServerName<'static>>), ConfigError> {
+        if is_misplaced_token(Path::new(url)) {
+            return Err(ConfigError("the URL looks like a token: pass the server's URL".into()));
+        }
         let config_error = |why: &str| ConfigError(format!("{url}: {why}"));
         let invalid = |_| config_error(EXPECTED_URL);
         let uri: Uri = url.parse().map_err(invalid)?;

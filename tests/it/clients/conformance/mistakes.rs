@@ -96,6 +96,21 @@ async fn secret_in_place_of_a_path_is_not_printed() {
 }
 
 #[tokio::test]
+async fn token_in_place_of_the_url_is_not_printed() {
+    let token = &mistakes().paths[0].path;
+    let error = Gate::builder(token).connect().await.expect_err("no URL");
+    let mut status = bare(&["status", "--server", token]);
+    status.env("APPROVAL_AUTHORITY_TOKEN", "backend");
+    let home = tempfile::tempdir().expect("a directory");
+    let mut install = bare(&["hook", "install", "claude", "--workspace", "w1", "--server", token]);
+    install.args(["--token-file", "token"]).env("HOME", home.path());
+    install.env_remove("CLAUDE_CONFIG_DIR").current_dir(home.path());
+    for printed in [format!("{error:?}"), run(status).await.err, run(install).await.err] {
+        assert!(printed.contains("looks like a token") && !printed.contains(SECRET), "{printed}");
+    }
+}
+
+#[tokio::test]
 async fn no_command_prints_or_stores_a_token_in_place_of_a_path() {
     let token = &mistakes().paths[0].path;
     let home = tempfile::tempdir().expect("a directory");
