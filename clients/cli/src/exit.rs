@@ -155,10 +155,14 @@ pub fn exit_code(done: Result<(), CommandFailure>) -> ExitCode {
 
 /// Prints an error of a command that has no exit codes of its own, and returns 1.
 pub(crate) fn report_error(error: anyhow::Error) -> ExitCode {
+    let _ = writeln!(io::stderr(), "{}", describe_error(&error));
+    Exit::Failure.code()
+}
+
+pub(crate) fn describe_error(error: &anyhow::Error) -> String {
     // Each of these errors names its file.
     let prefix = if error.is::<FileErrors>() { "" } else { "approvalctl: " };
-    let _ = writeln!(io::stderr(), "{prefix}{error:#}");
-    Exit::Failure.code()
+    format!("{prefix}{error:#}")
 }
 
 impl From<io::Error> for CommandFailure {

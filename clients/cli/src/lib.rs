@@ -14,7 +14,7 @@ use approval_runtime::logs::{LogFormat, ServerLog};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
 use self::{
-    exit::{CommandFailure, Exit, exit_code, report_error},
+    exit::{CommandFailure, Exit, describe_error, exit_code, report_error},
     output::print_stderr,
     runtime::{on_this_thread, with_worker},
 };
@@ -179,11 +179,12 @@ fn run(command: Command) -> ExitCode {
         Command::Mcp(mcp) => return mcp::main(mcp).unwrap_or_else(report_error),
         // A single thread is enough, and saves the wake-ups between cores.
         Command::Proxy(proxy) => {
-            let log = ServerLog::start(LogFormat::Human);
-            let served = on_this_thread(proxy::run(*proxy));
-            // An error comes after the queued lines.
-            drop(log);
-            return served.unwrap_or_else(report_error);
+            let mut log = ServerLog::start(LogFormat::Human);
+            return on_this_thread(proxy::run(*proxy)).unwrap_or_else(|error| {
+                // Writing to stderr directly would block the exit if nobody reads it.
+                log.write_line(&describe_error(&error));
+                Exit::Failure.code()
+            });
         }
     })
 }
