@@ -27,10 +27,11 @@ pub struct Path<'a> {
 
 impl<'a> Path<'a> {
     pub fn read(written: &'a str) -> Self {
-        let read = segments(written).and_then(|first| Some((other_readings(&first)?, first)));
-        let (others, segments) = read.unzip();
-        let others = others.into_iter().flatten().map(|other| Self::reading(written, other));
-        Self { written, segments, other_readings: others.collect() }
+        let ambiguous = Self { written, segments: None, other_readings: Vec::new() };
+        let Some(first) = segments(written) else { return ambiguous };
+        let Some(others) = other_readings(&first) else { return ambiguous };
+        let others = others.into_iter().map(|other| Self::reading(written, other));
+        Self { written, segments: Some(first), other_readings: others.collect() }
     }
 
     fn reading(written: &'a str, segments: Segments<'a>) -> Self {
