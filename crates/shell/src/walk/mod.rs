@@ -172,11 +172,10 @@ impl Walker<'_, '_> {
         self.has_set_variables |= ["((", "$["].iter().any(|&start| source.as_str().contains(start));
         let mut visited = Candidates::new();
         let mut words = script.words().peekable();
-        for index in 0..=commands.len() {
-            let command = commands.get(index);
-            let span = command.map_or(source.len()..source.len(), |command| command.span.clone());
-            self.remember_directories(&mut visited)?;
+        for (index, command) in commands.iter().enumerate() {
+            let span = command.span.clone();
             let before = operators_before(index, &commands, source);
+            self.remember_directories(&mut visited)?;
             if !matches!(before, "&&" | "|") {
                 // Any earlier `cd` may have failed, or may have run in a subshell.
                 self.directories.current.clone_from(&visited);
@@ -186,7 +185,6 @@ impl Walker<'_, '_> {
                 let around = if own.start < span.start { own } else { &span };
                 self.substitutions(word, &source.span_of(around.clone()), &context)?;
             }
-            let Some(command) = command else { break };
             let mut context = context.clone();
             if context.span.is_none() {
                 self.analysis.commands.push(span.clone());
@@ -206,6 +204,12 @@ impl Walker<'_, '_> {
             }
             self.secrets.saved_files.note_reads(command, &commands, context.depth);
             self.command(command, source, context)?;
+        }
+        // What follows the last command may run in any directory that the script has visited.
+        self.remember_directories(&mut visited)?;
+        self.directories.current = visited;
+        for (own, word) in words {
+            self.substitutions(word, &source.span_of(own.clone()), &context)?;
         }
         Ok(())
     }
