@@ -249,8 +249,11 @@ impl Batch {
             }
         }
         let block = (namespace.clone(), operation.denial_hash);
-        let stored = inputs.block_start.filter(|_| !self.changes.ended_blocks.contains(&block));
-        inputs.block_start = stored.max(self.changes.started_blocks.get(&block).copied());
+        if self.changes.ended_blocks.contains(&block) {
+            inputs.block_start = None;
+        }
+        let started = self.changes.started_blocks.get(&block);
+        inputs.block_start = inputs.block_start.max(started.copied());
         if !call.reads_other_approvals() {
             return;
         }
@@ -441,7 +444,7 @@ impl Batch {
 
     fn with_last_run(&self, approval: Approval) -> ApprovalView {
         let namespace = &approval.request.namespace;
-        let series = approval.request.series.filter(|_| approval.state().is_open());
+        let series = if approval.state().is_open() { approval.request.series } else { None };
         let last_run = series
             .and_then(|hash| self.state.series.get(&(namespace.clone(), hash))?.last_run.clone());
         ApprovalView { approval, annotations: Annotations { last_run, ..Annotations::default() } }

@@ -108,7 +108,7 @@ impl Series {
             time: earlier.map_or(now, |earlier| earlier.first_request_time),
             request_hash: earlier
                 .map_or(operation.request_hash, |earlier| earlier.first_request_hash),
-            preceding_run: self.last_run.as_ref().filter(|_| !is_stale).map(|run| run.time),
+            preceding_run: if is_stale { None } else { self.last_run.as_ref().map(|run| run.time) },
             update_time: now,
         };
         self.first_requests.insert(operation.denial_hash, first);

@@ -69,8 +69,10 @@ impl WorkspaceEvent {
     #[must_use]
     pub fn redacted(&self, is_visible: impl Fn(&[WorkspaceId]) -> bool) -> Self {
         let ancestors = self.paths.as_ref().and_then(|paths| paths.to.get(1..));
-        let parent_id = self.parent_id.clone().filter(|_| ancestors.is_some_and(is_visible));
-        Self { parent_id, ..self.clone() }
+        if ancestors.is_some_and(is_visible) {
+            return self.clone();
+        }
+        Self { parent_id: None, ..self.clone() }
     }
 
     /// The name of its type in the database and in its leaf.

@@ -214,7 +214,8 @@ pub(crate) fn event<'a>(
             StoreError::corrupt("a cancellation cause in an event that cancels nothing")
         });
     }
-    let first = approval.filter(|_| r#type == EventKind::Requested);
+    let first = if r#type == EventKind::Requested { approval } else { None };
+    let consumed = if r#type == EventKind::Consumed { approval } else { None };
     let leaf = Leaf {
         format: LeafFormat,
         r#type,
@@ -240,8 +241,7 @@ pub(crate) fn event<'a>(
         note,
         passkeys: passkeys.map(|Json(ids)| ids).unwrap_or_default(),
         consumed_by,
-        consumed_key: approval
-            .filter(|_| r#type == EventKind::Consumed)
+        consumed_key: consumed
             .and_then(|approval| approval.status.consumption.as_ref()?.key.as_ref())
             .map(|key| key.as_str().into()),
         verdicts,

@@ -100,8 +100,12 @@ pub(super) fn excess(
 ) -> Option<Excess> {
     let charge = call.terms.charges.first()?;
     let obstacle = obstacle(call, inputs, events, now);
-    let usage = inputs.usages.first().filter(|_| obstacle != Some(ExcessCause::Blocked));
-    usage.and_then(|usage| charge.excess(usage)).or_else(|| Some(charge.refusal(obstacle?)))
+    if obstacle != Some(ExcessCause::Blocked)
+        && let Some(excess) = inputs.usages.first().and_then(|usage| charge.excess(usage))
+    {
+        return Some(excess);
+    }
+    obstacle.map(|cause| charge.refusal(cause))
 }
 
 /// Answers an attempt that has used a budget already, by the rules for a consumed approval.

@@ -271,8 +271,9 @@ fn answer_for_closed(
     let operation = &named.request.operation;
     // During its cooldown, a denial is returned to anyone who requests the same operation, so any
     // of them may name it.
-    let denial = in_cooldown(named, now);
-    let answer = match denial.filter(|_| operation.denial_hash == call.operation.denial_hash) {
+    let is_same_operation = operation.denial_hash == call.operation.denial_hash;
+    let denial = if is_same_operation { in_cooldown(named, now) } else { None };
+    let answer = match denial {
         Some(denial) => Ok(denial),
         None if operation.requested_by != call.operation.requested_by => {
             Err(Error::ApprovalNotFound)

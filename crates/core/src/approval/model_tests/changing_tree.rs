@@ -93,7 +93,9 @@ impl TreeState {
     fn answer_for(&self, approval: &Approval, with_key: bool) -> Result<GateOutcome, Error> {
         let mut call = self.call(approval.request.operation.requested_by.subject());
         call.consumes = Consumes::Only(approval.id());
-        call.key = call.key.filter(|_| with_key);
+        if !with_key {
+            call.key = None;
+        }
         call.terms.placement = None;
         self.world.clone().require(&call).answer
     }

@@ -325,7 +325,9 @@ impl Model for Search {
         steps.extend(calls.iter().copied().map(Commit));
         if system.queue.is_empty() {
             steps.extend([Tick, StopOrResume]);
-            steps.extend(calls.into_iter().filter(|_| system.left.0 > 1).map(Queue));
+            if system.left.0 > 1 {
+                steps.extend(calls.into_iter().map(Queue));
+            }
         }
     }
 

@@ -194,8 +194,11 @@ impl Issuer {
                 claims.text("iss")?.unwrap_or_default(),
             )));
         }
-        let instead = self.audience_claim.as_deref().filter(|_| claims.get("aud").is_none());
-        if !has_audience(claims, instead.unwrap_or("aud"), &self.audiences)? {
+        let audience_claim = match &self.audience_claim {
+            Some(claim) if claims.get("aud").is_none() => claim.as_str(),
+            Some(_) | None => "aud",
+        };
+        if !has_audience(claims, audience_claim, &self.audiences)? {
             return Err(TokenError::Audience);
         }
         let expires = claims.time("exp", LEEWAY)?.ok_or_else(|| missing("exp"))?;
