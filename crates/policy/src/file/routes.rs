@@ -212,34 +212,7 @@ impl GateTable {
         span: &Range<usize>,
         errors: &mut FileErrors<'_>,
     ) -> Option<GateRule> {
-        let Self {
-            action,
-            allow,
-            refuse,
-            namespace,
-            workspace_id,
-            context,
-            reason,
-            ignore,
-            redact,
-            wait,
-            idempotent,
-            enforce,
-            ..
-        } = self;
-        let action = match (action, allow) {
-            _ if refuse.is_some() => return None,
-            (Some(action), false) => action,
-            (None, true) if enforce => {
-                errors.add(span, "enforce = true needs an action: allow = true gates nothing");
-                return None;
-            }
-            (None, true) => return None,
-            (Some(_), true) | (None, false) => {
-                errors.add(span, "set either an action or allow = true, or refuse with a reason");
-                return None;
-            }
-        };
+        let action = self.gated_action(span, errors)?;
         let rule = match (actions.listed.get(&action), actions.unlisted) {
             (Some(rule), _) => rule,
             (None, UnlistedActions::Gate) => actions.defaults,
@@ -248,6 +221,59 @@ impl GateTable {
                 actions.defaults
             }
         };
+        self.check_against_action(&action, rule, span, errors);
+        self.check_sources(template, span, errors);
+        let Some(workspace_id) = self.workspace_id else {
+            errors.add(span, "set workspace_id, or name a field {workspace_id} in the request");
+            return None;
+        };
+        let numbers = rule.fields.iter().filter(|(_, kind)| **kind == FieldType::Number);
+        Some(GateRule {
+            action,
+            backend: defaults.backend.clone(),
+            namespace: self.namespace.unwrap_or_else(|| defaults.namespace.clone()),
+            workspace_id,
+            context: self.context,
+            numbers: numbers.map(|(name, _)| name.clone()).collect(),
+            series_fields: rule.series_key.clone().unwrap_or_default(),
+            reason: self.reason,
+            require_reason: rule.require_reason,
+            has_refusals: !rule.refusals.is_empty(),
+            ignore: self.ignore,
+            redact: self.redact,
+            secret_fields: defaults.secret_fields.to_vec(),
+            wait: self.wait.unwrap_or_default().0,
+            idempotent: self.idempotent,
+            enforce: self.enforce,
+        })
+    }
+
+    fn gated_action(&self, span: &Range<usize>, errors: &mut FileErrors<'_>) -> Option<Action> {
+        if self.refuse.is_some() {
+            return None;
+        }
+        match (&self.action, self.allow) {
+            (Some(action), false) => return Some(action.clone()),
+            (None, true) if self.enforce => {
+                errors.add(span, "enforce = true needs an action: allow = true gates nothing");
+            }
+            (None, true) => {}
+            (Some(_), true) | (None, false) => {
+                errors.add(span, "set either an action or allow = true, or refuse with a reason");
+            }
+        }
+        None
+    }
+
+    /// Checks that the table supplies everything that its action requires.
+    fn check_against_action(
+        &self,
+        action: &Action,
+        rule: &Rule,
+        span: &Range<usize>,
+        errors: &mut FileErrors<'_>,
+    ) {
+        let Self { context, reason, .. } = self;
         for (name, kind) in &rule.fields {
             let is_text = context.get(name).is_some_and(Source::is_text);
             if is_text && *kind == FieldType::Boolean {
@@ -282,67 +308,52 @@ impl GateTable {
                 format!("{action} requires a reason: set reason to its location in the request"),
             );
         }
+    }
+
+    /// Checks that each source exists in the request, and that none hides another.
+    fn check_sources(
+        &self,
+        template: Option<&Template>,
+        span: &Range<usize>,
+        errors: &mut FileErrors<'_>,
+    ) {
+        let Self { workspace_id, context, reason, ignore, redact, .. } = self;
         if context.contains_key(REQUEST_FIELD) {
             errors.add(span, format!("context.{REQUEST_FIELD} is reserved for the request itself"));
         }
-        let named = context.iter().map(|(name, source)| (format!("context.{name}"), source));
-        let read: Vec<_> = workspace_id
-            .iter()
-            .map(|source| (WORKSPACE_ID.to_owned(), source))
-            .chain(named)
-            .collect();
-        let sources: Vec<&Source> = read.iter().map(|(_, source)| *source).collect();
-        let seen: Vec<&Source> = sources.iter().copied().chain(&reason).collect();
-        for pattern in seen.iter().filter(|source| source.is_pattern()) {
+        let covered: Vec<&Source> = workspace_id.iter().chain(context.values()).collect();
+        let shown: Vec<&Source> = covered.iter().copied().chain(reason).collect();
+        for pattern in shown.iter().filter(|source| source.is_pattern()) {
             errors
                 .add(span, format!("{pattern} is a pattern, which only ignore and redact support"));
         }
-        for source in ignore
-            .iter()
-            .chain(reason.iter().filter(|one| !one.is_pattern()))
-            .filter(|source| source.selects_operation())
-        {
+        let uncovered = ignore.iter().chain(reason.iter().filter(|source| !source.is_pattern()));
+        for source in uncovered.filter(|source| source.selects_operation()) {
             errors.add(
                 span,
                 format!("an approval must cover {source}: x-amz-target selects the operation"),
             );
         }
-        let unread = ignore
-            .iter()
-            .map(|source| ("ignore", source, if source.is_pattern() { &seen } else { &sources }));
-        let unread = unread.chain(reason.iter().map(|source| ("reason", source, &sources)));
-        let unread = unread.chain(redact.iter().map(|source| ("redact", source, &seen)));
-        let unread = unread.map(|(key, source, others)| {
-            (key.to_owned(), source.check(template).and(source.check_unread(others)))
-        });
-        let read = read.iter().map(|(key, source)| (key.clone(), source.check(template)));
-        for (key, checked) in read.chain(unread) {
+        let mut report = |key: &str, checked: Result<(), InvalidValue>| {
             if let Err(why) = checked {
                 errors.add(span, format!("{key} {why}"));
             }
-        }
-        let Some(workspace_id) = workspace_id else {
-            errors.add(span, "set workspace_id, or name a field {workspace_id} in the request");
-            return None;
         };
-        let numbers = rule.fields.iter().filter(|(_, kind)| **kind == FieldType::Number);
-        Some(GateRule {
-            action,
-            backend: defaults.backend.clone(),
-            namespace: namespace.unwrap_or_else(|| defaults.namespace.clone()),
-            workspace_id,
-            context,
-            numbers: numbers.map(|(name, _)| name.clone()).collect(),
-            series_fields: rule.series_key.clone().unwrap_or_default(),
-            reason,
-            require_reason: rule.require_reason,
-            has_refusals: !rule.refusals.is_empty(),
-            ignore,
-            redact,
-            secret_fields: defaults.secret_fields.to_vec(),
-            wait: wait.unwrap_or_default().0,
-            idempotent,
-            enforce,
-        })
+        if let Some(source) = workspace_id {
+            report(WORKSPACE_ID, source.check(template));
+        }
+        for (name, source) in context {
+            report(&format!("context.{name}"), source.check(template));
+        }
+        for source in ignore {
+            let others = if source.is_pattern() { &shown } else { &covered };
+            report("ignore", source.check(template).and(source.check_unread(others)));
+        }
+        if let Some(source) = reason {
+            report("reason", source.check(template).and(source.check_unread(&covered)));
+        }
+        for source in redact {
+            report("redact", source.check(template).and(source.check_unread(&shown)));
+        }
     }
 }
