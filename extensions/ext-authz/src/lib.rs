@@ -94,6 +94,30 @@ enum Step {
     Ask(Box<Ask>),
 }
 
+/// What the policy says about a request, before the database is asked.
+struct Plan {
+    step: Step,
+    reply: Reply,
+    /// `None` if the proxy may not use the backend, or must check again with the body.
+    counted: Option<CheckedRequest>,
+}
+
+impl Plan {
+    fn uncounted(rejection: Rejection, reply: Reply) -> Self {
+        Self { step: Step::Respond(Err(rejection)), reply, counted: None }
+    }
+}
+
+/// A request whose backend is known.
+#[derive(Clone, Copy)]
+struct BackendRequest<'a> {
+    check: &'a ProxyCheck,
+    caller: &'a Caller,
+    backend: &'a Backend,
+    request: &'a HttpRequest<'a>,
+    settings: &'a Settings,
+}
+
 /// What a response needs to know about its request.
 struct Reply {
     format: ResponseFormat,
@@ -165,7 +189,7 @@ impl AuthorizationService {
         let is_own_proxy = check.extensions.separate_wait;
         self.approvals.remember_alias(&caller);
         let stops = self.approvals.stops().active().await;
-        let (step, reply, mut counted) = self.first_step(&check, &caller, stops)?;
+        let Plan { step, reply, mut counted } = self.plan(&check, &caller, stops)?;
         // The body can be large, and the database slow.
         drop(check);
         // Boxed, so that other requests need no memory for these futures.
@@ -187,15 +211,14 @@ impl AuthorizationService {
         Ok(Decided { outcome, reply })
     }
 
-    /// Also returns the request for counting, unless the proxy may not use the backend, or must
-    /// check again with the body.
-    fn first_step(
+    /// Reads the request, and matches it against the policy.
+    fn plan(
         &self,
         check: &ProxyCheck,
         caller: &Caller,
         stops: Result<Arc<StopsByNamespace>, Error>,
-    ) -> Result<(Step, Reply, Option<CheckedRequest>), Error> {
-        let ProxyCheck { attributes, stdio, metadata, sent, extensions, .. } = check;
+    ) -> Result<Plan, Error> {
+        let ProxyCheck { attributes, stdio, sent, extensions, .. } = check;
         let http = attributes.request.as_ref().and_then(|request| request.http.as_ref());
         let headers = http.map(headers).unwrap_or_default();
         let mut headers: Vec<(&str, &str)> =
@@ -210,13 +233,26 @@ impl AuthorizationService {
             (None, None) => return Err(Error::invalid("attributes.request.http", "is missing")),
         };
         let has_key = request.header(IDEMPOTENCY_KEY_HEADER).is_some();
+        let reply = Reply { format: self.format(&request), removed, has_key };
         let backend = match named_backend(extensions, caller, &self.proxy.on_behalf_of) {
             Ok(backend) => backend,
-            Err(refusal) => {
-                let reply = Reply { format: self.format(&request), removed, has_key };
-                return Ok((Step::Respond(Err(refusal.into())), reply, None));
-            }
+            Err(refusal) => return Ok(Plan::uncounted(refusal.into(), reply)),
         };
+        let settings = self.settings(check);
+        let decision = if extensions.headers_only {
+            backend.decide_by_headers(&request, &settings)
+        } else {
+            Some(backend.decide(&request, &settings))
+        };
+        let Some(decision) = decision else {
+            return Ok(Plan::uncounted(Rejection::needs_body(), reply));
+        };
+        let routed =
+            BackendRequest { check, caller, backend, request: &request, settings: &settings };
+        self.choose_step(routed, decision, reply, stops)
+    }
+
+    fn settings(&self, ProxyCheck { stdio, extensions, .. }: &ProxyCheck) -> Cow<'_, Settings> {
         let mut settings = Cow::Borrowed(&self.proxy.requests);
         // A line is always complete.
         if stdio.is_some() {
@@ -226,36 +262,37 @@ impl AuthorizationService {
         if extensions.user.is_some() && settings.user_header != extensions.user_header {
             settings.to_mut().user_header.clone_from(&extensions.user_header);
         }
-        let decision = if extensions.headers_only {
-            backend.decide_by_headers(&request, &settings)
-        } else {
-            Some(backend.decide(&request, &settings))
-        };
-        let Some(Decision { treatment, client, is_graphql, is_waived, may_upgrade, group }) =
-            decision
-        else {
-            let reply = Reply { format: self.format(&request), removed, has_key };
-            return Ok((Step::Respond(Err(Rejection::needs_body())), reply, None));
-        };
-        let mut counted = CheckedRequest::new(backend, group, &request);
-        let named = extensions.consumes.named().or(client.as_ref().and_then(|client| client.shown));
-        let consumes = Consumes::new(named, extensions.consumes.may_consume());
-        let format = match client {
-            Some(client) => ResponseFormat::JsonRpc(client),
-            None if is_graphql && !request.is_grpc() => ResponseFormat::Graphql,
-            None => self.format(&request),
-        };
+        settings
+    }
+
+    fn choose_step(
+        &self,
+        routed: BackendRequest<'_>,
+        decision: Decision,
+        mut reply: Reply,
+        stops: Result<Arc<StopsByNamespace>, Error>,
+    ) -> Result<Plan, Error> {
+        let BackendRequest { check, caller, backend, request, .. } = routed;
+        let Decision { treatment, client, is_graphql, is_waived, may_upgrade, group } = decision;
+        let mut counted = CheckedRequest::new(backend, group, request);
+        let allowed = check.extensions.consumes;
+        let named = allowed.named().or(client.as_ref().and_then(|client| client.shown));
+        let consumes = Consumes::new(named, allowed.may_consume());
+        let is_tool_call = client.is_some();
+        if let Some(client) = client {
+            reply.format = ResponseFormat::JsonRpc(client);
+        } else if is_graphql && !request.is_grpc() {
+            reply.format = ResponseFormat::Graphql;
+        }
         // An approval that the check names must not stay unused, because it could permit the same
         // operation later.
         let uses_approval = named.is_some() && matches!(treatment, Treatment::Gated(_));
         let step = match treatment {
             _ if is_waived && !uses_approval => {
-                let sender = self.sender(backend, &request, check, caller, stops?.as_ref());
+                let sender = self.sender(backend, request, check, caller, stops?.as_ref());
                 let observed = Observed::new(backend, &treatment, sender, may_upgrade);
                 let call = match treatment {
-                    Treatment::Gated(gated) => {
-                        Some(self.gate_call(backend, *gated, &request, &settings, check, caller))
-                    }
+                    Treatment::Gated(gated) => Some(self.gate_call(routed, *gated)),
                     Treatment::Ungated | Treatment::Refused(_) => None,
                 };
                 Step::Observe(Box::new(Observed { call, ..observed }))
@@ -264,7 +301,7 @@ impl AuthorizationService {
                 caller.check_again()?;
                 // An ungated request names no workspace.
                 let active = stops?;
-                let sender = self.sender(backend, &request, check, caller, &active);
+                let sender = self.sender(backend, request, check, caller, &active);
                 if sender.stops(caller, &active).iter().any(|stop| stop.is_everywhere()) {
                     counted.set_outcome(TrafficOutcome::Stopped, None);
                     Step::Respond(Err(Rejection::stopped()))
@@ -274,33 +311,19 @@ impl AuthorizationService {
             }
             Treatment::Refused(refusal) => Step::Respond(Err(refusal.into())),
             Treatment::Gated(gated) => {
-                auth_layer::check_namespace(metadata, gated.namespace.as_str())?;
+                auth_layer::check_namespace(&check.metadata, gated.namespace.as_str())?;
                 let idempotent = gated.idempotent;
-                let mut has_proxy_key = false;
                 let unnamed = gated.unnamed.clone();
                 // An MCP client gives up without disconnecting, so its call could run unnoticed.
-                let is_tool_call = matches!(format, ResponseFormat::JsonRpc(_));
                 let wait = if is_tool_call { Wait::default() } else { gated.wait };
-                match self.gate_call(backend, *gated, &request, &settings, check, caller) {
-                    Ok(mut call) => {
-                        // An approval stores only one key. Prefer the client's, because it also
-                        // protects the client's retries.
-                        if let (None, Some(id)) = (&call.key, &extensions.request_id) {
-                            // A client's key never contains a space, so the two cannot collide.
-                            call.key = Some(gate_key("", &format!("request {id}"))?);
-                            has_proxy_key = true;
-                        }
-                        // A key could replay an approval, and so let the request pass.
-                        let key = call.key.take().filter(|_| consumes.may_consume());
+                let waiting = Waiting { wait, is_separate: check.extensions.separate_wait };
+                match self.gate_call(routed, *gated) {
+                    Ok(call) => {
+                        let ChosenKey { key, is_of_proxy: has_proxy_key } =
+                            choose_key(call.key, &check.extensions, consumes)?;
                         let call = ParsedRequire { key, consumes, ..call };
-                        let waiting = Waiting { wait, is_separate: extensions.separate_wait };
-                        Step::Ask(Box::new(Ask {
-                            call,
-                            waiting,
-                            idempotent,
-                            has_proxy_key,
-                            unnamed,
-                        }))
+                        let ask = Ask { call, waiting, idempotent, has_proxy_key, unnamed };
+                        Step::Ask(Box::new(ask))
                     }
                     Err(refused) => {
                         counted.set_outcome(TrafficOutcome::Refused, Some(refused.rule()));
@@ -309,7 +332,7 @@ impl AuthorizationService {
                 }
             }
         };
-        Ok((step, Reply { format, removed, has_key }, Some(counted)))
+        Ok(Plan { step, reply, counted: Some(counted) })
     }
 
     /// The format of a response to anything but a tool call.
@@ -354,13 +377,10 @@ impl AuthorizationService {
     /// The call to the gate for a request.
     fn gate_call(
         &self,
-        backend: &Backend,
+        routed: BackendRequest<'_>,
         mut gated: GatedRequest,
-        request: &HttpRequest<'_>,
-        settings: &Settings,
-        check: &ProxyCheck,
-        caller: &Caller,
     ) -> Result<ParsedRequire, Rejection> {
+        let BackendRequest { check, caller, backend, request, settings } = routed;
         let ProxyCheck { attributes, extensions, .. } = check;
         let on_behalf_of = match &extensions.user {
             Some(user) => Some(user.clone()),
@@ -391,6 +411,33 @@ impl AuthorizationService {
             wait,
         })
     }
+}
+
+struct ChosenKey {
+    key: Option<IdempotencyKey>,
+    /// Whether the proxy's request id stands in for a key of the client.
+    is_of_proxy: bool,
+}
+
+/// An approval stores only one key. The client's wins, because it also protects the client's
+/// retries.
+fn choose_key(
+    of_client: Option<IdempotencyKey>,
+    extensions: &Extensions,
+    consumes: Consumes,
+) -> Result<ChosenKey, Error> {
+    let mut chosen = match (of_client, &extensions.request_id) {
+        (None, Some(id)) => {
+            // A client's key never contains a space, so the two cannot collide.
+            ChosenKey { key: Some(gate_key("", &format!("request {id}"))?), is_of_proxy: true }
+        }
+        (key, _) => ChosenKey { key, is_of_proxy: false },
+    };
+    // A key could replay an approval, and so let the request pass.
+    if !consumes.may_consume() {
+        chosen.key = None;
+    }
+    Ok(chosen)
 }
 
 /// The key for the gate. The backend must see the same key, so one that it may read differently is
