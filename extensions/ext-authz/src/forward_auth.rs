@@ -23,8 +23,8 @@ use tonic::{Code, body::Body, codegen::Bytes, metadata::MetadataMap};
 
 use super::{
     AuthorizationService, ProxyCheck,
+    plan::text,
     response::{Rejection, ResponseFormat},
-    text,
 };
 
 /// With the value 1, the proxy promises: if the check has no body, the backend gets none.

@@ -6,50 +6,31 @@
 //! refuses the request.
 
 use std::{
-    borrow::Cow,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
-use approval_api::{digest::sha256_hex, ext_authz::ErrorFormat, names::IdempotencyKey};
-use approval_core::{approval::gate::Consumes, error::Error, traffic::TrafficOutcome};
-use approval_routes::{
-    BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport, Treatment,
-    Wait,
-    backend::{Backend, extensions::Extensions},
-    decision::Decision,
-};
+use approval_core::error::Error;
+use approval_routes::{BodySent, backend::extensions::Extensions};
 use approval_service::{
-    extension::{StopsByNamespace, auth::Caller},
     proto::{
-        envoy::{
-            self, AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server,
-        },
+        envoy::{AttributeContext, CheckRequest, CheckResponse, authorization_server},
         grpc_status::to_status,
     },
-    rpc::{ApprovalService, require::ParsedRequire},
+    rpc::ApprovalService,
     transport::{
         auth_layer::{self, AuthenticatedCall},
-        http_checks::IDEMPOTENCY_KEY_HEADER,
         timeout_header,
     },
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
-use self::{
-    ask::Ask,
-    backend::named_backend,
-    observe::Observed,
-    response::{Pass, Rejection, ResponseFormat, UPGRADE_HEADER},
-    tool_calls::StdioCheck,
-    traffic::CheckedRequest,
-    user::user,
-    wait::Waiting,
-};
 pub use self::{config::Proxy, reports::ReportService, traffic::Traffic};
+use self::{
+    plan::{Plan, Step},
+    response::{Pass, Rejection, ResponseFormat},
+    tool_calls::StdioCheck,
+};
 
 mod ask;
 mod backend;
@@ -57,6 +38,7 @@ mod config;
 pub mod forward_auth;
 mod observe;
 mod other_headers;
+mod plan;
 mod reports;
 mod response;
 mod stops;
@@ -84,38 +66,6 @@ struct ProxyCheck {
     /// Whether the proxy removes the headers that the response names.
     removes_headers: bool,
     extensions: Extensions,
-}
-
-/// What to do after a request was matched against the policy.
-enum Step {
-    Respond(Result<Pass, Rejection>),
-    /// Let it pass although it is gated or refused, unless it is stopped.
-    Observe(Box<Observed>),
-    Ask(Box<Ask>),
-}
-
-/// What the policy says about a request, before the database is asked.
-struct Plan {
-    step: Step,
-    reply: Reply,
-    /// `None` if the proxy may not use the backend, or must check again with the body.
-    counted: Option<CheckedRequest>,
-}
-
-impl Plan {
-    fn uncounted(rejection: Rejection, reply: Reply) -> Self {
-        Self { step: Step::Respond(Err(rejection)), reply, counted: None }
-    }
-}
-
-/// A request whose backend is known.
-#[derive(Clone, Copy)]
-struct BackendRequest<'a> {
-    check: &'a ProxyCheck,
-    caller: &'a Caller,
-    backend: &'a Backend,
-    request: &'a HttpRequest<'a>,
-    settings: &'a Settings,
 }
 
 /// What a response needs to know about its request.
@@ -209,288 +159,5 @@ impl AuthorizationService {
         }
         slot.complete();
         Ok(Decided { outcome, reply })
-    }
-
-    /// Reads the request, and matches it against the policy.
-    fn plan(
-        &self,
-        check: &ProxyCheck,
-        caller: &Caller,
-        stops: Result<Arc<StopsByNamespace>, Error>,
-    ) -> Result<Plan, Error> {
-        let ProxyCheck { attributes, stdio, sent, extensions, .. } = check;
-        let http = attributes.request.as_ref().and_then(|request| request.http.as_ref());
-        let headers = http.map(headers).unwrap_or_default();
-        let mut headers: Vec<(&str, &str)> =
-            headers.iter().map(|(name, value)| (&**name, &**value)).collect();
-        let removed = response::removed(&headers);
-        // Some clients offer HTTP/2 with every request. If the backend never gets that offer, it
-        // must not end a case.
-        headers.retain(|header| !(check.removes_headers && *header == (UPGRADE_HEADER, "h2c")));
-        let request = match (stdio, http) {
-            (Some(stdio), _) => HttpRequest::stdio(stdio.line.as_bytes()),
-            (None, Some(http)) => self.request(http, &headers, *sent),
-            (None, None) => return Err(Error::invalid("attributes.request.http", "is missing")),
-        };
-        let has_key = request.header(IDEMPOTENCY_KEY_HEADER).is_some();
-        let reply = Reply { format: self.format(&request), removed, has_key };
-        let backend = match named_backend(extensions, caller, &self.proxy.on_behalf_of) {
-            Ok(backend) => backend,
-            Err(refusal) => return Ok(Plan::uncounted(refusal.into(), reply)),
-        };
-        let settings = self.settings(check);
-        let decision = if extensions.headers_only {
-            backend.decide_by_headers(&request, &settings)
-        } else {
-            Some(backend.decide(&request, &settings))
-        };
-        let Some(decision) = decision else {
-            return Ok(Plan::uncounted(Rejection::needs_body(), reply));
-        };
-        let routed =
-            BackendRequest { check, caller, backend, request: &request, settings: &settings };
-        self.choose_step(routed, decision, reply, stops)
-    }
-
-    fn settings(&self, ProxyCheck { stdio, extensions, .. }: &ProxyCheck) -> Cow<'_, Settings> {
-        let mut settings = Cow::Borrowed(&self.proxy.requests);
-        // A line is always complete.
-        if stdio.is_some() {
-            settings.to_mut().max_body_bytes = usize::MAX;
-        }
-        // The configured header is not set by this proxy, so it would come from the client.
-        if extensions.user.is_some() && settings.user_header != extensions.user_header {
-            settings.to_mut().user_header.clone_from(&extensions.user_header);
-        }
-        settings
-    }
-
-    fn choose_step(
-        &self,
-        routed: BackendRequest<'_>,
-        decision: Decision,
-        mut reply: Reply,
-        stops: Result<Arc<StopsByNamespace>, Error>,
-    ) -> Result<Plan, Error> {
-        let BackendRequest { check, caller, backend, request, .. } = routed;
-        let Decision { treatment, client, is_graphql, is_waived, may_upgrade, group } = decision;
-        let mut counted = CheckedRequest::new(backend, group, request);
-        let allowed = check.extensions.consumes;
-        let named = allowed.named().or(client.as_ref().and_then(|client| client.shown));
-        let consumes = Consumes::new(named, allowed.may_consume());
-        let is_tool_call = client.is_some();
-        if let Some(client) = client {
-            reply.format = ResponseFormat::JsonRpc(client);
-        } else if is_graphql && !request.is_grpc() {
-            reply.format = ResponseFormat::Graphql;
-        }
-        // An approval that the check names must not stay unused, because it could permit the same
-        // operation later.
-        let uses_approval = named.is_some() && matches!(treatment, Treatment::Gated(_));
-        let step = match treatment {
-            _ if is_waived && !uses_approval => {
-                let sender = self.sender(backend, request, check, caller, stops?.as_ref());
-                let observed = Observed::new(backend, &treatment, sender, may_upgrade);
-                let call = match treatment {
-                    Treatment::Gated(gated) => Some(self.gate_call(routed, *gated)),
-                    Treatment::Ungated | Treatment::Refused(_) => None,
-                };
-                Step::Observe(Box::new(Observed { call, ..observed }))
-            }
-            Treatment::Ungated => {
-                caller.check_again()?;
-                // An ungated request names no workspace.
-                let active = stops?;
-                let sender = self.sender(backend, request, check, caller, &active);
-                if sender.stops(caller, &active).iter().any(|stop| stop.is_everywhere()) {
-                    counted.set_outcome(TrafficOutcome::Stopped, None);
-                    Step::Respond(Err(Rejection::stopped()))
-                } else {
-                    Step::Respond(Ok(Pass { may_upgrade, ..Pass::default() }))
-                }
-            }
-            Treatment::Refused(refusal) => Step::Respond(Err(refusal.into())),
-            Treatment::Gated(gated) => {
-                auth_layer::check_namespace(&check.metadata, gated.namespace.as_str())?;
-                let idempotent = gated.idempotent;
-                let unnamed = gated.unnamed.clone();
-                // An MCP client gives up without disconnecting, so its call could run unnoticed.
-                let wait = if is_tool_call { Wait::default() } else { gated.wait };
-                let waiting = Waiting { wait, is_separate: check.extensions.separate_wait };
-                match self.gate_call(routed, *gated) {
-                    Ok(call) => {
-                        let ChosenKey { key, is_of_proxy: has_proxy_key } =
-                            choose_key(call.key, &check.extensions, consumes)?;
-                        let call = ParsedRequire { key, consumes, ..call };
-                        let ask = Ask { call, waiting, idempotent, has_proxy_key, unnamed };
-                        Step::Ask(Box::new(ask))
-                    }
-                    Err(refused) => {
-                        counted.set_outcome(TrafficOutcome::Refused, Some(refused.rule()));
-                        Step::Respond(Err(refused))
-                    }
-                }
-            }
-        };
-        Ok(Plan { step, reply, counted: Some(counted) })
-    }
-
-    /// The format of a response to anything but a tool call.
-    fn format(&self, request: &HttpRequest<'_>) -> ResponseFormat {
-        match request.header("content-type").filter(|_| request.is_grpc()) {
-            Some(types) => ResponseFormat::Grpc(types.replace(HEADER_SEPARATOR, ",")),
-            None => ResponseFormat::Http(
-                self.proxy.pending_status,
-                ErrorFormat::of(|name| request.header(name)),
-            ),
-        }
-    }
-
-    fn request<'a>(
-        &self,
-        http: &'a envoy::HttpRequest,
-        headers: &'a [(&'a str, &'a str)],
-        sent: BodySent,
-    ) -> HttpRequest<'a> {
-        if !http.body.is_empty() && !self.has_warned.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                "a proxy sends bodies as text, so two bodies that are not UTF-8 can look alike: set pack_as_bytes"
-            );
-        }
-        HttpRequest {
-            method: &http.method,
-            host: &http.host,
-            // The other field cannot hold bytes above 127.
-            target: match http.header_map {
-                Some(_) => headers.iter().find(|(name, _)| *name == ":path").map(|(_, path)| *path),
-                None => None,
-            }
-            .unwrap_or(&http.path),
-            headers,
-            body: if http.body.is_empty() { &http.raw_body } else { http.body.as_bytes() },
-            // agentgateway marks a partial body with size -1 instead of a header.
-            sent: if http.size == -1 { BodySent::Part } else { sent },
-            transport: Transport::Http,
-        }
-    }
-
-    /// The call to the gate for a request.
-    fn gate_call(
-        &self,
-        routed: BackendRequest<'_>,
-        mut gated: GatedRequest,
-    ) -> Result<ParsedRequire, Rejection> {
-        let BackendRequest { check, caller, backend, request, settings } = routed;
-        let ProxyCheck { attributes, extensions, .. } = check;
-        let on_behalf_of = match &extensions.user {
-            Some(user) => Some(user.clone()),
-            None => user(&self.proxy.on_behalf_of, request, attributes)
-                .map_err(Rejection::unknown_user)?,
-        };
-        // Users choose their keys independently, and for each backend.
-        let user = on_behalf_of.as_ref().map_or("", |user| user.as_str());
-        let owner = format!("{}\0{user}", backend.name.as_str());
-        let key = request.header(IDEMPOTENCY_KEY_HEADER).map(|key| idempotency_key(&owner, key));
-        let key = key.transpose()?;
-        let sender = format!("{}\0{user}", caller.principal());
-        backend.routes.bind_to_sender(&mut gated, request, settings, &sender);
-        let operation = gated.operation(caller.principal().clone(), on_behalf_of);
-        let proxied = Some(gated.proxied());
-        let GatedRequest { namespace, reason, .. } = gated;
-        let (reason, wait) = match &check.stdio {
-            Some(stdio) => (stdio.reason(reason)?, stdio.wait),
-            None => (reason, Duration::ZERO),
-        };
-        Ok(ParsedRequire {
-            namespace,
-            operation,
-            proxied,
-            reason,
-            key,
-            consumes: Consumes::Any,
-            wait,
-        })
-    }
-}
-
-struct ChosenKey {
-    key: Option<IdempotencyKey>,
-    /// Whether the proxy's request id stands in for a key of the client.
-    is_of_proxy: bool,
-}
-
-/// An approval stores only one key. The client's wins, because it also protects the client's
-/// retries.
-fn choose_key(
-    of_client: Option<IdempotencyKey>,
-    extensions: &Extensions,
-    consumes: Consumes,
-) -> Result<ChosenKey, Error> {
-    let mut chosen = match (of_client, &extensions.request_id) {
-        (None, Some(id)) => {
-            // A client's key never contains a space, so the two cannot collide.
-            ChosenKey { key: Some(gate_key("", &format!("request {id}"))?), is_of_proxy: true }
-        }
-        (key, _) => ChosenKey { key, is_of_proxy: false },
-    };
-    // A key could replay an approval, and so let the request pass.
-    if !consumes.may_consume() {
-        chosen.key = None;
-    }
-    Ok(chosen)
-}
-
-/// The key for the gate. The backend must see the same key, so one that it may read differently is
-/// refused: Envoy joins two headers with a comma, and replaces bytes that are not UTF-8 with `!`.
-fn idempotency_key(owner: &str, key: &str) -> Result<IdempotencyKey, Rejection> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.:-".contains(&byte);
-    // The quotes are those of a structured header (RFC 9651).
-    let text = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(key);
-    if !(1..=128).contains(&text.len()) || !text.bytes().all(is_plain) {
-        let why = "the Idempotency-Key must have 1 to 128 letters, digits, _, ., : and -";
-        return Err(Refusal::Invalid(why.to_owned()).into());
-    }
-    Ok(gate_key(owner, key)?)
-}
-
-fn gate_key(owner: &str, key: &str) -> Result<IdempotencyKey, Error> {
-    IdempotencyKey::parse(sha256_hex(format!("{owner}\0{key}"))).map_err(Error::internal)
-}
-
-/// The headers of a request, by name.
-fn headers(http: &envoy::HttpRequest) -> Vec<(Cow<'_, str>, Cow<'_, str>)> {
-    let mut headers: Vec<_> =
-        http.headers.iter().map(|header| (text(&header.key), text(&header.value))).collect();
-    // With `encode_raw_headers`, a name can occur several times.
-    let raw = http.header_map.iter().flat_map(|map| &map.headers);
-    for HeaderValue { key, value, raw_value } in raw {
-        let value = if raw_value.is_empty() { Cow::from(value) } else { text(raw_value) };
-        let separator = if key == "cookie" { "; " } else { HEADER_SEPARATOR };
-        match headers.iter_mut().find(|(name, _)| name == key) {
-            Some((_, values)) => *values = format!("{values}{separator}{value}").into(),
-            None => headers.push((key.into(), value)),
-        }
-    }
-    headers
-}
-
-/// Decodes UTF-8, replacing invalid bytes.
-fn text(bytes: &[u8]) -> Cow<'_, str> {
-    // The strict check is much faster.
-    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::from)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_idempotency_key_that_a_backend_may_read_differently_is_refused() {
-        for key in ["a", "A-1_b.c:d", &"x".repeat(128), "\"a\""] {
-            assert!(idempotency_key("sam", key).is_ok(), "{key}");
-        }
-        for key in ["", "a,b", "a b", "a!", "\"a", "\"\"", "é", &"x".repeat(129)] {
-            assert!(idempotency_key("sam", key).is_err(), "{key}");
-        }
     }
 }
