@@ -15,7 +15,7 @@ use tokio_postgres::{
 
 use crate::{
     Connection,
-    client::rows::{column, milliseconds},
+    client::rows::{Array, column, milliseconds, parameters, unnest_list},
 };
 
 static COLUMNS: &[Column] = &[
@@ -165,7 +165,7 @@ struct Column {
 enum InEvents {
     /// From the approval as it is now.
     Current,
-    /// From its own column of the same name. See `log/append.rs` and `evidence/leaves.rs`.
+    /// From its own column of the same name. See `log/columns.rs`.
     Copied,
     /// From this column of its own, if the approval was closed without a denial or a use.
     IfClosed(&'static str),
@@ -182,8 +182,6 @@ enum Values {
 }
 
 type ArrayOf<A> = for<'a> fn(&'a [&'a A]) -> Array<'a>;
-
-type Array<'a> = Box<dyn ToSql + Send + Sync + 'a>;
 
 /// A column that no event changes.
 const fn request(name: &'static str, sql_type: &'static str, values: ArrayOf<Approval>) -> Column {
@@ -241,17 +239,6 @@ fn names(prefix: &str, columns: impl Iterator<Item = &'static Column>) -> String
     Vec::from_iter(columns.map(|column| format!("{prefix}{}", column.name))).join(", ")
 }
 
-/// Such as `unnest($4::text[]), unnest($5::integer[])`, if `first` is 4.
-///
-/// This is for a select list. In `FROM`, PostgreSQL would first copy each array into a tuple store,
-/// which takes three times as long.
-fn unnested(first: usize, columns: impl Iterator<Item = &'static Column>) -> String {
-    let each = columns
-        .zip(first..)
-        .map(|(column, number)| format!("unnest(${number}::{}[])", column.sql_type));
-    Vec::from_iter(each).join(", ")
-}
-
 /// All columns of `approvals AS a`.
 pub(crate) fn all() -> String {
     names("a.", COLUMNS.iter())
@@ -265,11 +252,6 @@ pub(crate) fn partial() -> String {
 /// The columns of `approvals AS a` that [`after_event`] needs.
 pub(crate) fn beside_event() -> String {
     names("a.", COLUMNS.iter().filter(|column| column.in_events == InEvents::Current))
-}
-
-/// The columns that `events AS e` has copied from its approval.
-pub(crate) fn copied_to_event() -> String {
-    names("e.", COLUMNS.iter().filter(|column| column.in_events == InEvents::Copied))
 }
 
 /// All columns as they were after an event, from `events AS e` and `approvals AS a`, followed by
@@ -342,7 +324,7 @@ pub(crate) use text_bytes;
 
 pub(crate) static INSERT: LazyLock<String> = LazyLock::new(|| {
     let columns = names("", inserted());
-    let arrays = unnested(1, inserted());
+    let arrays = unnest_list(1, inserted().map(|column| column.sql_type));
     format!(
         "\
 INSERT /* insert_approvals() */ INTO approval_authority.approvals ({columns})
@@ -357,7 +339,7 @@ pub(crate) static UPDATE: LazyLock<String> = LazyLock::new(|| {
         if *is_in_partial { format!("n.{name}") } else { format!("coalesce(n.{name}, a.{name})") }
     };
     let values = Vec::from_iter(updated().map(value)).join(", ");
-    let arrays = unnested(4, updated());
+    let arrays = unnest_list(4, updated().map(|column| column.sql_type));
     format!(
         "\
 WITH /* update_approvals() */ updated AS (
@@ -412,10 +394,6 @@ pub(crate) async fn update(
     }));
     connection.execute(statement, &parameters(&arrays)).await?;
     Ok(())
-}
-
-fn parameters<'a>(arrays: &'a [Array<'_>]) -> Vec<&'a (dyn ToSql + Sync)> {
-    column(arrays, |array| &**array as _)
 }
 
 #[cfg(test)]

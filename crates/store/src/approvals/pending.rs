@@ -17,7 +17,7 @@ use super::{
 use crate::{
     Store, StoreError,
     client::rows::{Columns, column, sql_limit},
-    log::{self, Log, events::MAX_AVERAGE_EVENT_BYTES},
+    log::{self, Log, columns::Group, events::MAX_AVERAGE_EVENT_BYTES},
 };
 
 /// How many approvals are read at a time. With a limit of a million, the planner would read and
@@ -51,7 +51,7 @@ ORDER BY a.id";
 static AS_OF: LazyLock<String> = LazyLock::new(|| {
     let approval_after_event = columns::after_event();
     let beside_event = columns::beside_event();
-    let copied = columns::copied_to_event();
+    let copied = log::columns::list(&[Group::Approval]);
     let approval_bytes = columns::text_bytes!("e");
     format!(
         "\

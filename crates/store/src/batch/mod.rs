@@ -24,7 +24,8 @@ use crate::{
     client::transaction::Transaction,
     log::{
         self,
-        append::{APPEND, Committed, NewEvents},
+        append::{Committed, NewEvents},
+        columns::APPEND,
     },
 };
 pub use crate::{
@@ -269,7 +270,7 @@ pub(crate) async fn prepare_writes(
 
 fn write_statements() -> [&'static str; 8] {
     [
-        APPEND,
+        &APPEND,
         &columns::UPDATE,
         &columns::INSERT,
         due::RESCHEDULE,

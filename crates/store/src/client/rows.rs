@@ -7,7 +7,7 @@ use jiff::SignedDuration;
 use serde::Deserialize;
 use tokio_postgres::{
     Column, Row,
-    types::{FromSql, Json},
+    types::{FromSql, Json, ToSql},
 };
 use uuid::Uuid;
 
@@ -108,6 +108,23 @@ pub(crate) fn sparse_column<'a, R, T>(
 ) -> Vec<Option<T>> {
     let length = rows.iter().rposition(|row| value(row).is_some()).map_or(0, |last| last + 1);
     column(&rows[..length], value)
+}
+
+/// A column of any type.
+pub(crate) type Array<'a> = Box<dyn ToSql + Send + Sync + 'a>;
+
+pub(crate) fn parameters<'a>(arrays: &'a [Array<'_>]) -> Vec<&'a (dyn ToSql + Sync)> {
+    column(arrays, |array| &**array as _)
+}
+
+/// Such as `unnest($4::text[]), unnest($5::integer[])`, if `first` is 4.
+///
+/// This is for a select list. In `FROM`, PostgreSQL would first copy each array into a tuple store,
+/// which takes three times as long.
+pub(crate) fn unnest_list<'a>(first: usize, sql_types: impl Iterator<Item = &'a str>) -> String {
+    let each =
+        sql_types.zip(first..).map(|(sql_type, number)| format!("unnest(${number}::{sql_type}[])"));
+    Vec::from_iter(each).join(", ")
 }
 
 pub(crate) fn milliseconds(duration: SignedDuration) -> i64 {

@@ -185,7 +185,7 @@ async fn erase_approvals(
     let Some(last) = ids.last() else { return Ok(()) };
     let mut revisions: Vec<i64> = Vec::new();
     let mut hashes: Vec<Option<Vec<u8>>> = Vec::new();
-    for row in &tx.rows(EVENTS, &[&namespace, &first, last]).await? {
+    for row in &tx.rows(&EVENTS, &[&namespace, &first, last]).await? {
         let id: Uuid = Columns::of(row).get("approval_id")?;
         let Some(approval) = approvals.iter().find(|approval| approval.id() == id) else {
             continue;
@@ -221,7 +221,7 @@ async fn erase_use(
         return Ok(Err(refusal));
     }
     // Retention deletes the event first if the budget's window is longer.
-    let rows = tx.rows(USE_EVENT, &[&namespace, &id]).await?;
+    let rows = tx.rows(&USE_EVENT, &[&namespace, &id]).await?;
     let event = rows.first().map(leaves::plain_event).transpose()?;
     let hash = event.as_ref().map(plain_private_hash).transpose()?.flatten();
     tx.with_timeout(tx.execute(ERASE_USE, &[&namespace, &id, &hash])).await?;

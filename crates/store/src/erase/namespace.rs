@@ -233,7 +233,7 @@ impl Store {
         let tx = self.begin_erasure(namespace).await?;
         let mut revisions: Vec<i64> = Vec::new();
         let mut hashes: Vec<Option<Vec<u8>>> = Vec::new();
-        for row in &tx.rows(PLAIN_EVENTS_BETWEEN, &[&namespace, &first, &last]).await? {
+        for row in &tx.rows(&PLAIN_EVENTS_BETWEEN, &[&namespace, &first, &last]).await? {
             let event = leaves::plain_event(row)?;
             if event.leaf.stop_id != Some(Stop::PERMANENT_ID) {
                 revisions.push(event.revision.cast_signed());

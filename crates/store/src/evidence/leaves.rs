@@ -21,63 +21,67 @@ use crate::{
     StoreError,
     approvals::{columns, decode},
     client::rows::Columns,
+    log::{self, columns::Group},
 };
 
 /// The events of the approvals in a range of ids.
-pub(crate) const EVENTS: &str = "\
-SELECT /* events_to_check() */ e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash,
-    coalesce(
-        e.parent_id, e.moved_from, e.move_paths::text, e.tags::text, e.stop_id::text, e.requester,
-        e.budget_use::text, e.stop_aliases::text, nullif(e.is_merged_stop, false)::text
-    ) AS foreign_value,
-    e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time, e.decide_time,
-    e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.passkeys,
-    e.event_time, e.stale_time, e.cancellation, e.batch_id
+pub(crate) static EVENTS: LazyLock<String> = LazyLock::new(|| {
+    let columns = leaf_columns(Group::Approval, Group::Plain);
+    format!(
+        "\
+SELECT /* events_to_check() */ {columns}
 FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.approval_id >= $2 AND e.approval_id <= $3
-ORDER BY e.namespace, e.approval_id, e.version";
-
-/// The columns of `events AS e` that `plain_event` reads.
-macro_rules! plain_columns {
-    () => {
-        "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.tags, e.stop_id,
-    e.requester, e.budget_use, e.stop_aliases, e.is_merged_stop, e.note, e.passkeys, e.event_time,
-    e.actor, e.batch_id, e.salt, e.private_hash, e.leaf_hash,
-    num_nonnulls(
-        e.version, e.state, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
-        e.cooldown_end, e.result, e.stale_time, e.cancellation
-    ) AS approval_value_count"
-    };
-}
+ORDER BY e.namespace, e.approval_id, e.version"
+    )
+});
 
 /// The events without an approval. The same index finds them.
-pub(super) const PLAIN_EVENTS: &str = concat!(
-    "\
-SELECT /* plain_events_to_check() */ ",
-    plain_columns!(),
-    "
+pub(super) static PLAIN_EVENTS: LazyLock<String> = LazyLock::new(|| {
+    let columns = leaf_columns(Group::Plain, Group::Approval);
+    format!(
+        "\
+SELECT /* plain_events_to_check() */ {columns}
 FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id IS NULL"
-);
+    )
+});
 
-pub(crate) const PLAIN_EVENTS_BETWEEN: &str = concat!(
-    "\
-SELECT /* plain_events_to_erase() */ ",
-    plain_columns!(),
-    "
+pub(crate) static PLAIN_EVENTS_BETWEEN: LazyLock<String> = LazyLock::new(|| {
+    let columns = leaf_columns(Group::Plain, Group::Approval);
+    format!(
+        "\
+SELECT /* plain_events_to_erase() */ {columns}
 FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.revision BETWEEN $2 AND $3 AND e.state IS NULL"
-);
+    )
+});
 
-pub(crate) const USE_EVENT: &str = concat!(
-    "\
-SELECT /* event_of_use() */ ",
-    plain_columns!(),
-    "
+pub(crate) static USE_EVENT: LazyLock<String> = LazyLock::new(|| {
+    let columns = leaf_columns(Group::Plain, Group::Approval);
+    format!(
+        "\
+SELECT /* event_of_use() */ {columns}
 FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.revision = (
     SELECT u.revision FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2
 )"
-);
+    )
+});
+
+/// The columns of one kind of event. Its leaf does not cover those of the other kind, so they must
+/// be empty: see [`check_no_stray_column`].
+fn leaf_columns(own: Group, other: Group) -> String {
+    let covered = log::columns::list(&[Group::Position, Group::Proof, Group::Common, own]);
+    let stray = log::columns::first_set(other);
+    format!("{covered}, e.private_hash, {stray} AS stray_column")
+}
+
+fn check_no_stray_column(columns: &Columns<'_>) -> Result<(), StoreError> {
+    match columns.get::<Option<&str>>("stray_column")? {
+        None => Ok(()),
+        Some(name) => Err(StoreError::corrupt(format!("{name} is set in an event that has none"))),
+    }
+}
 
 /// Approvals from a given id onwards.
 pub(crate) static APPROVALS: LazyLock<String> = LazyLock::new(|| {
@@ -187,9 +191,7 @@ pub(crate) fn event<'a>(
     let salt = hash(columns, "salt")?;
     let private_hash = hash(columns, "private_hash")?;
     let leaf_hash = hash(columns, "leaf_hash")?;
-    if columns.get::<Option<&str>>("foreign_value")?.is_some() {
-        return Err(StoreError::corrupt("the parent of a workspace in the event of an approval"));
-    }
+    check_no_stray_column(columns)?;
     let r#type = columns.parse("type", str::parse::<EventKind>)?;
     let workspace_id = text(columns, "workspace_id")?;
     let version = count(columns, "version")?;
@@ -275,8 +277,6 @@ pub(crate) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError>
     let salt = hash(columns, "salt")?;
     let private_hash = hash(columns, "private_hash")?;
     let leaf_hash = hash(columns, "leaf_hash")?;
-    match columns.get::<i32>("approval_value_count")? {
-        0 => Ok(StoredPlainEvent { revision, leaf, salt, private_hash, leaf_hash }),
-        _ => Err(StoreError::corrupt("columns of an approval in the event of a workspace")),
-    }
+    check_no_stray_column(columns)?;
+    Ok(StoredPlainEvent { revision, leaf, salt, private_hash, leaf_hash })
 }

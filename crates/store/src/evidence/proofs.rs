@@ -120,7 +120,7 @@ impl Store {
             audit.add(part);
         }
         // Streamed row by row, because there can be many budget uses, each with a context.
-        let mut plain_events = pin!(client.query_raw(PLAIN_EVENTS, [name]).await?);
+        let mut plain_events = pin!(client.query_raw(PLAIN_EVENTS.as_str(), [name]).await?);
         while let Some(row) = &plain_events.try_next().await? {
             match leaves::plain_event(row) {
                 Ok(event) => audit.check_plain_event(&event),
@@ -169,8 +169,8 @@ impl Store {
         let lease = self.reading_connection().await?;
         let name = tree.namespace.as_str();
         let approvals = lease.rows(&APPROVALS, &[&name, &id, &1_i64]).await?;
-        let events = lease.rows(EVENTS, &[&name, &id, &id]).await?;
-        let uses = lease.rows(USE_EVENT, &[&name, &id]).await?;
+        let events = lease.rows(&EVENTS, &[&name, &id, &id]).await?;
+        let uses = lease.rows(&USE_EVENT, &[&name, &id]).await?;
         drop(lease);
         if let Some(row) = uses.first() {
             let event = leaves::plain_event(row)?;
@@ -278,7 +278,7 @@ impl AuditReader {
         let count = ids.len() as i64;
         let approvals = self.client.query(APPROVALS.as_str(), &[&name, &first, &count]).await?;
         let range: [&(dyn ToSql + Sync); 3] = [&name, &first, &last];
-        let events = self.client.query(EVENTS, &range).await?;
+        let events = self.client.query(EVENTS.as_str(), &range).await?;
         Ok(Some(Chunk { approvals, events }))
     }
 }

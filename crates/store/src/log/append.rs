@@ -3,53 +3,25 @@
 use std::collections::BTreeMap;
 
 use approval_api::names::Namespace;
-use approval_core::approval::{ApprovalStatus, NewEntry, OperationResult};
+use approval_core::approval::NewEntry;
 use approval_evidence::{leaf::PlainLeaf, seal::Seal};
 use jiff::Timestamp;
-use tokio_postgres::{
-    Statement,
-    types::{Json, ToSql},
-};
+use tokio_postgres::Statement;
 use uuid::Uuid;
 
 use crate::{
     Store, StoreError,
     client::{
-        rows::{Columns, column, sparse_column},
+        rows::{Columns, parameters},
         transaction::Transaction,
     },
     lock_mode::LockMode,
-    log::{self, Position, confirmed::ConfirmedEvent},
+    log::{
+        self, Position,
+        columns::{self, APPEND, NewRow},
+        confirmed::ConfirmedEvent,
+    },
 };
-
-/// `unnest` is faster in the select list than in `FROM`, where PostgreSQL first copies each array.
-pub(crate) const APPEND: &str = "\
-INSERT /* append_events() */ INTO approval_authority.events (
-    batch_id,
-    namespace, revision, type,
-    workspace_id, actor, note,
-    event_time, salt, leaf_hash,
-    approval_id, version, state,
-    verdicts, expire_time, decide_time,
-    consume_time, consumed_by, cooldown_end,
-    result, stale_time, parent_id,
-    moved_from, stop_id, requester,
-    budget_use, stop_aliases, passkeys,
-    cancellation, move_paths, tags,
-    is_merged_stop
-)
-SELECT $1,
-    unnest($2::text[]), unnest($3::bigint[]), unnest($4::text[]),
-    unnest($5::text[]), unnest($6::text[]), unnest($7::text[]),
-    unnest($8::timestamptz[]), unnest($9::bytea[]), unnest($10::bytea[]),
-    unnest($11::uuid[]), unnest($12::integer[]), unnest($13::text[]),
-    unnest($14::jsonb[]), unnest($15::timestamptz[]), unnest($16::timestamptz[]),
-    unnest($17::timestamptz[]), unnest($18::text[]), unnest($19::timestamptz[]),
-    unnest($20::text[]), unnest($21::timestamptz[]), unnest($22::text[]),
-    unnest($23::text[]), unnest($24::uuid[]), unnest($25::text[]),
-    unnest($26::jsonb[]), unnest($27::jsonb[]), unnest($28::jsonb[]),
-    unnest($29::jsonb[]), unnest($30::jsonb[]), unnest($31::jsonb[]),
-    unnest($32::boolean[])";
 
 /// The events of one transaction, with their revisions and seals.
 pub struct NewEvents<'a> {
@@ -58,7 +30,7 @@ pub struct NewEvents<'a> {
     revisions: Vec<i64>,
     /// The last of these events in each log.
     ends: Vec<ConfirmedEvent>,
-    /// Empty without `[evidence]`: `unnest` fills a short array with nulls.
+    /// Empty without `[evidence]`.
     seals: Vec<Seal>,
 }
 
@@ -125,46 +97,16 @@ impl<'a> NewEvents<'a> {
             return Ok(());
         }
         let Self { batch_id, entries, revisions, ends, seals } = self;
-        let plain = column(entries, |(_, entry)| PlainLeaf::of(entry, *batch_id));
-        let approvals =
-            column(entries, |(_, entry)| entry.of_approval().map(|event| &event.approval));
-        let statuses = column(&approvals, |approval| approval.map(|approval| &approval.status));
-        let consumptions = column(&statuses, |s| s.and_then(|s| s.consumption.as_ref()));
-        let parameters: &[&(dyn ToSql + Sync)] = &[
-            batch_id,
-            &column(entries, |(namespace, _)| namespace.as_str()),
-            revisions,
-            &column(&plain, |event| event.r#type),
-            &column(&plain, |event| event.workspace_id),
-            &column(&plain, |event| event.actor),
-            &sparse_column(&plain, |event| event.note),
-            &column(&plain, |event| event.event_time),
-            &column(seals, |seal| &seal.salt[..]),
-            &column(seals, |seal| &seal.leaf_hash[..]),
-            &column(&approvals, |approval| approval.map(|approval| approval.request.id)),
-            &column(&statuses, |s| s.map(|s| s.version.cast_signed())),
-            &column(&statuses, |s| s.map(|s| s.state.as_str())),
-            &column(&statuses, |s| s.map(|s| Json(&s.verdicts))),
-            &column(&statuses, |s| s.map(|s| s.expire_time)),
-            &sparse_column(&statuses, |s| s.and_then(|s| s.decide_time)),
-            &sparse_column(&consumptions, |c| c.map(|c| c.time)),
-            &sparse_column(&consumptions, |c| c.map(|c| c.by.as_str())),
-            &sparse_column(&statuses, |s| s.and_then(|s| s.cooldown_end)),
-            &sparse_column(&statuses, |s| s.and_then(|s| s.result).map(OperationResult::as_str)),
-            &sparse_column(&statuses, |s| s.and_then(|s| s.stale_time)),
-            &sparse_column(&plain, |event| event.parent_id),
-            &sparse_column(&plain, |event| event.moved_from),
-            &sparse_column(&plain, |event| event.stop_id),
-            &sparse_column(&plain, |event| event.requester),
-            &sparse_column(&plain, |event| event.budget_use.as_ref().map(Json)),
-            &sparse_column(&plain, |event| event.stop_aliases.as_ref().map(Json)),
-            &sparse_column(&plain, |event| event.passkeys.as_ref().map(Json)),
-            &sparse_column(&statuses, |s| s.and_then(ApprovalStatus::cancellation).map(Json)),
-            &sparse_column(entries, |(_, entry)| entry.move_paths().map(Json)),
-            &sparse_column(&plain, |event| event.tags.as_ref().map(Json)),
-            &column(&plain, |event| event.is_merged_stop),
-        ];
-        tx.execute(statement, parameters).await?;
+        let rows = entries.iter().zip(revisions).enumerate();
+        let rows = Vec::from_iter(rows.map(|(index, ((namespace, entry), &revision))| NewRow {
+            namespace,
+            revision,
+            entry,
+            plain: PlainLeaf::of(entry, *batch_id),
+            seal: seals.get(index),
+        }));
+        let arrays = columns::arrays(&rows);
+        tx.execute(statement, &parameters(&arrays)).await?;
         tx.progress.lock().appended.extend_from_slice(ends);
         Ok(())
     }
@@ -237,7 +179,7 @@ impl Store {
         entries: &[(Namespace, NewEntry)],
     ) -> Result<(), StoreError> {
         let events = NewEvents::new(&tx, entries, heads)?;
-        let append = tx.with_timeout(tx.prepare_cached(APPEND)).await?;
+        let append = tx.with_timeout(tx.prepare_cached(&APPEND)).await?;
         tx.with_timeout(events.append(&tx, &append)).await?;
         tx.commit().await?;
         for (namespace, _) in entries {

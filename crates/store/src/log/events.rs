@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use tokio_postgres::types::{Json, ToSql};
 use uuid::Uuid;
 
-use super::{Log, Position};
+use super::{Log, Position, columns::Group};
 use crate::{
     Lease, Store, StoreError,
     approvals::{columns, decode},
@@ -115,13 +115,12 @@ const MAX_OVERSIZED_BYTES: usize = 1024 * 1024;
 static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
     let approval_after_event = columns::after_event();
     let beside_event = columns::beside_event();
-    let copied = columns::copied_to_event();
+    let event = log::columns::list(&[Group::Common, Group::Approval, Group::Plain]);
+    let beside_approval = log::columns::beside_approval();
     let approval_bytes = columns::text_bytes!("e");
     format!(
         "\
-SELECT /* read_pages() */ p.ordinal, p.revision, p.batch_id, e.type, e.workspace_id AS addressed_to,
-    e.parent_id, e.moved_from, e.actor, e.note, e.event_time, e.stop_id, e.requester, e.budget_use,
-    e.stop_aliases, e.passkeys, e.move_paths, e.tags AS workspace_tags, e.is_merged_stop,
+SELECT /* read_pages() */ p.ordinal, p.revision, p.batch_id, {beside_approval},
     {approval_after_event}
 FROM (
     SELECT q.ordinal, q.namespace, s.revision, s.batch_id, s.is_new, s.bytes, s.fits,
@@ -149,10 +148,7 @@ FROM (
     WHERE s.fits OR s.revision = q.revision + 1
 ) AS p
 LEFT JOIN LATERAL (
-    SELECT e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note, e.event_time,
-        e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, e.tags,
-        e.is_merged_stop, e.approval_id, {copied}
-    FROM approval_authority.events AS e
+    SELECT {event} FROM approval_authority.events AS e
     WHERE e.namespace = p.namespace AND e.revision = p.revision AND p.is_new OFFSET 0
 ) AS e ON true
 LEFT JOIN LATERAL (

@@ -21,6 +21,7 @@ use super::{
 
 pub mod append;
 pub mod changed;
+pub(crate) mod columns;
 pub mod confirmed;
 pub mod events;
 pub mod loss;

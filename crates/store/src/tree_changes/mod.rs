@@ -30,7 +30,7 @@ use crate::{
     approvals::locks,
     batch::{self, LockMode, series::KnownSeries},
     client::{read_limit::ReadLimit, rows::column},
-    log::append::{APPEND, LockedLog},
+    log::{append::LockedLog, columns::APPEND},
     stops,
 };
 
@@ -262,7 +262,7 @@ impl TreeTransaction<'_> {
         let events = self.log.next_events(&entries)?;
         let tx = &self.log.tx;
         let write_nodes = tx.with_timeout(tx.prepare_cached(WRITE_NODES)).await?;
-        let append = tx.with_timeout(tx.prepare_cached(APPEND)).await?;
+        let append = tx.with_timeout(tx.prepare_cached(&APPEND)).await?;
         let writes = async {
             tokio::try_join!(
                 biased;

@@ -149,6 +149,33 @@ async fn an_audit_names_the_first_row_that_is_missing_added_or_moved() {
     }
 }
 
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_audit_names_a_column_that_does_not_belong_in_its_event() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let admin = server.caller("admin").await;
+    // A new root has no event, so the first event is about "w1".
+    for (workspace, parent) in [("team", ""), ("w1", "team")] {
+        admin.put_workspace(workspace, parent).await.expect("put");
+    }
+    one_operation(&server, "w1").await;
+    let tree = site.until_signed().await;
+    drop(server);
+    site.database.connect().await.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
+    for (revision, column, value) in
+        [(1, "consumed_by", "'x'"), (2, "requester", "'x'"), (2, "is_merged_stop", "true")]
+    {
+        let alter = format!(
+            "UPDATE approval_authority.events SET {column} = {value} WHERE revision = {revision}"
+        );
+        match site.audit_altered(&tree, &alter).await {
+            Err(VerifyError::Altered(why)) => assert!(why.contains(column), "{alter}: {why}"),
+            other => panic!("{alter}: {other:?}"),
+        }
+    }
+}
+
 /// Makes each change to the only event. The audit reports it.
 async fn reports_each(site: &Site, server: Process, changes: &[&str]) {
     let tree = site.until_signed().await;

@@ -1,0 +1,170 @@
+//! The columns of `events`. The statements that append or read complete events derive their lists
+//! and parameters from [`COLUMNS`].
+
+use std::sync::LazyLock;
+
+use approval_api::names::Namespace;
+use approval_core::approval::{ApprovalStatus, NewEntry, OperationResult};
+use approval_evidence::{leaf::PlainLeaf, seal::Seal};
+use tokio_postgres::types::{Json, ToSql};
+
+use self::Group::{Approval, Common, Plain, Position, Proof};
+use crate::client::rows::{Array, column, sparse_column, unnest_list};
+
+/// All columns except `private_hash`, which only erasure writes.
+static COLUMNS: &[Column] = &[
+    Position.column("namespace", "text", |all| array(all, |e| e.namespace.as_str())),
+    Position.column("revision", "bigint", |all| array(all, |e| e.revision)),
+    Position.column("batch_id", "uuid", |all| array(all, |e| e.plain.batch_id)),
+    Proof.column("salt", "bytea", |all| sparse(all, |e| Some(&e.seal?.salt[..]))),
+    Proof.column("leaf_hash", "bytea", |all| sparse(all, |e| Some(&e.seal?.leaf_hash[..]))),
+    Common.column("type", "text", |all| array(all, |e| e.plain.r#type)),
+    Common.column("workspace_id", "text", |all| array(all, |e| e.plain.workspace_id)),
+    Common.column("actor", "text", |all| array(all, |e| e.plain.actor)),
+    Common.column("note", "text", |all| sparse(all, |e| e.plain.note)),
+    Common.column("passkeys", "jsonb", |all| sparse(all, |e| e.plain.passkeys.as_ref().map(Json))),
+    Common.column("event_time", "timestamptz", |all| array(all, |e| e.plain.event_time)),
+    Approval.column("approval_id", "uuid", |all| {
+        sparse(all, |e| Some(e.entry.of_approval()?.approval.request.id))
+    }),
+    Approval.column("version", "integer", |all| {
+        sparse(all, |e| Some(e.status()?.version.cast_signed()))
+    }),
+    Approval.column("state", "text", |all| sparse(all, |e| Some(e.status()?.state.as_str()))),
+    Approval.column("verdicts", "jsonb", |all| sparse(all, |e| Some(Json(&e.status()?.verdicts)))),
+    Approval
+        .column("expire_time", "timestamptz", |all| sparse(all, |e| Some(e.status()?.expire_time))),
+    Approval.column("decide_time", "timestamptz", |all| sparse(all, |e| e.status()?.decide_time)),
+    Approval.column("consume_time", "timestamptz", |all| {
+        sparse(all, |e| Some(e.status()?.consumption.as_ref()?.time))
+    }),
+    Approval.column("consumed_by", "text", |all| {
+        sparse(all, |e| Some(e.status()?.consumption.as_ref()?.by.as_str()))
+    }),
+    Approval.column("cooldown_end", "timestamptz", |all| sparse(all, |e| e.status()?.cooldown_end)),
+    Approval.column("result", "text", |all| {
+        sparse(all, |e| e.status()?.result.map(OperationResult::as_str))
+    }),
+    Approval.column("stale_time", "timestamptz", |all| sparse(all, |e| e.status()?.stale_time)),
+    Approval.column("cancellation", "jsonb", |all| {
+        sparse(all, |e| e.status()?.cancellation().map(Json))
+    }),
+    Plain.column("parent_id", "text", |all| sparse(all, |e| e.plain.parent_id)),
+    Plain.column("moved_from", "text", |all| sparse(all, |e| e.plain.moved_from)),
+    Plain.column("move_paths", "jsonb", |all| sparse(all, |e| e.entry.move_paths().map(Json))),
+    Plain.column("tags", "jsonb", |all| sparse(all, |e| e.plain.tags.as_ref().map(Json))),
+    Plain.column("stop_id", "uuid", |all| sparse(all, |e| e.plain.stop_id)),
+    Plain.column("requester", "text", |all| sparse(all, |e| e.plain.requester)),
+    Plain.column("budget_use", "jsonb", |all| {
+        sparse(all, |e| e.plain.budget_use.as_ref().map(Json))
+    }),
+    Plain.column("stop_aliases", "jsonb", |all| {
+        sparse(all, |e| e.plain.stop_aliases.as_ref().map(Json))
+    }),
+    Plain.column("is_merged_stop", "boolean", |all| array(all, |e| e.plain.is_merged_stop)),
+];
+
+struct Column {
+    name: &'static str,
+    sql_type: &'static str,
+    group: Group,
+    values: Values,
+}
+
+/// Builds a column's parameter for `unnest`, with one element for each event.
+type Values = for<'a> fn(&'a [NewRow<'a>]) -> Array<'a>;
+
+/// Columns that are read together.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Group {
+    /// The event's place in its log.
+    Position,
+    /// Null without `[evidence]`.
+    Proof,
+    /// What any event can have.
+    Common,
+    /// Only in the event of an approval.
+    Approval,
+    /// Only in the event of a workspace, a stop or a budget.
+    Plain,
+}
+
+impl Group {
+    const fn column(self, name: &'static str, sql_type: &'static str, values: Values) -> Column {
+        Column { name, sql_type, group: self, values }
+    }
+}
+
+/// An event that is about to be appended.
+pub(super) struct NewRow<'a> {
+    pub(super) namespace: &'a Namespace,
+    pub(super) revision: i64,
+    pub(super) entry: &'a NewEntry,
+    pub(super) plain: PlainLeaf<'a>,
+    pub(super) seal: Option<&'a Seal>,
+}
+
+impl NewRow<'_> {
+    fn status(&self) -> Option<&ApprovalStatus> {
+        Some(&self.entry.of_approval()?.approval.status)
+    }
+}
+
+fn array<'a, T: ToSql + Send + Sync + 'a>(
+    rows: &'a [NewRow<'a>],
+    value: fn(&'a NewRow<'a>) -> T,
+) -> Array<'a> {
+    Box::new(column(rows, value))
+}
+
+fn sparse<'a, T: ToSql + Send + Sync + 'a>(
+    rows: &'a [NewRow<'a>],
+    value: fn(&'a NewRow<'a>) -> Option<T>,
+) -> Array<'a> {
+    Box::new(sparse_column(rows, value))
+}
+
+pub(crate) static APPEND: LazyLock<String> = LazyLock::new(|| {
+    let names = column(COLUMNS, |column| column.name).join(", ");
+    let arrays = unnest_list(1, COLUMNS.iter().map(|column| column.sql_type));
+    format!(
+        "\
+INSERT /* append_events() */ INTO approval_authority.events ({names})
+SELECT {arrays}"
+    )
+});
+
+/// The parameters of [`APPEND`].
+pub(super) fn arrays<'a>(rows: &'a [NewRow<'a>]) -> Vec<Array<'a>> {
+    column(COLUMNS, |column| (column.values)(rows))
+}
+
+fn in_groups(groups: &[Group]) -> impl Iterator<Item = &'static Column> {
+    COLUMNS.iter().filter(|column| groups.contains(&column.group))
+}
+
+/// These columns of `events AS e`.
+pub(crate) fn list(groups: &[Group]) -> String {
+    Vec::from_iter(in_groups(groups).map(|column| format!("e.{}", column.name))).join(", ")
+}
+
+/// The columns of `events AS e` that are not copied from an approval. Two are renamed, because an
+/// approval has columns of the same name.
+pub(super) fn beside_approval() -> String {
+    let each = in_groups(&[Common, Plain]).map(|column| match column.name {
+        "workspace_id" => "e.workspace_id AS addressed_to".to_owned(),
+        "tags" => "e.tags AS workspace_tags".to_owned(),
+        name => format!("e.{name}"),
+    });
+    Vec::from_iter(each).join(", ")
+}
+
+/// An expression for the name of the group's first column that is set in `events AS e`, or null.
+pub(crate) fn first_set(group: Group) -> String {
+    let groups = [group];
+    let cases = in_groups(&groups).map(|Column { name, sql_type, .. }| {
+        let test = if *sql_type == "boolean" { "IS TRUE" } else { "IS NOT NULL" };
+        format!("WHEN e.{name} {test} THEN '{name}'")
+    });
+    format!("CASE {} END", Vec::from_iter(cases).join(" "))
+}
