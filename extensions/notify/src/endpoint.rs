@@ -17,12 +17,14 @@ use reqwest::header::HeaderMap;
 
 use super::{
     delivery::{ReceiverUrl, SendError},
-    email::Mailer,
-    message::Message,
-    ntfy::Topic,
+    formats::{
+        email::Mailer,
+        message::Message,
+        ntfy::Topic,
+        slack, teams,
+        webhook::{Webhook, parse_headers},
+    },
     recipient::Recipient,
-    slack, teams,
-    webhook::{Webhook, parse_headers},
 };
 use crate::config::{EndpointKind, NotifyConfig};
 

@@ -10,14 +10,8 @@
 //! | [`config`] | `[[notify]]` in the configuration file |
 //! | `endpoint` | the events that an endpoint subscribes to, and its receiver |
 //! | `topics`, `recipient` | each person's ntfy topic, and who is notified of a request |
-//! | `worker` | the lease of an endpoint, attempts and delays |
-//! | `webhook_worker`, `schedule` | send every event to a webhook; namespaces take turns |
-//! | `digest` | batches events into digests for people |
-//! | `follow_ups` | tells a chat what became of a request, and clears ntfy notifications |
-//! | `stop_queue` | the order in which people are notified of stops |
-//! | `new_passkeys` | announces each new passkey |
-//! | `message`, `escape` | message content and escaping |
-//! | `webhook`, `slack`, `teams`, `ntfy`, `email` | the kinds of receivers |
+//! | `worker` | the lease of an endpoint, and what it is sent when |
+//! | `formats` | message content, and the kinds of receivers |
 //! | `delivery`, `delays` | HTTP requests, retry backoff and intervals |
 
 use std::{collections::HashMap, mem};
@@ -32,27 +26,13 @@ use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-mod announced;
 pub mod config;
 mod delays;
 mod delivery;
-mod digest;
-mod email;
 mod endpoint;
-mod escape;
-mod follow_ups;
-mod message;
-mod new_passkeys;
-mod ntfy;
+mod formats;
 mod recipient;
-mod schedule;
-mod slack;
-mod source;
-mod stop_queue;
-mod teams;
 mod topics;
-mod webhook;
-mod webhook_worker;
 mod worker;
 
 pub use delays::Delays;

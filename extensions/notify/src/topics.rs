@@ -15,7 +15,7 @@ use serde::Deserialize;
 use super::{
     delivery::ReceiverUrl,
     endpoint::{Channel, Endpoint, Receiver, read},
-    ntfy::Topic,
+    formats::ntfy::Topic,
     recipient::Recipient,
 };
 use crate::config::NotifyConfig;

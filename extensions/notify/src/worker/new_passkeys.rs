@@ -13,11 +13,11 @@ use approval_service::{
 };
 use tokio::time::sleep;
 
-use super::{
+use super::EndpointWorker;
+use crate::{
     delivery::{Backoff, SendError},
     endpoint::Receiver,
-    message::Message,
-    worker::EndpointWorker,
+    formats::message::Message,
 };
 
 const PASSKEY_POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -8,10 +8,10 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{
-    delivery::{self, ReceiverUrl, SendError},
     escape::escape_and_truncate,
     message::{Message, Style},
 };
+use crate::delivery::{self, ReceiverUrl, SendError};
 
 /// Messages must be shorter than this. ntfy turns longer ones into an attachment, or rejects them.
 const MAX_MESSAGE_BYTES: usize = 4_096;
@@ -27,7 +27,7 @@ const STYLE: Style = Style {
 };
 
 /// A topic, which phones subscribe to. Its name is a secret.
-pub(super) struct Topic {
+pub(crate) struct Topic {
     server: ReceiverUrl,
     name: String,
 }
@@ -41,7 +41,7 @@ impl fmt::Debug for Topic {
 impl Topic {
     /// Takes the topic from the end of the URL. Messages are posted to the server's root URL as
     /// JSON, so that no text ends up in a header.
-    pub(super) fn new(mut address: ReceiverUrl) -> Result<Self> {
+    pub(crate) fn new(mut address: ReceiverUrl) -> Result<Self> {
         let path = address.url.path().to_owned();
         let (server, name) = path.rsplit_once('/').context("must contain the URL of a topic")?;
         address.url.set_path(server);
@@ -50,7 +50,7 @@ impl Topic {
     }
 
     /// `None` unless the name has 1 to 64 ASCII letters, digits, `-` and `_`.
-    pub(super) fn on_server(mut server: ReceiverUrl, name: &str) -> Option<Self> {
+    pub(crate) fn on_server(mut server: ReceiverUrl, name: &str) -> Option<Self> {
         let allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         if name.is_empty() || name.len() > 64 || !name.chars().all(allowed) {
             return None;
@@ -60,13 +60,13 @@ impl Topic {
         Some(Self { server, name: name.to_owned() })
     }
 
-    pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
+    pub(crate) async fn send(&self, message: &Message) -> Result<(), SendError> {
         let body = self.body(message, Timestamp::now());
         delivery::send(self.server.post(body.to_string().into())).await
     }
 
     /// Dismisses a notification on all phones. Servers before 2.16 respond with 404.
-    pub(super) async fn clear(&self, sequence_id: Uuid) -> Result<(), SendError> {
+    pub(crate) async fn clear(&self, sequence_id: Uuid) -> Result<(), SendError> {
         delivery::send(self.server.put(&format!("{}/{sequence_id}/clear", self.name))).await
     }
 

@@ -4,10 +4,10 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
-    delivery::{self, ReceiverUrl, SendError},
     escape::escape_and_truncate,
     message::{Message, Style},
 };
+use crate::delivery::{self, ReceiverUrl, SendError};
 
 /// The maximum number of characters in the text of a section.
 const MAX_SECTION_CHARS: usize = 3_000;
@@ -33,7 +33,7 @@ fn escape(c: char) -> Option<&'static str> {
     }
 }
 
-pub(super) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
+pub(crate) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
     delivery::send(channel.post(body(message, Timestamp::now()).to_string().into())).await
 }
 

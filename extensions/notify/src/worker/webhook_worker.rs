@@ -17,12 +17,10 @@ use jiff::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
-    delivery::SendError,
-    endpoint::Endpoint,
+    EndpointWorker, MAX_READ_SIZE,
     schedule::{PROBE_INTERVAL, Schedule, Turn, TurnEnd},
-    webhook::Webhook,
-    worker::{EndpointWorker, MAX_READ_SIZE},
 };
+use crate::{delivery::SendError, endpoint::Endpoint, formats::webhook::Webhook};
 
 /// A turn starts no further request after this long, so that other namespaces get theirs.
 const MAX_TURN_DURATION: Duration = Duration::from_secs(1);

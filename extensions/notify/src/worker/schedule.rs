@@ -12,7 +12,7 @@ use approval_service::extension::deliveries::{Backlog, MAX_RETRY_WAIT, Position,
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::delivery::{Backoff, SendError};
+use crate::delivery::{Backoff, SendError};
 
 /// The maximum number of concurrent turns, and so of requests to one receiver.
 const MAX_TURNS: usize = 16;

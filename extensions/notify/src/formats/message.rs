@@ -38,32 +38,32 @@ const WARNING_LABEL: &str = "Warning";
 #[derive(Clone, Debug)]
 pub struct Message {
     /// The first line.
-    pub(super) subject: String,
+    pub(crate) subject: String,
     /// The subject without requester input.
     fixed_subject: String,
     /// Details that do not belong to an approval.
     details: LabeledFields,
     /// One for each approval or group, the oldest first.
-    pub(super) notices: Vec<Notice>,
+    pub(crate) notices: Vec<Notice>,
     /// What became of the requests of earlier messages. Empty if there is no news.
     decisions: String,
     /// The page with all of them. `None` if there is no inbox page.
-    pub(super) link: Option<String>,
+    pub(crate) link: Option<String>,
     /// Whether it is about a request of high severity, and should ring loudest.
-    pub(super) is_severe: bool,
+    pub(crate) is_severe: bool,
     /// Identifies it, so that it can be cleared later. Set if it only asks for decisions.
-    pub(super) sequence_id: Option<Uuid>,
+    pub(crate) sequence_id: Option<Uuid>,
 }
 
 /// The notice about one approval. Its strings have passed [`escape`], but not the receiver's own
 /// escaping.
 #[derive(Clone, Debug)]
-pub(super) struct Notice {
+pub(crate) struct Notice {
     /// Such as "Approval wanted: Delete workspace w1".
     heading: String,
     details: LabeledFields,
     /// Whether the request has high severity and is still undecided.
-    pub(super) is_severe: bool,
+    pub(crate) is_severe: bool,
     /// Without its context.
     approval: Approval,
     context: Context,
@@ -77,13 +77,13 @@ pub(super) struct Notice {
 type LabeledFields = Vec<(&'static str, String)>;
 
 /// How text is formatted for one kind of receiver.
-pub(super) struct Style {
+pub(crate) struct Style {
     /// Escapes requester input, and truncates it to the given number of bytes.
-    pub(super) escape: fn(&str, usize) -> String,
+    pub(crate) escape: fn(&str, usize) -> String,
     /// Formats a link. Returns `None` if the message body has no links.
-    pub(super) link: fn(&str) -> Option<String>,
+    pub(crate) link: fn(&str) -> Option<String>,
     /// Whether the receiver accepts a message of this length.
-    pub(super) is_within_limit: fn(&str) -> bool,
+    pub(crate) is_within_limit: fn(&str) -> bool,
 }
 
 /// Byte limits for each value in a message. If the message is too long for its receiver, the next
@@ -92,7 +92,7 @@ const TRUNCATION_LIMITS: [usize; 4] = [400, 200, 100, 50];
 
 impl Style {
     /// A line by itself, such as the subject.
-    pub(super) fn line(&self, text: &str) -> String {
+    pub(crate) fn line(&self, text: &str) -> String {
         (self.escape)(text, TRUNCATION_LIMITS[0])
     }
 }
@@ -119,7 +119,7 @@ fn summary(
 impl Notice {
     /// The notice for an event. `path` is the workspace and its ancestors, and `breadcrumbs` has
     /// their names, from the root.
-    pub(super) fn new(
+    pub(crate) fn new(
         event: &Event,
         annotations: &Annotations,
         earlier_runs: Option<&EarlierRuns>,
@@ -187,7 +187,7 @@ impl Notice {
     }
 
     /// A short notice for the approvers that a request was decided or closed.
-    pub(super) fn of_decision(
+    pub(crate) fn of_decision(
         event: &Event,
         annotations: &Annotations,
         workspace_name: &str,
@@ -241,12 +241,12 @@ impl Notice {
         [vec![group], warned].concat()
     }
 
-    pub(super) fn approval_id(&self) -> &str {
+    pub(crate) fn approval_id(&self) -> &str {
         &self.approval.id
     }
 
     /// Whether it asks for a decision.
-    pub(super) fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         self.approval.state() == ApprovalState::Pending
     }
 
@@ -305,7 +305,7 @@ fn capitalised(text: &str) -> String {
 
 impl Message {
     /// A message about some approvals, at least one. Those of high severity come first.
-    pub(super) fn about(mut notices: Vec<Notice>, public_url: Option<&PublicUrl>) -> Self {
+    pub(crate) fn about(mut notices: Vec<Notice>, public_url: Option<&PublicUrl>) -> Self {
         notices.sort_by_key(|notice| !notice.is_severe);
         let waiting = notices.iter().filter(|notice| notice.is_pending()).count();
         let fixed_subject = match (waiting, notices.len()) {
@@ -345,7 +345,7 @@ impl Message {
 
     /// A message about some approvals that also says what became of earlier requests. It leaves out
     /// those with the title or the operation of a new request, which would seem to be decided.
-    pub(super) fn with_decisions(
+    pub(crate) fn with_decisions(
         notices: Vec<Notice>,
         decisions: &[Notice],
         public_url: Option<&PublicUrl>,
@@ -364,7 +364,7 @@ impl Message {
 
     /// Shorter versions for a receiver that rejects it: without earlier requests, without requester
     /// input, and then also without the link, which contains a namespace's name.
-    pub(super) fn fallbacks(&self) -> Vec<Self> {
+    pub(crate) fn fallbacks(&self) -> Vec<Self> {
         let fixed = Self {
             subject: self.fixed_subject.clone(),
             details: Vec::new(),
@@ -379,7 +379,7 @@ impl Message {
     }
 
     /// A test message.
-    pub(super) fn test(endpoint: &str) -> Self {
+    pub(crate) fn test(endpoint: &str) -> Self {
         let subject = format!("Test: approvals will be announced here ({endpoint})");
         let fixed_subject = subject.clone();
         Self {
@@ -395,7 +395,7 @@ impl Message {
     }
 
     /// Announces that an invitation was used.
-    pub(super) fn of_passkey(key: &PasskeyRecord) -> Self {
+    pub(crate) fn of_passkey(key: &PasskeyRecord) -> Self {
         let time = key.register_time.unwrap_or_default().strftime("%-d %b %Y, %H:%M UTC");
         let details = vec![
             ("Registered", time.to_string()),
@@ -414,7 +414,7 @@ impl Message {
     }
 
     /// Announces a stop or a resume that is the same in each of the namespaces.
-    pub(super) fn of_stop(
+    pub(crate) fn of_stop(
         event: &StopEvent,
         namespaces: &[Namespace],
         public_url: Option<&PublicUrl>,
@@ -459,7 +459,7 @@ impl Message {
 
     /// The text below the subject. It has as many approvals as fit, then the number of the others
     /// and a link to all.
-    pub(super) fn text(&self, now: Timestamp, style: &Style) -> String {
+    pub(crate) fn text(&self, now: Timestamp, style: &Style) -> String {
         let mut texts =
             TRUNCATION_LIMITS.iter().map(|max_bytes| self.truncated_text(now, style, *max_bytes));
         texts.find(|text| (style.is_within_limit)(text)).unwrap_or_default()

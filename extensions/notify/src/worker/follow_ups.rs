@@ -13,11 +13,13 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{
+    EndpointWorker,
+    source::{Source, reread_erased},
+};
+use crate::{
     delivery::Backoff,
     endpoint::Channel,
-    message::{Message, Notice},
-    source::{Source, reread_erased},
-    worker::EndpointWorker,
+    formats::message::{Message, Notice},
 };
 
 /// The maximum number of unsent follow-ups. Further ones are dropped.

@@ -6,7 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
-use super::delivery::{self, ReceiverUrl, SendError};
+use crate::delivery::{self, ReceiverUrl, SendError};
 
 const KEY_PREFIX: &str = "whsec_";
 
@@ -27,7 +27,7 @@ const RESERVED_HEADERS: [&str; 8] = [
 
 /// An HTTP endpoint that receives events.
 #[derive(Debug)]
-pub(super) struct Webhook {
+pub(crate) struct Webhook {
     address: ReceiverUrl,
     keys: Vec<hmac::Key>,
     headers: HeaderMap,
@@ -35,7 +35,7 @@ pub(super) struct Webhook {
 
 impl Webhook {
     /// Reads the keys, one per line. During a rotation there are several, and all of them sign.
-    pub(super) fn new(address: ReceiverUrl, keys: &str, headers: HeaderMap) -> Result<Self> {
+    pub(crate) fn new(address: ReceiverUrl, keys: &str, headers: HeaderMap) -> Result<Self> {
         let lines = keys.lines().map(str::trim).filter(|line| !line.is_empty());
         let keys = lines.map(key).collect::<Result<Vec<hmac::Key>>>()?;
         if keys.is_empty() {
@@ -45,7 +45,7 @@ impl Webhook {
     }
 
     /// Sends an event. The receiver can use the id to detect duplicates.
-    pub(super) async fn send(&self, id: &str, json: &str) -> Result<(), SendError> {
+    pub(crate) async fn send(&self, id: &str, json: &str) -> Result<(), SendError> {
         let time = Timestamp::now().as_second();
         let signatures = self.sign(id, time, json.as_bytes());
         let request = self.address.post(json.into()).headers(self.headers.clone());
@@ -65,7 +65,7 @@ impl Webhook {
 
 /// Parses one `Name: value` on each line. The values are secrets, and any part of a malformed line
 /// can be one, so errors give only the line number.
-pub(super) fn parse_headers(text: &str) -> Result<HeaderMap> {
+pub(crate) fn parse_headers(text: &str) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
         let (name, value) = line.split_once(':').unwrap_or_default();

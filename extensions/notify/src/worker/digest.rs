@@ -21,15 +21,17 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    Delays,
+    EndpointWorker, MAX_READ_SIZE,
     announced::Announced,
-    delivery::Backoff,
-    endpoint::Channel,
     follow_ups::FollowUps,
-    message::{Message, Notice},
     source::{Source, reread_erased},
     stop_queue::StopQueue,
-    worker::{EndpointWorker, MAX_READ_SIZE},
+};
+use crate::{
+    Delays,
+    delivery::Backoff,
+    endpoint::Channel,
+    formats::message::{Message, Notice},
 };
 
 /// The maximum number of approvals in one message. The others are in the next one.

@@ -18,10 +18,10 @@ use reqwest::Url;
 use tokio::time::timeout;
 
 use super::{
-    delivery::{SEND_TIMEOUT, SendError},
     escape::escape_and_truncate,
     message::{Message, Notice, Style},
 };
+use crate::delivery::{SEND_TIMEOUT, SendError};
 
 /// How long a server may take for a message (RFC 5321 section 4.5.3.2.6). If we gave up earlier, a
 /// slow server would get the message repeatedly.
@@ -34,7 +34,7 @@ const STYLE: Style = Style {
 };
 
 /// The recipients and their SMTP server.
-pub(super) struct Mailer {
+pub(crate) struct Mailer {
     server: AsyncSmtpTransport<Tokio1Executor>,
     from: Mailbox,
     to: Vec<Mailbox>,
@@ -44,7 +44,7 @@ pub(super) struct Mailer {
 impl Mailer {
     /// Reads the server's URL: `smtps://USER:PASSWORD@HOST`, or `smtp://...?tls=required` for
     /// STARTTLS. Plaintext only on this machine, or if it is allowed.
-    pub(super) fn new(
+    pub(crate) fn new(
         url: &str,
         from: Mailbox,
         to: Vec<Mailbox>,
@@ -70,7 +70,7 @@ impl Mailer {
 
     /// Sends a message to all addresses. If the server permanently rejects one, the others still
     /// get it.
-    pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
+    pub(crate) async fn send(&self, message: &Message) -> Result<(), SendError> {
         let mail = self.mail(message, Timestamp::now()).map_err(SendError::retryable)?;
         let refused = match self.deliver(mail.envelope(), &mail).await {
             Err(Some(error)) if error.is_permanent() && self.to.len() > 1 => error,

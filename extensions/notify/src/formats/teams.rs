@@ -7,10 +7,10 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{
-    delivery::{self, ReceiverUrl, SendError},
     escape::escape_and_truncate,
     message::{Message, Style},
 };
+use crate::delivery::{self, ReceiverUrl, SendError};
 
 /// Workflows have refused version 1.5.
 const CARD_VERSION: &str = "1.4";
@@ -32,7 +32,7 @@ const STYLE: Style = Style {
     is_within_limit: |text| Value::from(blocks(text)).to_string().len() <= MAX_TEXT_BYTES,
 };
 
-pub(super) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
+pub(crate) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
     delivery::send(channel.post(body(message, Timestamp::now()).to_string().into())).await
 }
 

@@ -1,5 +1,14 @@
 //! One server's worker for one endpoint. It acquires the lease, reads new events, and retries until
 //! the receiver accepts them.
+//!
+//! | module | content |
+//! |---|---|
+//! | `webhook_worker`, `schedule` | send every event to a webhook; namespaces take turns |
+//! | `digest` | batches events into digests for people |
+//! | `announced`, `follow_ups` | tell a chat what became of a request, and clear ntfy notifications |
+//! | `stop_queue` | the order in which people are notified of stops |
+//! | `new_passkeys` | announces each new passkey |
+//! | `source` | keeps erased data out of unsent messages |
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,6 +40,15 @@ use super::{
     delivery::{Backoff, SendError},
     endpoint::{Endpoint, Receiver},
 };
+
+mod announced;
+mod digest;
+mod follow_ups;
+mod new_passkeys;
+mod schedule;
+mod source;
+mod stop_queue;
+mod webhook_worker;
 
 /// The maximum number of logs in one read, and of events. Each event can have the largest context.
 pub(super) const MAX_READ_SIZE: u8 = 64;
