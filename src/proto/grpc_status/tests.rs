@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use approval_api::{
-    names::{Principal, Text},
+    names::{Action, Text},
     proto::ErrorReason,
 };
 use approval_core::{
@@ -13,150 +13,78 @@ use tonic_types::RetryInfo;
 
 use super::*;
 
-/// The parts of a status without its message, as a client reads them.
-#[derive(Debug, PartialEq, Eq)]
-struct StatusParts {
-    code: Code,
-    reason: &'static str,
-    metadata: Option<(&'static str, &'static str)>,
-    retry: bool,
-}
-
-/// One row for each error: `expected` is exhaustive, so an error without a row does not compile.
-macro_rules! table {
-    ($($pattern:pat, $example:expr => $code:ident, $reason:literal, $metadata:expr, $retry:literal;)+) => {
+/// Defines `examples`, which does not compile unless it has one of each error.
+macro_rules! examples {
+    ($($name:ident $(($($value:tt)*))? $({ $($fields:tt)* })?,)+) => {
         fn examples() -> Vec<Error> {
-            $(assert!(matches!($example, $pattern), "a row's example is of its own error");)+
-            vec![$($example),+]
+            vec![$(Error::$name $(($($value)*))? $({ $($fields)* })?),+]
         }
 
-        fn expected(error: &Error) -> StatusParts {
+        fn variant_name(error: &Error) -> &'static str {
             match error {
-                $($pattern => StatusParts {
-                    code: Code::$code,
-                    reason: $reason,
-                    metadata: $metadata,
-                    retry: $retry,
-                },)+
+                $(Error::$name { .. } => stringify!($name)),+
             }
         }
     };
 }
 
-#[rustfmt::skip]
-table! {
-    Error::Invalid(_), Error::invalid("context", "is too long")
-        => InvalidArgument, "FIELD_INVALID", None, false;
-    Error::Unauthenticated, Error::Unauthenticated
-        => Unauthenticated, "UNAUTHENTICATED", None, false;
-    Error::RoleMissing, Error::RoleMissing
-        => PermissionDenied, "ROLE_MISSING", None, false;
-    Error::TermsOutdated, Error::TermsOutdated
-        => FailedPrecondition, "TERMS_OUTDATED", None, false;
-    Error::LiftedByCaller, Error::LiftedByCaller
-        => PermissionDenied, "SELF_APPROVAL", None, false;
-    Error::Stale, Error::Stale
-        => Aborted, "APPROVAL_STALE", None, false;
-    Error::PolicyReloaded, Error::PolicyReloaded
-        => Unavailable, "POLICY_RELOADED", None, true;
-    Error::NotAnApprover, Error::NotAnApprover
-        => PermissionDenied, "NOT_AN_APPROVER", None, false;
-    Error::SelfApproval, Error::SelfApproval
-        => PermissionDenied, "SELF_APPROVAL", None, false;
-    Error::RequestedForCaller, Error::RequestedForCaller
-        => PermissionDenied, "SELF_APPROVAL", None, false;
-    Error::SamePerson, Error::SamePerson
-        => PermissionDenied, "SELF_APPROVAL", None, false;
-    Error::LoginRequired, Error::LoginRequired
-        => PermissionDenied, "LOGIN_REQUIRED", None, false;
-    Error::ApprovalNotFound, Error::ApprovalNotFound
-        => NotFound, "APPROVAL_NOT_FOUND", None, false;
-    Error::NotPending(_), Error::NotPending(State::Expired)
-        => FailedPrecondition, "NOT_PENDING", Some(("state", "EXPIRED")), false;
-    Error::NotApproved(_), Error::NotApproved(State::Consumed)
-        => FailedPrecondition, "NOT_APPROVED", Some(("state", "CONSUMED")), false;
-    Error::NotDenied(_), Error::NotDenied(State::Expired)
-        => FailedPrecondition, "NOT_DENIED", Some(("state", "EXPIRED")), false;
-    Error::NotConsumed(_), Error::NotConsumed(State::Pending)
-        => FailedPrecondition, "NOT_CONSUMED", Some(("state", "PENDING")), false;
-    Error::ResultRecorded(_), Error::ResultRecorded(OperationResult::Failed)
-        => FailedPrecondition, "RESULT_RECORDED", Some(("result", "FAILED")), false;
-    Error::HashMismatch, Error::HashMismatch
-        => Aborted, "HASH_MISMATCH", None, false;
-    Error::OtherOperation, Error::OtherOperation
-        => Aborted, "OPERATION_MISMATCH", None, false;
-    Error::Stopped { .. }, Error::Stopped { by: Principal::parse("corp:alice").unwrap(), reason: Text::empty() }
-        => FailedPrecondition, "STOPPED", None, false;
-    Error::StoppedAfterUse { .. }, Error::StoppedAfterUse { by: Principal::parse("corp:alice").unwrap(), reason: Text::empty() }
-        => FailedPrecondition, "STOPPED_AFTER_USE", None, false;
-    Error::Refused { .. }, Error::Refused { reason: "never".to_owned() }
-        => FailedPrecondition, "REFUSED_BY_POLICY", None, false;
-    Error::RefusedAfterUse { .. }, Error::RefusedAfterUse { reason: "never".to_owned() }
-        => FailedPrecondition, "REFUSED_AFTER_USE", None, false;
-    Error::OwnStop, Error::OwnStop
-        => PermissionDenied, "OWN_STOP", None, false;
-    Error::OwnMergedStop, Error::OwnMergedStop
-        => PermissionDenied, "OWN_STOP", None, false;
-    Error::StopNotFound, Error::StopNotFound
-        => NotFound, "STOP_NOT_FOUND", None, false;
-    Error::LogLocked, Error::LogLocked
-        => Unavailable, "LOG_LOCKED", None, true;
-    Error::IdempotencyKeyReused, Error::IdempotencyKeyReused
-        => Aborted, "IDEMPOTENCY_KEY_REUSED", None, false;
-    Error::IdempotencyKeySpent, Error::IdempotencyKeySpent
-        => Aborted, "IDEMPOTENCY_KEY_SPENT", None, false;
-    Error::TooManyPending { .. }, Error::TooManyPending { limit: 100 }
-        => ResourceExhausted, "TOO_MANY_PENDING", Some(("limit", "100")), false;
-    Error::ActionUnknown(_), Error::ActionUnknown(approval_api::names::Action::parse("reboot").unwrap())
-        => FailedPrecondition, "ACTION_UNKNOWN", None, false;
-    Error::CursorInvalid, Error::CursorInvalid
-        => InvalidArgument, "CURSOR_INVALID", None, false;
-    Error::CursorExpired, Error::CursorExpired
-        => OutOfRange, "CURSOR_EXPIRED", None, false;
-    Error::HistoryChanged, Error::HistoryChanged
-        => FailedPrecondition, "HISTORY_CHANGED", None, false;
-    Error::WorkspaceDeleted, Error::WorkspaceDeleted
-        => FailedPrecondition, "WORKSPACE_DELETED", None, false;
-    Error::WorkspaceHasChildren, Error::WorkspaceHasChildren
-        => FailedPrecondition, "WORKSPACE_HAS_CHILDREN", None, false;
-    Error::TreeTooDeep, Error::TreeTooDeep
-        => FailedPrecondition, "TREE_TOO_DEEP", None, false;
-    Error::Cancelled(_), Error::Cancelled(CancelCause::Restore)
-        => FailedPrecondition, "NOT_APPROVED", Some(("state", "CANCELLED")), false;
-    Error::AlreadyCounted { .. }, Error::AlreadyCounted { approver: example_principal("alex") }
-        => FailedPrecondition, "ALREADY_COUNTED", None, false;
-    Error::GroupRequired, Error::GroupRequired
-        => FailedPrecondition, "GROUP_REQUIRED", None, false;
-    Error::ParentNotFound, Error::ParentNotFound
-        => FailedPrecondition, "PARENT_NOT_FOUND", None, false;
-    Error::WorkspaceCycle, Error::WorkspaceCycle
-        => InvalidArgument, "WORKSPACE_CYCLE", None, false;
-    Error::StoreUnavailable, Error::StoreUnavailable
-        => Unavailable, "STORE_UNAVAILABLE", None, true;
-    Error::NeedsNewHistory, Error::NeedsNewHistory
-        => Unavailable, "STORE_UNAVAILABLE", None, true;
-    Error::TimedOut, Error::TimedOut
-        => Unavailable, "STORE_UNAVAILABLE", None, true;
-    Error::TimedOutAfterRequest, Error::TimedOutAfterRequest
-        => Unavailable, "STORE_UNAVAILABLE", None, true;
-    Error::StoreFull, Error::StoreFull
-        => Unavailable, "STORE_FULL", None, true;
-    Error::OutcomeUnknown, Error::OutcomeUnknown
-        => Unavailable, "OUTCOME_UNKNOWN", None, true;
-    Error::Overloaded, Error::Overloaded
-        => Unavailable, "OVERLOADED", None, true;
-    Error::TooManyCalls, Error::TooManyCalls
-        => ResourceExhausted, "TOO_MANY_CALLS", None, true;
-    Error::Draining, Error::Draining
-        => Unavailable, "DRAINING", None, true;
-    Error::SubscriberTooSlow, Error::SubscriberTooSlow
-        => Unavailable, "SUBSCRIBER_TOO_SLOW", None, true;
-    Error::CertificateExpired, Error::CertificateExpired
-        => Unavailable, "CERTIFICATE_EXPIRED", None, true;
-    Error::IssuerKeysUnavailable, Error::IssuerKeysUnavailable
-        => Unavailable, "ISSUER_KEYS_UNAVAILABLE", None, true;
-    Error::Internal(_), Error::internal("a fault")
-        => Internal, "INTERNAL", None, false;
+examples! {
+    Invalid(vec![Violation { field: "context".into(), description: "is too long".into() }]),
+    Unauthenticated,
+    RoleMissing,
+    TermsOutdated,
+    LiftedByCaller,
+    Stale,
+    PolicyReloaded,
+    NotAnApprover,
+    SelfApproval,
+    RequestedForCaller,
+    SamePerson,
+    LoginRequired,
+    ApprovalNotFound,
+    NotPending(State::Expired),
+    NotApproved(State::Consumed),
+    NotDenied(State::Expired),
+    NotConsumed(State::Pending),
+    ResultRecorded(OperationResult::Failed),
+    HashMismatch,
+    OtherOperation,
+    Stopped { by: example_principal("alice"), reason: Text::empty() },
+    StoppedAfterUse { by: example_principal("alice"), reason: Text::empty() },
+    Refused { reason: "never".to_owned() },
+    RefusedAfterUse { reason: "never".to_owned() },
+    OwnStop,
+    OwnMergedStop,
+    StopNotFound,
+    LogLocked,
+    IdempotencyKeyReused,
+    IdempotencyKeySpent,
+    TooManyPending { limit: 100 },
+    ActionUnknown(Action::parse("reboot").unwrap()),
+    CursorInvalid,
+    CursorExpired,
+    HistoryChanged,
+    WorkspaceDeleted,
+    WorkspaceHasChildren,
+    TreeTooDeep,
+    Cancelled(CancelCause::Restore),
+    AlreadyCounted { approver: example_principal("alex") },
+    GroupRequired,
+    ParentNotFound,
+    WorkspaceCycle,
+    StoreUnavailable,
+    NeedsNewHistory,
+    TimedOut,
+    TimedOutAfterRequest,
+    StoreFull,
+    OutcomeUnknown,
+    Overloaded,
+    TooManyCalls,
+    Draining,
+    SubscriberTooSlow,
+    CertificateExpired,
+    IssuerKeysUnavailable,
+    Internal("a fault".into()),
 }
 
 fn details(error: &Error) -> ErrorDetails {
@@ -173,17 +101,16 @@ fn contains_text(bytes: &[u8], text: &str) -> bool {
 
 #[test]
 fn every_error_maps_to_its_specified_status() {
-    for error in examples() {
-        let expected = expected(&error);
-        let status = to_status(error.clone());
-        assert_eq!(status.code(), expected.code, "{error:?}");
-        let details = status.get_error_details();
+    let rows = examples().into_iter().map(|error| {
+        let details = details(&error);
         let info = details.error_info().unwrap();
-        assert_eq!(info.reason, expected.reason, "{error:?}");
-        let metadata = expected.metadata.map(|(k, v)| (k.to_owned(), v.to_owned()));
-        assert_eq!(info.metadata, HashMap::from_iter(metadata), "{error:?}");
-        assert_eq!(details.retry_info().is_some(), expected.retry, "{error:?}");
-    }
+        let code = to_status(error.clone()).code();
+        let mut words = vec![format!("{}: {code:?} {}", variant_name(&error), info.reason)];
+        words.extend(info.metadata.iter().map(|(key, value)| format!("{key}={value}")));
+        words.extend(details.retry_info().map(|_| "retry".to_owned()));
+        words.join(" ")
+    });
+    insta::assert_snapshot!("statuses", Vec::from_iter(rows).join("\n"));
 }
 
 #[test]
@@ -347,10 +274,10 @@ fn error_documentation_matches_the_code() {
     let sent: BTreeSet<[String; 4]> = examples()
         .iter()
         .map(|error| {
-            let StatusParts { code, reason, metadata, retry } = expected(error);
-            let metadata = metadata.map_or("", |(key, _)| key).to_owned();
-            let retry = if retry { "yes" } else { "no" };
-            [name(code), reason.to_owned(), metadata, retry.to_owned()]
+            let details = details(error);
+            let metadata = details.error_info().unwrap().metadata.keys().cloned().collect();
+            let retry = if details.retry_info().is_some() { "yes" } else { "no" };
+            [name(to_status(error.clone()).code()), reason(error), metadata, retry.to_owned()]
         })
         .collect();
     let text = include_str!("../../../docs/reference/errors.md");
