@@ -21,6 +21,7 @@ use tokio::{
 use crate::{
     database::connect,
     harness::{Caller, id},
+    poll::{Wait, eventually},
     server::program,
 };
 
@@ -215,9 +216,7 @@ async fn dev_reads_its_policy_again_after_a_sighup() {
     std::fs::write(&file, format!("{policy}\n[actions.deploy]\n")).unwrap();
     kill(Pid::from_raw(dev.child.id().expect("running").cast_signed()), Signal::SIGHUP)
         .expect("signalled");
-    while digest().await == before {
-        crate::poll::pause().await;
-    }
+    eventually("the policy is reloaded", async || digest().await != before).await;
 }
 
 #[tokio::test]
@@ -238,9 +237,7 @@ async fn dev_exits_when_its_terminal_closes() {
     let postgres = dir.join("postgres/data/postmaster.pid");
     assert!(postgres.exists());
     terminal.kill().await.expect("killed");
-    while postgres.exists() {
-        crate::poll::pause().await;
-    }
+    eventually("PostgreSQL has stopped", async || !postgres.exists()).await;
     std::fs::remove_dir_all(dir).expect("removed");
 }
 
@@ -286,6 +283,7 @@ async fn commands_that_read_work_with_the_environment_of_dev() {
         id(&dev.caller("workspace-server").await.require("w1", "delete_workspace").await);
     let elsewhere = tempfile::tempdir().expect("a directory");
     let script = format!("{}\napproval-authority receipt {approval}", dev.environment());
+    let wait = Wait::until("the events are signed");
     loop {
         let mut shell = tokio::process::Command::new("bash");
         let ran = shell.args(["-c", &script]).current_dir(elsewhere.path()).output().await;
@@ -294,7 +292,7 @@ async fn commands_that_read_work_with_the_environment_of_dev() {
             break;
         }
         assert!(String::from_utf8_lossy(&ran.stderr).contains("no signed events"), "{ran:?}");
-        crate::poll::pause().await;
+        wait.pause().await;
     }
     let checks = "approval-authority health && approval-authority passkeys list";
     let mut shell = tokio::process::Command::new("bash");

@@ -15,6 +15,7 @@ use crate::{
     database::Database,
     harness::{Caller, binding},
     operations::documents::read,
+    poll::Wait,
     server::{ServerBuilder, TestServer, policy_text},
     snapshot::assert_snapshot,
 };
@@ -413,14 +414,17 @@ async fn hook_reports_the_progress_and_names_the_workspaces_of_its_token() {
     let wrong = ask("taem", "dropdb shop", Duration::ZERO).await;
     assert!(refusal(&wrong).contains("can request in team"), "{wrong:?}");
 
-    let approve_new_request = async || loop {
-        let approvals = alice.list(Default::default()).await.expect("a list").approvals;
-        match approvals.iter().find(|approval| approval.verdicts.is_empty()) {
-            Some(approval) => {
-                alice.approve(&approval.id).await;
-                break Instant::now();
+    let approve_new_request = async || {
+        let wait = Wait::until("a new request arrives");
+        loop {
+            let approvals = alice.list(Default::default()).await.expect("a list").approvals;
+            match approvals.iter().find(|approval| approval.verdicts.is_empty()) {
+                Some(approval) => {
+                    alice.approve(&approval.id).await;
+                    break Instant::now();
+                }
+                None => wait.pause().await,
             }
-            None => crate::poll::pause().await,
         }
     };
     // The verdict must arrive during the wait, so a busy machine tries again with a longer one.

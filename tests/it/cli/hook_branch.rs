@@ -15,7 +15,7 @@ use super::{
 use crate::{
     database::Database,
     harness::Caller,
-    poll,
+    poll::Wait,
     server::{TestServer, policy_text, tokens_text},
 };
 
@@ -67,10 +67,11 @@ impl Scene {
 
     /// Waits if there is no request yet.
     async fn newest(&self) -> Approval {
+        let wait = Wait::until("a request arrives");
         loop {
             match self.alice.list(Default::default()).await.unwrap().approvals.into_iter().next() {
                 Some(approval) => return approval,
-                None => poll::pause().await,
+                None => wait.pause().await,
             }
         }
     }

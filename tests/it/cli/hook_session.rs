@@ -15,7 +15,7 @@ use crate::{
     database::Database,
     guarantees::fail_closed::stops::stop,
     harness::Caller,
-    poll,
+    poll::{Wait, eventually},
     server::{ServerBuilder, TestServer, policy_text},
 };
 
@@ -80,10 +80,11 @@ impl Session {
     }
 
     async fn until_requested(&self) -> String {
+        let wait = Wait::until("a request arrives");
         loop {
             match self.approvals().await.pop() {
                 Some(approval) => return approval.id,
-                None => poll::pause().await,
+                None => wait.pause().await,
             }
         }
     }
@@ -98,9 +99,10 @@ impl Session {
                 && fs::read(file.path()).is_ok_and(|text| prefix != "waiter" || !text.is_empty())
         };
         let files = || entries(sessions.clone()).flat_map(|session| entries(session.path()));
-        while files().filter(is_record).count() < count {
-            poll::pause().await;
-        }
+        eventually("the hook has written its records", async || {
+            files().filter(is_record).count() >= count
+        })
+        .await;
     }
 
     async fn state(&self, id: &str) -> ApprovalState {

@@ -17,6 +17,7 @@ use crate::{
     database::Database,
     harness::{Caller, TestServer, id},
     operations::documents::recipe,
+    poll::eventually,
     server::{ServerBuilder, policy_text},
 };
 
@@ -165,9 +166,8 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
                 // The sweep runs in the background. If the clock jumped to the next day first, the
                 // request would expire instead of being cancelled.
                 let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
-                while database.count(unswept).await > 0 {
-                    crate::poll::pause().await;
-                }
+                eventually("the stops are swept", async || database.count(unswept).await == 0)
+                    .await;
             }
             5 => {
                 let revoke = RevokeApprovalRequest { approval_id, reason, ..Default::default() };
@@ -237,9 +237,8 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     database.move_clock("10 minutes").await;
     let unsettled = "SELECT count(*) FROM approval_authority.approvals
         WHERE state IN ('PENDING', 'APPROVED') AND expire_time <= approval_authority.clock()";
-    while database.count(unsettled).await > 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the due approvals have expired", async || database.count(unsettled).await == 0)
+        .await;
 
     let day = |days: i64| {
         (Timestamp::now() + SignedDuration::from_hours(24 * days)).strftime("%F").to_string()

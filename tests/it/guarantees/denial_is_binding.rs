@@ -9,6 +9,7 @@ use approval_client::proto::{
 use crate::{
     database::Database,
     harness::{Caller, TestServer, context, id, outcome_and_state, refusal, request, request_with},
+    poll::eventually,
     server::{ServerBuilder, policy_text, tokens_text},
     watch::events,
 };
@@ -240,9 +241,7 @@ async fn requester_reads_the_reason_of_a_denial_that_allows_a_retry() {
         ..request("w1", "delete_workspace")
     };
     let (answer, ()) = tokio::join!(backend.ask(waiting), async {
-        while database.count(EVENTS).await < 2 {
-            crate::poll::pause().await;
-        }
+        eventually("the second call is recorded", async || database.count(EVENTS).await >= 2).await;
         alice.approvals.decide(deny_and_allow_retry(&first)).await.expect("denied");
     });
     let answer = answer.expect("an answer");

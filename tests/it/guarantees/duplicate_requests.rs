@@ -10,6 +10,7 @@ use crate::{
     cli::Person,
     guarantees::fail_closed::stops::stop,
     harness::{TestServer, id, refusal, request},
+    poll::eventually,
     server::{policy_text, tokens_text},
 };
 
@@ -25,9 +26,10 @@ async fn denial_cancels_a_pending_duplicate_whose_callers_get_that_denial() {
     let sams = id(&backend.ask(asked_by("sam")).await.unwrap());
     let wait = Some(prost_types::Duration { seconds: 50, nanos: 0 });
     let deny = async {
-        while alice.list(Default::default()).await.unwrap().approvals.len() < 2 {
-            crate::poll::pause().await;
-        }
+        eventually("the duplicate is pending", async || {
+            alice.list(Default::default()).await.unwrap().approvals.len() >= 2
+        })
+        .await;
         alice.deny(&sams).await;
     };
     let waited =

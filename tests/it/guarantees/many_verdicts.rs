@@ -25,7 +25,7 @@ use tonic::Code;
 use crate::{
     database::Database,
     harness::{TestServer, id, refusal, request},
-    poll,
+    poll::eventually,
     server::{ServerBuilder, bare_server, policy_text, tokens_text},
     service::principal,
     watch::{from, next},
@@ -226,9 +226,10 @@ async fn call_waits_for_a_request_with_the_most_verdicts() {
         ..request("w1", "launch")
     };
     let approve_last = async {
-        while backend.get(&held).await.unwrap().additional_reasons.is_empty() {
-            poll::pause().await;
-        }
+        eventually("the call has joined", async || {
+            !backend.get(&held).await.unwrap().additional_reasons.is_empty()
+        })
+        .await;
         approve(&Executor::new(database.store()), &held, "tokens:last", 0).await;
     };
     let (answer, ()) = tokio::join!(backend.ask(waiting), approve_last);

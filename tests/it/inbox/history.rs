@@ -14,7 +14,7 @@ use crate::{
     api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
     cli::{Person, export::orders},
     harness::id,
-    poll,
+    poll::eventually,
 };
 
 const CAROL: &str = r#"
@@ -57,9 +57,10 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
     assert_eq!(orders(&alice.read(&format!("/history.csv?since={later}")).await), [""; 0]);
 
     let receipt = site.url(&format!("/approvals/{}/receipt", uses(&approver).await[1].id));
-    while alice.send(alice.client.get(&receipt)).await.0 != StatusCode::OK {
-        poll::pause().await;
-    }
+    eventually("the receipt is available", async || {
+        alice.send(alice.client.get(&receipt)).await.0 == StatusCode::OK
+    })
+    .await;
     assert_eq!(carol.send(carol.client.get(&receipt)).await.0, StatusCode::NOT_FOUND);
 
     site.database.move_clock("3 days").await;

@@ -11,7 +11,10 @@ use super::{
     reading::{Reader, check},
     request_with_reason,
 };
-use crate::harness::{id, request};
+use crate::{
+    harness::{id, request},
+    poll::eventually,
+};
 
 const ACTIONS: &str = r#"
 [[bindings]]
@@ -329,9 +332,10 @@ async fn stop_targets_the_requester_shown_in_the_form() {
     check(&phone.text().await, &["Stop something else"], &["Reason for stopping"]);
     site.backend.ask(for_bot).await.expect_err("stopped");
     let state = async |id: &str| site.backend.get(id).await.expect("there").state();
-    while state(&own).await == ApprovalState::Pending {
-        crate::poll::pause().await;
-    }
+    eventually("the stop has cancelled the request", async || {
+        state(&own).await != ApprovalState::Pending
+    })
+    .await;
     assert_eq!(state(&other).await, ApprovalState::Pending);
     // The same page, from a request.
     phone.open(&site.url(&format!("/approvals/{other}"))).await;

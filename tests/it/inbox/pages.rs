@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     harness::{context, id, request},
-    poll,
+    poll::eventually,
 };
 
 #[tokio::test]
@@ -345,9 +345,10 @@ async fn page_offers_no_resume_during_a_restore() {
     let reason = Text::parse("restored").unwrap();
     let store = site.database.owners_store();
     store.stop_namespaces(&[Namespace::default_namespace()], &owner, &reason).await.unwrap();
-    while site.backend.ask(request("w1", "unlisted")).await.is_ok() {
-        poll::pause().await;
-    }
+    eventually("the server has seen the stop", async || {
+        site.backend.ask(request("w1", "unlisted")).await.is_err()
+    })
+    .await;
     site.log_in(&mut phone, "alice", "/stop").await;
     phone.see("once the operator has completed the restore").await;
     assert!(!phone.text().await.contains("Reason for resuming"));

@@ -11,6 +11,7 @@ use crate::{
     cli::Person,
     harness::{context, id, request, request_with},
     operations::notify::{Endpoint, programs::until_followed, receiver::Receiver},
+    poll::eventually,
     server::ACTIONS,
 };
 
@@ -252,9 +253,8 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     site.database.move_clock("2 hours").await;
     let escalated =
         "SELECT count(*) FROM approval_authority.approvals AS a WHERE a.escalated_to = 'org'";
-    while site.database.count(escalated).await == 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the request has escalated", async || site.database.count(escalated).await > 0)
+        .await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     bob.deny(&held).await;
     check(&alice.read(&page).await, &link, &[]);
@@ -280,9 +280,7 @@ async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
     let page = format!("/approvals/{}", site.request("w1", "delete_workspace").await);
     admin.put_workspace("w1", "org").await.expect("moved");
     let signed = "SELECT count(*) FROM approval_authority.trees WHERE signed_size = 6";
-    while site.database.count(signed).await == 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the events are signed", async || site.database.count(signed).await > 0).await;
     let carol = Reader::new(&site, "carol", &[]).await;
     let receipt = || carol.client.get(site.url(&format!("{page}/receipt")));
     check(&carol.read(&page).await, &["Download the receipt"], &[]);

@@ -1,9 +1,6 @@
 //! A database for each test.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::path::PathBuf;
 
 use approval_store::{
     Store, StoreConfig,
@@ -13,6 +10,7 @@ use approval_store::{
 use tokio_postgres::{Client, NoTls, error::SqlState};
 
 use super::shared_cluster::{SharedCluster, TEMPLATE};
+use crate::poll::eventually;
 
 /// The login that the service has in tests.
 const SERVICE: &str = "service";
@@ -90,9 +88,10 @@ impl Database {
             let close = format!("ALTER DATABASE {from} ALLOW_CONNECTIONS false");
             admin.batch_execute(&close).await.expect("closed");
             admin.execute(end, &[from]).await.expect("disconnected");
-            while admin.batch_execute(&rename).await.is_err() {
-                crate::poll::pause().await;
-            }
+            eventually("the database is renamed", async || {
+                admin.batch_execute(&rename).await.is_ok()
+            })
+            .await;
             admin
                 .batch_execute(&format!("ALTER DATABASE {to} ALLOW_CONNECTIONS true"))
                 .await
@@ -141,15 +140,11 @@ impl Database {
     /// Returns once some session has waited for a lock in this database for longer than the shared
     /// batch does, so that it keeps waiting.
     pub async fn until_a_lock_is_waited_for(&self) {
-        let until = Instant::now() + Duration::from_secs(30);
         let waiting = "-- the test's own
             SELECT count(*) FROM pg_stat_activity
             WHERE datname = current_database() AND wait_event_type = 'Lock'
                 AND query_start < now() - interval '150 milliseconds'";
-        while self.count(waiting).await == 0 {
-            assert!(Instant::now() < until, "nobody waits for a lock");
-            crate::poll::pause().await;
-        }
+        eventually("a session waits for a lock", async || self.count(waiting).await > 0).await;
     }
 
     /// How many statements wait for a lock.

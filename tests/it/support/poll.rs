@@ -1,33 +1,39 @@
-//! Loops that wait for a condition.
+//! Waiting for a condition.
 
-use std::{
-    cell::Cell,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 /// Shorter than the deadline in `.config/nextest.toml`, which cannot say where a test is stuck.
 const POLL_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Pauses that are further apart belong to different waits. Some tests run for hours.
-const MAX_GAP: Duration = Duration::from_secs(10);
+/// Without it, a loop would take a processor from all other tests.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-thread_local! {
-    /// Each test has threads of its own, which end with it.
-    static WAIT_START: Cell<Instant> = Cell::new(Instant::now());
-    static LAST_PAUSE: Cell<Instant> = Cell::new(Instant::now());
-}
-
-/// Waits between two checks. A loop without it takes a processor from all other tests.
+/// Checks a condition until it holds. `what` describes it, such as "the stop is swept".
 ///
 /// # Panics
 ///
-/// If the test has been polling for three minutes without a break.
-#[track_caller]
-pub fn pause() -> tokio::time::Sleep {
-    let now = Instant::now();
-    if now - LAST_PAUSE.replace(now) > MAX_GAP {
-        WAIT_START.set(now);
+/// After three minutes.
+pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let wait = Wait::until(what);
+    while !holds().await {
+        wait.pause().await;
     }
-    assert!(now - WAIT_START.get() < POLL_TIMEOUT, "the condition never came true");
-    tokio::time::sleep(Duration::from_millis(20))
+}
+
+/// The deadline of [`eventually`], for a loop that yields a value or does more than check.
+pub struct Wait<'a> {
+    what: &'a str,
+    deadline: Instant,
+}
+
+impl<'a> Wait<'a> {
+    pub fn until(what: &'a str) -> Self {
+        Self { what, deadline: Instant::now() + POLL_TIMEOUT }
+    }
+
+    /// Waits between two checks. Panics after the deadline.
+    pub async fn pause(&self) {
+        assert!(Instant::now() < self.deadline, "timed out waiting until {}", self.what);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }

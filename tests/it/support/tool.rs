@@ -4,6 +4,8 @@ use std::{net::SocketAddr, path::Path, process::Command};
 
 use tokio::{net::TcpStream, process::Child};
 
+use crate::poll::Wait;
+
 /// The path of a tool from `scripts/tool`, which downloads it on first use, but never with `sudo`.
 ///
 /// # Panics
@@ -35,9 +37,10 @@ pub fn optional_tool(name: &str) -> Option<String> {
 /// Starts a server, and waits until it accepts connections. It is killed when it is dropped.
 pub async fn listening(command: &mut tokio::process::Command, address: SocketAddr) -> Child {
     let mut child = command.kill_on_drop(true).spawn().expect("started");
+    let wait = Wait::until("the program listens");
     while TcpStream::connect(address).await.is_err() {
         assert_eq!(child.try_wait().expect("a child"), None, "{command:?} has ended");
-        crate::poll::pause().await;
+        wait.pause().await;
     }
     child
 }

@@ -6,7 +6,7 @@ use tokio::time::timeout;
 use tonic::transport::Endpoint;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-use crate::harness::Caller;
+use crate::{harness::Caller, poll::eventually};
 
 mod answers;
 mod calls;
@@ -36,12 +36,8 @@ async fn check_health(address: SocketAddr) {
     HealthClient::new(channel).check(HealthCheckRequest::default()).await.expect("healthy");
 }
 
-/// Waits until a condition is true.
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let waited = timeout(TEST_TIMEOUT, async {
-        while !holds().await {
-            crate::poll::pause().await;
-        }
-    });
-    waited.await.unwrap_or_else(|_| panic!("it never comes to this: {what}"));
+/// Waits until a condition is true. Also fails if one check hangs.
+async fn until(what: &str, holds: impl AsyncFnMut() -> bool) {
+    let waited = timeout(TEST_TIMEOUT, eventually(what, holds));
+    waited.await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }

@@ -26,6 +26,7 @@ use crate::{
     database::Database,
     harness::{Caller, refusal, request},
     operations::telemetry::{until_failing, until_page},
+    poll::eventually,
     server::{Process, policy_text, program, tokens_text, write_deployment},
 };
 
@@ -288,9 +289,7 @@ async fn connection_and_its_calls_end_when_its_certificate_expires() {
     assert_eq!(refusal(&waited.expect("it ends").expect_err("expired")), expired);
     // Only a new connection can fail its handshake.
     let ask = async || caller.ask(request("w1", "secret_write")).await.expect_err("expired");
-    while refusal(&ask().await) == expired {
-        crate::poll::pause().await;
-    }
+    eventually("the old connection has closed", async || refusal(&ask().await) != expired).await;
     assert_kept_out(Err(ask().await), "an expired certificate");
 }
 

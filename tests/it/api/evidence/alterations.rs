@@ -12,6 +12,7 @@ use crate::{
         series::{HEADING, deploy, execute},
     },
     operations::documents::recipe,
+    poll::eventually,
     processes::refuses,
     server::{Process, policy_text},
 };
@@ -248,12 +249,10 @@ async fn a_log_that_was_emptied_is_noticed() {
     let server = site.server().await;
     one_operation(&server, "w1").await;
     site.until_signed().await;
-    while !std::fs::read_to_string(server.file("evidence.checkpoints"))
-        .expect("text")
-        .contains(" 4 ")
-    {
-        crate::poll::pause().await;
-    }
+    eventually("four events are signed", async || {
+        std::fs::read_to_string(server.file("evidence.checkpoints")).expect("text").contains(" 4 ")
+    })
+    .await;
     std::fs::copy(server.file("evidence.checkpoints"), site.file("evidence.checkpoints"))
         .expect("copied");
     drop(server);
@@ -309,9 +308,8 @@ async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
     let next = "SELECT coalesce(extract(hour FROM a.escalate_time - a.create_time), 0)::bigint FROM approval_authority.approvals AS a";
     for (clock, step) in [("0 hours", 1), ("2 hours", 4), ("5 hours", 0)] {
         site.database.move_clock(clock).await;
-        while site.database.count(next).await != step {
-            crate::poll::pause().await;
-        }
+        eventually("the approval has escalated", async || site.database.count(next).await == step)
+            .await;
         let tree = site.until_signed().await;
         assert!(site.audit(&store, &tree).await.is_ok(), "after {clock}");
     }

@@ -13,6 +13,7 @@ use crate::{
     database::connect,
     guarantees::fail_closed::stops::{resume, stop, stops},
     harness::{id, refusal, request},
+    poll::{Wait, eventually},
     program::RESUME_RESTORE,
     server::{Process, policy_text, program},
 };
@@ -115,10 +116,11 @@ impl Site {
 
     async fn assert_every_leaf_verifies(&self) {
         let store = self.database.store();
+        let wait = Wait::until("the log is signed");
         let tree = loop {
             match store.trees(Some(&Namespace::default_namespace())).await.unwrap().pop() {
                 Some(tree) if tree.newest > 0 && tree.signed_size() == tree.newest => break tree,
-                _ => crate::poll::pause().await,
+                _ => wait.pause().await,
             }
         };
         let counts = self.audit(&store, &tree).await.unwrap();
@@ -226,9 +228,10 @@ async fn killed_erasure_leaves_a_valid_log_and_can_be_repeated() {
         .unwrap();
     let mut erase = site.owner_command(&ERASE).spawn().unwrap();
     let left = "SELECT count(*) FROM approval_authority.approvals WHERE erase_time IS NULL";
-    while erase.try_wait().unwrap().is_none() && site.database.count(left).await > 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the erasure has ended, or erased every approval", async || {
+        erase.try_wait().unwrap().is_some() || site.database.count(left).await == 0
+    })
+    .await;
     erase.kill().await.unwrap();
     lock.batch_execute("ROLLBACK").await.unwrap();
     assert!(!site.stored_among(&private).await.is_empty());

@@ -11,6 +11,7 @@ use crate::{
     database::Database,
     guarantees::fail_closed::stops::{resume, stop},
     harness::{TestServer, id},
+    poll::{Wait, eventually},
     server::{Process, ServerBuilder, policy_text},
 };
 
@@ -125,9 +126,7 @@ async fn assert_every_table_is_filled(database: &Database, tenant: &str) {
 }
 
 async fn until_none(database: &Database, count: &str) {
-    while database.count(count).await > 0 {
-        crate::poll::pause().await;
-    }
+    eventually("no rows are left", async || database.count(count).await == 0).await;
 }
 
 /// Runs retention with a maximum age of one day, at some time from now.
@@ -149,12 +148,13 @@ impl Site {
 
     async fn assert_all_logs_verify(&self) {
         let store = self.database.store();
+        let wait = Wait::until("both logs are signed");
         let trees = loop {
             let trees = store.trees(None).await.unwrap();
             if trees.len() == 2 && trees.iter().all(|tree| tree.signed_size() >= tree.newest) {
                 break trees;
             }
-            crate::poll::pause().await;
+            wait.pause().await;
         };
         for tree in &trees {
             self.audit(&store, tree).await.unwrap();

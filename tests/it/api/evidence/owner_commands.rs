@@ -17,7 +17,7 @@ use crate::{
     guarantees::fail_closed::stops::{is_stopped, resume, stop, stops},
     harness::{Caller, refusal, request},
     operations::documents::{recipe, section},
-    poll,
+    poll::eventually,
     server::policy_text,
     watch,
 };
@@ -57,9 +57,7 @@ impl Site {
             let trees = store.trees(None).await.expect("trees");
             trees.iter().all(|tree| tree.signed_size() == tree.newest)
         };
-        while !is_signed().await {
-            poll::pause().await;
-        }
+        eventually("all logs are signed", async || is_signed().await).await;
         let audit = self.run(&["audit"]).await;
         assert_eq!(audit.status.code(), Some(0), "{audit:?}");
     }
@@ -95,9 +93,7 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
     assert!(lifted.status.success(), "{lifted:?}");
     let remaining: Vec<String> = stops(&alice).await.into_iter().map(|stop| stop.id).collect();
     assert_eq!(remaining, [other]);
-    while backend.ask(call.clone()).await.is_err() {
-        poll::pause().await;
-    }
+    eventually("calls are allowed again", async || backend.ask(call.clone()).await.is_ok()).await;
     let mut stream = alice.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
     let event = loop {
         match watch::next(&mut stream).await.message {
@@ -172,9 +168,10 @@ async fn a_new_history_starts_with_every_namespace_stopped() {
     }
     let resumed = site.run_runbook("Restore", "force-resume --restore", str::to_owned).await;
     assert!(String::from_utf8_lossy(&resumed.stdout).contains("stops: 3\n"), "{resumed:?}");
-    while call_in("default", &backend, "unlisted").await.is_err() {
-        poll::pause().await;
-    }
+    eventually("calls are allowed again", async || {
+        call_in("default", &backend, "unlisted").await.is_ok()
+    })
+    .await;
     one_operation(&server, "w1").await;
     site.assert_verified().await;
 }
@@ -203,9 +200,10 @@ async fn stops_of_a_restore_are_created_and_resumed_together() {
     assert!(String::from_utf8_lossy(&resumed.stdout).contains("stops: 510\n"), "{resumed:?}");
     let active = site.database.store().active_stops().await.unwrap();
     assert_eq!(Vec::from_iter(active.iter().map(|stop| stop.id.to_string())), [kept]);
-    while call_in("t99", &backend, "unlisted").await.is_err() {
-        poll::pause().await;
-    }
+    eventually("calls are allowed again", async || {
+        call_in("t99", &backend, "unlisted").await.is_ok()
+    })
+    .await;
     let transactions = "SELECT count(DISTINCT batch_id) FROM approval_authority.events
         WHERE actor LIKE 'database:%'";
     assert_eq!(site.database.count(transactions).await, 4);

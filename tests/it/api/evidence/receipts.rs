@@ -11,6 +11,7 @@ use crate::{
     cli::Person,
     harness::id,
     operations::documents::recipe,
+    poll::eventually,
     server::policy_text,
 };
 
@@ -100,11 +101,11 @@ async fn receipt_names_the_stop_and_the_exceeded_budget() {
     let approval = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
     let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
     server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
-    while site.database.count("SELECT count(*) FROM approval_authority.stops WHERE is_swept").await
-        == 0
-    {
-        crate::poll::pause().await;
-    }
+    eventually("the stop is swept", async || {
+        site.database.count("SELECT count(*) FROM approval_authority.stops WHERE is_swept").await
+            > 0
+    })
+    .await;
     site.until_signed().await;
 
     site.run(&["receipt", &approval, "--output", "r.json"]).await;
@@ -171,9 +172,8 @@ async fn a_new_key_leaves_old_receipts_valid() {
     );
 
     let _server = site.server().await;
-    while site.run(&["audit"]).await.status.code() != Some(0) {
-        crate::poll::pause().await;
-    }
+    eventually("the audit passes", async || site.run(&["audit"]).await.status.code() == Some(0))
+        .await;
     assert!(site.run(&[&write[..], &["new.json"]].concat()).await.status.success());
     let check = async |file: &str, keys: &[&str]| {
         let keys = keys.iter().flat_map(|key| ["--key", *key]);

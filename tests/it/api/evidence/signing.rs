@@ -16,6 +16,7 @@ use crate::{
     cli::Person,
     database::{Database, connect},
     harness::{refusal, request},
+    poll::eventually,
     processes::refuses,
     program::RESUME_RESTORE,
     server::{Process, program, write_deployment},
@@ -128,9 +129,7 @@ async fn changed_logs_are_signed_together() {
     }
     holder.batch_execute("ROLLBACK").await.expect("released");
     let signed = "SELECT coalesce(sum(signed_size), 0)::bigint FROM approval_authority.trees";
-    while site.database.count(signed).await < 150 {
-        crate::poll::pause().await;
-    }
+    eventually("all logs are signed", async || site.database.count(signed).await >= 150).await;
     let transactions = "SELECT count(DISTINCT xmin::text) FROM approval_authority.trees";
     let transactions = site.database.count(transactions).await;
     assert!(transactions <= 5, "{transactions}");
@@ -161,14 +160,14 @@ async fn a_tree_that_was_altered_is_not_signed() {
     };
     server.caller("backend").await.ask(other).await.expect("held");
     let signed = "SELECT count(*) FROM approval_authority.trees WHERE namespace = 'acme' AND signed_size > 0";
-    while site.database.count(signed).await == 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the other tenant's log is signed", async || site.database.count(signed).await > 0)
+        .await;
     let restore = format!("UPDATE {tiles} SET hashes = $1 WHERE namespace = 'default'");
     thief.execute(&restore, &[&row.get::<_, &[u8]>(0)]).await.expect("restored");
-    while site.run(&["audit", "--namespace", "default"]).await.status.code() != Some(0) {
-        crate::poll::pause().await;
-    }
+    eventually("the audit passes", async || {
+        site.run(&["audit", "--namespace", "default"]).await.status.code() == Some(0)
+    })
+    .await;
 
     // A new server remembers no checkpoint, and the thief leaves none.
     drop(server);
@@ -213,12 +212,10 @@ async fn a_restored_database_is_refused_until_it_has_a_new_history() {
     let written = site.run(&["receipt", &approval, "--output", "r.json"]).await;
     assert!(written.status.success(), "{written:?}");
     // Its last round has remembered the checkpoint, which was published before.
-    while !std::fs::read_to_string(server.file("evidence.checkpoints"))
-        .expect("text")
-        .contains(" 8 ")
-    {
-        crate::poll::pause().await;
-    }
+    eventually("eight events are signed", async || {
+        std::fs::read_to_string(server.file("evidence.checkpoints")).expect("text").contains(" 8 ")
+    })
+    .await;
     keep_checkpoints(&site, &server);
     drop(server);
 
@@ -249,9 +246,10 @@ async fn restored_database_is_refused_with_a_new_key() {
     let backup = site.database.copy().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
-    while std::fs::read(server.file("evidence.checkpoints")).unwrap().is_empty() {
-        crate::poll::pause().await;
-    }
+    eventually("a checkpoint is written", async || {
+        !std::fs::read(server.file("evidence.checkpoints")).unwrap().is_empty()
+    })
+    .await;
     keep_checkpoints(&site, &server);
     drop(server);
 
@@ -308,12 +306,12 @@ async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace()
         ..request("w1", "delete_workspace")
     };
     server.caller("backend").await.ask(in_new_tenant).await.expect("held");
-    while !std::fs::read_to_string(server.file("evidence.checkpoints"))
-        .expect("text")
-        .contains("newer ")
-    {
-        crate::poll::pause().await;
-    }
+    eventually("the newer namespace has a checkpoint", async || {
+        std::fs::read_to_string(server.file("evidence.checkpoints"))
+            .expect("text")
+            .contains("newer ")
+    })
+    .await;
     keep_checkpoints(&site, &server);
     drop(server);
 
@@ -365,14 +363,13 @@ async fn lost_checkpoint_sets_the_marker_only_while_the_server_runs() {
     writer.stop().await;
     let server = site.server().await;
     let checkpoints = server.file("evidence.checkpoints");
-    while std::fs::read(&checkpoints).unwrap().is_empty() {
-        crate::poll::pause().await;
-    }
+    eventually("a checkpoint is written", async || {
+        !std::fs::read(&checkpoints).unwrap().is_empty()
+    })
+    .await;
     std::fs::copy(checkpoints, site.file("evidence.checkpoints")).unwrap();
     site.database.replace_by(backup).await;
-    while site.database.count(markers).await == 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the loss is marked", async || site.database.count(markers).await > 0).await;
     server.stop().await;
 
     let owner = site.database.connect().await;

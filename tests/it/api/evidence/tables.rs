@@ -16,6 +16,7 @@ use crate::{
     api::policy::budgets::refund,
     harness::{Caller, id},
     operations::documents::recipe,
+    poll::eventually,
     server::{Process, policy_text, program, write_deployment},
 };
 
@@ -59,9 +60,7 @@ async fn fill(site: &Site, server: &Process, name: &str) -> String {
     alice.approvals.lift_denial(lift).await.expect("lifted");
     stop(&alice, "", &format!("{name}@example.com")).await;
     resume(&alice, stop(&alice, "elsewhere", "").await).await;
-    while site.database.count(UNSWEPT).await > 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the stops are swept", async || site.database.count(UNSWEPT).await == 0).await;
     denied
 }
 

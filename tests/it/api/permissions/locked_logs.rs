@@ -9,7 +9,7 @@ use crate::{
     database::Database,
     guarantees::fail_closed::stops::{is_stopped, stop},
     harness::request,
-    poll,
+    poll::eventually,
     relay::Relay,
     server::{ServerBuilder, TestServer},
     service::Service,
@@ -66,9 +66,10 @@ async fn few_connections_wait_however_many_logs_are_locked() {
     // Longer than the shared batch waits.
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
         AND wait_event_type = 'Lock' AND query_start < now() - interval '500 milliseconds'";
-    while database.count(waiting).await < 3 {
-        poll::pause().await;
-    }
+    eventually("three connections wait for their logs", async || {
+        database.count(waiting).await >= 3
+    })
+    .await;
     backend.require("w1", "delete_workspace").await;
     stop(&alice, "", "").await.expect("a neighbour's stop");
     is_stopped(backend.ask(request("w1", "ungated")).await);

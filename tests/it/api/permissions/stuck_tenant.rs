@@ -14,7 +14,7 @@ use crate::{
     guarantees::fail_closed::stops::{resume, stop, until_state},
     harness::{Caller, binding, id, request},
     operations::notify::{Endpoint, programs::until_followed, receiver::Receiver},
-    poll,
+    poll::eventually,
     proxy::reverse_proxy::waiting::until_waiting,
     server::{ServerBuilder, policy_text},
 };
@@ -94,9 +94,10 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
     for number in 0..WRITERS_OF_EACH_KIND {
         stuck.spawn(keep_writing(platform.clone(), bob.clone(), format!("new-{number}")));
     }
-    while database.waiting_for_locks().await < MAX_BLOCKED_CONNECTIONS {
-        poll::pause().await;
-    }
+    eventually("the writers are blocked", async || {
+        database.waiting_for_locks().await >= MAX_BLOCKED_CONNECTIONS
+    })
+    .await;
 
     platform.put_workspace("here", "").await.unwrap();
     let actor = Actor::new(server.address, "backend-2".to_owned()).await;
@@ -154,9 +155,8 @@ async fn locked_logs_leave_a_turn_for_other_tenants_tree_changes() {
         let mut platform = platform.clone();
         stuck.spawn(async move { while !put_root(&mut platform, namespace).await {} });
     }
-    while database.waiting_for_locks().await < 2 {
-        poll::pause().await;
-    }
+    eventually("two changes wait for their logs", async || database.waiting_for_locks().await >= 2)
+        .await;
 
     for _ in 0..10 {
         assert!(put_root(&mut platform, "newcomer").await);

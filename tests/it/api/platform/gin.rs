@@ -17,7 +17,7 @@ use tokio::{
 use super::script::{Script, run_command};
 use crate::{
     operations::documents::{read, root},
-    poll,
+    poll::eventually,
     port::free_port,
     tool::{listening, tool},
 };
@@ -173,9 +173,7 @@ async fn no_action_runs_after_a_denial_or_during_an_outage() {
     }
 
     kill(example.authority, Signal::SIGTERM).unwrap();
-    while kill(example.authority, None).is_ok() {
-        poll::pause().await;
-    }
+    eventually("the authority has exited", async || kill(example.authority, None).is_err()).await;
     // Each call retries until its deadline.
     let [mint, write, deprovision, delete] =
         ROUTES.map(|route| example.assert_agent_gets(route, 503));

@@ -21,6 +21,7 @@ use crate::{
     database::Database,
     harness::{Caller, id, outcome_and_state, refusal},
     operations::telemetry::numbers,
+    poll::Wait,
     program::approvalctl,
     server::{
         Process, ServerBuilder, log_of, policy_text, program, tokens_text, until, write_deployment,
@@ -252,12 +253,13 @@ async fn a_signal_during_a_reload_starts_another_one() {
     let read_by_the_program = async || {
         let until = Instant::now() + Duration::from_secs(30);
         // It cannot be opened before somebody reads it.
+        let wait = Wait::until("the server reads the pipe");
         loop {
             match pipe::OpenOptions::new().open_sender(&tokens) {
                 Ok(pipe) => return pipe,
                 Err(error) => assert!(Instant::now() < until, "nobody reads it: {error}"),
             }
-            crate::poll::pause().await;
+            wait.pause().await;
         }
     };
 

@@ -13,6 +13,7 @@ use crate::{
     certificates::{Authority, Certified},
     cli::hook,
     operations::documents::read,
+    poll::eventually,
     port::unused_address,
     relay::Relay,
     server::{Process, ServerBuilder, policy_text},
@@ -120,9 +121,8 @@ impl Balancers {
             let process = listening(command.args(arguments).arg(file), address).await;
             http.push(Balancer { name, address, outage, _process: process });
         }
-        while TcpStream::connect(tcp).await.is_err() {
-            crate::poll::pause().await;
-        }
+        eventually("the TCP balancer listens", async || TcpStream::connect(tcp).await.is_ok())
+            .await;
         Self { http, tcp, dir }
     }
 

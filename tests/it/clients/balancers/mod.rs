@@ -23,6 +23,7 @@ use crate::{
     clients::rust::Token,
     database::Database,
     harness::{Caller, refusal},
+    poll::Wait,
     server::{Process, ServerBuilder},
     tool::tool,
 };
@@ -228,13 +229,14 @@ impl Stage {
     async fn until(&self, parts: &[Part<'_>], state: ApprovalState) -> Vec<Approval> {
         let workspace_ids = parts.iter().map(|part| part.workspace.clone()).collect();
         let request = ListApprovalsRequest { workspace_ids, ..Default::default() };
+        let wait = Wait::until("all approvals have the state");
         loop {
             let all = self.alice.list(request.clone()).await.unwrap().approvals;
             assert!(all.len() <= parts.len(), "an approval was wasted: {all:#?}");
             if all.len() == parts.len() && all.iter().all(|approval| approval.state() == state) {
                 return all;
             }
-            crate::poll::pause().await;
+            wait.pause().await;
         }
     }
 

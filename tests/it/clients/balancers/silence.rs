@@ -11,7 +11,7 @@ use super::deployment::{Balancer, Balancers, Servers};
 use crate::{
     database::Database,
     harness::{Caller, request},
-    poll,
+    poll::Wait,
 };
 
 /// The longest wait that the API allows.
@@ -36,13 +36,14 @@ async fn backend(servers: &Servers, balancer: &Balancer) -> Caller {
 async fn until_calls_succeed(caller: &Caller) -> usize {
     let mut successes = 0;
     let mut failures = 0;
+    let wait = Wait::until("calls succeed again");
     while successes < CALLS_IN_A_ROW {
         if let Ok(Ok(_)) = timeout(CALL_TIMEOUT, caller.ask(request("w1", "secret_write"))).await {
             successes += 1;
         } else {
             successes = 0;
             failures += 1;
-            poll::pause().await;
+            wait.pause().await;
         }
     }
     failures

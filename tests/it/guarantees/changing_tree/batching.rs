@@ -17,6 +17,7 @@ use jiff::Timestamp;
 use super::*;
 use crate::{
     database,
+    poll::eventually,
     relay::{CommitAction, Relay},
     rng::seeded_rng,
     service::principal,
@@ -77,9 +78,10 @@ async fn stop_overtakes_the_backlog_which_holds_one_connection() {
         database.until_a_lock_is_waited_for().await;
         let puts = join_all(ids.iter().map(|id| admin.put_workspace(id, "tree")));
         let unlock = async {
-            while database.waiting_for_locks().await < 2 {
-                crate::poll::pause().await;
-            }
+            eventually("two calls wait for the log", async || {
+                database.waiting_for_locks().await >= 2
+            })
+            .await;
             let mut elsewhere = request("w1", DELETE);
             elsewhere.namespace = "acme".to_owned();
             scene.backend.ask(elsewhere).await.unwrap();
@@ -167,9 +169,10 @@ async fn change_queues_for_its_log_beside_two_slow_imports() {
         SELECT FROM approval_authority.log_locks WHERE namespace = 'busy' FOR UPDATE";
     owner.batch_execute(locks).await.unwrap();
     let until_waiting = async |count| {
-        while database.waiting_for_locks().await < count {
-            crate::poll::pause().await;
-        }
+        eventually("the changes wait for their logs", async || {
+            database.waiting_for_locks().await >= count
+        })
+        .await;
     };
     let (acme, globex, busy, ()) = tokio::join!(
         submit_in("acme", put("w1", "root")),

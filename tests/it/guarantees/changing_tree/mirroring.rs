@@ -1,6 +1,7 @@
 //! The backend has already changed its own tree, so the server refuses as few changes as possible.
 
 use super::*;
+use crate::poll::eventually;
 
 /// Returns the name as it was stored.
 async fn put_named(caller: &Caller, id: &str, parent: &str, name: &str) -> String {
@@ -111,9 +112,7 @@ async fn move_keeps_keys_valid_unless_a_stop_has_ended_them() {
     resume(alice, &stop(alice, "other", "").await.unwrap()).await.unwrap();
     let over =
         "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NOT NULL AND is_swept";
-    while database.count(over).await == 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the resumed stop is swept", async || database.count(over).await > 0).await;
     for moved in ["tree", "w1"] {
         admin.put_workspace(moved, "root").await.unwrap();
         for attempt in &attempts {

@@ -17,6 +17,7 @@ use super::*;
 use crate::{
     database::connect,
     guarantees::fail_closed::stops::stops,
+    poll::eventually,
     service::{call, principal},
 };
 
@@ -178,9 +179,7 @@ async fn registering_under_a_stop_cancels_what_it_covers() {
     let stop_id = stop(alice, "root", "sam").await.unwrap();
     let newer = approved(request_for("sam@example.com", "new")).await;
     let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
-    while database.count(unswept).await > 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the stops are swept", async || database.count(unswept).await == 0).await;
 
     admin.put_workspace("new", "tree").await.unwrap();
     resume(alice, &stop_id).await.unwrap();

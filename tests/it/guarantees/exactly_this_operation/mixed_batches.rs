@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use uuid::Uuid;
 
 use crate::{
-    poll,
+    poll::eventually,
     service::{Service, call, principal},
 };
 
@@ -182,9 +182,8 @@ async fn calls_get_their_own_answers_beside_a_locked_log_and_a_locked_approval()
     };
     let unlock = async {
         let used = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'CONSUMED'";
-        while service.database.count(used).await < 4 {
-            poll::pause().await;
-        }
+        eventually("four approvals are used", async || service.database.count(used).await >= 4)
+            .await;
         let batches = "SELECT count(DISTINCT batch_id) FROM approval_authority.events WHERE type = 'CONSUMED'";
         assert_eq!(service.database.count(batches).await, 1);
         holder.batch_execute("ROLLBACK").await.unwrap();

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{TestServer, id},
+    poll::eventually,
 };
 
 const LOCK_LOG: &str = "BEGIN; SELECT FROM approval_authority.log_locks FOR UPDATE";
@@ -95,7 +96,5 @@ async fn cancelled_stop_takes_effect() {
     stop(&alice, "w1", "").await.unwrap();
     let message = json!({ "workspaceId": "w2", "reason": "an incident" });
     cancel_while_locked(&database, &server, "alice", "ApprovalService/Stop", message).await;
-    while stops(&alice).await.len() < 2 {
-        crate::poll::pause().await;
-    }
+    eventually("the second stop exists", async || stops(&alice).await.len() >= 2).await;
 }

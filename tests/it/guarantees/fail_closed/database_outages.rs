@@ -21,6 +21,7 @@ use tonic::{Code, Status};
 use crate::{
     database::{cluster_dir, deploy, installation, store},
     harness::{Caller, id, refusal, request},
+    poll::Wait,
     processes::FrozenCluster,
     server::{ServerBuilder, TestServer},
     service::{Service, call},
@@ -239,9 +240,10 @@ async fn a_statement_that_timed_out_is_cancelled_in_the_database() {
     let (answer, ()) = tokio::join!(service.require(call()), waited_for);
     assert!(matches!(answer, Err(Error::StoreUnavailable)), "{answer:?}");
     let until = Instant::now() + DEADLINE;
+    let wait = Wait::until("the statement is cancelled");
     while service.database.waiting_for_locks().await > 0 {
         assert!(Instant::now() < until, "it waits on");
-        crate::poll::pause().await;
+        wait.pause().await;
     }
 }
 

@@ -23,6 +23,7 @@ use crate::{
     harness::{Caller, TestServer, binding, id, refusal, request},
     issuer::{Key, issuer, key_set},
     operations::documents::recipe,
+    poll::eventually,
     server::{ServerBuilder, policy_text, tokens_text},
     watch,
 };
@@ -118,9 +119,7 @@ async fn a_stop_of_an_address_reaches_each_subject_that_has_used_it() {
     let address = Some("sam@corp.example");
     ask(&corp.agent(&here, "7", address).await, "unlisted", "").await.expect("allowed");
     let stored = "SELECT count(*) FROM approval_authority.used_aliases WHERE principal = 'corp:7'";
-    while database.count(stored).await == 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the alias is stored", async || database.count(stored).await > 0).await;
     stop(&alice, "", "sam@corp.example").await.expect("stopped");
     let silent = corp.agent(&there, "7", None).await;
     is_stopped(ask(&silent, "delete_workspace", "").await);
@@ -283,9 +282,7 @@ async fn stop_response_lists_the_affected_requesters() {
             assert_eq!(*first.get_or_insert(id.clone()), id, "the same stop");
         }
         let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
-        while database.count(unswept).await > 0 {
-            crate::poll::pause().await;
-        }
+        eventually("the stops are swept", async || database.count(unswept).await == 0).await;
     }
     assert_eq!(stops(&alice).await.len(), 6);
 }
@@ -322,9 +319,7 @@ async fn stop_reports_that_it_is_waiting_and_continues() {
     assert!(waits.message().contains("another server has locked"), "{waits:?}");
     assert_eq!(stops(&alice).await, []);
     person.batch_execute("ROLLBACK").await.expect("free");
-    while stops(&alice).await.is_empty() {
-        crate::poll::pause().await;
-    }
+    eventually("the stop exists", async || !stops(&alice).await.is_empty()).await;
 }
 
 #[tokio::test]

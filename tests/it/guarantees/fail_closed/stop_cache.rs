@@ -11,7 +11,7 @@ use super::stops::{resume, stop};
 use crate::{
     database::Database,
     harness::TestServer,
-    poll,
+    poll::eventually,
     server::ServerBuilder,
     service::{call, jobs, principal},
 };
@@ -21,17 +21,13 @@ fn cache_of(database: &Database) -> Stops {
 }
 
 async fn read(cache: &Stops) -> Vec<Arc<Stop>> {
-    while cache.read().await.is_err() {
-        poll::pause().await;
-    }
+    eventually("the stops are read", async || cache.read().await.is_ok()).await;
     cache.active().await.unwrap().of(&Namespace::default_namespace()).to_vec()
 }
 
 async fn until_swept(database: &Database) {
     let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
-    while database.count(unswept).await > 0 {
-        poll::pause().await;
-    }
+    eventually("the stops are swept", async || database.count(unswept).await == 0).await;
 }
 
 #[tokio::test]

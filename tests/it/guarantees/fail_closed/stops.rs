@@ -25,6 +25,7 @@ use uuid::Uuid;
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
     harness::{Caller, TestServer, id, refusal, request},
+    poll::{Wait, eventually},
     server::{Process, ServerBuilder, policy_text},
     service::{Service, call, principal},
     watch,
@@ -67,9 +68,10 @@ pub fn is_stopped<T: std::fmt::Debug>(answer: Result<T, Status>) {
 
 /// Other servers follow the stops in memory.
 pub async fn until_stopped(backend: &Caller) {
-    while backend.ask(request("w1", "unlisted")).await.is_ok() {
-        crate::poll::pause().await;
-    }
+    eventually("the server has seen the stop", async || {
+        backend.ask(request("w1", "unlisted")).await.is_err()
+    })
+    .await;
 }
 
 async fn until_allowed(backend: &Caller, workspace: &str) -> proto::RequireApprovalResponse {
@@ -82,12 +84,13 @@ async fn until_allowed(backend: &Caller, workspace: &str) -> proto::RequireAppro
 }
 
 pub async fn until_state(caller: &Caller, id: &str, state: ApprovalState) -> proto::Approval {
+    let wait = Wait::until("the approval has the state");
     loop {
         let approval = caller.get(id).await.unwrap();
         if approval.state() == state {
             return approval;
         }
-        crate::poll::pause().await;
+        wait.pause().await;
     }
 }
 
@@ -146,9 +149,8 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     is_stopped_after_use(backend.ask(attempt.clone()).await);
     let in_effect =
         "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL OR NOT is_swept";
-    while database.count(in_effect).await > 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the stop is resumed and swept", async || database.count(in_effect).await == 0)
+        .await;
     is_stopped_after_use(backend.ask(attempt.clone()).await);
     let anew = RequireApprovalRequest { idempotency_key: "anew".to_owned(), ..attempt };
     assert_eq!(backend.ask(anew).await.expect("held").outcome(), Outcome::Pending);

@@ -7,7 +7,7 @@ use approval_client::proto::{
 use tonic::Streaming;
 
 use super::stops::{resume, stop, stops};
-use crate::{harness::TestServer, watch};
+use crate::{harness::TestServer, poll::eventually, watch};
 
 fn summary(stop: &proto::Stop) -> String {
     format!("{}: {}", stop.workspace_id, stop.reason)
@@ -90,9 +90,10 @@ async fn resume_that_waited_behind_a_move_needs_a_role_in_the_new_place() {
         super::stops::resume(&lead, &stop_id).await
     };
     let release = async {
-        while database.waiting_for_locks().await < 2 {
-            crate::poll::pause().await;
-        }
+        eventually("the move and the resume wait", async || {
+            database.waiting_for_locks().await >= 2
+        })
+        .await;
         drop(holder);
     };
     let (moved, resumed, ()) = tokio::join!(admin.put_workspace("w1", "prod"), resume, release);

@@ -10,6 +10,7 @@ use super::{
     client::CONTEXTS,
     record::{self, Answer, Ask, Event, History, Operation},
 };
+use crate::poll::eventually;
 
 /// The events of approvals, numbered as if the log had no others.
 const EVENTS: &str = "SELECT revision - others, type, approval_id, version, state, expire_time, result, actor, event_time,
@@ -27,9 +28,10 @@ const ROWS: &str =
 pub async fn read(client: &Client) -> (Vec<Event>, Vec<record::Row>) {
     let others = "SELECT count(*) FROM pg_stat_activity
         WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'";
-    while client.query_one(others, &[]).await.expect("a count").get::<_, i64>(0) > 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the other sessions have ended", async || {
+        client.query_one(others, &[]).await.expect("a count").get::<_, i64>(0) == 0
+    })
+    .await;
     let events = client.query(EVENTS, &[]).await.expect("the log");
     let rows = client.query(ROWS, &[]).await.expect("the approvals");
     (events.iter().map(event).collect(), rows.iter().map(row).collect())

@@ -27,10 +27,9 @@ use super::{
 };
 use crate::{
     database::connect,
-    guarantees::nothing_is_lost::check::{
-        EventCoverage, check_log, check_stream, {self as feed},
-    },
+    guarantees::nothing_is_lost::check::{self as feed, EventCoverage, check_log, check_stream},
     harness::Caller,
+    poll::eventually,
 };
 
 /// The workspaces and their first parents. Clients move and delete them, but only within `tree`.
@@ -62,9 +61,10 @@ impl Traffic {
         let admin = Caller::lazy(servers[0].borrow().expect("alive"), "admin");
         for (workspace, parent) in TREE {
             // A COMMIT may be lost here, too. Then the second attempt finds the workspace.
-            while admin.put_workspace(workspace, parent).await.is_err() {
-                crate::poll::pause().await;
-            }
+            eventually("the workspace is stored", async || {
+                admin.put_workspace(workspace, parent).await.is_ok()
+            })
+            .await;
         }
         let began = Instant::now();
         let board = Arc::new(RecentApprovals::default());

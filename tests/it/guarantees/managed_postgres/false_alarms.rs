@@ -10,15 +10,17 @@ use super::*;
 use crate::{
     database::{connect, store},
     guarantees::nothing_is_lost::failover::CANCEL,
+    poll::Wait,
     server::{ServerBuilder, TestServer},
     service::{Service, call},
     watch::after,
 };
 
 async fn assert_no_alarm(store: &Store, database: &Database) {
+    let wait = Wait::until("the store works again");
     while store.stop_changes(None).await.is_err() {
         assert!(!store.needs_new_history());
-        poll::pause().await;
+        wait.pause().await;
     }
     assert_eq!(database.count(MARKERS).await, 0);
 }
@@ -68,9 +70,10 @@ async fn only_commits_since_the_latest_restore_count() {
 
     commit(&store).await;
     database.replace_by(restored).await;
+    let wait = Wait::until("the loss is marked");
     while database.count(MARKERS).await == 0 {
         store.stop_changes(None).await.expect_err("the new log is lost");
-        poll::pause().await;
+        wait.pause().await;
     }
 }
 
@@ -103,9 +106,10 @@ async fn new_connection_to_a_primary_without_its_synchronous_standby_proves_noth
         async move { store.verify_event(&event).await }
     });
     let admin = connect(&old.url("postgres")).await;
+    let wait = Wait::until("the verification has ended");
     while !verifying.is_finished() {
         admin.batch_execute(CANCEL).await.unwrap();
-        poll::pause().await;
+        wait.pause().await;
     }
     verifying.await.unwrap().expect_err("not confirmed");
     name.redirect(&database_of(&new).url);

@@ -12,6 +12,7 @@ use crate::{
     guarantees::fail_closed::stops::stop,
     harness::id,
     operations::telemetry::numbers,
+    poll::{Wait, eventually},
     relay::CommitAction,
     server::{ServerBuilder, TestServer, program, write_deployment},
     service::{Service, call},
@@ -87,16 +88,15 @@ async fn idle_server_notices_a_lost_stop_even_if_it_cannot_set_the_marker() {
     let backend = server.caller("backend").await;
     stop(&server.caller("alice").await, "", "").await.unwrap();
     database.replace_by(backup).await;
-    while !ungated(&backend).await.expect_err("never allowed").message().contains("--new-history") {
-        poll::pause().await;
-    }
+    eventually("the server notices the loss", async || {
+        ungated(&backend).await.expect_err("never allowed").message().contains("--new-history")
+    })
+    .await;
     assert_eq!(database.count(MARKERS).await, 0);
 
     let grant = format!("GRANT {privilege} TO approval_authority_service");
     database.connect().await.batch_execute(&grant).await.unwrap();
-    while database.count(MARKERS).await == 0 {
-        poll::pause().await;
-    }
+    eventually("the loss is marked", async || database.count(MARKERS).await > 0).await;
 }
 
 #[tokio::test]
@@ -126,9 +126,10 @@ async fn doubtful_commit_counts_only_if_it_succeeded() {
     assert!(held.is_ok() && relay.disrupted() == 2, "{held:?}");
     store.stop_changes(None).await.expect("nothing is missing");
     database.replace_by(backup).await;
+    let wait = Wait::until("the store notices the loss");
     while !store.needs_new_history() {
         store.stop_changes(None).await.expect_err("the second attempt is missing");
-        poll::pause().await;
+        wait.pause().await;
     }
 }
 
@@ -156,9 +157,10 @@ async fn server_that_only_answered_a_retry_notices_the_loss_of_the_use() {
 
     database.replace_by(backup).await;
     let [_, retried] = stores;
+    let wait = Wait::until("the store notices the loss");
     while !retried.needs_new_history() {
         retried.stop_changes(None).await.expect_err("the use is missing");
-        poll::pause().await;
+        wait.pause().await;
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{
     database::Database,
     guarantees::nothing_is_lost::failover::Pair,
     harness::{Caller, request},
-    poll,
+    poll::{Wait, eventually},
     relay::Relay,
 };
 
@@ -35,17 +35,19 @@ async fn ungated(backend: &Caller) -> Result<RequireApprovalResponse, Status> {
 
 /// Waits until even ungated calls are refused because of a loss.
 async fn until_refused(backend: &Caller) {
-    while !ungated(backend).await.is_err_and(|status| status.message().contains("--new-history")) {
-        poll::pause().await;
-    }
+    eventually("the server notices the loss", async || {
+        ungated(backend).await.is_err_and(|status| status.message().contains("--new-history"))
+    })
+    .await;
 }
 
 /// Repeats a gated call until it has an outcome.
 async fn until_answered(backend: &Caller, workspace: &str) -> RequireApprovalResponse {
+    let wait = Wait::until("the gate answers");
     loop {
         match backend.ask(request(workspace, "delete_workspace")).await {
             Ok(response) => return response,
-            Err(_) => poll::pause().await,
+            Err(_) => wait.pause().await,
         }
     }
 }

@@ -11,6 +11,7 @@ use super::{false_alarms::commit, *};
 use crate::{
     database::connect,
     harness::id,
+    poll::eventually,
     pooler::{Pooler, TRANSACTION_POOLING},
     processes::{processes, signal},
     server::ServerBuilder,
@@ -60,11 +61,10 @@ async fn lagging_standby_behind_a_pooler_is_no_loss() {
     let former = Database::new().await;
     pair.until_replicated().await;
     standby.connect().await.batch_execute("SELECT pg_wal_replay_pause()").await.unwrap();
-    while standby.count("SELECT count(*) WHERE pg_get_wal_replay_pause_state() = 'paused'").await
-        == 0
-    {
-        poll::pause().await;
-    }
+    eventually("the standby has paused", async || {
+        standby.count("SELECT count(*) WHERE pg_get_wal_replay_pause_state() = 'paused'").await > 0
+    })
+    .await;
     let settings = format!("{TRANSACTION_POOLING}\nserver_round_robin = 1");
     let pooler = Pooler::new(&pgbouncer, &primary, &settings).await;
     let url = pooler.url(&primary);

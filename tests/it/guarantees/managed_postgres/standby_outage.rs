@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use super::*;
 use crate::{
     harness::{id, refusal},
+    poll::Wait,
     processes::FrozenCluster,
     server::ServerBuilder,
     service::principal,
@@ -46,10 +47,11 @@ async fn stuck_commits_do_not_pile_up() {
     }
     // Without writes for longer than the log waits before it reports a recovery.
     let is_recent = format!("{STUCK} AND query_start > now() - interval '15 seconds'");
+    let wait = Wait::until("the stuck commit is 15 seconds old");
     while database.count(&is_recent).await > 0 {
         alice.get(&pending).await.expect("a plain read");
         ungated(&backend).await.expect("the stops are read");
-        poll::pause().await;
+        wait.pause().await;
     }
     server.signal(nix::sys::signal::Signal::SIGHUP);
     let log = server.logs("reloaded the policy").await;

@@ -6,6 +6,7 @@ use super::*;
 use crate::{
     guarantees::fail_closed::stops::{stop, until_stopped},
     harness::refusal,
+    poll::{Wait, eventually},
     server::ServerBuilder,
 };
 
@@ -38,9 +39,10 @@ async fn quiet_server_follows_the_primary_with_all_its_sessions() {
     until_stopped(&backend).await;
     let server_locks =
         "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ShareLock'";
-    while old.count(SESSIONS).await > 0 || new.count(server_locks).await == 0 {
-        poll::pause().await;
-    }
+    eventually("all sessions have moved", async || {
+        old.count(SESSIONS).await == 0 && new.count(server_locks).await > 0
+    })
+    .await;
     let restore = new.owners_store().begin_new_history().await;
     assert!(matches!(restore, Err(StoreError::Busy(_))), "the listener has moved, too");
     assert_eq!(new.count(MARKERS).await, 0);
@@ -54,9 +56,10 @@ async fn cached_stops_go_stale_while_the_only_database_is_read_only() {
     let server = server.spawn().await;
     let backend = server.caller("backend").await;
     make_read_only(&database_of(&pair.primary)).await;
+    let wait = Wait::until("the cached stops are stale");
     let refused = loop {
         match ungated(&backend).await {
-            Ok(_) => poll::pause().await,
+            Ok(_) => wait.pause().await,
             Err(refused) => break refused,
         }
     };

@@ -5,7 +5,7 @@ use std::{
     os::unix::{fs::MetadataExt, process::CommandExt},
     path::{Path, PathBuf},
     process::Command,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use approval_client::proto::{ApprovalState, DecideRequest, Decision, Outcome, WatchStart};
@@ -25,6 +25,7 @@ use crate::{
         notify::{Endpoint, programs::until_followed, receiver::Receiver},
         telemetry::numbers,
     },
+    poll::{Wait, eventually},
     processes::{FrozenCluster, processes, signal},
     server::ServerBuilder,
     watch::{after, from, next, revision},
@@ -121,19 +122,19 @@ fn base_backup(primary: &Path, standby: &Path) {
 }
 
 async fn until_positive(client: &Client, query: &str) {
-    let began = Instant::now();
-    while client.query_one(query, &[]).await.expect("a count").get::<_, i64>(0) == 0 {
-        assert!(began.elapsed() < Duration::from_secs(30), "still none: {query}");
-        crate::poll::pause().await;
-    }
+    eventually(&format!("this is positive: {query}"), async || {
+        client.query_one(query, &[]).await.expect("a count").get::<_, i64>(0) > 0
+    })
+    .await;
 }
 
 /// Cancels every COMMIT that waits for the standby, until a call has its answer.
 async fn cancelling<T>(admin: &Client, call: JoinHandle<T>) -> (T, i64) {
     let mut cancelled = 0;
+    let wait = Wait::until("the call has ended");
     while !call.is_finished() {
         cancelled += admin.query_one(CANCEL, &[]).await.expect("cancelled").get::<_, i64>(0);
-        crate::poll::pause().await;
+        wait.pause().await;
     }
     (call.await.expect("no panic"), cancelled)
 }

@@ -13,6 +13,7 @@ use tonic::Code;
 use crate::{
     database::Database,
     harness::{Caller, TestServer, id, refusal},
+    poll::eventually,
     server::{RETENTION, ServerBuilder},
     service::{Service, call},
 };
@@ -174,9 +175,10 @@ async fn server_prunes_old_events_and_their_cursors_expire() {
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
     let end = bookmark(&alice, "", WatchStart::Unspecified).await.expect("a place").cursor;
     database.move_clock("91 days").await;
-    while database.count(APPROVALS).await > 0 {
-        crate::poll::pause().await;
-    }
+    eventually("retention has deleted the approvals", async || {
+        database.count(APPROVALS).await == 0
+    })
+    .await;
     let expired = bookmark(&alice, &begin, WatchStart::Unspecified).await.expect_err("gone");
     assert_eq!(refusal(&expired), (Code::OutOfRange, "CURSOR_EXPIRED".to_owned()));
     let floor = bookmark(&alice, "", WatchStart::Oldest).await.expect("what is left").cursor;

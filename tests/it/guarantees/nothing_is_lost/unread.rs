@@ -15,6 +15,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{Caller, refusal, request},
+    poll::Wait,
     rng::seeded_rng,
     server::{Process, ServerBuilder},
     watch::{after, from},
@@ -172,9 +173,10 @@ async fn unread_messages_are_not_expanded_in_memory() {
     // The highest use within some seconds, while the server reads ahead.
     let until = Instant::now() + Duration::from_secs(3);
     let mut most = 0;
+    let wait = Wait::until("the sampling ends");
     while Instant::now() < until {
         most = most.max(memory(&server)[0]);
-        crate::poll::pause().await;
+        wait.pause().await;
     }
     let each = (most - before) / STREAMS as i64;
     println!("{each} KiB for each of {STREAMS} that do not read");

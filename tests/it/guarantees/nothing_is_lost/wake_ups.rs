@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     database::Database,
+    poll::eventually,
     relay::Relay,
     server::{Process, ServerBuilder},
     watch::{from, next},
@@ -52,11 +53,10 @@ impl Scene {
     }
 
     async fn until_listening(&self, sessions: i64) {
-        let until = Instant::now() + TEST_TIMEOUT;
-        while self.database.count(COUNT_LISTENERS).await != sessions {
-            assert!(Instant::now() < until, "{sessions} sessions should listen");
-            crate::poll::pause().await;
-        }
+        let listen = async || self.database.count(COUNT_LISTENERS).await == sessions;
+        let waited =
+            tokio::time::timeout(TEST_TIMEOUT, eventually("the sessions listen", listen)).await;
+        assert!(waited.is_ok(), "{sessions} sessions should listen");
     }
 
     /// Ends the sessions that listen.

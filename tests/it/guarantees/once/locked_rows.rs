@@ -8,7 +8,7 @@ use crate::{
     database::Database,
     guarantees::fail_closed::stops::stop,
     harness::{TestServer, id, refusal, request},
-    poll,
+    poll::eventually,
 };
 
 const DELETE: &str = "delete_workspace";
@@ -24,9 +24,7 @@ async fn lock(database: &Database, id: &str) -> Client {
 async fn until_waiting_for_a_row(database: &Database, count: i64) {
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
         AND wait_event_type = 'Lock' AND query LIKE '%wait_for_approval%'";
-    while database.count(waiting).await < count {
-        poll::pause().await;
-    }
+    eventually("the calls wait for the row", async || database.count(waiting).await >= count).await;
 }
 
 /// Runs a call that must wait for an approval, and then unlocks that.

@@ -9,6 +9,7 @@ use tonic::{Code, Status};
 use crate::{
     guarantees::fail_closed::stops::stop,
     harness::{Caller, TestServer, id, outcome_and_state, refusal, request},
+    poll::eventually,
     server::{policy_text, tokens_text},
 };
 
@@ -155,9 +156,10 @@ async fn call_waiting_for_a_named_approval_reports_its_withdrawal() {
         let backend = backend.clone();
         async move { backend.ask(call).await }
     });
-    while backend.get(&asked).await.unwrap().additional_reasons.is_empty() {
-        crate::poll::pause().await;
-    }
+    eventually("the call has joined", async || {
+        !backend.get(&asked).await.unwrap().additional_reasons.is_empty()
+    })
+    .await;
     let withdraw = WithdrawApprovalRequest { approval_id: asked, ..Default::default() };
     backend.approvals.clone().withdraw_approval(withdraw).await.expect("withdrawn");
     let ended = waiting.await.expect("no panic").expect_err("nothing to use");

@@ -15,6 +15,7 @@ use crate::{
     database::Database,
     guarantees::fail_closed::stops::{resume, stop},
     harness::{Caller, TestServer, id, refusal, request},
+    poll::eventually,
     processes::refuses,
     program::RESUME_RESTORE,
     server::{ServerBuilder, program, run_as_owner, write_deployment},
@@ -231,13 +232,15 @@ async fn a_running_server_does_not_write_until_the_new_history_is_complete() {
     let mark = "INSERT INTO approval_authority.new_history DEFAULT VALUES";
     owner.batch_execute(mark).await.expect("marked");
     let refused = backend.ask(request("w2", "delete_workspace")).await.expect_err("marked");
-    while backend.ask(request("w2", "ungated")).await.is_ok() {
-        crate::poll::pause().await;
-    }
+    eventually("the server refuses calls", async || {
+        backend.ask(request("w2", "ungated")).await.is_err()
+    })
+    .await;
     assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
     owner.batch_execute("DELETE FROM approval_authority.new_history").await.expect("ended");
-    while backend.ask(request("w2", "delete_workspace")).await.is_err() {
-        crate::poll::pause().await;
-    }
+    eventually("the server accepts calls", async || {
+        backend.ask(request("w2", "delete_workspace")).await.is_ok()
+    })
+    .await;
     server.caller("alice").await.approve(&id(&held)).await;
 }

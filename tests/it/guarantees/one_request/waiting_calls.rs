@@ -14,6 +14,7 @@ use tonic::{Code, Request, Status};
 use crate::{
     database::Database,
     harness::{Caller, TestServer, id, outcome_and_state, request},
+    poll::eventually,
     server::ServerBuilder,
 };
 
@@ -136,9 +137,7 @@ async fn a_withdrawal_ends_the_wait_and_creates_no_new_request() {
     let backend = server.caller("backend").await;
     let asked = "SELECT count(*) FROM approval_authority.approvals";
     let call = call(&backend, waiting("w1", LONG_WAIT));
-    while database.count(asked).await == 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the call is recorded", async || database.count(asked).await > 0).await;
     let held = id(&backend.require("w1", "delete_workspace").await);
     let others = id(&server.caller("backend-2").await.require("w1", "delete_workspace").await);
     let withdraw = async |subject: &str, approval_id: &str| {
@@ -188,9 +187,7 @@ async fn a_draining_server_ends_waiting_calls() {
     let calls: Vec<Call> =
         (0..50).map(|number| call(&backend, waiting(&format!("w{number}"), LONG_WAIT))).collect();
     let asked = "SELECT count(*) FROM approval_authority.approvals";
-    while database.count(asked).await < 50 {
-        crate::poll::pause().await;
-    }
+    eventually("all calls are recorded", async || database.count(asked).await >= 50).await;
     assert_eq!(server.drain().await, Drained::Completely);
     for call in calls {
         assert_eq!(answer(call).await.outcome(), Outcome::Pending);

@@ -20,7 +20,7 @@ use crate::{
     api::evidence::new_key,
     database::{Database, connect},
     inbox::browser::Browser,
-    poll,
+    poll::eventually,
     program::approvalctl,
 };
 
@@ -48,9 +48,7 @@ impl Site {
 
     async fn until_signed(&self) {
         let newer = "events WHERE revision > (SELECT coalesce(max(signed_size), 0) FROM approval_authority.trees)";
-        while self.count(newer).await > 0 {
-            poll::pause().await;
-        }
+        eventually("the events are signed", async || self.count(newer).await == 0).await;
     }
 
     pub(super) async fn audit(&self, more: &[&str]) -> (i32, String) {

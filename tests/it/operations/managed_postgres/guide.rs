@@ -10,7 +10,7 @@ use crate::{
     database::{Database, cluster_dir, connect, installation},
     harness::{id, request},
     operations::documents::section,
-    poll,
+    poll::eventually,
     program::RESUME_RESTORE,
     server::{ServerBuilder, run_as_owner},
     watch,
@@ -64,13 +64,15 @@ async fn logins_are_rotated_without_a_restart() {
         WHERE usename = 'approvals_server'";
     let listeners = "SELECT count(*) FROM pg_locks JOIN pg_stat_activity USING (pid)
         WHERE locktype = 'advisory' AND mode = 'ShareLock' AND usename = 'server_2'";
-    while database.count(terminate).await > 0 || database.count(listeners).await == 0 {
-        poll::pause().await;
-    }
+    eventually("the listener has reconnected with the new login", async || {
+        database.count(terminate).await == 0 && database.count(listeners).await > 0
+    })
+    .await;
     let backend = server.caller("backend").await;
-    while backend.ask(request("w1", "delete_workspace")).await.is_err() {
-        poll::pause().await;
-    }
+    eventually("calls succeed again", async || {
+        backend.ask(request("w1", "delete_workspace")).await.is_ok()
+    })
+    .await;
 }
 
 #[tokio::test]

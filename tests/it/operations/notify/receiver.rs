@@ -24,6 +24,8 @@ use tokio::{
     sync::mpsc,
 };
 
+use crate::poll::Wait;
+
 /// A request that was received.
 #[derive(Clone, Debug)]
 pub struct Received {
@@ -98,11 +100,12 @@ impl Receiver {
         let desk = self.desk.clone();
         let (listening, started) = tokio::sync::oneshot::channel();
         runtime.spawn(async move {
+            let wait = Wait::until("the port is free");
             let listener = loop {
                 match TcpListener::bind(address).await {
                     Ok(listener) => break listener,
                     // The old one is not gone yet.
-                    Err(_) => crate::poll::pause().await,
+                    Err(_) => wait.pause().await,
                 }
             };
             let _ = listening.send(listener.local_addr().expect("an address"));

@@ -12,7 +12,7 @@ use super::{Endpoint, Receiver, SHORT_DELAYS, programs::until_followed};
 use crate::{
     database::Database,
     harness::{Caller, id, request, request_with},
-    poll,
+    poll::eventually,
     server::ServerBuilder,
 };
 
@@ -85,9 +85,10 @@ async fn hanging_request_blocks_only_its_own_namespace() {
     receiver.rejects_text(Some(("hanging", StatusCode::INTERNAL_SERVER_ERROR)));
     require(&backend, "other", "unrelated").await;
     assert_eq!(receiver.next().await.json()["namespace"], "other");
-    while saved_cursor(&database, "other").await == 0 {
-        poll::pause().await;
-    }
+    eventually("the other namespace's event is delivered", async || {
+        saved_cursor(&database, "other").await > 0
+    })
+    .await;
     assert_eq!(saved_cursor(&database, "acme").await, 0);
 }
 
@@ -161,9 +162,10 @@ async fn queued_follow_up_omits_erased_data() {
     let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
     backend.approvals.withdraw_approval(withdraw).await.expect("withdrawn");
     let head = database.count("SELECT max(revision) FROM approval_authority.events").await;
-    while saved_cursor(&database, "default").await < head {
-        poll::pause().await;
-    }
+    eventually("the events are delivered", async || {
+        saved_cursor(&database, "default").await >= head
+    })
+    .await;
     let erased = database.owners_store().erase(&Namespace::default_namespace(), uuid).await;
     erased.unwrap().expect("erased");
     let body = next_body(&mut chat).await;
@@ -219,9 +221,10 @@ async fn stops_of_a_restore_share_one_message() {
     server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
     let body = next_body(&mut chat).await;
     assert!(body.contains("an incident"), "{body}");
-    while saved_cursor(&database, "t399").await == 0 {
-        poll::pause().await;
-    }
+    eventually("the last namespace's stop is delivered", async || {
+        saved_cursor(&database, "t399").await > 0
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -358,8 +361,6 @@ async fn tenants_with_large_events_keep_their_backoff() {
 
     let _notifier = endpoint.quick_server(&database.url).await;
     let tried = "SELECT count(*) FROM approval_authority.endpoint_cursors WHERE retry_time > now()";
-    while database.count(tried).await < TENANTS {
-        poll::pause().await;
-    }
+    eventually("each tenant was tried", async || database.count(tried).await >= TENANTS).await;
     assert_eq!(database.count(&format!("{tried} AND failures = 6")).await, TENANTS);
 }

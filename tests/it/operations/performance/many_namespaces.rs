@@ -8,7 +8,7 @@ use crate::{
     database::Database,
     harness::request,
     operations::notify::{Endpoint, receiver::Receiver},
-    poll,
+    poll::eventually,
     server::{Process, ServerBuilder, write_deployment},
 };
 
@@ -38,9 +38,10 @@ async fn is_done(database: &Database, namespace: &str) -> [bool; 2] {
 }
 
 async fn until_done(database: &Database, namespace: &str) {
-    while is_done(database, namespace).await != [true; 2] {
-        poll::pause().await;
-    }
+    eventually("the signer and the notifier have read the log", async || {
+        is_done(database, namespace).await == [true; 2]
+    })
+    .await;
 }
 
 #[tokio::test]

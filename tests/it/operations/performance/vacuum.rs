@@ -15,6 +15,7 @@ use super::plans::fill;
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
     harness::id,
+    poll::eventually,
     server::ServerBuilder,
 };
 
@@ -66,9 +67,7 @@ async fn third(database: &Database, number: usize) -> Duration {
     assert_eq!(server.drain().await, Drained::Completely);
     let sessions = "SELECT count(*) FROM pg_stat_activity
         WHERE datname = current_database() AND application_name = 'approval-authority'";
-    while database.count(sessions).await > 0 {
-        crate::poll::pause().await;
-    }
+    eventually("the sessions have ended", async || database.count(sessions).await == 0).await;
     took
 }
 

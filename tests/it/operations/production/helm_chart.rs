@@ -18,6 +18,7 @@ use crate::{
     database::Database,
     issuer::{Key, published},
     operations::{production::deployment::free_address, telemetry::get},
+    poll::eventually,
     server::{ServerBuilder, policy_text, program, start, tokens_text},
     tool::tool,
 };
@@ -165,9 +166,10 @@ async fn the_chart_serves_callers_and_the_page() {
         assert_eq!(probe["port"], "admin");
         // It listens a moment before it is ready.
         let good = async {
-            while get(admin, text(&probe["path"])).await.0 != 200 {
-                crate::poll::pause().await;
-            }
+            eventually("the probe succeeds", async || {
+                get(admin, text(&probe["path"])).await.0 == 200
+            })
+            .await;
         };
         tokio::time::timeout(Duration::from_secs(30), good).await.expect("a good probe");
     }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     database::{Database, connect, installation},
-    poll,
+    poll::{Wait, eventually},
     pooler::{Pooler, TRANSACTION_POOLING},
     server::{ServerBuilder, log_of, program, until, write_deployment},
     tool::optional_tool,
@@ -46,9 +46,10 @@ impl SlowUpgrade {
         let task = tokio::spawn(async move { upgrade(&url, &sql).await });
         let sleeping = "SELECT count(*) FROM pg_stat_activity
             WHERE datname = current_database() AND wait_event = 'PgSleep'";
+        let wait = Wait::until("the migration sleeps");
         while database.count(sleeping).await == 0 {
             assert!(!task.is_finished(), "{:?}", task.await);
-            poll::pause().await;
+            wait.pause().await;
         }
         Self { task, brake }
     }
@@ -145,13 +146,15 @@ async fn upgrade_outlasts_a_dump_beside_running_servers_and_is_reverted_by_the_r
                 AND relation = 'approval_authority.approvals'::regclass"
         )
     };
-    while database.count(&locks("application_name = 'pg_dump'")).await == 0 {
-        poll::pause().await;
-    }
+    eventually("pg_dump holds its locks", async || {
+        database.count(&locks("application_name = 'pg_dump'")).await > 0
+    })
+    .await;
     let finish_dump = async {
-        while database.count(&locks("mode = 'AccessExclusiveLock'")).await == 0 {
-            poll::pause().await;
-        }
+        eventually("the upgrade asks for its lock", async || {
+            database.count(&locks("mode = 'AccessExclusiveLock'")).await > 0
+        })
+        .await;
         // The migration has to give way.
         load.until_progress().await;
         assert!(dump.wait_with_output().await.unwrap().status.success());

@@ -10,6 +10,7 @@ use crate::{
     cli::{CommandOutput, run},
     database::installation,
     harness::id,
+    poll::eventually,
 };
 
 pub(super) const ARCHIVE: &str = "../backup.tar.gz";
@@ -31,9 +32,10 @@ impl Installation {
         let (server, address) = site.serve().await;
         let held = id(&site.caller(address, "backend").await.require("w1", "deploy").await);
         site.connect_as_owner().await.batch_execute(SIGN_IN).await.expect("a session");
-        while site.read("evidence.checkpoints").is_empty() {
-            crate::poll::pause().await;
-        }
+        eventually("a checkpoint is written", async || {
+            !site.read("evidence.checkpoints").is_empty()
+        })
+        .await;
         terminate(server).await;
         site.succeeds(&["backup", ARCHIVE]).await;
         (site, held)

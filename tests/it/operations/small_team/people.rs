@@ -25,7 +25,7 @@ use crate::{
     cli::{CommandOutput, Terminal, bare, run},
     harness::{request, request_with},
     operations::notify::receiver::Receiver,
-    poll,
+    poll::eventually,
     port::unused_address,
     program::RESUME_RESTORE,
     server::start,
@@ -97,9 +97,10 @@ async fn person_add_changes_nothing_if_a_file_is_edited_meanwhile() {
     let inode = format!(":{} ", tokens.metadata().unwrap().ino());
     let is_waiting = |lock: &str| lock.contains("->") && lock.contains(&inode);
     let edit = async {
-        while !fs::read_to_string("/proc/locks").unwrap().lines().any(is_waiting) {
-            poll::pause().await;
-        }
+        eventually("the command waits for the file's lock", async || {
+            fs::read_to_string("/proc/locks").unwrap().lines().any(is_waiting)
+        })
+        .await;
         fs::write(&path, installation.read("tokens.toml") + "# edited\n").unwrap();
         let edited = contents();
         tokens.unlock().unwrap();
@@ -163,24 +164,18 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     };
     // Only the escalated request reaches the others.
     for (title, topic) in [("Own", &carol), ("Slow", &alice), ("Slow", &bob)] {
-        while !topics_of(title).contains(topic) {
-            poll::pause().await;
-        }
+        eventually("the topic is notified", async || topics_of(title).contains(topic)).await;
     }
     assert!(topics_of("Own").iter().all(|topic| *topic == carol));
     // Carol cannot approve this one, so Bob hears of it at once.
     agent.ask(request_for("carol", "shared")).await.expect("held");
-    while !topics_of("Shared").contains(&bob) {
-        poll::pause().await;
-    }
+    eventually("Bob is notified", async || topics_of("Shared").contains(&bob)).await;
 
     // Her agent cannot keep her phone silent by naming another owner.
     let covert =
         RequireApprovalRequest { on_behalf_of: "bob".to_owned(), ..request("carol", "covert") };
     agent.ask(covert).await.expect("held");
-    while !topics_of("Covert").contains(&carol) {
-        poll::pause().await;
-    }
+    eventually("Carol is notified", async || topics_of("Covert").contains(&carol)).await;
 
     let removed = succeeded(person("remove").await);
     assert!(removed.contains("invitation"), "{removed}");
@@ -223,9 +218,10 @@ async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
     let (server, _) = old.serve().await;
     let database = old.connect_as_owner().await;
     let cursors = "SELECT count(DISTINCT endpoint) FROM approval_authority.endpoint_cursors";
-    while database.query_one(cursors, &[]).await.expect("a count").get::<_, i64>(0) < 2 {
-        poll::pause().await;
-    }
+    eventually("both topics have a cursor", async || {
+        database.query_one(cursors, &[]).await.expect("a count").get::<_, i64>(0) >= 2
+    })
+    .await;
     let archive = old.dir.join("../backup.tar.gz").display().to_string();
     succeeded(old.run(&["backup", &archive]).await);
     terminate(server).await;

@@ -15,7 +15,7 @@ use crate::{
     cli::run,
     harness::{Caller, id, request},
     operations::notify::receiver::Receiver,
-    poll,
+    poll::eventually,
     port::unused_address,
     program::RESUME_RESTORE,
     server::start,
@@ -36,9 +36,10 @@ impl Installation {
     async fn until_endpoints_have_started(&self, count: i64) {
         let database = self.connect_as_owner().await;
         let cursors = "SELECT count(DISTINCT endpoint) FROM approval_authority.endpoint_cursors";
-        while database.query_one(cursors, &[]).await.unwrap().get::<_, i64>(0) < count {
-            poll::pause().await;
-        }
+        eventually("the endpoints have started", async || {
+            database.query_one(cursors, &[]).await.unwrap().get::<_, i64>(0) >= count
+        })
+        .await;
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-use crate::poll;
+use crate::poll::Wait;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -47,6 +47,7 @@ impl Shell {
         let input = format!("{{\n{commands}\n}} </dev/null\necho '{prompt}'\n");
         self.child.stdin.as_mut().expect("piped").write_all(input.as_bytes()).await.expect("typed");
         let deadline = Instant::now() + TIMEOUT;
+        let wait = Wait::until("the shell prompts again");
         loop {
             let screen = self.screen();
             if let Some((printed, _)) = screen[start..].split_once(&prompt) {
@@ -54,7 +55,7 @@ impl Shell {
             }
             let is_running = self.child.try_wait().expect("a child").is_none();
             assert!(is_running && Instant::now() < deadline, "{commands}\n{}", self.screen());
-            poll::pause().await;
+            wait.pause().await;
         }
     }
 

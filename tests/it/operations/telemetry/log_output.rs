@@ -14,7 +14,7 @@ use crate::{
     database::Database,
     harness::Caller,
     operations::production::deployment::free_address,
-    poll,
+    poll::eventually,
     program::approvalctl,
     server::{ServerBuilder, policy_text, program, write_deployment},
     tool::listening,
@@ -41,9 +41,7 @@ async fn check_broken_outputs(
                 call().await;
             }
             call().await;
-            while get(admin, "/readyz").await.0 != 200 {
-                poll::pause().await;
-            }
+            eventually("the server is ready", async || get(admin, "/readyz").await.0 == 200).await;
             assert_eq!(get(admin, "/livez").await.0, 200);
             kill(Pid::from_raw(child.id().unwrap().cast_signed()), Signal::SIGTERM).unwrap();
             assert_eq!(child.wait().await.unwrap().code(), Some(0));

@@ -20,6 +20,7 @@ use tonic_health::pb::{
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
     harness::{id, request},
+    poll::eventually,
     processes::FrozenCluster,
     server::{ServerBuilder, admin_of, log_of, program, until, write_deployment},
 };
@@ -60,9 +61,7 @@ pub async fn numbers(admin: SocketAddr) -> BTreeMap<String, f64> {
 /// Waits until a condition holds on the metrics page.
 pub async fn until_page(admin: SocketAddr, holds: impl Fn(&BTreeMap<String, f64>) -> bool) {
     let looks = async {
-        while !holds(&numbers(admin).await) {
-            crate::poll::pause().await;
-        }
+        eventually("the metrics meet the condition", async || holds(&numbers(admin).await)).await;
     };
     tokio::time::timeout(Duration::from_secs(30), looks).await.expect("the page comes to say so");
 }

@@ -10,6 +10,7 @@ use crate::{
     database::{Database, cluster_dir, deploy, installation},
     harness::request,
     inbox::{address, provider},
+    poll::Wait,
     server::{ServerBuilder, log_of, program, until, write_deployment},
     watch::after,
 };
@@ -78,12 +79,13 @@ async fn full_disk_is_reported_to_callers_and_in_status() {
 
     let free = "DROP TRIGGER fail ON approval_authority.approvals";
     database.connect().await.batch_execute(free).await.expect("freed");
+    let wait = Wait::until("the warning ends");
     for workspace in 0.. {
         backend.require(&format!("w{workspace}"), "delete_workspace").await;
         if !warns().await {
             break;
         }
-        crate::poll::pause().await;
+        wait.pause().await;
     }
 }
 

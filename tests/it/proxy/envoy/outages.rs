@@ -14,6 +14,7 @@ use super::{Backend, CONFIG, Envoy, Front, HELD, Scene, policy, with_each_front}
 use crate::{
     database::{cluster_dir, deploy, installation},
     harness::Caller,
+    poll::eventually,
     processes::{processes, signal},
     server::ServerBuilder,
 };
@@ -80,9 +81,10 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
     });
     let storm = storm.buffer_unordered(CONCURRENCY).collect::<BTreeMap<usize, String>>();
     let reach = async |share: usize| {
-        while answered.load(Ordering::Relaxed) < REQUESTS * share / 4 {
-            crate::poll::pause().await;
-        }
+        eventually("enough requests are answered", async || {
+            answered.load(Ordering::Relaxed) >= REQUESTS * share / 4
+        })
+        .await;
     };
     let kill = async {
         reach(1).await;

@@ -1,9 +1,6 @@
 //! Runs the commands of the example's README.
 
-use std::{
-    net::SocketAddr,
-    time::{Duration, Instant},
-};
+use std::net::SocketAddr;
 
 use tokio::{
     net::TcpStream,
@@ -13,6 +10,7 @@ use tokio::{
 use crate::{
     cli::{Terminal, dev::Dev},
     operations::documents::read,
+    poll::eventually,
     port::free_port,
     tool::tool,
 };
@@ -26,11 +24,10 @@ pub fn bash(script: &str) -> Command {
 }
 
 pub async fn until_it_listens(port: u16) {
-    let until = Instant::now() + Duration::from_secs(60);
-    while TcpStream::connect(SocketAddr::from(([127, 0, 0, 1], port))).await.is_err() {
-        assert!(Instant::now() < until, "nobody listens on {port}");
-        crate::poll::pause().await;
-    }
+    eventually(&format!("port {port} is open"), async || {
+        TcpStream::connect(SocketAddr::from(([127, 0, 0, 1], port))).await.is_ok()
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use super::{CONFIG, DELETE, ProxyKind, Scene, with_each_proxy};
-use crate::{database::Database, poll, relay::Relay};
+use crate::{database::Database, poll::eventually, relay::Relay};
 
 with_each_proxy!(nothing_gated_passes_while_the_authority_fails, a_failed_request_is_not_repeated);
 
@@ -59,9 +59,7 @@ async fn nginx_recovers_a_lost_allow_response_from_the_next_server() {
     let proxy = scene.proxy(ProxyKind::Nginx, &[("127.0.0.1:50051", &both)]).await;
     let lose_response = async {
         let used = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'CONSUMED'";
-        while database.count(used).await == 0 {
-            poll::pause().await;
-        }
+        eventually("the approval is used", async || database.count(used).await > 0).await;
         first.cut();
     };
     let (passed, ()) = tokio::join!(proxy.send(DELETE, &[], ""), lose_response);

@@ -14,7 +14,7 @@ use crate::{
     database::Database,
     harness::Caller,
     operations::documents::{read, root},
-    poll,
+    poll::Wait,
     port::unused_address,
     proxy::reverse_proxy::ReverseProxy,
     server::{Process, policy_text, write_deployment},
@@ -61,9 +61,10 @@ impl Client {
     }
 
     async fn result(&self, id: &str) -> OperationResult {
+        let wait = Wait::until("the result is reported");
         loop {
             match self.alice.get(id).await.expect("the approval").result() {
-                OperationResult::Unspecified => poll::pause().await,
+                OperationResult::Unspecified => wait.pause().await,
                 result => return result,
             }
         }

@@ -7,7 +7,7 @@ use tokio::process::Command;
 use super::{Scene, passed, shows};
 use crate::{
     cli::{bare, run},
-    poll,
+    poll::eventually,
     port::unused_address,
     tool::{listening, tool},
 };
@@ -42,9 +42,10 @@ async fn cancellation_is_held_with_its_id_and_runs_once_despite_a_new_request_id
     };
     let mut server = command(&format!("server start-dev --headless --port {}", address.port()));
     let _server = listening(server.stdout(Stdio::null()).stderr(Stdio::null()), address).await;
-    while temporal(address, "workflow list").await.code != Some(0) {
-        poll::pause().await;
-    }
+    eventually("Temporal is ready", async || {
+        temporal(address, "workflow list").await.code == Some(0)
+    })
+    .await;
 
     let mut draft = bare(&["policy", "draft", "--backend", "temporal", "--grpc"]);
     draft.arg(address.to_string()).current_dir(dir.path());

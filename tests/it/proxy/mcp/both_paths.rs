@@ -13,7 +13,7 @@ use approval_service::proto::envoy::{
 use fastrand::Rng;
 use serde_json::{Value, json};
 
-use super::{Scene, call, eventually};
+use super::{Scene, call, until_some};
 use crate::{
     guarantees::fail_closed::stops::{resume, stop},
     harness::Caller,
@@ -113,7 +113,7 @@ impl Side {
                 self.stop = Some(stop(alice, "", user).await.expect("stopped"));
                 let states = vec![ApprovalState::Pending.into(), ApprovalState::Approved.into()];
                 let open = ListApprovalsRequest { states, page_size: 500, ..Default::default() };
-                eventually(async || {
+                until_some(async || {
                     let open = alice.list(open.clone()).await.expect("a list").approvals;
                     (!open.iter().any(|one| one.on_behalf_of.contains(user))).then_some(())
                 })

@@ -3,7 +3,7 @@
 use approval_client::proto::{self, ApprovalState, GetApprovalRequest, WithdrawApprovalRequest};
 use serde_json::{Value, json};
 
-use super::{Peer, Scene, call, eventually, policy, text, wrapper};
+use super::{Peer, Scene, call, policy, text, until_some, wrapper};
 use crate::{
     clients::rust::Token,
     database::Database,
@@ -179,7 +179,7 @@ async fn result_is_reported_in_the_namespace_of_the_tool() {
     client.passes(&write(2, "a.txt")).await;
     client.passes(&response(2)).await;
     let request = GetApprovalRequest { namespace, approval_id };
-    eventually(async || {
+    until_some(async || {
         let got = approvals.get_approval(request.clone()).await.expect("found").into_inner();
         got.approval.filter(|approval| approval.result() == proto::OperationResult::Succeeded)
     })
@@ -238,7 +238,7 @@ async fn allowed_call_takes_one_check_and_fails_without_the_authority() {
     for id in 1..=20 {
         assert_eq!(client.receive().await, read(id), "they keep their order");
     }
-    let calls = eventually(async || {
+    let calls = until_some(async || {
         let calls = numbers(admin).await.into_iter();
         let calls = calls.filter(|(name, _)| name.starts_with("grpc_server_handled_total"));
         Some(calls.map(|(_, count)| count).sum::<f64>()).filter(|calls| *calls >= 20.0)

@@ -16,7 +16,7 @@ use crate::{
     database::Database,
     harness::{Caller, TestServer},
     operations::documents::recipe,
-    poll,
+    poll::Wait,
     server::{ServerBuilder, policy_text},
 };
 
@@ -70,7 +70,7 @@ impl Scene {
             approval.state() == ApprovalState::Pending
                 && String::from_utf8_lossy(context).contains(words)
         };
-        eventually(async || self.approvals().await.into_iter().find(matches)).await
+        until_some(async || self.approvals().await.into_iter().find(matches)).await
     }
 
     async fn state(&self, approval: &Approval) -> ApprovalState {
@@ -79,7 +79,7 @@ impl Scene {
 
     /// Waits until a result is reported.
     async fn result(&self, approval: &Approval) -> proto::OperationResult {
-        eventually(async || {
+        until_some(async || {
             let result = self.alice.get(&approval.id).await.expect("an approval").result();
             (result != proto::OperationResult::Unspecified).then_some(result)
         })
@@ -87,12 +87,13 @@ impl Scene {
     }
 }
 
-async fn eventually<T>(mut found: impl AsyncFnMut() -> Option<T>) -> T {
+async fn until_some<T>(mut found: impl AsyncFnMut() -> Option<T>) -> T {
     let search = async {
+        let wait = Wait::until("something is found");
         loop {
             match found().await {
                 Some(found) => return found,
-                None => poll::pause().await,
+                None => wait.pause().await,
             }
         }
     };

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{Peer, Scene, call, eventually, text};
+use super::{Peer, Scene, call, text, until_some};
 use crate::{
     operations::documents::{read, root},
     tool::tool,
@@ -41,7 +41,7 @@ fn client(scene: &Scene, server: &str, dir: &TempDir, options: &[&str]) -> Peer 
 async fn files(scene: &Scene) -> (Peer, TempDir) {
     let dir = tempfile::tempdir().expect("a directory");
     let mut client = client(scene, "mcp-server-filesystem", &dir, &["--user", "sam"]);
-    eventually(async || {
+    until_some(async || {
         let allowed = client.exchange(call(1, "list_allowed_directories", json!({}))).await;
         text(&allowed).contains('/').then_some(())
     })

@@ -10,7 +10,7 @@ use nix::{
 };
 use serde_json::{Value, json};
 
-use super::{Peer, Scene, call, eventually, text, wrapper};
+use super::{Peer, Scene, call, text, until_some, wrapper};
 use crate::{
     cli::{bare, run},
     clients::rust::Token,
@@ -100,7 +100,7 @@ async fn lines_for_a_server_that_does_not_read_are_limited() {
             .send(json!({ "jsonrpc": "2.0", "id": id, "method": "ping", "params": params }))
             .await;
     }
-    let refusal = eventually(async || serde_json::from_str::<Value>(&client.line().await).ok());
+    let refusal = until_some(async || serde_json::from_str::<Value>(&client.line().await).ok());
     let refusal = refusal.await;
     assert!(refusal["id"] == 3 && refusal.to_string().contains("not reading"), "{refusal}");
 }

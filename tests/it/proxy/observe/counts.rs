@@ -9,7 +9,7 @@ use super::{DELETE, check, check_with, enforcing, observing, outcomes, start, tr
 use crate::{
     cli::Person,
     harness::binding,
-    poll,
+    poll::eventually,
     server::{ServerBuilder, tokens_text},
 };
 
@@ -133,9 +133,7 @@ async fn counts_survive_a_failed_write_and_are_stored_without_a_reader() {
     assert_eq!(check(&proxy, "POST /other").await, "refused");
     assert_eq!(traffic(&viewer).await.request_count, 0);
     owner.batch_execute(&format!("{table} DROP CONSTRAINT fails")).await.expect("dropped");
-    while database.count(STORED).await < 2 {
-        poll::pause().await;
-    }
+    eventually("the counts are stored", async || database.count(STORED).await >= 2).await;
     assert_eq!(outcomes(&traffic(&viewer).await), ["1 allowed", "1 refused unlisted_route"]);
 
     let age = "UPDATE approval_authority.request_groups SET last_time = last_time - interval '2 days' WHERE rule IS NULL";

@@ -13,7 +13,7 @@ use crate::{
     database::Database,
     guarantees::fail_closed::stops::{resume, stop},
     operations::telemetry::numbers,
-    poll,
+    poll::eventually,
     server::{ServerBuilder, tokens_text},
 };
 
@@ -66,9 +66,8 @@ async fn stop_applies_to_every_path_variant() {
         ("w1", "sam", ["stopped", "stopped", "pass", "pass"]),
     ] {
         let id = stop(&alice, workspace, requester).await.expect("stopped");
-        while check(&proxy, DELETE).await == "pass" {
-            poll::pause().await;
-        }
+        eventually("the server has seen the stop", async || check(&proxy, DELETE).await != "pass")
+            .await;
         for (line, expected) in lines.into_iter().zip(expected) {
             assert_eq!(check(&proxy, line).await, expected, "{workspace} {requester} {line}");
         }
@@ -76,9 +75,10 @@ async fn stop_applies_to_every_path_variant() {
         let of_kim = outcome(&check_with(&proxy, DELETE, &[], &[("user", "kim")]).await);
         assert_eq!(of_kim == "pass", requester == "sam", "{workspace} {requester}");
         resume(&alice, &id).await.expect("resumed");
-        while check(&proxy, DELETE).await == "stopped" {
-            poll::pause().await;
-        }
+        eventually("the server has seen the resume", async || {
+            check(&proxy, DELETE).await != "stopped"
+        })
+        .await;
     }
 }
 
@@ -107,9 +107,10 @@ async fn stop_elsewhere_spares_a_backend_with_one_workspace() {
     let alice = server.caller("alice").await;
     stop(&alice, "elsewhere", "").await.expect("stopped");
     stop(&alice, "shop", "sam").await.expect("stopped");
-    while check(&proxy, "POST /other").await == "pass" {
-        poll::pause().await;
-    }
+    eventually("the server has seen the stop", async || {
+        check(&proxy, "POST /other").await != "pass"
+    })
+    .await;
     assert_eq!(outcome(&check_with(&proxy, "POST /other", &[], &[("user", "kim")]).await), "pass");
 }
 

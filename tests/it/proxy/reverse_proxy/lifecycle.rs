@@ -16,7 +16,7 @@ use super::{Backend, DELETE, RawBackend, ReverseProxy, Scene, read_to_close, rea
 use crate::{
     certificates::Authority,
     operations::telemetry::{get, numbers},
-    poll,
+    poll::eventually,
     proxy::envoy::exchange,
     server::{admin_of, until},
 };
@@ -65,9 +65,10 @@ async fn nothing_passes_with_a_refused_token_until_its_file_is_replaced() {
     let mut proxy = scene.proxy().await;
     let token = proxy.dir.path().join("token");
     std::fs::write(&token, "revoked").unwrap();
-    while proxy.send("GET /", &[], "").await.status == 200 {
-        poll::pause().await;
-    }
+    eventually("the proxy refuses requests", async || {
+        proxy.send("GET /", &[], "").await.status != 200
+    })
+    .await;
     let passed = scene.backend.count();
     assert_eq!(proxy.send("GET /", &[], "").await.outcome(), "503 unavailable");
     assert_eq!(scene.backend.count(), passed);

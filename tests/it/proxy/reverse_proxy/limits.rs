@@ -6,7 +6,7 @@ use tokio::{io::AsyncWriteExt, process::Command, task::JoinSet};
 use super::{
     DELETE, RawBackend, ReverseProxy, Scene, http2::Http2, read_to_close, read_until, request,
 };
-use crate::poll;
+use crate::poll::eventually;
 
 const UPLOAD: &str = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 250000\r\n\r\n";
 
@@ -64,9 +64,10 @@ async fn large_bodies_share_a_memory_limit_that_small_ones_do_not_need() {
     assert_eq!(proxy.send("PUT /files/a", &[], &"x".repeat(16_000)).await.status, 200);
 
     uploads.shutdown().await;
-    while proxy.send("PUT /files/a", &[], &"x".repeat(250_000)).await.status != 200 {
-        poll::pause().await;
-    }
+    eventually("memory is free again", async || {
+        proxy.send("PUT /files/a", &[], &"x".repeat(250_000)).await.status == 200
+    })
+    .await;
 }
 
 #[tokio::test]

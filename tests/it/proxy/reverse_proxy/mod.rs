@@ -27,7 +27,7 @@ use tonic::codegen::Bytes;
 use crate::{
     database::Database,
     harness::Caller,
-    poll,
+    poll::Wait,
     program::approvalctl,
     proxy::envoy::{Answer, HELD, send},
     server::{Process, ServerBuilder, log_of, policy_text, start},
@@ -280,9 +280,10 @@ impl Scene {
     /// Waits for the report.
     async fn result(&self, id: &str) -> proto::OperationResult {
         let reported = async {
+            let wait = Wait::until("the result is reported");
             loop {
                 match self.alice.get(id).await.expect("the approval").result() {
-                    proto::OperationResult::Unspecified => poll::pause().await,
+                    proto::OperationResult::Unspecified => wait.pause().await,
                     result => return result,
                 }
             }

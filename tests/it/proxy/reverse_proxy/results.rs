@@ -12,7 +12,7 @@ use crate::{
     certificates::Authority,
     database::Database,
     operations::telemetry::numbers,
-    poll,
+    poll::eventually,
     port::unused_address,
     relay::{CommitAction, Relay},
     server::{ServerBuilder, admin_of, policy_text, until},
@@ -37,9 +37,10 @@ async fn consume(
     let id = scene.approve(proxy, DELETE).await;
     relay.pause(true);
     let client = proxy.open(&format!("{DELETE} HTTP/1.1\r\nhost: api\r\n{ending}")).await;
-    while scene.alice.get(&id).await.unwrap().state() != ApprovalState::Consumed {
-        poll::pause().await;
-    }
+    eventually("the approval is used", async || {
+        scene.alice.get(&id).await.unwrap().state() == ApprovalState::Consumed
+    })
+    .await;
     (client, id)
 }
 
@@ -98,9 +99,7 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
     let unknown = async || numbers(admin).await["approval_authority_unknown_outcomes_total"];
     let recover_after = async |earlier: f64| {
         let counted = async {
-            while unknown().await <= earlier {
-                poll::pause().await;
-            }
+            eventually("an outcome is unknown", async || unknown().await > earlier).await;
         };
         timeout(Duration::from_secs(60), counted).await.expect("an unknown outcome");
         commits.next(&[]);
@@ -188,9 +187,10 @@ async fn refused_duplicate_does_not_hide_the_success_of_the_request_with_its_key
     duplicate.write_all(conflict).await.expect("sent");
     assert_eq!(scene.result(&id).await, proto::OperationResult::Unknown);
     running.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.expect("sent");
-    while scene.result(&id).await != proto::OperationResult::Succeeded {
-        poll::pause().await;
-    }
+    eventually("the success is reported", async || {
+        scene.result(&id).await == proto::OperationResult::Succeeded
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::Example;
-use crate::{database::store, operations::documents::root, poll};
+use crate::{database::store, operations::documents::root, poll::eventually};
 
 const WRITE: &str = "PUT /workspaces/w1/secrets/KEY";
 
@@ -38,9 +38,7 @@ async fn call_joins_only_an_open_job_and_its_result_is_private() {
         let id = example.ask("acme.sam", WRITE, json!({"value": value})).await;
         assert_eq!(example.ask("acme.sam", WRITE, json!({"value": value})).await, id);
         example.approve("acme.lena", &id).await;
-        while example.script(stored).await != value {
-            poll::pause().await;
-        }
+        eventually("the value is stored", async || example.script(stored).await == value).await;
     }
 
     // The authority would create a second request here, because the approval is used.

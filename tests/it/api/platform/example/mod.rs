@@ -10,7 +10,7 @@ use super::script::{Script, run_command};
 use crate::{
     inbox::browser::{Browser, DESKTOP},
     operations::documents::{root, section},
-    poll,
+    poll::Wait,
     port::free_port,
     tool::{listening, tool},
 };
@@ -101,12 +101,13 @@ impl Example {
 
     /// Waits until a job has ended, and returns what its agent reads.
     async fn finished_job(&self, login: &str, id: &str) -> Value {
+        let wait = Wait::until("the job has finished");
         loop {
             let job = self.agent(login, &format!("GET /jobs/{id}"), json!({})).await;
             if job["status"] != "queued" {
                 return job;
             }
-            poll::pause().await;
+            wait.pause().await;
         }
     }
 
