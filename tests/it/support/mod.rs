@@ -3,6 +3,7 @@
 pub mod certificates;
 pub mod database;
 pub mod gitea;
+pub mod harness;
 pub mod issuer;
 pub mod poll;
 pub mod pooler;
