@@ -13,7 +13,6 @@ use super::{
 };
 use crate::{
     database::Database,
-    guarantees::fail_closed::stops::stop,
     harness::Caller,
     poll::{Wait, eventually},
     server::{ServerBuilder, TestServer, policy_text},
@@ -243,7 +242,7 @@ async fn emergency_stop_ends_a_waiting_call() {
     let call = shell("one");
     let (ran, _) = tokio::join!(session.gate(&call, "1h"), async {
         session.until_requested().await;
-        stop(&session.alice, "prod", "").await.expect("stopped")
+        session.alice.stop("prod", "").await.expect("stopped")
     });
     assert!(refusal(&ran).contains("not executed"), "{ran:?}");
 }

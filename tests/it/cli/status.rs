@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 use super::{Person, bare, pending, run};
 use crate::{
     database::Database,
-    guarantees::fail_closed::stops::stop,
     harness::{TestServer, binding},
     server::{ServerBuilder, policy_text},
     snapshot::assert_snapshot,
@@ -21,7 +20,7 @@ async fn status_shows_the_server_the_caller_and_what_is_pending_or_stopped() {
     let (_database, server) = TestServer::new().await;
     pending(&server, "w1").await;
     server.caller("backend-2").await.require("w2", "delete_workspace").await;
-    let stop_id = stop(&server.caller("bob").await, "w3", "").await.expect("stopped");
+    let stop_id = server.caller("bob").await.stop("w3", "").await.expect("stopped");
 
     let ran = Person::of("alice", server.address).runs(&["status"]).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
@@ -52,7 +51,7 @@ async fn requester_sees_only_the_stops_that_refuse_its_calls() {
         ("", "tokens:stranger", true),
         ("", "tokens:backend", false),
     ] {
-        let id = stop(&alice, workspace, requester).await.expect("stopped");
+        let id = alice.stop(workspace, requester).await.expect("stopped");
         expected.extend(applies.then_some(id));
     }
     let status = status_json("stranger", &server).await;
@@ -66,7 +65,7 @@ async fn requester_sees_only_the_stops_that_refuse_its_calls() {
 async fn status_says_what_to_do_about_a_problem() {
     let (_database, server) = TestServer::new().await;
     pending(&server, "w1").await;
-    stop(&server.caller("alice").await, "w2", "").await.expect("stopped");
+    server.caller("alice").await.stop("w2", "").await.expect("stopped");
     let address = server.address.to_string();
     let with_token = async |token: &str, server: &str| {
         let mut command = bare(&["status", "--server", server]);

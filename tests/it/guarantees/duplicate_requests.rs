@@ -8,7 +8,6 @@ use approval_engine::auth::tokens;
 
 use crate::{
     cli::Person,
-    guarantees::fail_closed::stops::stop,
     harness::{TestServer, id, refusal, request},
     poll::eventually,
     server::{policy_text, tokens_text},
@@ -78,7 +77,7 @@ async fn stopped_duplicate_keeps_the_stop_as_its_cause() {
     let no_sweep = "ALTER TABLE approval_authority.stops ALTER is_swept SET DEFAULT true";
     database.connect().await.batch_execute(no_sweep).await.unwrap();
     let alice = server.caller("alice").await;
-    let stop_id = stop(&alice, "w1", "kim").await.unwrap();
+    let stop_id = alice.stop("w1", "kim").await.unwrap();
     alice.deny(&sams).await;
     assert_eq!(alice.get(&kims).await.unwrap().cancellation.unwrap().stop_id, stop_id);
 }

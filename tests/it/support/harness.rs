@@ -201,6 +201,62 @@ impl Caller {
         self.approvals.clone().lift_denial(request).await.map(drop)
     }
 
+    pub async fn withdraw(&self, id: &str) -> Result<proto::Approval, Status> {
+        let request =
+            proto::WithdrawApprovalRequest { approval_id: id.to_owned(), ..Default::default() };
+        let answer = self.approvals.clone().withdraw_approval(request).await?.into_inner();
+        Ok(answer.approval.expect("the approval"))
+    }
+
+    pub async fn revoke(&self, id: &str, reason: &str) -> Result<proto::Approval, Status> {
+        let request = proto::RevokeApprovalRequest {
+            approval_id: id.to_owned(),
+            reason: reason.to_owned(),
+            ..Default::default()
+        };
+        let answer = self.approvals.clone().revoke_approval(request).await?.into_inner();
+        Ok(answer.approval.expect("the approval"))
+    }
+
+    pub async fn report(
+        &self,
+        id: &str,
+        result: proto::OperationResult,
+    ) -> Result<proto::Approval, Status> {
+        let request = proto::ReportResultRequest {
+            approval_id: id.to_owned(),
+            result: result.into(),
+            detail: "it went as it went".to_owned(),
+            ..Default::default()
+        };
+        let answer = self.approvals.clone().report_result(request).await?.into_inner();
+        Ok(answer.approval.expect("the approval"))
+    }
+
+    /// Stops a workspace and a requester. Empty names stand for all. Returns the id.
+    pub async fn stop(&self, workspace: &str, requester: &str) -> Result<String, Status> {
+        let request = proto::StopRequest {
+            workspace_id: workspace.to_owned(),
+            requester: requester.to_owned(),
+            reason: "an agent runs wild".to_owned(),
+            ..Default::default()
+        };
+        let stopped = self.approvals.clone().stop(request).await?.into_inner();
+        Ok(stopped.stop.expect("the stop").id)
+    }
+
+    pub async fn resume(&self, stop_id: &str) -> Result<(), Status> {
+        let stop_id = stop_id.to_owned();
+        let reason = "it is off".to_owned();
+        let request = proto::ResumeRequest { stop_id, reason, ..Default::default() };
+        self.approvals.clone().resume(request).await.map(drop)
+    }
+
+    pub async fn stops(&self) -> Vec<proto::Stop> {
+        let listed = self.approvals.clone().list_stops(proto::ListStopsRequest::default()).await;
+        listed.expect("a list").into_inner().stops
+    }
+
     pub async fn get(&self, id: &str) -> Result<proto::Approval, Status> {
         let request =
             proto::GetApprovalRequest { approval_id: id.to_owned(), ..Default::default() };

@@ -15,7 +15,6 @@ use super::forged_changes::{approval, logged_change};
 use crate::{
     api::policy::budgets::refund,
     database::{Database, connect},
-    guarantees::fail_closed::stops::stop,
     harness::{TestServer, id, refusal, request},
     operations::documents::recipe,
     program::RESUME_RESTORE,
@@ -113,7 +112,7 @@ impl Site {
         assert_eq!(alice.get(&self.pending).await.unwrap().state(), ApprovalState::Cancelled);
         alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
         assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
-        stop(&alice, "", "").await.unwrap();
+        alice.stop("", "").await.unwrap();
     }
 }
 

@@ -11,7 +11,6 @@ use super::{Site, one_operation};
 use crate::{
     api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
     database::connect,
-    guarantees::fail_closed::stops::{resume, stop, stops},
     harness::{id, refusal, request},
     poll::{Wait, eventually},
     program::RESUME_RESTORE,
@@ -48,8 +47,8 @@ impl Tenant {
         let backend = server.caller("backend").await;
         let alice = server.caller("alice").await;
         server.caller("admin").await.put_tagged("w1", "", &["trial"]).await.unwrap();
-        stop(&alice, "", "mallory@example.com").await.unwrap();
-        resume(&alice, &stop(&alice, "w9", "").await.unwrap()).await.unwrap();
+        alice.stop("", "mallory@example.com").await.unwrap();
+        alice.resume(&alice.stop("w9", "").await.unwrap()).await.unwrap();
         use_budget(&backend, refund("w1", "order-1", 20)).await;
         one_operation(&server, "w1").await;
         let denied = id(&backend.ask(refund("w1", "order-2", 500)).await.unwrap());
@@ -155,7 +154,7 @@ async fn erasure_needs_the_owner_and_the_name() {
     let ordinary = owner.active_stops_in(&namespace).await.unwrap().remove(0);
     let forged = Stop { id: Stop::PERMANENT_ID, requester: None, ..ordinary };
     site.database.store().stop(forged).await.expect_err("the service's login cannot");
-    assert_eq!(stops(&server.caller("alice").await).await.len(), 1);
+    assert_eq!(server.caller("alice").await.stops().await.len(), 1);
     assert_eq!(site.stored_among(&private).await, private);
     assert!(!site.file("removals.jsonl").exists());
 
@@ -171,7 +170,7 @@ async fn erasure_fails_if_a_restore_could_not_repeat_it() {
     let Tenant { site, server, private, .. } = Tenant::new().await;
     std::fs::create_dir(site.file("removals.jsonl")).unwrap();
     assert_fails(&site.owner_command(&ERASE).output().await.unwrap(), "database.removals_file");
-    assert_eq!(stops(&server.caller("alice").await).await.len(), 1);
+    assert_eq!(server.caller("alice").await.stops().await.len(), 1);
     assert_eq!(site.stored_among(&private).await, private);
 }
 
@@ -194,8 +193,8 @@ async fn nothing_resumes_an_erased_namespace_or_adds_a_name_to_it() {
     let refused = thief.batch_execute(update).await.unwrap_err();
     assert!(format!("{refused:?}").contains("stops_permanent_check"), "{refused:?}");
     for refused in [
-        resume(&alice, &permanent).await,
-        stop(&alice, "w1", "").await.map(drop),
+        alice.resume(&permanent).await,
+        alice.stop("w1", "").await.map(drop),
         admin.put_workspace("w2", "w1").await,
         admin.delete_workspace("w1", true).await,
         backend.ask(refund("w1", "order-2", 500)).await.map(drop),

@@ -9,7 +9,6 @@ use super::Site;
 use crate::{
     api::policy::budget_uses::{REFUNDS, refund, use_budget},
     database::Database,
-    guarantees::fail_closed::stops::{resume, stop},
     harness::{TestServer, id},
     poll::{Wait, eventually},
     server::{Process, ServerBuilder, policy_text},
@@ -223,9 +222,9 @@ async fn erasure_and_retention_leave_only_what_the_docs_list() {
 async fn resumed_stop_keeps_its_names_until_it_is_swept_and_both_events_are_gone() {
     let (database, server) = TestServer::new().await;
     let alice = server.caller("alice").await;
-    let stop_id = stop(&alice, "", "mallory").await.unwrap();
+    let stop_id = alice.stop("", "mallory").await.unwrap();
     database.move_clock("5 days").await;
-    resume(&alice, &stop_id).await.unwrap();
+    alice.resume(&stop_id).await.unwrap();
     until_none(&database, UNSWEPT).await;
     server.drain().await;
 

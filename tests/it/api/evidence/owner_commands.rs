@@ -14,7 +14,7 @@ use super::{Site, one_operation};
 use crate::{
     api::policy::budgets::refund,
     database::Database,
-    guarantees::fail_closed::stops::{is_stopped, resume, stop, stops},
+    guarantees::fail_closed::stops::is_stopped,
     harness::{Caller, refusal, request},
     operations::documents::{recipe, section},
     poll::eventually,
@@ -72,10 +72,10 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
     let everybody = "alice bob carol admin";
     let call =
         RequireApprovalRequest { on_behalf_of: everybody.to_owned(), ..request("w1", "unlisted") };
-    let stopped = stop(&alice, "", everybody).await.expect("stopped");
-    let other = stop(&alice, "w2", "").await.expect("stopped");
+    let stopped = alice.stop("", everybody).await.expect("stopped");
+    let other = alice.stop("w2", "").await.expect("stopped");
     for name in everybody.split(' ') {
-        resume(&server.caller(name).await, &stopped).await.expect_err("barred");
+        server.caller(name).await.resume(&stopped).await.expect_err("barred");
     }
     let force = async |id: &str| {
         let fill = |command: &str| command.replace(" STOP ", &format!(" '{id}' "));
@@ -91,7 +91,7 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
 
     let lifted = force(approval_display::short_id(&stopped)).await;
     assert!(lifted.status.success(), "{lifted:?}");
-    let remaining: Vec<String> = stops(&alice).await.into_iter().map(|stop| stop.id).collect();
+    let remaining: Vec<String> = alice.stops().await.into_iter().map(|stop| stop.id).collect();
     assert_eq!(remaining, [other]);
     eventually("calls are allowed again", async || backend.ask(call.clone()).await.is_ok()).await;
     let mut stream = alice.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
@@ -111,9 +111,9 @@ async fn new_history_warns_about_lost_stops_and_lists_active_ones() {
     let site = Site::new().await;
     let server = site.server().await;
     let alice = server.caller("alice").await;
-    let kept = stop(&alice, "payments", "agent-7").await.expect("stopped");
-    let lifted = stop(&alice, "w1", "").await.expect("stopped");
-    resume(&alice, &lifted).await.expect("lifted");
+    let kept = alice.stop("payments", "agent-7").await.expect("stopped");
+    let lifted = alice.stop("w1", "").await.expect("stopped");
+    alice.resume(&lifted).await.expect("lifted");
     server.stop().await;
 
     let printed = site.migrate("--new-history").await;
@@ -160,9 +160,9 @@ async fn a_new_history_starts_with_every_namespace_stopped() {
             assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
         }
     }
-    let stop_id = &stops(&alice).await[0].id;
+    let stop_id = &alice.stops().await[0].id;
     for name in ["alice", "admin"] {
-        let refused = resume(&server.caller(name).await, stop_id).await.expect_err(name);
+        let refused = server.caller(name).await.resume(stop_id).await.expect_err(name);
         assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
         assert!(refused.message().contains("force-resume --restore"), "{refused:?}");
     }
@@ -181,7 +181,7 @@ async fn a_new_history_starts_with_every_namespace_stopped() {
 async fn stops_of_a_restore_are_created_and_resumed_together() {
     let site = Site::new().await;
     let server = site.server().await;
-    let kept = stop(&server.caller("alice").await, "", "").await.unwrap();
+    let kept = server.caller("alice").await.stop("", "").await.unwrap();
     call_in("t7", &server.caller("backend").await, "delete_workspace").await.unwrap();
     server.stop().await;
     let tenants = (0..508).map(|number| Namespace::parse(format!("t{number}")).unwrap());

@@ -1,9 +1,7 @@
 //! The schema's owner alters `stops`, `denials` or `budget_uses`, and the audit reports it.
 
 use approval_api::names::Namespace;
-use approval_client::proto::{
-    LiftDenialRequest, RequireApprovalRequest, ResumeRequest, StopRequest,
-};
+use approval_client::proto::{LiftDenialRequest, RequireApprovalRequest};
 use approval_evidence::VerifyError;
 use approval_store::evidence::trees::Tree;
 use jiff::SignedDuration;
@@ -14,7 +12,7 @@ use super::{
 };
 use crate::{
     api::policy::budgets::refund,
-    harness::{Caller, id},
+    harness::id,
     operations::documents::recipe,
     poll::eventually,
     server::{Process, policy_text, program, write_deployment},
@@ -25,20 +23,6 @@ const UNSWEPT: &str = "SELECT count(*) FROM approval_authority.stops WHERE NOT i
 async fn server(site: &Site) -> Process {
     // Uses outlive the events that retention deletes after a day.
     site.server_with(&(policy_text() + &recipe("Budgets").replace("24h", "30d"))).await
-}
-
-async fn stop(alice: &Caller, workspace: &str, requester: &str) -> String {
-    let workspace_id = workspace.to_owned();
-    let requester = requester.to_owned();
-    let stop =
-        StopRequest { workspace_id, requester, reason: "a drill".to_owned(), ..Default::default() };
-    let stopped = alice.approvals.clone().stop(stop).await.expect("stopped");
-    stopped.into_inner().stop.expect("the stop").id
-}
-
-async fn resume(alice: &Caller, stop_id: String) {
-    let resume = ResumeRequest { stop_id, reason: "over".to_owned(), ..Default::default() };
-    alice.approvals.clone().resume(resume).await.expect("resumed");
 }
 
 /// Writes two rows to each table. One stop and one denial are lifted. Returns the other denial.
@@ -58,8 +42,8 @@ async fn fill(site: &Site, server: &Process, name: &str) -> String {
     let reason = "a mistake".to_owned();
     let lift = LiftDenialRequest { approval_id: lifted, reason, ..Default::default() };
     alice.approvals.lift_denial(lift).await.expect("lifted");
-    stop(&alice, "", &format!("{name}@example.com")).await;
-    resume(&alice, stop(&alice, "elsewhere", "").await).await;
+    alice.stop("", &format!("{name}@example.com")).await.unwrap();
+    alice.resume(&alice.stop("elsewhere", "").await.unwrap()).await.unwrap();
     eventually("the stops are swept", async || site.database.count(UNSWEPT).await == 0).await;
     denied
 }
@@ -169,7 +153,7 @@ async fn audit_reports_a_sweep_that_was_skipped() {
     lock.batch_execute("BEGIN; SELECT 1 FROM approval_authority.approvals FOR UPDATE")
         .await
         .expect("locked");
-    stop(&server.caller("alice").await, "w1", "tokens:backend").await;
+    server.caller("alice").await.stop("w1", "tokens:backend").await.unwrap();
     let tree = site.until_signed().await;
     drop(server);
     assert!(site.audit(&site.database.store(), &tree).await.is_ok(), "the sweep is in progress");
@@ -213,7 +197,7 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
     let running = server(&site).await;
     let denied = fill(&site, &running, "w1").await;
     let alice = running.caller("alice").await;
-    let outliving = stop(&alice, "old", "").await;
+    let outliving = alice.stop("old", "").await.unwrap();
 
     // This use belongs before the others, so their totals change.
     site.database.move_clock("-30 seconds").await;
@@ -230,7 +214,7 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
     assert!(verified(&site, "erasure").await.erased > 0);
 
     site.database.move_clock("3 days").await;
-    resume(&alice, outliving).await;
+    alice.resume(&outliving).await.unwrap();
     fill(&site, &running, "w2").await;
     verified(&site, "later denials").await;
     owner.prune_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::{
     database::Database,
-    guarantees::fail_closed::stops::{is_stopped, stop},
+    guarantees::fail_closed::stops::is_stopped,
     harness::request,
     poll::eventually,
     relay::Relay,
@@ -71,7 +71,7 @@ async fn few_connections_wait_however_many_logs_are_locked() {
     })
     .await;
     backend.require("w1", "delete_workspace").await;
-    stop(&alice, "", "").await.expect("a neighbour's stop");
+    alice.stop("", "").await.expect("a neighbour's stop");
     is_stopped(backend.ask(request("w1", "ungated")).await);
     assert!(database.count(waiting).await <= 3);
 

@@ -11,7 +11,7 @@ use tokio::{task::JoinSet, time::timeout};
 use super::matrix::{Actor, CALLS, ROUTE, attempt};
 use crate::{
     database::Database,
-    guarantees::fail_closed::stops::{resume, stop, until_state},
+    guarantees::fail_closed::stops::until_state,
     harness::{Caller, binding, id, request},
     operations::notify::{Endpoint, programs::until_followed, receiver::Receiver},
     poll::eventually,
@@ -121,9 +121,9 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
     assert_eq!(answer.unwrap().outcome(), Outcome::Approved);
 
     let held = id(&platform.require("w3", "delete_workspace").await);
-    let stopped = stop(&alice, "w3", "").await.unwrap();
+    let stopped = alice.stop("w3", "").await.unwrap();
     until_state(&alice, &held, ApprovalState::Cancelled).await;
-    resume(&platform, &stopped).await.unwrap();
+    platform.resume(&stopped).await.unwrap();
     let delivered = async { while receiver.next().await.json()["approval"]["id"] != held {} };
     timeout(Duration::from_secs(60), delivered).await.expect("the webhook gets the other's events");
     assert!(stuck.try_join_next().is_none(), "acme was stuck all the time");

@@ -1,47 +1,15 @@
 //! WithdrawApproval, RevokeApproval and ReportResult: the callers and states that they accept.
 
 use approval_client::proto::{
-    self, ApprovalState, EventType, Outcome, ReportResultRequest, RevokeApprovalRequest,
-    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest,
+    self, ApprovalState, EventType, Outcome, WatchApprovalsRequest, WatchStart,
 };
-use tonic::{Code, Status};
+use tonic::Code;
 use tonic_types::StatusExt;
 
 use crate::{
-    harness::{Caller, TestServer, id, refusal},
+    harness::{TestServer, id, refusal},
     watch::events,
 };
-
-async fn withdraw(caller: &Caller, id: &str) -> Result<proto::Approval, Status> {
-    let request = WithdrawApprovalRequest { approval_id: id.to_owned(), ..Default::default() };
-    let answer = caller.approvals.clone().withdraw_approval(request).await?.into_inner();
-    Ok(answer.approval.unwrap())
-}
-
-async fn revoke(caller: &Caller, id: &str, reason: &str) -> Result<proto::Approval, Status> {
-    let request = RevokeApprovalRequest {
-        approval_id: id.to_owned(),
-        reason: reason.to_owned(),
-        ..Default::default()
-    };
-    let answer = caller.approvals.clone().revoke_approval(request).await?.into_inner();
-    Ok(answer.approval.unwrap())
-}
-
-async fn report(
-    caller: &Caller,
-    id: &str,
-    result: proto::OperationResult,
-) -> Result<proto::Approval, Status> {
-    let request = ReportResultRequest {
-        approval_id: id.to_owned(),
-        result: result.into(),
-        detail: "it went as it went".to_owned(),
-        ..Default::default()
-    };
-    let answer = caller.approvals.clone().report_result(request).await?.into_inner();
-    Ok(answer.approval.unwrap())
-}
 
 fn precondition(reason: &str) -> (Code, String) {
     (Code::FailedPrecondition, reason.to_owned())
@@ -53,16 +21,16 @@ async fn only_its_requester_withdraws_a_request_and_only_once() {
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "secret_write").await);
-    let other = withdraw(&server.caller("backend-2").await, &held).await.expect_err("another");
+    let other = server.caller("backend-2").await.withdraw(&held).await.expect_err("another");
     assert_eq!(refusal(&other), (Code::NotFound, "APPROVAL_NOT_FOUND".to_owned()));
-    let approver = withdraw(&alice, &held).await.expect_err("no requester");
+    let approver = alice.withdraw(&held).await.expect_err("no requester");
     assert_eq!(refusal(&approver), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
 
-    let withdrawn = withdraw(&backend, &held).await.expect("its own");
+    let withdrawn = backend.withdraw(&held).await.expect("its own");
     assert_eq!(withdrawn.state(), ApprovalState::Withdrawn);
-    assert_eq!(withdraw(&backend, &held).await.expect("repeated"), withdrawn);
-    withdraw(&server.caller("backend-2").await, &held).await.expect_err("still another's");
-    let revoked = revoke(&alice, &held, "too late").await.expect_err("closed in another way");
+    assert_eq!(backend.withdraw(&held).await.expect("repeated"), withdrawn);
+    server.caller("backend-2").await.withdraw(&held).await.expect_err("still another's");
+    let revoked = alice.revoke(&held, "too late").await.expect_err("closed in another way");
     assert_eq!(refusal(&revoked), precondition("NOT_APPROVED"));
     assert_eq!(revoked.get_error_details().error_info().unwrap().metadata["state"], "WITHDRAWN");
     assert_ne!(id(&backend.require("w1", "secret_write").await), held, "asked anew");
@@ -75,8 +43,8 @@ async fn requester_gives_back_an_approval_until_it_is_consumed() {
     let alice = server.caller("alice").await;
     let unused = id(&backend.require("w1", "secret_write").await);
     alice.approve(&unused).await;
-    withdraw(&server.caller("backend-2").await, &unused).await.expect_err("another's");
-    let withdrawn = withdraw(&backend, &unused).await.expect("its own");
+    server.caller("backend-2").await.withdraw(&unused).await.expect_err("another's");
+    let withdrawn = backend.withdraw(&unused).await.expect("its own");
     assert_eq!(withdrawn.state(), ApprovalState::Withdrawn);
     assert_eq!((&*withdrawn.closed_by, withdrawn.verdicts.len()), ("tokens:backend", 1));
     let mut stored = alice.get(&unused).await.unwrap();
@@ -87,7 +55,7 @@ async fn requester_gives_back_an_approval_until_it_is_consumed() {
     assert_eq!(again.outcome(), Outcome::Pending);
     alice.approve(&id(&again)).await;
     assert_eq!(backend.require("w1", "secret_write").await.outcome(), Outcome::Approved);
-    let used = withdraw(&backend, &id(&again)).await.expect_err("consumed");
+    let used = backend.withdraw(&id(&again)).await.expect_err("consumed");
     assert_eq!(refusal(&used), precondition("NOT_PENDING"));
 }
 
@@ -97,20 +65,20 @@ async fn an_approval_can_be_revoked_until_it_is_consumed() {
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "secret_write").await);
-    let pending = revoke(&alice, &held, "too early").await.expect_err("pending");
+    let pending = alice.revoke(&held, "too early").await.expect_err("pending");
     assert_eq!(refusal(&pending), precondition("NOT_APPROVED"));
     alice.approve(&held).await;
-    let silent = revoke(&alice, &held, " ").await.expect_err("no reason");
+    let silent = alice.revoke(&held, " ").await.expect_err("no reason");
     assert_eq!(refusal(&silent), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
-    let requester = revoke(&backend, &held, "mine").await.expect_err("no approver");
+    let requester = backend.revoke(&held, "mine").await.expect_err("no approver");
     assert_eq!(refusal(&requester), (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
     let bob = server.caller("bob").await;
-    let revoked = revoke(&bob, &held, "second thoughts").await.expect("revoked");
+    let revoked = bob.revoke(&held, "second thoughts").await.expect("revoked");
     assert_eq!(revoked.state(), ApprovalState::Revoked);
     for approver in [&bob, &alice] {
-        assert_eq!(revoke(approver, &held, "again").await.expect("repeated"), revoked);
+        assert_eq!(approver.revoke(&held, "again").await.expect("repeated"), revoked);
     }
-    revoke(&backend, &held, "mine").await.expect_err("still no approver");
+    backend.revoke(&held, "mine").await.expect_err("still no approver");
     assert_eq!(backend.require("w1", "secret_write").await.outcome(), Outcome::Pending);
 }
 
@@ -120,20 +88,20 @@ async fn the_consumer_reports_one_result() {
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "secret_write").await);
-    let early = report(&backend, &held, proto::OperationResult::Failed).await.expect_err("not yet");
+    let early = backend.report(&held, proto::OperationResult::Failed).await.expect_err("not yet");
     assert_eq!(refusal(&early), precondition("NOT_CONSUMED"));
     alice.approve(&held).await;
     backend.require("w1", "secret_write").await;
     let unspecified =
-        report(&backend, &held, proto::OperationResult::Unspecified).await.expect_err("nothing");
+        backend.report(&held, proto::OperationResult::Unspecified).await.expect_err("nothing");
     assert_eq!(refusal(&unspecified), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
     for _ in 0..2 {
         let reported =
-            report(&backend, &held, proto::OperationResult::Failed).await.expect("reported");
+            backend.report(&held, proto::OperationResult::Failed).await.expect("reported");
         assert_eq!((reported.result(), reported.version), (proto::OperationResult::Failed, 4));
     }
     let other =
-        report(&backend, &held, proto::OperationResult::Succeeded).await.expect_err("recorded");
+        backend.report(&held, proto::OperationResult::Succeeded).await.expect_err("recorded");
     assert_eq!(refusal(&other), precondition("RESULT_RECORDED"));
     assert_eq!(other.get_error_details().error_info().unwrap().metadata["result"], "FAILED");
 
@@ -154,16 +122,16 @@ async fn an_approver_settles_an_unknown_result_once() {
     let held = id(&backend.require("w1", "secret_write").await);
     alice.approve(&held).await;
     backend.require("w1", "secret_write").await;
-    let first = report(&alice, &held, proto::OperationResult::Failed).await.expect_err("not hers");
+    let first = alice.report(&held, proto::OperationResult::Failed).await.expect_err("not hers");
     assert_eq!(refusal(&first), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
-    report(&backend, &held, proto::OperationResult::Unknown).await.expect("reported");
-    let settled = report(&alice, &held, proto::OperationResult::Failed).await.expect("settled");
+    backend.report(&held, proto::OperationResult::Unknown).await.expect("reported");
+    let settled = alice.report(&held, proto::OperationResult::Failed).await.expect("settled");
     assert_eq!(
         (settled.state(), settled.result()),
         (ApprovalState::Consumed, proto::OperationResult::Failed)
     );
     let again =
-        report(&backend, &held, proto::OperationResult::Succeeded).await.expect_err("settled");
+        backend.report(&held, proto::OperationResult::Succeeded).await.expect_err("settled");
     assert_eq!(refusal(&again), precondition("RESULT_RECORDED"));
     let recorded = "SELECT count(*) FROM approval_authority.events
         WHERE type = 'RESULT_REPORTED' AND actor = 'tokens:alice' AND result = 'FAILED'";
@@ -191,7 +159,7 @@ async fn an_idempotency_key_repeats_the_response_until_the_result_is_reported() 
     assert_eq!(refusal(&reused), (Code::Aborted, "IDEMPOTENCY_KEY_REUSED".to_owned()));
     let somebody_else = server.caller("backend-2").await.ask(attempt("w1")).await.expect("held");
     assert_eq!(somebody_else.outcome(), Outcome::Pending, "keys are each principal's own");
-    report(&backend, &held, proto::OperationResult::Succeeded).await.expect("reported");
+    backend.report(&held, proto::OperationResult::Succeeded).await.expect("reported");
     let spent = backend.ask(attempt("w1")).await.expect_err("over");
     assert_eq!(refusal(&spent), (Code::Aborted, "IDEMPOTENCY_KEY_SPENT".to_owned()));
 }

@@ -9,7 +9,6 @@ use super::budgets::{erase_and_cut, refund};
 use crate::{
     cli::Person,
     database::Database,
-    guarantees::fail_closed::stops::{resume, stop},
     harness::{Caller, TestServer, id},
     operations::documents::recipe,
     server::{ServerBuilder, policy_text, tokens_text},
@@ -75,7 +74,7 @@ impl Scene {
     async fn stop_without_sweep(&self) -> String {
         let swept = "ALTER TABLE approval_authority.stops ALTER is_swept SET DEFAULT true";
         self.database.connect().await.batch_execute(swept).await.expect("altered");
-        stop(&self.alice, "w1", "tokens:backend").await.expect("stopped")
+        self.alice.stop("w1", "tokens:backend").await.expect("stopped")
     }
 
     async fn assert_allowed(&self) {
@@ -131,8 +130,8 @@ async fn revocation_blocks_budgets_until_the_operation_runs_on_an_approval() {
 #[tokio::test]
 async fn stop_blocks_budgets_for_the_requests_that_it_ended() {
     let scene = Scene::new().await;
-    let stop_id = stop(&scene.alice, "w1", "").await.expect("stopped");
-    resume(&scene.alice, &stop_id).await.expect("resumed");
+    let stop_id = scene.alice.stop("w1", "").await.expect("stopped");
+    scene.alice.resume(&stop_id).await.expect("resumed");
     // The first call ends the request itself, unless the server has done so already.
     scene.assert_blocked().await;
     assert_eq!(scene.alice.get(&scene.pending).await.unwrap().state(), ApprovalState::Cancelled);
@@ -142,8 +141,8 @@ async fn stop_blocks_budgets_for_the_requests_that_it_ended() {
 async fn stop_blocks_budgets_for_the_unused_approvals_that_it_cancelled() {
     let scene = Scene::new().await;
     scene.alice.approve(&scene.pending).await;
-    let stop_id = stop(&scene.alice, "w1", "").await.expect("stopped");
-    resume(&scene.alice, &stop_id).await.expect("resumed");
+    let stop_id = scene.alice.stop("w1", "").await.expect("stopped");
+    scene.alice.resume(&stop_id).await.expect("resumed");
     scene.assert_blocked().await;
     let cancelled = scene.alice.get(&scene.pending).await.unwrap();
     assert_eq!(cancelled.cancellation.expect("a cause").stop_id, stop_id);
@@ -158,7 +157,7 @@ async fn withdrawal_before_the_sweep_does_not_avoid_the_block_of_a_stop() {
     scene.backend.approvals.withdraw_approval(withdraw).await.expect_err("the stop ends it");
     let ended = scene.alice.get(&scene.pending).await.unwrap();
     assert_eq!((ended.state(), &*ended.closed_by), (ApprovalState::Cancelled, "tokens:alice"));
-    resume(&scene.alice, &stop_id).await.expect("resumed");
+    scene.alice.resume(&stop_id).await.expect("resumed");
     scene.assert_blocked().await;
 }
 

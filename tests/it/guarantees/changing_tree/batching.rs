@@ -88,7 +88,7 @@ async fn stop_overtakes_the_backlog_which_holds_one_connection() {
             assert_eq!(database.waiting_for_locks().await, 2, "the first change and the stop");
             owner.batch_execute("COMMIT").await.unwrap();
         };
-        let (puts, stopped, ()) = tokio::join!(puts, stop(alice, "tree", ""), unlock);
+        let (puts, stopped, ()) = tokio::join!(puts, alice.stop("tree", ""), unlock);
         assert!(stopped.is_ok() && puts.iter().all(Result::is_ok), "{stopped:?} {puts:?}");
     };
     tokio::join!(admin.put_workspace("first", "tree"), backlog).0.unwrap();

@@ -128,9 +128,9 @@ async fn retention_removes_a_tombstone_once_nothing_refers_to_it() {
     let report = proto::ReportResultRequest { approval_id, result, ..Default::default() };
     backend.approvals.clone().report_result(report).await.unwrap();
     assert_eq!(tombstones_after("100 days").await, 3, "the report keeps w1 and its ancestors");
-    let stop_id = stop(lead, "tree", "").await.unwrap();
+    let stop_id = lead.stop("tree", "").await.unwrap();
     assert_eq!(tombstones_after("200 days").await, 2, "the stop keeps tree and its parent");
-    resume(lead, &stop_id).await.unwrap();
+    lead.resume(&stop_id).await.unwrap();
     assert_eq!(tombstones_after("250 days").await, 2, "so does the event of its end");
     assert_eq!(tombstones_after("300 days").await, 0);
     admin.put_workspace("w1", "").await.expect("the id is free");

@@ -21,7 +21,7 @@ async fn stop_refuses_no_deletion_and_keeps_the_tombstone() {
     let scene = Scene::new().await;
     let Scene { admin, backend, alice, .. } = &scene;
     let second = scene.approved("w1", DELETE).await;
-    stop(alice, "tree", "agent-7").await.unwrap();
+    alice.stop("tree", "agent-7").await.unwrap();
     admin.delete_workspace("w1", false).await.unwrap();
     assert_eq!(scene.cause(&second).await, Some(CancellationCause::WorkspaceDeleted));
 
@@ -109,7 +109,7 @@ async fn move_keeps_keys_valid_unless_a_stop_has_ended_them() {
         assert!(backend.ask(attempt.clone()).await.unwrap().replayed);
     }
 
-    resume(alice, &stop(alice, "other", "").await.unwrap()).await.unwrap();
+    alice.resume(&alice.stop("other", "").await.unwrap()).await.unwrap();
     let over =
         "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NOT NULL AND is_swept";
     eventually("the resumed stop is swept", async || database.count(over).await > 0).await;

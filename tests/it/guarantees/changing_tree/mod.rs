@@ -7,7 +7,6 @@ use tonic::Status;
 
 use crate::{
     database::Database,
-    guarantees::fail_closed::stops::{resume, stop},
     harness::{Caller, TestServer, binding, id, refusal, request},
     server::{ServerBuilder, policy_text},
     watch,

@@ -16,7 +16,6 @@ use approval_store::batch::LockMode;
 use super::*;
 use crate::{
     database::connect,
-    guarantees::fail_closed::stops::stops,
     poll::eventually,
     service::{call, principal},
 };
@@ -26,7 +25,7 @@ fn request_for(person: &str, workspace: &str) -> RequireApprovalRequest {
 }
 
 async fn stops_of(caller: &Caller, workspace: &str) -> Vec<proto::Stop> {
-    stops(caller).await.into_iter().filter(|stop| stop.workspace_id == workspace).collect()
+    caller.stops().await.into_iter().filter(|stop| stop.workspace_id == workspace).collect()
 }
 
 #[tokio::test]
@@ -34,7 +33,7 @@ async fn stop_does_not_let_the_old_lead_keep_a_workspace() {
     let scene = Scene::new().await;
     let Scene { admin, backend, lead, .. } = &scene;
     backend.ask(with_key("refund")).await.unwrap();
-    stop(lead, "tree", "nobody").await.unwrap();
+    lead.stop("tree", "nobody").await.unwrap();
     admin.put_workspace("w1", "other").await.unwrap();
 
     let held = id(&backend.require("w1", DELETE).await);
@@ -47,8 +46,8 @@ async fn moved_workspace_gets_its_own_stops_which_are_resumed_separately() {
     let scene = Scene::new().await;
     let Scene { admin, backend, lead, alice, .. } = &scene;
     admin.put_workspace("child", "w1").await.unwrap();
-    let original = stop(lead, "tree", "sam").await.unwrap();
-    stop(lead, "tree", "kim").await.unwrap();
+    let original = lead.stop("tree", "sam").await.unwrap();
+    lead.stop("tree", "kim").await.unwrap();
     let new_reader = scene.server.caller("stranger").await;
     let mut stream = new_events(&new_reader).await;
     admin.put_workspace("w1", "other").await.unwrap();
@@ -59,7 +58,7 @@ async fn moved_workspace_gets_its_own_stops_which_are_resumed_separately() {
         admin.put_workspace("w1", parent).await.unwrap();
     }
 
-    let carried = stops(&new_reader).await;
+    let carried = new_reader.stops().await;
     assert_eq!(carried.len(), 2);
     let sams = carried.iter().find(|stop| stop.requester == "sam").unwrap();
     assert_eq!(sams.stopped_by, "tokens:admin");
@@ -67,10 +66,10 @@ async fn moved_workspace_gets_its_own_stops_which_are_resumed_separately() {
     let with_aliases = "SELECT count(*) FROM approval_authority.stops WHERE aliases = '{sam,sam@}'";
     assert_eq!(scene.database.count(with_aliases).await, 2);
 
-    resume(lead, &original).await.unwrap();
-    assert_reason(resume(lead, &sams.id).await, "ROLE_MISSING");
+    lead.resume(&original).await.unwrap();
+    assert_reason(lead.resume(&sams.id).await, "ROLE_MISSING");
     assert_reason(backend.ask(request_for("sam", "child")).await, "STOPPED");
-    resume(alice, &sams.id).await.unwrap();
+    alice.resume(&sams.id).await.unwrap();
     backend.ask(request_for("sam", "child")).await.unwrap();
     assert_reason(backend.ask(request_for("kim", "child")).await, "STOPPED");
 }
@@ -80,21 +79,21 @@ async fn stopped_approver_cannot_resume_a_merged_stop() {
     let scene = Scene::new().await;
     let Scene { admin, backend, lead, alice, .. } = &scene;
     admin.put_workspace("child", "w1").await.unwrap();
-    let original = stop(lead, "tree", "alice").await.unwrap();
+    let original = lead.stop("tree", "alice").await.unwrap();
     for number in 0..10 {
-        stop(alice, "tree", &format!("made-up-{number}")).await.unwrap();
+        alice.stop("tree", &format!("made-up-{number}")).await.unwrap();
     }
     // Her own stop for everybody must not replace the merged one, and a second move keeps it.
     for moved in ["w1", "child"] {
-        let own = stop(alice, moved, "").await.unwrap();
+        let own = alice.stop(moved, "").await.unwrap();
         admin.put_workspace(moved, "other").await.unwrap();
-        resume(alice, &own).await.unwrap();
+        alice.resume(&own).await.unwrap();
         let merged = stops_of(alice, moved).await.pop().expect("a merged stop");
-        assert_reason(resume(alice, &merged.id).await, "OWN_STOP");
+        assert_reason(alice.resume(&merged.id).await, "OWN_STOP");
         assert_reason(backend.ask(request_for("alice", moved)).await, "STOPPED");
     }
-    resume(lead, &original).await.unwrap();
-    resume(alice, &stops_of(alice, "w1").await[0].id).await.unwrap();
+    lead.resume(&original).await.unwrap();
+    alice.resume(&stops_of(alice, "w1").await[0].id).await.unwrap();
     backend.ask(request_for("alice", "w1")).await.unwrap();
 }
 
@@ -104,7 +103,7 @@ async fn approver_who_is_stopped_while_their_resume_waits_cannot_end_a_merged_st
     let scene = Scene::new().await;
     let Scene { admin, lead, alice, database, .. } = &scene;
     for number in 0..11 {
-        stop(lead, "tree", &format!("agent-{number}")).await.unwrap();
+        lead.stop("tree", &format!("agent-{number}")).await.unwrap();
     }
     admin.put_workspace("w1", "other").await.unwrap();
     let merged = stops_of(alice, "w1").await.pop().expect("a merged stop");
@@ -116,14 +115,14 @@ async fn approver_who_is_stopped_while_their_resume_waits_cannot_end_a_merged_st
             WHERE requester = 'agent-0'; COMMIT";
         holder.batch_execute(rename).await.unwrap();
     };
-    assert_reason(tokio::join!(resume(alice, &merged.id), stop_alice).0, "OWN_STOP");
+    assert_reason(tokio::join!(alice.resume(&merged.id), stop_alice).0, "OWN_STOP");
 }
 
 #[tokio::test]
 async fn move_sees_the_stops_that_its_own_transaction_has_carried() {
     let scene = Scene::new().await;
     scene.admin.put_workspace("child", "w1").await.unwrap();
-    stop(&scene.lead, "tree", "").await.unwrap();
+    scene.lead.stop("tree", "").await.unwrap();
     let changes = ["w1", "child"].map(|name| Change {
         id: WorkspaceId::parse(name).unwrap(),
         kind: ChangeKind::Put { parent_id: None, display_name: String::new(), tags: None },
@@ -144,7 +143,7 @@ async fn move_sees_the_stops_that_its_own_transaction_has_carried() {
 #[tokio::test]
 async fn ungated_call_stays_stopped_before_its_server_polls_the_carried_stop() {
     let scene = Scene::new().await;
-    stop(&scene.lead, "tree", "").await.unwrap();
+    scene.lead.stop("tree", "").await.unwrap();
     let cache = Stops::new(&scene.database.store(), Duration::MAX);
     cache.read().await.unwrap();
     scene.admin.put_workspace("w1", "other").await.unwrap();
@@ -159,7 +158,7 @@ async fn ungated_call_stays_stopped_before_its_server_polls_the_carried_stop() {
 #[tokio::test]
 async fn database_refuses_to_change_a_stop_with_an_earlier_event() {
     let scene = Scene::new().await;
-    resume(&scene.lead, &stop(&scene.lead, "tree", "").await.unwrap()).await.unwrap();
+    scene.lead.resume(&scene.lead.stop("tree", "").await.unwrap()).await.unwrap();
     let thief = connect(&scene.database.url).await;
     for time in ["NULL", "stop_time"] {
         let update = format!("UPDATE approval_authority.stops SET resume_time = {time}");
@@ -175,14 +174,14 @@ async fn registering_under_a_stop_cancels_what_it_covers() {
     let approved = async |call| alice.approve(&id(&backend.ask(call).await.unwrap())).await.id;
     let older = approved(request_for("sam", "new")).await;
     let unrelated = approved(request_for("kim", "new")).await;
-    resume(alice, &stop(alice, "tree", "kim").await.unwrap()).await.unwrap();
-    let stop_id = stop(alice, "root", "sam").await.unwrap();
+    alice.resume(&alice.stop("tree", "kim").await.unwrap()).await.unwrap();
+    let stop_id = alice.stop("root", "sam").await.unwrap();
     let newer = approved(request_for("sam@example.com", "new")).await;
     let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
     eventually("the stops are swept", async || database.count(unswept).await == 0).await;
 
     admin.put_workspace("new", "tree").await.unwrap();
-    resume(alice, &stop_id).await.unwrap();
+    alice.resume(&stop_id).await.unwrap();
     for covered in [older, newer] {
         assert_eq!(scene.cause(&covered).await, Some(CancellationCause::Stop));
     }

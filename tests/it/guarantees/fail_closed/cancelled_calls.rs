@@ -9,10 +9,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::{
-    stops::{resume, stop, stops},
-    timeouts::{fails_by_deadline, verdict},
-};
+use super::timeouts::{fails_by_deadline, verdict};
 use crate::{
     database::Database,
     harness::{TestServer, id},
@@ -74,7 +71,7 @@ async fn cancelled_verdict_approves_nothing() {
 async fn resume_that_is_cancelled_or_times_out_leaves_the_stop() {
     let (database, server) = TestServer::new().await;
     let alice = server.caller("alice").await;
-    let stop_id = stop(&alice, "", "").await.unwrap();
+    let stop_id = alice.stop("", "").await.unwrap();
     let message = json!({ "stopId": stop_id, "reason": "by mistake" });
     cancel_while_locked(&database, &server, "alice", "ApprovalService/Resume", message.clone())
         .await;
@@ -86,15 +83,15 @@ async fn resume_that_is_cancelled_or_times_out_leaves_the_stop() {
         fails_by_deadline(server.address, "alice", ("Resume", message), deadline).await;
     assert!(error.ends_with("this attempt changed nothing"), "{error}");
     holder.batch_execute("ROLLBACK").await.unwrap();
-    resume(&alice, &stop_id).await.expect("the stop is still active");
+    alice.resume(&stop_id).await.expect("the stop is still active");
 }
 
 #[tokio::test]
 async fn cancelled_stop_takes_effect() {
     let (database, server) = TestServer::new().await;
     let alice = server.caller("alice").await;
-    stop(&alice, "w1", "").await.unwrap();
+    alice.stop("w1", "").await.unwrap();
     let message = json!({ "workspaceId": "w2", "reason": "an incident" });
     cancel_while_locked(&database, &server, "alice", "ApprovalService/Stop", message).await;
-    eventually("the second stop exists", async || stops(&alice).await.len() >= 2).await;
+    eventually("the second stop exists", async || alice.stops().await.len() >= 2).await;
 }

@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
-use super::stops::{is_stopped, stop};
+use super::stops::is_stopped;
 use crate::{
     database::Database,
     harness::{Caller, TestServer, binding, id, refusal, request},
@@ -48,7 +48,7 @@ async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
     assert_eq!(check(backend.clone()).await, Code::Ok as i32);
 
     there.signal(Signal::SIGSTOP);
-    stop(&here.caller("alice").await, "", "").await.expect("stopped");
+    here.caller("alice").await.stop("", "").await.expect("stopped");
     drop(here);
     // The maximum time until a stop takes effect on every server.
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -106,7 +106,7 @@ async fn call_after_a_freeze_and_lost_sessions()
     let owner = database.connect().await;
     let end_sessions = "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
         WHERE datname = current_database() AND usename = 'service'";
-    stop(&here.caller("alice").await, "", "").await.expect("stopped");
+    here.caller("alice").await.stop("", "").await.expect("stopped");
     drop(here);
     owner.batch_execute(end_sessions).await.expect("ended");
     // As long as a server trusts the stops that it has read.
@@ -174,9 +174,9 @@ async fn slow_call_rechecks_stops_and_permissions_before_it_responds() {
     carol.ask(request("leaf", "unlisted")).await.expect("allowed");
 
     let slow = BlockedCall::begin(&database, "workspaces", &carol, "unlisted").await;
-    let stopped = stop(&alice, "", "").await.expect("stopped");
+    let stopped = alice.stop("", "").await.expect("stopped");
     is_stopped(slow.end().await);
-    super::stops::resume(&alice, &stopped).await.expect("lifted");
+    alice.resume(&stopped).await.expect("lifted");
 
     let no_role = (Code::PermissionDenied, "ROLE_MISSING".to_owned());
     let slow = BlockedCall::begin(&database, "workspaces", &carol, "unlisted").await;
@@ -202,7 +202,7 @@ async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
     stops.active().await.expect_err("it waits in vain");
     lock.batch_execute("COMMIT").await.expect("free");
     stops.read().await.expect("the database is back");
-    stop(&server.caller("alice").await, "", "").await.expect("stopped");
+    server.caller("alice").await.stop("", "").await.expect("stopped");
     // The maximum time until a stop takes effect on every server.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(stops.active().await.expect("read").of(&Namespace::default_namespace()).len(), 1);

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use approval_client::proto::{GetStatusRequest, ListStopsRequest};
 use prost::Message;
 
-use super::stops::stop;
 use crate::{cli::Person, harness::TestServer};
 
 /// They have the same time, and together more than the 4 MiB that a gRPC client accepts.
@@ -18,7 +17,7 @@ const INSERT_720_STOPS: &str = "SET session_replication_role = replica;
 async fn stops_beyond_the_size_of_one_response_can_be_listed_and_resumed() {
     let (database, server) = TestServer::new().await;
     let mut alice = server.caller("alice").await;
-    let newest = stop(&alice, "tree", "").await.unwrap();
+    let newest = alice.stop("tree", "").await.unwrap();
     database.connect().await.batch_execute(INSERT_720_STOPS).await.unwrap();
 
     let mut request = ListStopsRequest { page_size: i32::MAX, ..Default::default() };

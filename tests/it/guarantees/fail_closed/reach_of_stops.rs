@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-use super::stops::{is_stopped, resume, stop, stops, until_state, until_stopped};
+use super::stops::{is_stopped, until_state, until_stopped};
 use crate::{
     api::policy::budgets::refund,
     database::Database,
@@ -94,7 +94,7 @@ async fn stop_affects_only_its_target() {
         ),
         ("sam.jones", vec![(&backend, "sam.jones")], vec![(&backend, "sam")]),
     ] {
-        let stop_id = stop(&alice, "", stopped).await.expect("stopped");
+        let stop_id = alice.stop("", stopped).await.expect("stopped");
         for action in ["delete_workspace", "unlisted"] {
             for (caller, name) in &reached {
                 is_stopped(ask(caller, action, name).await);
@@ -104,7 +104,7 @@ async fn stop_affects_only_its_target() {
                 assert!(answer.is_ok(), "{stopped}, for {name}: {answer:?}");
             }
         }
-        resume(&alice, &stop_id).await.expect("lifted");
+        alice.resume(&stop_id).await.expect("lifted");
     }
 }
 
@@ -120,7 +120,7 @@ async fn a_stop_of_an_address_reaches_each_subject_that_has_used_it() {
     ask(&corp.agent(&here, "7", address).await, "unlisted", "").await.expect("allowed");
     let stored = "SELECT count(*) FROM approval_authority.used_aliases WHERE principal = 'corp:7'";
     eventually("the alias is stored", async || database.count(stored).await > 0).await;
-    stop(&alice, "", "sam@corp.example").await.expect("stopped");
+    alice.stop("", "sam@corp.example").await.expect("stopped");
     let silent = corp.agent(&there, "7", None).await;
     is_stopped(ask(&silent, "delete_workspace", "").await);
     until_stopped(&silent).await;
@@ -140,7 +140,7 @@ async fn stop_of_a_workload_spares_the_same_name_in_another_namespace() {
     let server = corp.server(&database, "").await;
     let of = |namespace: &str| format!("spiffe://x.example/ns/{namespace}/sa/default");
     let alice = server.caller("alice").await;
-    stop(&alice, "", &format!("corp:{}", of("prod"))).await.expect("stopped");
+    alice.stop("", &format!("corp:{}", of("prod"))).await.expect("stopped");
     let [prod, staging] = ["prod", "staging"].map(of);
     is_stopped(ask(&corp.agent(&server, &prod, None).await, "unlisted", "").await);
     ask(&corp.agent(&server, &staging, None).await, "unlisted", "").await.expect("another one");
@@ -155,7 +155,7 @@ async fn a_stop_reaches_a_subject_with_colons_without_the_issuer_prefix() {
     for subject in ["system:serviceaccount:prod:agent-7", "spiffe://x.example/ns/prod/sa/agent-7"] {
         let agent = corp.agent(&server, subject, None).await;
         ask(&agent, "delete_workspace", "").await.expect("held");
-        stop(&alice, "", subject).await.expect("stopped");
+        alice.stop("", subject).await.expect("stopped");
         for action in ["delete_workspace", "unlisted"] {
             is_stopped(ask(&agent, action, "").await);
             for other in [subject.replace("prod", "staging"), format!("{subject}/child")] {
@@ -181,12 +181,12 @@ async fn stop_blocks_only_principals_that_its_name_can_match() {
         "backend+sam@acme.example",
         "Sam (ci) <backend@acme.example>",
     ] {
-        let stopped = stop(&alice, "", name).await.expect("stopped");
-        resume(&sam, &stopped).await.expect(name);
+        let stopped = alice.stop("", name).await.expect("stopped");
+        sam.resume(&stopped).await.expect(name);
     }
     for name in ["sam", "corp:00u1", "sam (via chat)", "Kim <sam@acme.example>", "agent 7 of Sam"] {
-        let stopped = stop(&alice, "", name).await.expect("stopped");
-        let refused = resume(&sam, &stopped).await.expect_err(name);
+        let stopped = alice.stop("", name).await.expect("stopped");
+        let refused = sam.resume(&stopped).await.expect_err(name);
         assert_eq!(refusal(&refused), (Code::PermissionDenied, "OWN_STOP".to_owned()));
     }
 }
@@ -284,7 +284,7 @@ async fn stop_response_lists_the_affected_requesters() {
         let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
         eventually("the stops are swept", async || database.count(unswept).await == 0).await;
     }
-    assert_eq!(stops(&alice).await.len(), 6);
+    assert_eq!(alice.stops().await.len(), 6);
 }
 
 #[tokio::test]
@@ -298,7 +298,7 @@ async fn a_server_that_hangs_with_the_lock_of_a_log_delays_a_stop_by_seconds() {
     let subjects = Subjects { namespaces, ..Subjects::default() };
     let (hanging, _) =
         database.store().lock_and_read(&subjects, LockMode::Wait).await.expect("locked");
-    let stopped = tokio::time::timeout(Duration::from_secs(5), stop(&alice, "", "")).await;
+    let stopped = tokio::time::timeout(Duration::from_secs(5), alice.stop("", "")).await;
     stopped.expect("in time").expect("stopped");
     hanging.commit().await.expect_err("PostgreSQL has ended it");
 }
@@ -314,12 +314,12 @@ async fn stop_reports_that_it_is_waiting_and_continues() {
     let person = database.connect().await;
     let lock = "BEGIN; SELECT namespace FROM approval_authority.log_locks FOR UPDATE";
     person.batch_execute(lock).await.expect("locked");
-    let waits = stop(&alice, "", "").await.expect_err("it is locked");
+    let waits = alice.stop("", "").await.expect_err("it is locked");
     assert_eq!(refusal(&waits), (Code::Unavailable, "LOG_LOCKED".to_owned()));
     assert!(waits.message().contains("another server has locked"), "{waits:?}");
-    assert_eq!(stops(&alice).await, []);
+    assert_eq!(alice.stops().await, []);
     person.batch_execute("ROLLBACK").await.expect("free");
-    eventually("the stop exists", async || !stops(&alice).await.is_empty()).await;
+    eventually("the stop exists", async || !alice.stops().await.is_empty()).await;
 }
 
 #[tokio::test]
@@ -327,13 +327,13 @@ async fn distrusted_principal_resumes_no_stop() {
     let (_database, server) = TestServer::new().await;
     let alice = server.caller("alice").await;
     let admin = server.caller("admin").await;
-    let stopped = stop(&alice, "", "").await.expect("stopped");
+    let stopped = alice.stop("", "").await.expect("stopped");
     let distrust = format!("distrusted = [\"tokens:admin\"]\n{}", policy_text());
     server.reload(&distrust, &tokens_text()).await;
-    let refused = resume(&admin, &stopped).await.expect_err("distrusted");
+    let refused = admin.resume(&stopped).await.expect_err("distrusted");
     assert_eq!(refusal(&refused), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
     server.reload(&policy_text(), &tokens_text()).await;
-    resume(&admin, &stopped).await.expect("trusted again");
+    admin.resume(&stopped).await.expect("trusted again");
 }
 
 #[tokio::test]
@@ -346,11 +346,11 @@ async fn a_viewer_of_one_workspace_does_not_see_why_others_are_stopped() {
     let all = all.await;
     let one = one.await;
     for (workspace, requester) in [("", "kim"), ("w2", ""), ("w1", "sam"), ("", "")] {
-        stop(&alice, workspace, requester).await.expect("stopped");
+        alice.stop(workspace, requester).await.expect("stopped");
     }
     let why = "an agent runs wild";
     for (viewer, expected) in [(&all, vec![why; 4]), (&one, vec!["", why, why])] {
-        let listed = stops(viewer).await;
+        let listed = viewer.stops().await;
         let reasons: Vec<&str> = listed.iter().map(|stop| &*stop.reason).collect();
         assert_eq!(reasons, expected);
         let mut stream = viewer.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
@@ -374,7 +374,7 @@ async fn cancelled_approval_and_its_events_lack_the_reason_of_the_stop() {
     let pending = id(&backend.require("w1", "delete_workspace").await);
     let approved = id(&backend.require("w2", "delete_workspace").await);
     alice.approve(&approved).await;
-    stop(&alice, "", "tokens:backend").await.expect("stopped");
+    alice.stop("", "tokens:backend").await.expect("stopped");
     until_state(&alice, &pending, ApprovalState::Cancelled).await;
     until_state(&alice, &approved, ApprovalState::Cancelled).await;
     // The CSV, streams, webhooks and receipts all come from these rows.
@@ -383,7 +383,7 @@ async fn cancelled_approval_and_its_events_lack_the_reason_of_the_stop() {
         UNION ALL SELECT e::text FROM approval_authority.events AS e WHERE e.type <> 'STOPPED'
     ) AS r WHERE r.row LIKE '%runs wild%'";
     assert_eq!(database.count(copies).await, 0);
-    assert_eq!(stops(&alice).await[0].reason, "an agent runs wild");
+    assert_eq!(alice.stops().await[0].reason, "an agent runs wild");
 }
 
 /// To lift a denial or a stop gives permissions back.
@@ -413,10 +413,10 @@ async fn lifting_needs_the_same_login_as_a_decision() {
     alice.deny(&usual).await;
     lift(&alice, &usual).await.expect("this action needs none");
 
-    let stopped = stop(&alice, "", "").await.expect("to stop needs none");
-    let refused = resume(&alice, &stopped).await.expect_err("no login");
+    let stopped = alice.stop("", "").await.expect("to stop needs none");
+    let refused = alice.resume(&stopped).await.expect_err("no login");
     assert_eq!(refusal(&refused), login_required);
-    resume(&bob, &stopped).await.expect("lifted");
+    bob.resume(&stopped).await.expect("lifted");
 }
 
 #[tokio::test]

@@ -7,7 +7,6 @@ use approval_core::approval::{people::Actor, stop::Stop};
 use approval_engine::background::stops::Stops;
 use futures_util::future::join_all;
 
-use super::stops::{resume, stop};
 use crate::{
     database::Database,
     harness::TestServer,
@@ -34,8 +33,8 @@ async fn until_swept(database: &Database) {
 async fn only_the_stop_that_an_alias_changes_is_read_again() {
     let (database, server) = TestServer::new().await;
     let alice = server.caller("alice").await;
-    stop(&alice, "", "kim@corp.example").await.unwrap();
-    stop(&alice, "", "sam@corp.example").await.unwrap();
+    alice.stop("", "kim@corp.example").await.unwrap();
+    alice.stop("", "sam@corp.example").await.unwrap();
     until_swept(&database).await;
     let cache = cache_of(&database);
     let before = read(&cache).await;
@@ -57,9 +56,9 @@ async fn concurrent_reads_see_every_change_before_them() {
     let alice = server.caller("alice").await;
     let cache = cache_of(&database);
     let stop_and_resume = async |number: usize| {
-        let id = stop(&alice, &format!("w{number}"), "").await.unwrap();
+        let id = alice.stop(&format!("w{number}"), "").await.unwrap();
         assert!(read(&cache).await.iter().any(|stop| stop.id.to_string() == id));
-        resume(&alice, &id).await.unwrap();
+        alice.resume(&id).await.unwrap();
         assert!(read(&cache).await.iter().all(|stop| stop.id.to_string() != id));
     };
     join_all((0..16).map(stop_and_resume)).await;
@@ -73,7 +72,7 @@ async fn cache_starts_over_when_the_database_has_lost_changes() {
     let other_history = Database::new().await;
     for (database, workspace) in [(&database, "lost"), (&other_history, "kept")] {
         let server = ServerBuilder::new(&database.url).spawn().await;
-        stop(&server.caller("alice").await, workspace, "").await.unwrap();
+        server.caller("alice").await.stop(workspace, "").await.unwrap();
         until_swept(database).await;
         server.stop().await;
     }
@@ -89,14 +88,14 @@ async fn cache_misses_no_stop_whose_change_was_pruned() {
     let (database, server) = TestServer::new().await;
     let alice = server.caller("alice").await;
     let cache = cache_of(&database);
-    stop(&alice, "w1", "").await.unwrap();
+    alice.stop("w1", "").await.unwrap();
     assert_eq!(read(&cache).await.len(), 1);
-    stop(&alice, "w2", "").await.unwrap();
+    alice.stop("w2", "").await.unwrap();
     until_swept(&database).await;
     let skip_ahead = "INSERT INTO approval_authority.stop_changes (number, namespace, stop_id)
         SELECT 11000, namespace, id FROM approval_authority.stops WHERE workspace_id = 'w1'";
     database.connect().await.batch_execute(skip_ahead).await.unwrap();
-    stop(&alice, "w3", "").await.unwrap();
+    alice.stop("w3", "").await.unwrap();
     let oldest = "SELECT min(number) FROM approval_authority.stop_changes";
     assert_eq!(database.count(oldest).await, 11_000);
     assert_eq!(read(&cache).await.len(), 3);
@@ -107,7 +106,7 @@ async fn calls_of_one_batch_share_their_stops() {
     let (database, server) = TestServer::new().await;
     let call = call();
     server.caller("backend").await.require("w1", "delete_workspace").await;
-    stop(&server.caller("alice").await, "", "nobody").await.unwrap();
+    server.caller("alice").await.stop("", "nobody").await.unwrap();
     let found = database.store().look_up(&jobs([&call, &call])).await.unwrap();
     let inputs = Vec::from_iter(found.inputs.into_values());
     assert!(Arc::ptr_eq(&inputs[0].stops[0], &inputs[1].stops[0]));

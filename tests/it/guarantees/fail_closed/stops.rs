@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use approval_api::names::{Namespace, Text, WorkspaceId};
 use approval_client::proto::{
-    self, ApprovalState, EventType, ListStopsRequest, Outcome, RequireApprovalRequest,
-    ResumeRequest, StopRequest, WatchStart, event::Subject, watch_approvals_response::Message,
+    self, ApprovalState, EventType, Outcome, RequireApprovalRequest, StopRequest, WatchStart,
+    event::Subject, watch_approvals_response::Message,
 };
 use approval_core::{
     approval::{
@@ -30,30 +30,6 @@ use crate::{
     service::{Service, call, principal},
     watch,
 };
-
-/// Stops a workspace and a requester. Empty names stand for all. Returns the id.
-pub async fn stop(caller: &Caller, workspace: &str, requester: &str) -> Result<String, Status> {
-    let request = StopRequest {
-        workspace_id: workspace.to_owned(),
-        requester: requester.to_owned(),
-        reason: "an agent runs wild".to_owned(),
-        ..Default::default()
-    };
-    let stopped = caller.approvals.clone().stop(request).await?.into_inner();
-    Ok(stopped.stop.expect("the stop").id)
-}
-
-pub async fn resume(caller: &Caller, stop_id: &str) -> Result<(), Status> {
-    let stop_id = stop_id.to_owned();
-    let reason = "it is off".to_owned();
-    let request = ResumeRequest { stop_id, reason, ..Default::default() };
-    caller.approvals.clone().resume(request).await.map(drop)
-}
-
-pub async fn stops(caller: &Caller) -> Vec<proto::Stop> {
-    let listed = caller.approvals.clone().list_stops(ListStopsRequest::default()).await;
-    listed.expect("a list").into_inner().stops
-}
 
 fn is_stopped_after_use<T: std::fmt::Debug>(answer: Result<T, Status>) {
     let refused = answer.expect_err("stopped");
@@ -120,7 +96,7 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
         async move { backend.ask(waiting).await }
     });
 
-    let stopped = stop(&alice, "", "").await.expect("stopped");
+    let stopped = alice.stop("", "").await.expect("stopped");
     // The very next call, on the other server.
     is_stopped(backend.ask(request("w1", "delete_workspace")).await);
     is_stopped_after_use(backend.ask(attempt.clone()).await);
@@ -139,10 +115,10 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     let [backend, admin] = [again.caller("backend").await, again.caller("admin").await];
     is_stopped(backend.ask(request("w1", "unlisted")).await);
     is_stopped(backend.ask(request("w1", "delete_workspace")).await);
-    assert_eq!(stops(&admin).await[0].id, stopped);
+    assert_eq!(admin.stops().await[0].id, stopped);
 
-    resume(&admin, &stopped).await.expect("an admin may");
-    assert_eq!(stops(&admin).await, []);
+    admin.resume(&stopped).await.expect("an admin may");
+    assert_eq!(admin.stops().await, []);
     let asked = until_allowed(&backend, "w1").await;
     assert_eq!(asked.outcome(), Outcome::Pending, "what has ended stays ended");
     // The attempt stays refused, even after the stop has no effect any more.
@@ -157,10 +133,10 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     let count_events =
         async || database.count("SELECT count(*) FROM approval_authority.events").await;
     let events = count_events().await;
-    resume(&admin, &stopped).await.expect("a repeated call succeeds");
+    admin.resume(&stopped).await.expect("a repeated call succeeds");
     assert_eq!(count_events().await, events);
-    assert_eq!(refusal(&resume(&backend, &stopped).await.unwrap_err()).1, "ROLE_MISSING");
-    let unknown = resume(&admin, &uuid::Uuid::new_v4().to_string()).await.unwrap_err();
+    assert_eq!(refusal(&backend.resume(&stopped).await.unwrap_err()).1, "ROLE_MISSING");
+    let unknown = admin.resume(&uuid::Uuid::new_v4().to_string()).await.unwrap_err();
     assert_eq!(refusal(&unknown), (Code::NotFound, "STOP_NOT_FOUND".to_owned()));
 
     // The log records who did what.
@@ -230,12 +206,12 @@ async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
     let secrets = secrets.await;
     let not_theirs = (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned());
     for (who, workspace) in [(&tree, ""), (&tree, "w1"), (&secrets, "tree"), (&admin, "tree")] {
-        let refused = stop(who, workspace, "").await.expect_err("not theirs");
+        let refused = who.stop(workspace, "").await.expect_err("not theirs");
         assert_eq!(refusal(&refused), not_theirs);
     }
 
     // A subtree, for a name that is mentioned.
-    let stopped = stop(&alice, "branch", "sam").await.expect("stopped");
+    let stopped = alice.stop("branch", "sam").await.expect("stopped");
     let ask = async |workspace: &str, action: &str, on_behalf_of: &str| {
         let on_behalf_of = on_behalf_of.to_owned();
         backend.ask(RequireApprovalRequest { on_behalf_of, ..request(workspace, action) }).await
@@ -248,16 +224,16 @@ async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
     }
     admin.put_workspace("branch", "").await.expect("it moves with all below it");
     admin.put_workspace("branch", "tree").await.expect("and back");
-    let refused = resume(&secrets, &stopped).await.expect_err("not theirs");
+    let refused = secrets.resume(&stopped).await.expect_err("not theirs");
     assert_eq!(refused.code(), Code::PermissionDenied);
-    resume(&tree, &stopped).await.expect("whoever may stop it may lift it");
+    tree.resume(&stopped).await.expect("whoever may stop it may lift it");
     ask("leaf", "unlisted", "sam").await.expect("it goes on");
 
     // Nobody can resume a stop that applies to themselves.
-    let own = stop(&bob, "", "tokens:alice").await.expect("stopped");
-    let refused = resume(&alice, &own).await.expect_err("her own");
+    let own = bob.stop("", "tokens:alice").await.expect("stopped");
+    let refused = alice.resume(&own).await.expect_err("her own");
     assert_eq!(refusal(&refused), (Code::PermissionDenied, "OWN_STOP".to_owned()));
-    resume(&bob, &own).await.expect("lifted");
+    bob.resume(&own).await.expect("lifted");
     let mut hasty = alice.approvals.clone();
     let refused = hasty.stop(StopRequest::default()).await.expect_err("no reason");
     assert_eq!(refused.code(), Code::InvalidArgument);
@@ -296,7 +272,7 @@ async fn a_stop_of_everything_reaches_ungated_requests_behind_a_proxy() {
     for (workspace, requester, expected) in
         [("w1", "", ok), ("", "somebody", ok), ("", "tokens:backend", refused), ("", "", refused)]
     {
-        let stopped = stop(&alice, workspace, requester).await.expect("stopped");
+        let stopped = alice.stop(workspace, requester).await.expect("stopped");
         assert_eq!(check().await, expected, "{workspace} {requester}");
         if requester.is_empty() {
             let Some(HttpResponse::DeniedResponse(gated)) = ask("DELETE").await.http_response
@@ -306,7 +282,7 @@ async fn a_stop_of_everything_reaches_ungated_requests_behind_a_proxy() {
             assert_eq!(gated.status.expect("a status").code, 403);
             assert!(gated.body.contains("an agent runs wild"), "{gated:?}");
         }
-        resume(&alice, &stopped).await.expect("lifted");
+        alice.resume(&stopped).await.expect("lifted");
     }
     assert_eq!(check().await, ok);
 }

@@ -6,7 +6,6 @@ use approval_client::proto::{
 };
 use tonic::Streaming;
 
-use super::stops::{resume, stop, stops};
 use crate::{harness::TestServer, poll::eventually, watch};
 
 fn summary(stop: &proto::Stop) -> String {
@@ -40,19 +39,19 @@ async fn lead_sees_the_stop_of_an_ancestor_without_its_reason() {
     let mut live = lead.watch(Default::default()).await.unwrap();
     let mut prying = lead.watch(only("other")).await.unwrap();
     let mut filtered = alice.watch(only("tree")).await.unwrap();
-    let beside = stop(&alice, "other", "").await.unwrap();
-    let above = stop(&alice, "root", "").await.unwrap();
-    stop(&alice, "tree", "").await.unwrap();
+    let beside = alice.stop("other", "").await.unwrap();
+    let above = alice.stop("root", "").await.unwrap();
+    alice.stop("tree", "").await.unwrap();
 
     let status = lead.approvals.get_status(proto::GetStatusRequest::default()).await.unwrap();
-    for seen in [stops(&lead).await, status.into_inner().stops] {
+    for seen in [lead.stops().await, status.into_inner().stops] {
         assert_eq!(
             Vec::from_iter(seen.iter().map(summary)),
             ["root: ", "tree: an agent runs wild"]
         );
     }
-    resume(&lead, &above).await.unwrap_err();
-    resume(&alice, &above).await.unwrap();
+    lead.resume(&above).await.unwrap_err();
+    alice.resume(&above).await.unwrap();
     let mut replayed = lead.watch(watch::from(WatchStart::Oldest)).await.unwrap();
     for stream in [&mut live, &mut replayed] {
         for expected in ["Stopped root: ", "Stopped tree: an agent runs wild", "Resumed root: "] {
@@ -63,11 +62,11 @@ async fn lead_sees_the_stop_of_an_ancestor_without_its_reason() {
 
     // The lead gets no event about this move.
     admin.put_workspace("org", "other").await.unwrap();
-    resume(&alice, &beside).await.unwrap();
+    alice.resume(&beside).await.unwrap();
     assert_eq!(next_stop(&mut live).await, "Resumed other: ");
 
     // A filter reveals nothing about a workspace outside the lead's scope.
-    stop(&alice, "", "").await.unwrap();
+    alice.stop("", "").await.unwrap();
     assert_eq!(next_stop(&mut prying).await, "Stopped : an agent runs wild");
 }
 
@@ -79,7 +78,7 @@ async fn resume_that_waited_behind_a_move_needs_a_role_in_the_new_place() {
         admin.put_workspace(id, parent).await.unwrap();
     }
     let lead = server.caller("tree-approver").await;
-    let stop_id = super::stops::stop(&lead, "w1", "").await.unwrap();
+    let stop_id = lead.stop("w1", "").await.unwrap();
     let holder = database.connect().await;
     holder
         .batch_execute("BEGIN; SELECT FROM approval_authority.log_locks FOR UPDATE")
@@ -87,7 +86,7 @@ async fn resume_that_waited_behind_a_move_needs_a_role_in_the_new_place() {
         .unwrap();
     let resume = async {
         database.until_a_lock_is_waited_for().await;
-        super::stops::resume(&lead, &stop_id).await
+        lead.resume(&stop_id).await
     };
     let release = async {
         eventually("the move and the resume wait", async || {

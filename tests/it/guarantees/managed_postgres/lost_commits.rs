@@ -9,7 +9,6 @@ use tokio_postgres::error::SqlState;
 use super::*;
 use crate::{
     database::connect,
-    guarantees::fail_closed::stops::stop,
     harness::id,
     operations::telemetry::numbers,
     poll::{Wait, eventually},
@@ -86,7 +85,7 @@ async fn idle_server_notices_a_lost_stop_even_if_it_cannot_set_the_marker() {
     backup.connect().await.batch_execute(&revoke).await.unwrap();
     let server = ServerBuilder::new(&database.url).start().await;
     let backend = server.caller("backend").await;
-    stop(&server.caller("alice").await, "", "").await.unwrap();
+    server.caller("alice").await.stop("", "").await.unwrap();
     database.replace_by(backup).await;
     eventually("the server notices the loss", async || {
         ungated(&backend).await.expect_err("never allowed").message().contains("--new-history")

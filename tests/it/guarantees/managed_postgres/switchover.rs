@@ -4,7 +4,7 @@ use approval_store::StoreError;
 
 use super::*;
 use crate::{
-    guarantees::fail_closed::stops::{stop, until_stopped},
+    guarantees::fail_closed::stops::until_stopped,
     harness::refusal,
     poll::{Wait, eventually},
     server::ServerBuilder,
@@ -34,7 +34,7 @@ async fn quiet_server_follows_the_primary_with_all_its_sessions() {
     make_read_only(&old).await;
 
     let other = ServerBuilder::new(&new.url).spawn().await;
-    stop(&other.caller("alice").await, "", "").await.unwrap();
+    other.caller("alice").await.stop("", "").await.unwrap();
     other.stop().await;
     until_stopped(&backend).await;
     let server_locks =

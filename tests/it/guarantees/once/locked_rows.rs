@@ -6,7 +6,6 @@ use tokio_postgres::Client;
 
 use crate::{
     database::Database,
-    guarantees::fail_closed::stops::stop,
     harness::{TestServer, id, refusal, request},
     poll::eventually,
 };
@@ -57,7 +56,7 @@ async fn stop_commits_while_a_verdict_and_a_move_wait_for_a_locked_approval() {
     let holder = lock(&database, &held).await;
     let stop_meanwhile = async {
         until_waiting_for_a_row(&database, 2).await;
-        stop(&alice, "other", "agent-7").await.unwrap();
+        alice.stop("other", "agent-7").await.unwrap();
         assert_eq!(database.waiting_for_locks().await, 2, "both are still waiting");
         holder.batch_execute("ROLLBACK").await.unwrap();
     };

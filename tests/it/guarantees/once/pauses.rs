@@ -7,7 +7,6 @@ use approval_client::proto::{
 use tonic::{Code, Status};
 
 use crate::{
-    guarantees::fail_closed::stops::stop,
     harness::{Caller, TestServer, id, outcome_and_state, refusal, request},
     poll::eventually,
     server::{policy_text, tokens_text},
@@ -195,6 +194,6 @@ async fn closed_or_unknown_named_approval_answers_despite_later_denials_and_stop
     };
     assert_closed_answers().await;
     assert_eq!(naming(&backend, &open).await, Ok((Outcome::Denied, denied.clone())));
-    stop(&alice, "w1", "").await.expect("stopped");
+    alice.stop("w1", "").await.expect("stopped");
     assert_closed_answers().await;
 }

@@ -13,7 +13,6 @@ use uuid::Uuid;
 use crate::{
     cli::Person,
     database::Database,
-    guarantees::fail_closed::stops::{resume, stop},
     harness::{Caller, TestServer, id, refusal, request},
     poll::eventually,
     processes::refuses,
@@ -112,7 +111,7 @@ async fn denial_cannot_be_lifted_until_the_restore_is_complete() {
     let alice = server.caller("alice").await;
     let refused = alice.lift(&held).await.unwrap_err();
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
-    stop(&alice, "", "").await.unwrap();
+    alice.stop("", "").await.unwrap();
     run_as_owner(&database.owner_url, RESUME_RESTORE).await;
     alice.lift(&held).await.expect("an ordinary stop is no obstacle");
 }
@@ -129,8 +128,8 @@ async fn no_idempotency_key_survives_a_restore_despite_narrower_stops() {
     };
     alice.approve(&id(&backend.ask(attempt.clone()).await.unwrap())).await;
     assert_eq!(backend.ask(attempt.clone()).await.unwrap().outcome(), Outcome::Approved);
-    stop(&alice, "w2", "").await.unwrap();
-    stop(&alice, "", "agent-7").await.unwrap();
+    alice.stop("w2", "").await.unwrap();
+    alice.stop("", "agent-7").await.unwrap();
     server.drain().await;
     // A thief of the service's password can create stops in the owner's name.
     let store = database.store();
@@ -157,16 +156,16 @@ async fn no_idempotency_key_survives_a_restore_despite_narrower_stops() {
 #[tokio::test]
 async fn approvers_resume_nothing_until_the_restore_is_complete() {
     let (database, server) = TestServer::new().await;
-    let stop_id = stop(&server.caller("tree-approver").await, "tree", "agent-7").await.unwrap();
+    let stop_id = server.caller("tree-approver").await.stop("tree", "agent-7").await.unwrap();
     server.drain().await;
     assert!(begin_history(&database).await.status.success());
 
     let server = ServerBuilder::new(&database.url).start().await;
     let lead = server.caller("tree-approver").await;
-    let refused = resume(&lead, &stop_id).await.unwrap_err();
+    let refused = lead.resume(&stop_id).await.unwrap_err();
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
     run_as_owner(&database.owner_url, RESUME_RESTORE).await;
-    resume(&lead, &stop_id).await.unwrap();
+    lead.resume(&stop_id).await.unwrap();
 }
 
 /// Regression: if it was killed halfway, some namespaces kept their open approvals, and

@@ -3,7 +3,6 @@
 
 use crate::{
     database::Database,
-    guarantees::fail_closed::stops::{resume, stop},
     server::{ServerBuilder, run_as_owner},
 };
 
@@ -35,7 +34,7 @@ async fn published_database_can_be_resumed_and_restored() {
         database.connect().await.batch_execute(&setup).await.unwrap();
         let server = ServerBuilder::new(&database.url).start().await;
         let alice = server.caller("alice").await;
-        resume(&alice, &stop(&alice, "w1", "").await.unwrap()).await.expect(&setup);
+        alice.resume(&alice.stop("w1", "").await.unwrap()).await.expect(&setup);
         server.caller("backend").await.require("w2", "delete_workspace").await;
         server.drain().await;
         let printed = run_as_owner(&database.owner_url, &["migrate", "--new-history"]).await;

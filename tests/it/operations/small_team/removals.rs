@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use approval_client::proto::{CancellationCause, NoticeKind, WithdrawApprovalRequest};
+use approval_client::proto::{CancellationCause, NoticeKind};
 use tonic::Code;
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     cli::run,
-    harness::{Caller, id, request},
+    harness::{id, request},
     operations::notify::receiver::Receiver,
     poll::eventually,
     port::unused_address,
@@ -41,11 +41,6 @@ impl Installation {
         })
         .await;
     }
-}
-
-async fn withdraw(requester: &Caller, id: &str) {
-    let withdraw = WithdrawApprovalRequest { approval_id: id.to_owned(), ..Default::default() };
-    requester.approvals.clone().withdraw_approval(withdraw).await.unwrap();
 }
 
 #[tokio::test]
@@ -103,7 +98,7 @@ async fn restore_repeats_removals_and_erasures_and_warns_of_unrecorded_runs() {
     let erased = id(&backend.require("w1", "deploy").await);
     backend.require("w2", "deploy").await;
     old.succeeds(&["backup", ARCHIVE]).await;
-    withdraw(&backend, &erased).await;
+    backend.withdraw(&erased).await.unwrap();
     old.succeeds(&["erase", &erased]).await;
     succeeded(run(with_admin(&old, admin, &["person", "remove", "bob"])).await);
     terminate(server).await;
@@ -161,7 +156,7 @@ async fn lost_phone_loses_its_topic_and_other_topics_are_not_disturbed() {
     let new = topic_of(&site, "bob");
     assert!(new != lost && printed.contains(&new) && printed.contains('█'), "{printed}");
     site.until_endpoints_have_started(3).await;
-    withdraw(&backend, &held).await;
+    backend.withdraw(&held).await.unwrap();
     let cleared = ntfy.next().await.path;
     assert!(cleared.contains(&alice) && cleared.ends_with("/clear"), "{cleared}");
 

@@ -5,7 +5,6 @@ use serde_json::json;
 use super::{Backend, Envoy, Front, HELD, Scene, with_each_front};
 use crate::{
     database::Database,
-    guarantees::fail_closed::stops::{resume, stop},
     harness::request,
     server::{ServerBuilder, policy_text, tokens_text},
 };
@@ -196,7 +195,7 @@ async fn stop_refuses_path_variants_of_its_workspace(front: Front) {
     let scene = Scene::behind(front).await;
     let admin = scene.server.caller("admin").await;
     admin.put_workspace("w1", "").await.expect("a workspace");
-    stop(&scene.alice, "w1", "").await.expect("stopped");
+    scene.alice.stop("w1", "").await.expect("stopped");
     for policy in [with_budget(9), policy_text() + REFUNDS] {
         scene.server.reload(&policy, &tokens_text()).await;
         for workspace in PATH_VARIANTS {
@@ -246,8 +245,8 @@ async fn key_of_a_path_variant_is_not_replayed_after_a_stop() {
     let headers = [("content-type", "application/json"), ("idempotency-key", "a")];
     let refund = async || scene.envoy.send("POST /refunds/W1", &headers, r#"{"amount":10}"#).await;
     assert_eq!(refund().await.status, 200);
-    let stop_id = stop(&scene.alice, "w1", "").await.expect("stopped");
-    resume(&scene.alice, &stop_id).await.expect("resumed");
+    let stop_id = scene.alice.stop("w1", "").await.expect("stopped");
+    scene.alice.resume(&stop_id).await.expect("resumed");
     let repeated = refund().await;
     assert_eq!(repeated.outcome(), "409 repeated");
     assert!(repeated.body.contains("was let through. Its result is unknown"), "{repeated:?}");
@@ -264,7 +263,7 @@ async fn stop_ignores_case_only_behind_a_proxy() {
     let keyed = async || scene.envoy.send("POST /refunds/acme", &headers, r#"{"amount":10}"#).await;
     assert_eq!(keyed().await.status, 200);
 
-    let stop_id = stop(&scene.alice, "Acme", "").await.expect("stopped");
+    let stop_id = scene.alice.stop("Acme", "").await.expect("stopped");
     for policy in [policy_text() + REFUNDS, budgeted] {
         scene.server.reload(&policy, &tokens_text()).await;
         for workspace in ["Acme", "acme", "ACME", "aCme.json"] {
@@ -275,7 +274,7 @@ async fn stop_ignores_case_only_behind_a_proxy() {
     let backend = scene.server.caller("backend").await;
     backend.ask(request("acme", "delete_workspace")).await.expect("another workspace");
 
-    resume(&scene.alice, &stop_id).await.expect("resumed");
+    scene.alice.resume(&stop_id).await.expect("resumed");
     assert_eq!(keyed().await.outcome(), "409 repeated");
 }
 

@@ -6,7 +6,6 @@ use serde_json::json;
 use super::{Backend, Envoy, Front, HELD, Scene, policy, with_each_front};
 use crate::{
     database::Database,
-    guarantees::fail_closed::stops::{resume, stop},
     harness::{TestServer, id},
     server::ServerBuilder,
 };
@@ -233,10 +232,10 @@ async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_
             );
         }
     };
-    let stop_id = stop(&scene.alice, "", "").await.expect("stopped");
+    let stop_id = scene.alice.stop("", "").await.expect("stopped");
     assert_repeated().await;
     assert_eq!(send(("DELETE /workspaces/w1", "new")).await.outcome(), "403 refused");
-    resume(&scene.alice, &stop_id).await.expect("resumed");
+    scene.alice.resume(&stop_id).await.expect("resumed");
     assert_repeated().await;
     assert_eq!(scene.backend.lines().len(), 2);
 }
@@ -280,7 +279,7 @@ async fn retry_learns_the_approval_and_the_result_of_the_earlier_request() {
     assert_eq!((&repeated["approval_id"], &repeated["result"]), (&json!(id), &json!("succeeded")));
     assert_eq!(send("w2", "a").await["message"], message("a different", "It succeeded"));
 
-    stop(&scene.alice, "", "").await.expect("stopped");
+    scene.alice.stop("", "").await.expect("stopped");
     assert_eq!(send("w1", "a").await["message"], message("an earlier", "It succeeded"));
     let stopped = scene.envoy.send("POST /uploads/a", &[("Idempotency-Key", "b")], "").await;
     assert!(stopped.body.contains("may have been executed"), "{stopped:?}");

@@ -1,7 +1,6 @@
 //! nginx and Caddy decode paths for their own routing, but must report them as they were sent.
 
 use super::{DELETE, ProxyKind, Scene, with_each_proxy};
-use crate::guarantees::fail_closed::stops::stop;
 
 with_each_proxy!(
     escapes_pass_except_on_the_way_to_a_gated_route,
@@ -23,7 +22,7 @@ async fn stop_refuses_a_path_variant_of_its_workspace(kind: ProxyKind) {
     let (_database, scene) = Scene::new().await;
     let proxy = scene.proxy(kind, &[]).await;
     scene.approve(&proxy, DELETE, &[]).await;
-    stop(&scene.alice, "w1", "").await.expect("stopped");
+    scene.alice.stop("w1", "").await.expect("stopped");
     assert_eq!(proxy.send("DELETE /workspaces/W1.json", &[], "").await.outcome(), "403 refused");
 }
 

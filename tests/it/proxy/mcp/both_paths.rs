@@ -14,11 +14,7 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 
 use super::{Scene, call, until_some};
-use crate::{
-    guarantees::fail_closed::stops::{resume, stop},
-    harness::Caller,
-    server::policy_text,
-};
+use crate::{harness::Caller, server::policy_text};
 
 const TOOLS: &str = r#"
 [actions.refund]
@@ -110,7 +106,7 @@ impl Side {
                 drop(self.wrapper.approvals.report_result(report).await);
             }
             Step::Stop(user) => {
-                self.stop = Some(stop(alice, "", user).await.expect("stopped"));
+                self.stop = Some(alice.stop("", user).await.expect("stopped"));
                 let states = vec![ApprovalState::Pending.into(), ApprovalState::Approved.into()];
                 let open = ListApprovalsRequest { states, page_size: 500, ..Default::default() };
                 until_some(async || {
@@ -119,7 +115,7 @@ impl Side {
                 })
                 .await;
             }
-            Step::Resume => resume(alice, &self.stop.take()?).await.expect("resumed"),
+            Step::Resume => alice.resume(&self.stop.take()?).await.expect("resumed"),
         }
         None
     }

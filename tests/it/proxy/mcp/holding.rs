@@ -7,7 +7,6 @@ use super::{Peer, Scene, call, policy, text, until_some, wrapper};
 use crate::{
     clients::rust::Token,
     database::Database,
-    guarantees::fail_closed::stops::stop,
     operations::telemetry::numbers,
     server::{ServerBuilder, policy_text, tokens_text},
 };
@@ -130,7 +129,7 @@ async fn withdrawal_and_stop_end_the_wait_and_a_stop_of_the_user_reaches_allowed
 
     client.send(write(2, "b.txt")).await;
     scene.pending("b.txt").await;
-    stop(&scene.alice, "", "sam").await.expect("stopped");
+    scene.alice.stop("", "sam").await.expect("stopped");
     assert!(text(&client.receive().await).starts_with("Nothing was executed"));
     assert_eq!(text(&client.exchange(read(3)).await), "Nothing was executed: stopped.");
     scene.around_cat(&["--user", "kim"]).passes(&read(1)).await;

@@ -11,7 +11,6 @@ use super::{
 use crate::{
     cli::{Person, bare, run},
     database::Database,
-    guarantees::fail_closed::stops::{resume, stop},
     operations::telemetry::numbers,
     poll::eventually,
     server::{ServerBuilder, tokens_text},
@@ -65,7 +64,7 @@ async fn stop_applies_to_every_path_variant() {
         ("*", "tokens:backend", ["stopped"; 4]),
         ("w1", "sam", ["stopped", "stopped", "pass", "pass"]),
     ] {
-        let id = stop(&alice, workspace, requester).await.expect("stopped");
+        let id = alice.stop(workspace, requester).await.expect("stopped");
         eventually("the server has seen the stop", async || check(&proxy, DELETE).await != "pass")
             .await;
         for (line, expected) in lines.into_iter().zip(expected) {
@@ -74,7 +73,7 @@ async fn stop_applies_to_every_path_variant() {
         assert_eq!(check(&proxy, "DELETE /workspaces/w1.json").await, "stopped", "{workspace}");
         let of_kim = outcome(&check_with(&proxy, DELETE, &[], &[("user", "kim")]).await);
         assert_eq!(of_kim == "pass", requester == "sam", "{workspace} {requester}");
-        resume(&alice, &id).await.expect("resumed");
+        alice.resume(&id).await.expect("resumed");
         eventually("the server has seen the resume", async || {
             check(&proxy, DELETE).await != "stopped"
         })
@@ -91,7 +90,7 @@ async fn workspace_stays_stopped_just_after_another_server_has_moved_it() {
     for root in ["staging", "production"] {
         admin.put_workspace(root, "").await.unwrap();
     }
-    stop(&server.caller("alice").await, "staging", "").await.unwrap();
+    server.caller("alice").await.stop("staging", "").await.unwrap();
     for workspace in ["w1", "w2", "w3", "w4"] {
         for parent in ["staging", "production"] {
             admin.put_workspace(workspace, parent).await.unwrap();
@@ -105,8 +104,8 @@ async fn stop_elsewhere_spares_a_backend_with_one_workspace() {
     let policy = observing().replace("/{workspace_id}\"", "/{id}\"\nworkspace_id = \"shop\"");
     let (_database, server, proxy) = start(&policy).await;
     let alice = server.caller("alice").await;
-    stop(&alice, "elsewhere", "").await.expect("stopped");
-    stop(&alice, "shop", "sam").await.expect("stopped");
+    alice.stop("elsewhere", "").await.expect("stopped");
+    alice.stop("shop", "sam").await.expect("stopped");
     eventually("the server has seen the stop", async || {
         check(&proxy, "POST /other").await != "pass"
     })

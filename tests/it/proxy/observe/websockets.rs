@@ -4,7 +4,7 @@ use approval_service::proto::envoy::check_response::HttpResponse;
 use prost::Message;
 
 use super::{check_with, enforcing, observing, outcome, outcomes, response, start, traffic};
-use crate::{guarantees::fail_closed::stops::stop, harness::Caller, server::tokens_text};
+use crate::{harness::Caller, server::tokens_text};
 
 const EVENTS: &str = r#"
 [[backends.shop.routes]]
@@ -43,6 +43,6 @@ async fn upgrade_passes_on_its_route_or_while_observed_and_others_are_counted() 
     let refund = check_with(&proxy, "POST /refunds/w1?amount=1", &offers_http2, &[]).await;
     assert_eq!(outcome(&refund), "pass");
 
-    stop(&server.caller("alice").await, "", "").await.expect("stopped");
+    server.caller("alice").await.stop("", "").await.expect("stopped");
     assert_eq!(outcome(&check_with(&proxy, "GET /events", &UPGRADE, &[]).await), "stopped");
 }

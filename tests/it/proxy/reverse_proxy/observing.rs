@@ -4,7 +4,7 @@ use super::{
     DELETE, Scene,
     waiting::{approvals, until_waiting},
 };
-use crate::{guarantees::fail_closed::stops::stop, server::policy_text};
+use crate::server::policy_text;
 
 const OBSERVED: &str = r#"
 [backends.api]
@@ -53,7 +53,7 @@ async fn stop_refuses_observed_requests_in_either_case() {
     let scene = Scene::with(&(policy_text() + OBSERVED), "").await;
     let proxy = scene.proxy().await;
     scene.server.caller("admin").await.put_workspace("Acme", "").await.expect("a workspace");
-    stop(&scene.alice, "Acme", "").await.expect("stopped");
+    scene.alice.stop("Acme", "").await.expect("stopped");
     for (workspace, status) in [("acme", 403), ("ACME", 403), ("acme2", 200)] {
         let answer = proxy.send(&format!("PUT /files/{workspace}"), &[], "").await;
         assert_eq!(answer.status, status, "{workspace}");

@@ -14,7 +14,6 @@ use tokio::{
 use super::{DELETE, ReverseProxy, Scene, read_to_close, request};
 use crate::{
     certificates::{Authority, ending_in},
-    guarantees::fail_closed::stops::stop,
     harness::Caller,
     operations::telemetry::until_page,
     program::approvalctl,
@@ -175,7 +174,7 @@ async fn result_of_a_waiter_is_reported_and_a_denial_or_a_stop_ends_the_wait() {
     assert_eq!(client.await.expect("done").outcome(), "403 denied");
 
     let (client, _) = waiter("DELETE /workspaces/w2").await;
-    stop(&scene.alice, "", "").await.expect("stopped");
+    scene.alice.stop("", "").await.expect("stopped");
     let answer = client.await.expect("done");
     assert_eq!(answer.outcome(), "403 refused");
     assert!(answer.body.contains("stopped"), "{answer:?}");
