@@ -20,8 +20,8 @@ mod support;
 use guarantees::nothing_is_lost::watch;
 use operations::production::processes;
 use support::{
-    certificates, database, gitea, harness, issuer, poll, pooler, port, program, relay, rng,
-    server, service, snapshot, tool,
+    certificates, database, fixture, gitea, harness, issuer, poll, pooler, port, program, relay,
+    rng, server, service, snapshot, tool,
 };
 
 #[allow(dead_code)] // its main()

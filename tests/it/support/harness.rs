@@ -1,4 +1,4 @@
-//! The common start of a test: a database, a server and callers.
+//! The tests' principals, and their calls.
 
 use std::net::SocketAddr;
 

@@ -2,6 +2,7 @@
 
 pub mod certificates;
 pub mod database;
+pub mod fixture;
 pub mod gitea;
 pub mod harness;
 pub mod issuer;

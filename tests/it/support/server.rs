@@ -30,9 +30,10 @@ use tokio::{
     io::{AsyncBufReadExt, BufReader},
     net::TcpListener,
     process::{Child, Command},
-    sync::{mpsc, oneshot, watch},
+    sync::{mpsc, watch},
     task::JoinHandle,
 };
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     certificates::{Authority, Certified},
@@ -202,15 +203,15 @@ impl ServerBuilder {
         let extensions = Extensions { inbox, notify, notify_delays, ..Extensions::default() };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        let (stop, stopped) = oneshot::channel();
+        let stop = CancellationToken::new();
+        let stopped = stop.clone().cancelled_owned();
+        let kept_sender = sender.clone();
         let running = tokio::spawn(async move {
-            let stopped = async {
-                // Dropping it stops the server.
-                let _ = stopped.await;
-            };
+            let _kept_sender = kept_sender;
             wiring::start(settings, extensions).await.run(listener, stopped).await
         });
-        TestServer { address, access: sender, stop: Some(stop), running }
+        let stop_on_drop = Some(stop.clone().drop_guard());
+        TestServer { address, access: sender, stop, stop_on_drop, running }
     }
 
     /// Runs `serve`, and waits until it listens.
@@ -275,7 +276,8 @@ fn program_with_max_memory(mib: u64) -> Command {
 pub struct TestServer {
     pub address: SocketAddr,
     access: watch::Sender<Arc<Access>>,
-    stop: Option<oneshot::Sender<()>>,
+    stop: CancellationToken,
+    stop_on_drop: Option<DropGuard>,
     running: JoinHandle<Drained>,
 }
 
@@ -293,6 +295,11 @@ impl TestServer {
         (database, server)
     }
 
+    /// From now on, dropping it does not stop the server.
+    pub(super) fn keep_running(&mut self) {
+        self.stop_on_drop.take().map(DropGuard::disarm);
+    }
+
     /// Replaces the policy and the tokens, as a SIGHUP does. Configures no issuers.
     pub async fn reload(&self, policy: &str, tokens: &str) {
         let old = self.access.send_replace(access(policy, tokens, Issuers::default()));
@@ -304,8 +311,8 @@ impl TestServer {
     }
 
     /// Asks the server to stop and waits until it has drained.
-    pub async fn drain(mut self) -> Drained {
-        drop(self.stop.take());
+    pub async fn drain(self) -> Drained {
+        self.stop.cancel();
         self.running.await.expect("drained")
     }
 }
