@@ -26,10 +26,7 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
-    database::Database,
-    harness::{TestServer, id},
-    server::bare_server,
-    service::call,
+    database::Database, fixture::Fixture, harness::id, server::bare_server, service::call,
 };
 
 /// A subject of the tests, as if it had been authenticated for this call.
@@ -54,8 +51,8 @@ fn reason() -> Text {
 
 #[tokio::test]
 async fn role_to_read_changes_nothing() {
-    let (database, server) = TestServer::new().await;
-    let held = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+    let Fixture { database, backend, .. } = Fixture::new().await;
+    let held = id(&backend.require("w1", "delete_workspace").await);
     let id = Uuid::try_parse(&held).unwrap();
     let namespace = &Namespace::default_namespace();
     let (bare, sign_in) = bare_server(&database.url).await;

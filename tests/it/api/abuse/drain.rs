@@ -12,7 +12,7 @@ use super::{
 use crate::{
     certificates::Authority,
     database::Database,
-    harness::TestServer,
+    fixture::Fixture,
     server::{Process, ServerBuilder, write_deployment},
 };
 
@@ -63,7 +63,7 @@ async fn drain_finishes_despite_an_unfinished_handshake() {
 #[tokio::test]
 async fn drain_does_not_wait_for_connections_without_a_preface() {
     use approval_service::server::Drained;
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let _silent = TcpStream::connect(server.address).await.expect("accepted");
     super::assert_others_are_served(server.address).await;
     assert_eq!(server.drain().await, Drained::Completely);

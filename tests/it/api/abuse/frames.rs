@@ -13,7 +13,7 @@ use super::{
         token,
     },
 };
-use crate::{database::Database, harness::TestServer, server::ServerBuilder};
+use crate::{database::Database, fixture::Fixture, server::ServerBuilder};
 
 /// The memory that a flood may use, in KiB. It is generous, because allocators keep freed memory.
 const MAX_MEMORY_KIB: i64 = 64 * 1024;
@@ -82,7 +82,7 @@ async fn server_survives_a_rapid_reset_flood() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_client_that_cancels_calls_at_once_is_disconnected() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let mut peer = Peer::new(server.address, &[]).await;
     peer.read_to(SETTINGS).await.expect("the server's settings");
     let block = headers(&approvals("RequireApproval"), Some(&token("backend")));
@@ -104,7 +104,7 @@ async fn a_client_that_cancels_calls_at_once_is_disconnected() {
 #[ignore = "slow"]
 async fn a_client_that_makes_the_server_reset_calls_is_disconnected() {
     const MALFORMED_CALLS: usize = 256;
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let block = headers(&approvals("RequireApproval"), Some(&token("backend")));
     for (calls, calm) in [(MALFORMED_CALLS, true), (MALFORMED_CALLS + 1, false)] {
         let mut peer = Peer::new(server.address, &[]).await;
@@ -185,7 +185,7 @@ async fn server_survives_a_flood_of_calls_with_unread_responses() {
 #[ignore = "slow"]
 async fn requests_on_a_blocked_stream_are_limited() {
     const FLOW_CONTROL_ERROR: u32 = 3;
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, 0)]).await;
     // The server's settings apply only after the peer has acknowledged them.
     peer.read_to(SETTINGS).await.expect("the server's settings");
@@ -211,7 +211,7 @@ async fn requests_on_a_blocked_stream_are_limited() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn headers_and_streams_are_limited_by_the_settings() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let mut peer = Peer::new(server.address, &[]).await;
     let received = peer.read_to(SETTINGS).await.expect("the server's settings").settings();
     assert!(received.contains(&(MAX_CONCURRENT_STREAMS, 1024)), "{received:?}");

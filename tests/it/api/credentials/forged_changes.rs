@@ -4,7 +4,8 @@ use tokio_postgres::Client;
 
 use crate::{
     database::{Database, connect},
-    harness::{TestServer, id},
+    harness::id,
+    server::ServerBuilder,
 };
 
 /// A thief of the service's password, and three requests of `tokens:backend`: w1 needs two
@@ -16,7 +17,8 @@ struct Thief {
 
 impl Thief {
     async fn new() -> Self {
-        let (database, server) = TestServer::new().await;
+        let database = Database::new().await;
+        let server = ServerBuilder::new(&database.url).start().await;
         let backend = server.caller("backend").await;
         let alice = server.caller("alice").await;
         backend.require("w1", "org_token_mint").await;

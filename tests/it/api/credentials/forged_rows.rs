@@ -32,7 +32,8 @@ struct Site {
 
 impl Site {
     async fn new() -> Self {
-        let (database, server) = TestServer::new().await;
+        let database = Database::new().await;
+        let server = ServerBuilder::new(&database.url).start().await;
         let pending = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
         server.drain().await;
         let dir = TempDir::new().unwrap();

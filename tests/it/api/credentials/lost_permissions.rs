@@ -14,7 +14,8 @@ use tonic::{Code, Status, Streaming};
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, binding, id, refusal, request, request_with},
+    fixture::Fixture,
+    harness::{Caller, binding, id, refusal, request, request_with},
     server::{LIMITS, ServerBuilder, policy_text, tokens_text},
 };
 
@@ -46,12 +47,9 @@ fn without(principal: &str) -> String {
 
 #[tokio::test]
 async fn stream_ends_as_soon_as_its_permission_is_removed() {
-    let (_, server) = TestServer::new().await;
-    let viewer = server.caller("viewer").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, viewer, admin, .. } = Fixture::new().await;
     let mut loses_its_role = watch(&viewer).await.expect("one");
     let mut goes_on = watch(&alice).await.expect("one");
-    let admin = server.caller("admin").await;
     let mut loses_its_token = watch(&admin).await.expect("one");
 
     let without_the_admins = tokens_text().replace("subject = \"admin\"", "subject = \"nobody\"");
@@ -61,16 +59,14 @@ async fn stream_ends_as_soon_as_its_permission_is_removed() {
     assert!(ended.message().contains("you are tokens:viewer"), "{ended:?}");
     let ended = next(&mut loses_its_token).await.expect_err("another's token");
     assert_eq!(refusal(&ended), (Code::Unauthenticated, "UNAUTHENTICATED".to_owned()));
-    server.caller("backend").await.require("w1", "delete_workspace").await;
+    backend.require("w1", "delete_workspace").await;
     assert_eq!(next(&mut goes_on).await.expect("an event"), "w1");
 }
 
 #[tokio::test]
 async fn stream_is_filtered_by_the_subscribers_current_permissions() {
-    let (_, server) = TestServer::new().await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { server, backend, viewer, .. } = Fixture::new().await;
     let mut stream = watch(&viewer).await.expect("one");
-    let backend = server.caller("backend").await;
     backend.require("before", "delete_workspace").await;
     assert_eq!(next(&mut stream).await.expect("an event"), "before");
     let only_one = "role = \"viewer\"\nprincipals = [\"tokens:viewer\"]\nworkspaces = [\"mine\"]\n";
@@ -84,8 +80,7 @@ async fn stream_is_filtered_by_the_subscribers_current_permissions() {
 
 #[tokio::test]
 async fn reload_that_changes_the_scope_during_the_pending_approvals_ends_the_stream() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { server, backend, .. } = Fixture::new().await;
     // More than the buffers between the server and the subscriber hold.
     for number in 0..48 {
         let context = json!({"text": "x".repeat(60_000)});
@@ -104,10 +99,8 @@ async fn reload_that_changes_the_scope_during_the_pending_approvals_ends_the_str
 
 #[tokio::test]
 async fn a_distrusted_principal_neither_decides_nor_revokes() {
-    let (_, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
-    let bob = server.caller("bob").await;
-    let held = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+    let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
+    let held = id(&backend.require("w1", "delete_workspace").await);
     let distrusted = format!("distrusted = [\"tokens:alice\"]\n{}", policy_text());
     server.reload(&distrusted, &tokens_text()).await;
     let refused = alice.decide(&held, Decision::Approve).await.expect_err("distrusted");
@@ -137,9 +130,7 @@ async fn waiting(
 /// An approval that was given while the caller waited stays unconsumed.
 #[tokio::test]
 async fn waiting_call_that_loses_its_permission_is_not_allowed() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let (held, call) = waiting(&backend).await;
     server.reload(&without("tokens:backend"), &tokens_text()).await;
     alice.approve(&held).await;
@@ -177,10 +168,8 @@ async fn streams_are_counted_for_each_principal_and_for_all() {
 /// A waiting call that has to request again does so under the new policy.
 #[tokio::test]
 async fn waiting_call_is_reevaluated_under_the_new_policy() {
-    let (database, server) = TestServer::new().await;
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     let lagging = ServerBuilder::new(&database.url).start().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
     let (held, call) = waiting(&backend).await;
     let (_, other) = waiting(&backend).await;
     let stricter = policy_text().replace("approvals_required = 1", "approvals_required = 2");

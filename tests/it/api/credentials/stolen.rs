@@ -11,7 +11,8 @@ use tonic::{Code, Request, codegen::http::uri::PathAndQuery, transport::Endpoint
 use tonic_types::StatusExt;
 
 use crate::{
-    harness::{Caller, TestServer, context, id, request},
+    fixture::Fixture,
+    harness::{Caller, context, id, request},
     server::{policy_text, tokens_text},
     watch::events,
 };
@@ -24,8 +25,7 @@ fn policy_with(more: &str) -> String {
 /// The token is withdrawn between the headers of a call and its body.
 #[tokio::test]
 async fn removed_token_cannot_decide() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { server, backend, .. } = Fixture::new().await;
     let pending = id(&backend.require("w1", "delete_workspace").await);
 
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("a URL");
@@ -62,10 +62,7 @@ async fn removed_token_cannot_decide() {
 
 #[tokio::test]
 async fn approvals_of_a_distrusted_principal_are_revoked() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
-    let bob = server.caller("bob").await;
+    let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
     let by_alice = id(&backend.require("w1", "delete_workspace").await);
     let by_bob = id(&backend.require("w2", "delete_workspace").await);
     let denied = id(&backend.require("w3", "delete_workspace").await);
@@ -97,8 +94,7 @@ fn outcome_and_is_new(answer: &RequireApprovalResponse, before: &str) -> (Outcom
 /// Two approvals count as one after the policy says that both principals are one person.
 #[tokio::test]
 async fn verdicts_are_counted_again_before_an_approval_is_consumed() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { server, backend, .. } = Fixture::new().await;
     let minted = id(&backend.require("w1", "org_token_mint").await);
     for approver in ["alice", "bob"] {
         server.caller(approver).await.approve(&minted).await;
@@ -113,13 +109,12 @@ async fn verdicts_are_counted_again_before_an_approval_is_consumed() {
 
 #[tokio::test]
 async fn request_that_misses_its_actions_requirements_is_refused() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, backend, .. } = Fixture::new().await;
     let rule = "[actions.secret_write]\nrequired_context = [\"name\", \"value\"]\nrequire_known_person = true\n\
                 require_reason = true\n";
     let people = "\n[[people]]\nname = \"sam\"\nprincipals = [\"corp:sam\"]\n";
     let policy = policy_text().replace("[actions.secret_write]\n", rule) + people;
     server.reload(&policy, &tokens_text()).await;
-    let backend = server.caller("backend").await;
     let mut asked = request("w1", "secret_write");
     asked.context = Some(context(&[("value", 1.0)]));
     asked.reason = " \u{200b}\u{2800}\u{3164}\u{ad}".to_owned();

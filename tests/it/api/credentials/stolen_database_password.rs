@@ -15,7 +15,8 @@ use tokio_postgres::{Client, error::SqlState};
 
 use crate::{
     database::{Database, cluster_dir, connect, installation, store},
-    harness::{TestServer, id},
+    fixture::Fixture,
+    harness::id,
     processes::refuses,
     server::{ServerBuilder, program, write_deployment},
     service::{Service, call},
@@ -156,7 +157,8 @@ SELECT g.grantee::regrole::text, string_agg(g.line, '; ' ORDER BY g.line COLLATE
 ) AS g WHERE g.grantee <> g.owner GROUP BY g.grantee";
 
 async fn one_approved() -> (Database, Client) {
-    let (database, server) = TestServer::new().await;
+    let database = Database::new().await;
+    let server = ServerBuilder::new(&database.url).start().await;
     let held = server.caller("backend").await.require("w1", "delete_workspace").await;
     server.caller("alice").await.approve(&id(&held)).await;
     server.caller("admin").await.put_workspace("w1", "").await.expect("put");
@@ -235,16 +237,13 @@ const UNLOGGED_CHANGES: &[&str] = &[
 
 #[tokio::test]
 async fn service_password_cannot_approve_without_an_event() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, admin, .. } = Fixture::new().await;
     backend.require("w1", "org_token_mint").await;
     for workspace in ["w2", "w3"] {
         alice.approve(&id(&backend.require(workspace, "delete_workspace").await)).await;
     }
     backend.require("w3", "delete_workspace").await;
     alice.deny(&id(&backend.require("w4", "delete_workspace").await)).await;
-    let admin = server.caller("admin").await;
     for workspace in ["team", "w1"] {
         admin.put_workspace(workspace, "").await.expect("put");
     }

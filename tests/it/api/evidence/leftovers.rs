@@ -9,7 +9,8 @@ use super::Site;
 use crate::{
     api::policy::budget_uses::{REFUNDS, refund, use_budget},
     database::Database,
-    harness::{TestServer, id},
+    fixture::Fixture,
+    harness::id,
     poll::{Wait, eventually},
     server::{Process, ServerBuilder, policy_text},
 };
@@ -220,8 +221,7 @@ async fn erasure_and_retention_leave_only_what_the_docs_list() {
 
 #[tokio::test]
 async fn resumed_stop_keeps_its_names_until_it_is_swept_and_both_events_are_gone() {
-    let (database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, alice, .. } = Fixture::new().await;
     let stop_id = alice.stop("", "mallory").await.unwrap();
     database.move_clock("5 days").await;
     alice.resume(&stop_id).await.unwrap();

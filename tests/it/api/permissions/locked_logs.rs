@@ -6,13 +6,8 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use crate::{
-    database::Database,
-    guarantees::fail_closed::stops::is_stopped,
-    harness::request,
-    poll::eventually,
-    relay::Relay,
-    server::{ServerBuilder, TestServer},
-    service::Service,
+    database::Database, fixture::Fixture, guarantees::fail_closed::stops::is_stopped,
+    harness::request, poll::eventually, relay::Relay, server::ServerBuilder, service::Service,
 };
 
 const LOCK: &str =
@@ -27,10 +22,7 @@ fn deletion(tenant: usize, workspace: &str) -> RequireApprovalRequest {
 
 #[tokio::test]
 async fn few_connections_wait_however_many_logs_are_locked() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
-    let admin = server.caller("admin").await;
+    let Fixture { database, backend, alice, admin, .. } = Fixture::new().await;
     for tenant in 0..24 {
         backend.ask(deletion(tenant, "w1")).await.unwrap();
     }

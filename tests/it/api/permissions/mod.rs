@@ -12,6 +12,7 @@ use tonic::{Code, transport::Endpoint};
 use tonic_prost::ProstCodec;
 
 use crate::{
+    fixture::Fixture,
     harness::{Caller, TestServer, id, refusal, request},
     operations::documents::section,
     server::{ServerBuilder, policy_text},
@@ -104,7 +105,7 @@ async fn call(server: &TestServer, subject: Option<&str>, path: &str) -> (Code, 
 
 #[tokio::test]
 async fn no_call_works_without_a_credential_or_a_role() {
-    let (_, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     for path in calls() {
         for nobody in [None, Some("unknown")] {
             let refused = call(&server, nobody, &path).await;
@@ -119,7 +120,7 @@ async fn no_call_works_without_a_credential_or_a_role() {
 /// The error does not even say that the call does not exist.
 #[tokio::test]
 async fn an_unknown_call_is_refused_for_everybody() {
-    let (_, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     for service in ["ApprovalService", "WorkspaceService"] {
         let path = format!("/approvals.v1.{service}/Purge");
         assert_eq!(call(&server, None, &path).await.0, Code::Unauthenticated);
@@ -131,7 +132,7 @@ async fn an_unknown_call_is_refused_for_everybody() {
 
 #[tokio::test]
 async fn two_tokens_are_refused() {
-    let (_, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let mut ask = tonic::Request::new(request("w1", "delete_workspace"));
     ask.metadata_mut()
         .append("authorization", "Bearer backend-token-for-tests".parse().expect("ASCII"));
@@ -144,8 +145,8 @@ async fn two_tokens_are_refused() {
 
 #[tokio::test]
 async fn a_principal_without_a_role_is_refused() {
-    let (_, server) = TestServer::new().await;
-    let held = server.caller("backend").await.require("w1", "secret_write").await;
+    let Fixture { server, backend, .. } = Fixture::new().await;
+    let held = backend.require("w1", "secret_write").await;
     let mut stranger = server.caller("stranger").await;
     let missing = denied("ROLE_MISSING");
     let refused = stranger.ask(request("w1", "secret_write")).await.expect_err("no role");
@@ -160,7 +161,7 @@ async fn a_principal_without_a_role_is_refused() {
 
 #[tokio::test]
 async fn missing_role_names_the_caller_and_the_roles_but_not_the_cause() {
-    let (_, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     // The first has no role at all, and the second is an approver in another namespace. The request
     // is read only if one of the caller's roles has the method. Only then is its namespace known.
     for (subject, place) in [("stranger", ""), ("acme-only", " in the namespace \"default\"")] {
@@ -176,8 +177,7 @@ async fn missing_role_names_the_caller_and_the_roles_but_not_the_cause() {
 
 #[tokio::test]
 async fn a_role_allows_only_its_own_calls() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { server, backend, alice, viewer, admin, .. } = Fixture::new().await;
     let held = backend.require("w1", "secret_write").await;
     backend.get(&id(&held)).await.expect("a requester reads what it requested");
     let refused = backend.decide(&id(&held), Decision::Approve).await.expect_err("a requester");
@@ -187,17 +187,14 @@ async fn a_role_allows_only_its_own_calls() {
     let other = server.caller("backend-2").await.get(&id(&held)).await.expect_err("not its own");
     assert_eq!(refusal(&other), (Code::NotFound, "APPROVAL_NOT_FOUND".to_owned()));
 
-    let viewer = server.caller("viewer").await;
     viewer.get(&id(&held)).await.expect("a viewer reads");
     let refused = viewer.decide(&id(&held), Decision::Approve).await.expect_err("a viewer");
     assert_eq!(refusal(&refused), denied("NOT_AN_APPROVER"));
     let refused = viewer.ask(request("w1", "secret_write")).await.expect_err("a viewer");
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
 
-    let alice = server.caller("alice").await;
     let refused = alice.put_workspace("w1", "").await.expect_err("an approver");
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    let admin = server.caller("admin").await;
     admin.put_workspace("w1", "").await.expect("an admin");
     let refused = admin.decide(&id(&held), Decision::Approve).await.expect_err("an admin");
     assert_eq!(refusal(&refused), denied("NOT_AN_APPROVER"));
@@ -205,9 +202,7 @@ async fn a_role_allows_only_its_own_calls() {
 
 #[tokio::test]
 async fn a_role_is_limited_to_its_namespace_workspaces_and_actions() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let admin = server.caller("admin").await;
+    let Fixture { server, backend, admin, .. } = Fixture::new().await;
     admin.put_workspace("tree", "").await.expect("put");
     admin.put_workspace("branch", "tree").await.expect("put");
     let inside = id(&backend.require("branch", "delete_workspace").await);

@@ -2,11 +2,7 @@
 
 use approval_client::proto::GetPolicyRequest;
 
-use crate::{
-    database::Database,
-    harness::binding,
-    server::{ServerBuilder, policy_text},
-};
+use crate::{fixture::Fixture, harness::binding, server::policy_text};
 
 const REFUND: &str = r#"
 [actions.refund]
@@ -22,8 +18,7 @@ async fn only_global_viewers_and_admins_read_the_conditions() {
     let one_tenant = binding("admin", "stranger", "namespaces = ['acme']\nworkspaces = ['*']");
     let one_subtree = binding("viewer", "stranger", "namespaces = ['*']\nworkspaces = ['team']");
     let text = policy_text() + REFUND + &one_tenant + &one_subtree;
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(&text).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&text).await;
     let read = async |subject| {
         let mut caller = server.caller(subject).await;
         caller.approvals.get_policy(GetPolicyRequest {}).await.unwrap().into_inner()

@@ -7,7 +7,8 @@ use tonic::Code;
 use tonic_types::StatusExt;
 
 use crate::{
-    harness::{TestServer, id, refusal},
+    fixture::Fixture,
+    harness::{id, refusal},
     watch::events,
 };
 
@@ -17,9 +18,7 @@ fn precondition(reason: &str) -> (Code, String) {
 
 #[tokio::test]
 async fn only_its_requester_withdraws_a_request_and_only_once() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let held = id(&backend.require("w1", "secret_write").await);
     let other = server.caller("backend-2").await.withdraw(&held).await.expect_err("another");
     assert_eq!(refusal(&other), (Code::NotFound, "APPROVAL_NOT_FOUND".to_owned()));
@@ -38,9 +37,7 @@ async fn only_its_requester_withdraws_a_request_and_only_once() {
 
 #[tokio::test]
 async fn requester_gives_back_an_approval_until_it_is_consumed() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let unused = id(&backend.require("w1", "secret_write").await);
     alice.approve(&unused).await;
     server.caller("backend-2").await.withdraw(&unused).await.expect_err("another's");
@@ -61,9 +58,7 @@ async fn requester_gives_back_an_approval_until_it_is_consumed() {
 
 #[tokio::test]
 async fn an_approval_can_be_revoked_until_it_is_consumed() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, bob, .. } = Fixture::new().await;
     let held = id(&backend.require("w1", "secret_write").await);
     let pending = alice.revoke(&held, "too early").await.expect_err("pending");
     assert_eq!(refusal(&pending), precondition("NOT_APPROVED"));
@@ -72,7 +67,6 @@ async fn an_approval_can_be_revoked_until_it_is_consumed() {
     assert_eq!(refusal(&silent), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
     let requester = backend.revoke(&held, "mine").await.expect_err("no approver");
     assert_eq!(refusal(&requester), (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
-    let bob = server.caller("bob").await;
     let revoked = bob.revoke(&held, "second thoughts").await.expect("revoked");
     assert_eq!(revoked.state(), ApprovalState::Revoked);
     for approver in [&bob, &alice] {
@@ -84,9 +78,7 @@ async fn an_approval_can_be_revoked_until_it_is_consumed() {
 
 #[tokio::test]
 async fn the_consumer_reports_one_result() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let held = id(&backend.require("w1", "secret_write").await);
     let early = backend.report(&held, proto::OperationResult::Failed).await.expect_err("not yet");
     assert_eq!(refusal(&early), precondition("NOT_CONSUMED"));
@@ -116,9 +108,7 @@ async fn the_consumer_reports_one_result() {
 
 #[tokio::test]
 async fn an_approver_settles_an_unknown_result_once() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let held = id(&backend.require("w1", "secret_write").await);
     alice.approve(&held).await;
     backend.require("w1", "secret_write").await;
@@ -140,9 +130,7 @@ async fn an_approver_settles_an_unknown_result_once() {
 
 #[tokio::test]
 async fn an_idempotency_key_repeats_the_response_until_the_result_is_reported() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let held = id(&backend.require("w1", "secret_write").await);
     alice.approve(&held).await;
     let attempt = |workspace: &str| {

@@ -7,7 +7,10 @@ use approval_client::proto::{
 };
 use tonic::Code;
 
-use crate::harness::{Caller, TestServer, id, refusal};
+use crate::{
+    fixture::Fixture,
+    harness::{Caller, id, refusal},
+};
 
 async fn listed(caller: &Caller, page_size: i32) -> Vec<(String, String)> {
     let mut request = ListWorkspacesRequest { page_size, ..Default::default() };
@@ -29,8 +32,7 @@ fn pair(id: &str, parent: &str) -> (String, String) {
 
 #[tokio::test]
 async fn workspaces_are_put_listed_moved_and_deleted() {
-    let (_, server) = TestServer::new().await;
-    let admin = server.caller("admin").await;
+    let Fixture { admin, .. } = Fixture::new().await;
     for (id, parent) in [("a", ""), ("b", "a"), ("c", "b"), ("d", "")] {
         admin.put_workspace(id, parent).await.expect("put");
     }
@@ -46,9 +48,7 @@ async fn workspaces_are_put_listed_moved_and_deleted() {
 /// An admin moves a workspace below another, so that its approvers can decide, and back again.
 #[tokio::test]
 async fn log_records_who_moved_a_workspace_and_which_role_decided() {
-    let (database, server) = TestServer::new().await;
-    let mut admin = server.caller("admin").await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, server, backend, viewer, mut admin, .. } = Fixture::new().await;
     let approver = server.caller("tree-approver").await;
     for (id, parent) in [("tree", ""), ("branch", "tree"), ("w1", "")] {
         admin.put_workspace(id, parent).await.expect("put");
@@ -67,7 +67,7 @@ async fn log_records_who_moved_a_workspace_and_which_role_decided() {
         WHERE verdicts -> 0 ->> 'role_workspace' = 'tree'";
     assert_eq!(database.count(by_role).await, 1);
     let from = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
-    let mut stream = server.caller("viewer").await.watch(from).await.expect("a stream");
+    let mut stream = viewer.watch(from).await.expect("a stream");
     let mut received = Vec::new();
     while received.len() < 4 {
         let message = stream.message().await.expect("a message").expect("no end").message;
@@ -88,8 +88,7 @@ async fn log_records_who_moved_a_workspace_and_which_role_decided() {
 
 #[tokio::test]
 async fn a_cycle_or_an_unknown_parent_is_refused() {
-    let (_, server) = TestServer::new().await;
-    let admin = server.caller("admin").await;
+    let Fixture { admin, .. } = Fixture::new().await;
     for (id, parent) in [("a", ""), ("b", "a"), ("c", "b")] {
         admin.put_workspace(id, parent).await.expect("put");
     }
@@ -106,8 +105,7 @@ async fn a_cycle_or_an_unknown_parent_is_refused() {
 
 #[tokio::test]
 async fn a_cycle_in_the_deepest_tree_is_refused() {
-    let (database, server) = TestServer::new().await;
-    let admin = server.caller("admin").await;
+    let Fixture { database, admin, .. } = Fixture::new().await;
     admin.put_workspace("c0", "").await.expect("put");
     let chain = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
         SELECT 'default', 'c' || n, 'c' || n - 1, '' FROM generate_series(1, 99) AS n";
@@ -118,8 +116,7 @@ async fn a_cycle_in_the_deepest_tree_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_moves_at_once_make_no_cycle() {
-    let (_, server) = TestServer::new().await;
-    let admin = server.caller("admin").await;
+    let Fixture { admin, .. } = Fixture::new().await;
     for run in 0..20 {
         let a = format!("a{run}");
         let b = format!("b{run}");
@@ -132,8 +129,7 @@ async fn two_moves_at_once_make_no_cycle() {
 
 #[tokio::test]
 async fn all_invalid_fields_are_named() {
-    let (_, server) = TestServer::new().await;
-    let mut admin = server.caller("admin").await;
+    let Fixture { mut admin, .. } = Fixture::new().await;
     let workspace = Workspace {
         namespace: "!".to_owned(),
         id: "\u{7}".to_owned(),

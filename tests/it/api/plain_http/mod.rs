@@ -12,6 +12,7 @@ use tokio::{
 };
 
 use crate::{
+    fixture::Fixture,
     harness::{TestServer, id, request},
     tool::tool,
 };
@@ -46,7 +47,7 @@ fn credential() -> String {
 #[tokio::test]
 #[ignore = "needs curl"]
 async fn curl_asks_and_is_allowed_once() {
-    let (_, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let token = credential();
     let ask = async |http: &str| {
         let arguments = [http, "-H", &token, "-H", JSON, "-d", OPERATION];
@@ -55,7 +56,7 @@ async fn curl_asks_and_is_allowed_once() {
     let (status, held) = ask("--http1.1").await;
     assert_eq!((status, &held["outcome"]), (200, &json!("OUTCOME_PENDING")), "{held}");
     let approval = held["approval"]["id"].as_str().expect("an id");
-    server.caller("alice").await.approve(approval).await;
+    alice.approve(approval).await;
     assert_eq!(ask("--http2-prior-knowledge").await.1["outcome"], "OUTCOME_APPROVED");
     assert_eq!(ask("--http1.1").await.1["outcome"], "OUTCOME_PENDING");
 }
@@ -64,9 +65,7 @@ async fn curl_asks_and_is_allowed_once() {
 /// the call has ended when the client notices.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disconnected_client_consumes_no_approval() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
     let mut client = database.connect().await;
@@ -93,7 +92,7 @@ async fn disconnected_client_consumes_no_approval() {
 #[tokio::test]
 #[ignore = "needs curl"]
 async fn only_calls_reach_the_services() {
-    let (_, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let token = credential();
     let stream = "/approvals.v1.ApprovalService/WatchApprovals";
     let twice = r#"{"workspaceId":"w1","workspace_id":"w2","action":"delete_workspace"}"#;
@@ -140,15 +139,15 @@ async fn only_calls_reach_the_services() {
         let (found, body) = curl(&server, path, arguments).await;
         assert_eq!((found, &body["code"]), (status, &json!(code)), "{path} {arguments:?}: {body}");
     }
-    let pending = server.caller("alice").await.list(Default::default()).await.expect("a list");
+    let pending = alice.list(Default::default()).await.expect("a list");
     assert_eq!(pending.approvals.len(), 0, "nothing was requested");
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js and Python"]
 async fn official_connect_clients_work() {
-    let (_, server) = TestServer::new().await;
-    let held = server.caller("backend").await.ask(request("w2", "delete_workspace")).await;
+    let Fixture { server, backend, .. } = Fixture::new().await;
+    let held = backend.ask(request("w2", "delete_workspace")).await;
     assert!(!id(&held.expect("held")).is_empty());
     let dir = tempfile::tempdir().expect("a directory");
     let descriptors = dir.path().join("approvals.bin");

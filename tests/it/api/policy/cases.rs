@@ -7,6 +7,7 @@ use tonic::Code;
 
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::{Caller, id, refusal, request},
     program::approvalctl,
     server::{ServerBuilder, policy_text, tokens_text},
@@ -90,10 +91,8 @@ async fn first_matching_case_sets_the_terms() {
 /// For agents, the context is whatever the model chose.
 #[tokio::test]
 async fn small_refund_with_undeclared_fields_is_held() {
-    let database = Database::new().await;
     let policy = format!("{}{REFUND}", policy_text());
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let backend = server.caller("backend").await;
+    let Fixture { server, backend, .. } = Fixture::with_policy(&policy).await;
     let ask = async |more: &str| {
         let amount = ("amount", Kind::NumberValue(5.0));
         let more = (more, Kind::NumberValue(5000.0));

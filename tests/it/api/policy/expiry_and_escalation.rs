@@ -10,7 +10,8 @@ use approval_core::{
 
 use crate::{
     database::Database,
-    harness::{BINDINGS, Caller, TestServer, id, refusal},
+    fixture::Fixture,
+    harness::{BINDINGS, Caller, id, refusal},
     server::{ACTIONS, ServerBuilder},
     service::{Service, call},
     watch::events,
@@ -38,9 +39,7 @@ async fn put_tree(admin: &Caller, path: &[&str]) {
 
 #[tokio::test]
 async fn approvals_expire_while_nobody_calls() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let pending = id(&backend.require("w1", "delete_workspace").await);
     let approved = id(&backend.require("w2", "delete_workspace").await);
     alice.approve(&approved).await;
@@ -85,9 +84,8 @@ async fn an_approval_expires_within_two_seconds_of_its_deadline() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn background_jobs_of_two_servers_write_each_event_once() {
     const EXPIRING_APPROVALS: usize = 300;
-    let (database, server) = TestServer::new().await;
+    let Fixture { database, backend, .. } = Fixture::new().await;
     let other = ServerBuilder::new(&database.url).start().await;
-    let backend = server.caller("backend").await;
     let asking = (0..EXPIRING_APPROVALS).map(|number| {
         let backend = backend.clone();
         async move { backend.require(&format!("w{number}"), "delete_workspace").await }
@@ -112,9 +110,7 @@ async fn background_jobs_of_two_servers_write_each_event_once() {
 
 #[tokio::test]
 async fn a_request_escalates_up_the_tree_and_keeps_its_deadline() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let admin = server.caller("admin").await;
+    let Fixture { database, backend, admin, .. } = Fixture::new().await;
     put_tree(&admin, &["root", "area", "team", "leaf"]).await;
     let asked = backend.require("leaf", "delete_workspace").await;
     let climbed = |count| {
@@ -144,9 +140,7 @@ async fn a_request_escalates_up_the_tree_and_keeps_its_deadline() {
 
 #[tokio::test]
 async fn a_request_escalates_along_the_tree_as_it_is_now() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let admin = server.caller("admin").await;
+    let Fixture { database, backend, admin, .. } = Fixture::new().await;
     backend.require("leaf", "delete_workspace").await;
     put_tree(&admin, &["root", "area", "team", "leaf"]).await;
     database.move_clock("5 hours").await;
@@ -157,9 +151,7 @@ async fn a_request_escalates_along_the_tree_as_it_is_now() {
 
 #[tokio::test]
 async fn escalation_without_a_parent_notifies_the_same_workspace_again() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { database, backend, viewer, .. } = Fixture::new().await;
     let root = id(&backend.require("root", "delete_workspace").await);
     for (clock, count) in [("61 minutes", 1), ("241 minutes", 2)] {
         database.move_clock(clock).await;

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use crate::{
     cli::Person,
     database::Database,
+    fixture::Fixture,
     harness::{Caller, id, refusal, request},
     server::{ServerBuilder, policy_text, tokens_text},
 };
@@ -25,10 +26,7 @@ async fn outcome(caller: &Caller, call: RequireApprovalRequest) -> String {
 
 #[tokio::test]
 async fn new_refusal_overrides_approvals_and_replays() {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).start().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     let delete = |workspace| request(workspace, "delete_workspace");
     let attempt = RequireApprovalRequest { idempotency_key: "attempt".to_owned(), ..delete("w1") };
     alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;

@@ -3,9 +3,8 @@
 use approval_client::proto::{NoticeKind, RequireApprovalRequest};
 
 use crate::{
-    database::Database,
+    fixture::Fixture,
     harness::{binding, id, request},
-    server::ServerBuilder,
 };
 
 #[tokio::test]
@@ -19,10 +18,7 @@ async fn approvers_are_counted_along_the_path() {
         binding("approver", "alice", "workspaces = ['staging']\nactions = ['*']"),
         binding("approver", "bob", "workspaces = ['prod']\nactions = ['*']"),
     ];
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(&policy.concat()).start().await;
-    let admin = server.caller("admin").await;
-    let backend = server.caller("backend").await;
+    let Fixture { backend, admin, .. } = Fixture::with_policy(&policy.concat()).await;
     for (workspace, parent) in [("staging", ""), ("w1", "staging"), ("ops", ""), ("w2", "ops")] {
         admin.put_workspace(workspace, parent).await.unwrap();
     }
