@@ -5,6 +5,7 @@ use prost_types::{ListValue, Struct, Value, value::Kind};
 
 use super::{Person, asked, pending, short};
 use crate::{
+    fixture::Fixture,
     harness::{TestServer, request},
     watch,
 };
@@ -17,7 +18,7 @@ async fn state(server: &TestServer, id: &str) -> ApprovalState {
 
 #[tokio::test]
 async fn approve_shows_the_whole_request_before_it_asks() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let long = "x".repeat(5_000);
     let text = |text: &str| Value { kind: Some(Kind::StringValue(text.to_owned())) };
     let hostile =
@@ -76,7 +77,7 @@ async fn approve_shows_the_whole_request_before_it_asks() {
 
 #[tokio::test]
 async fn only_yes_approves() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let approval = pending(&server, "w1").await;
     let alice = Person::of("alice", server.address);
     for answer in ["n\n", "\n", "\u{4}", "yess\n", "no, yes\n"] {
@@ -98,10 +99,10 @@ async fn only_yes_approves() {
 
 #[tokio::test]
 async fn a_missing_reason_is_asked_for() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, bob, viewer, .. } = Fixture::new().await;
     let one = pending(&server, "w1").await;
     let two = pending(&server, "w2").await;
-    server.caller("bob").await.approve(&two.id).await;
+    bob.approve(&two.id).await;
     let alice = Person::of("alice", server.address);
     for (reason, exit) in [("\n", 1), (" \u{4}\u{4}", 1), ("still needed \n", 0)] {
         let mut denying = alice.types(&["deny", "w1"]);
@@ -117,7 +118,7 @@ async fn a_missing_reason_is_asked_for() {
         }
     }
     for (id, expected) in [(one.id, ApprovalState::Denied), (two.id, ApprovalState::Revoked)] {
-        let closed = server.caller("viewer").await.get(&id).await.unwrap();
+        let closed = viewer.get(&id).await.unwrap();
         assert_eq!((closed.state(), closed.close_reason.as_str()), (expected, "still needed"));
     }
 
@@ -128,7 +129,7 @@ async fn a_missing_reason_is_asked_for() {
 
 #[tokio::test]
 async fn input_from_before_the_question_does_not_count() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let one = pending(&server, "w1").await;
     let two = pending(&server, "w2").await;
     let alice = Person::of("alice", server.address);
@@ -145,12 +146,12 @@ async fn input_from_before_the_question_does_not_count() {
 
 #[tokio::test]
 async fn an_approval_that_changed_since_it_was_shown_is_refused() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, bob, .. } = Fixture::new().await;
     let approval = pending(&server, "w1").await;
     let alice = Person::of("alice", server.address);
     let mut terminal = alice.types(&["approve", &approval.id]);
     terminal.shows(PROMPT).await;
-    server.caller("bob").await.decide(&approval.id, Decision::Deny).await.expect("denied");
+    bob.decide(&approval.id, Decision::Deny).await.expect("denied");
     terminal.types("y\n");
     let (code, screen) = terminal.ends().await;
     assert_eq!(code, Some(6), "{screen}");
@@ -159,13 +160,13 @@ async fn an_approval_that_changed_since_it_was_shown_is_refused() {
 
 #[tokio::test]
 async fn late_denial_says_that_it_was_not_recorded_and_how_to_revoke() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, bob, .. } = Fixture::new().await;
     let approval = pending(&server, "w1").await;
     let alice = Person::of("alice", server.address);
     let deny = |name| ["deny", name, "--reason", "no"];
     let mut during_prompt = alice.types(&deny(&approval.id));
     during_prompt.shows(PROMPT).await;
-    server.caller("bob").await.approve(&approval.id).await;
+    bob.approve(&approval.id).await;
     during_prompt.types("y\n");
     let revoke = format!("approvalctl revoke {}", approval.id);
     for terminal in [during_prompt, alice.types(&deny(&approval.id)), alice.types(&deny("w1"))] {
@@ -181,7 +182,7 @@ async fn late_denial_says_that_it_was_not_recorded_and_how_to_revoke() {
 
 #[tokio::test]
 async fn without_a_terminal_a_decision_needs_the_request_hash() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let one = pending(&server, "w1").await;
     let two = pending(&server, "w2").await;
     let alice = Person::of("alice", server.address);
@@ -213,7 +214,7 @@ async fn without_a_terminal_a_decision_needs_the_request_hash() {
 
 #[tokio::test]
 async fn several_ids_are_reported_one_by_one_and_the_first_failure_sets_the_exit_code() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let one = pending(&server, "w1").await;
     let two = pending(&server, "w2").await;
     let nobody = "0198c0de-0000-7000-8000-000000000000";
@@ -233,7 +234,7 @@ async fn several_ids_are_reported_one_by_one_and_the_first_failure_sets_the_exit
 
 #[tokio::test]
 async fn approvers_see_how_many_approvals_are_missing() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let approval = asked(&server, request("w1", "org_token_mint")).await;
     let approve = ["approve", &approval.id, "--request-hash", &approval.request_hash];
     let alice = Person::of("alice", server.address);
@@ -258,7 +259,7 @@ async fn approvers_see_how_many_approvals_are_missing() {
 
 #[tokio::test]
 async fn the_requester_withdraws_a_pending_request() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, viewer, .. } = Fixture::new().await;
     let approval = pending(&server, "w1").await;
     let backend = Person::of("backend", server.address);
     let part = backend.runs(&["withdraw", short(&approval)]).await;
@@ -267,7 +268,6 @@ async fn the_requester_withdraws_a_pending_request() {
     let ran = backend.runs(&["withdraw", &approval.id, "--reason", "not needed"]).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert!(ran.out.starts_with("withdrawn: "), "{ran:?}");
-    let viewer = server.caller("viewer").await;
     assert_eq!(viewer.get(&approval.id).await.unwrap().close_reason, "not needed");
     let events = watch::events(&viewer, watch::from(WatchStart::Oldest), 2).await;
     assert_eq!(events[1].note, "not needed");
@@ -275,7 +275,7 @@ async fn the_requester_withdraws_a_pending_request() {
 
 #[tokio::test]
 async fn a_long_context_is_paged_and_the_question_repeats_the_operation() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let number = |kind| Value { kind: Some(kind) };
     let ids = vec![number(Kind::NumberValue(1.0)); 32_000];
     let fields = [
@@ -305,7 +305,7 @@ async fn a_long_context_is_paged_and_the_question_repeats_the_operation() {
 /// output.
 #[tokio::test]
 async fn no_line_is_wider_than_the_terminal() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let forged = |before: usize| format!("{}  action       secret_write", " ".repeat(before));
     let long = (0..200).map(forged).collect::<Vec<_>>().join("|");
     let text = Value { kind: Some(Kind::StringValue(long.clone())) };
@@ -353,7 +353,7 @@ async fn no_line_is_wider_than_the_terminal() {
 
 #[tokio::test]
 async fn a_person_stops_and_resumes_from_a_terminal() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let alice = Person::of("alice", server.address);
     assert_eq!(alice.runs(&["stops"]).await.out, "nothing is stopped\n");
     let mut terminal = alice.types(&["stop", "--workspace", "w1"]);

@@ -10,16 +10,16 @@ use crate::{
         Token,
         fake::{Fake, approved_response},
     },
-    harness::TestServer,
+    fixture::Fixture,
 };
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn each_outcome_has_its_exit_code() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let open = pending(&server, "w1").await;
     let denied = pending(&server, "w2").await;
-    server.caller("alice").await.deny(&denied.id).await;
+    alice.deny(&denied.id).await;
     let nobody = "0198c0de-0000-7000-8000-000000000000";
     let approve = ["approve", &open.id, "--request-hash", &open.request_hash];
     let too_late = ["approve", &denied.id, "--request-hash", &denied.request_hash];
@@ -85,7 +85,7 @@ async fn each_outcome_has_its_exit_code() {
 
 #[tokio::test]
 async fn a_script_continues_only_with_an_approval() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let backend = Person::of("backend", server.address);
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), r#"{"force": true}"#).unwrap();
@@ -93,7 +93,6 @@ async fn a_script_continues_only_with_an_approval() {
     let ask = ["require", "w1", "delete_workspace", "--context", &context, "--reason", "why not"];
     let held = backend.runs(&ask).await;
     assert_eq!(held.code, Some(3), "{held:?}");
-    let alice = server.caller("alice").await;
     let listed = alice.list(Default::default()).await.expect("a list");
     let approval = &listed.approvals[0];
     assert!(held.out.starts_with(&format!("held: {}  ", approval.id)), "{held:?}");
@@ -112,9 +111,8 @@ async fn a_script_continues_only_with_an_approval() {
 
 #[tokio::test]
 async fn requester_can_use_the_id_that_it_was_given() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let backend = Person::of("backend", server.address);
-    let alice = server.caller("alice").await;
     let id = |text: &str| text.split(' ').nth(1).expect("an id").to_owned();
     let require = ["require", "w1", "delete_workspace"];
 
@@ -144,7 +142,7 @@ async fn requester_can_use_the_id_that_it_was_given() {
 
 #[tokio::test]
 async fn a_token_is_required_and_is_never_an_argument_or_printed() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let address = server.address.to_string();
     let with = |variables: &[(&str, &str)], arguments: &[&str]| {
         let mut command = bare(arguments);
@@ -184,7 +182,7 @@ async fn a_token_is_required_and_is_never_an_argument_or_printed() {
 
 #[tokio::test]
 async fn a_token_file_that_others_can_read_or_change_is_reported() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let alice = Person::of("alice", server.address);
     for (mode, is_reported) in [(0o600, false), (0o640, false), (0o644, true), (0o602, true)] {
         std::fs::set_permissions(alice.token.path(), PermissionsExt::from_mode(mode)).expect("set");
@@ -196,7 +194,7 @@ async fn a_token_file_that_others_can_read_or_change_is_reported() {
 
 #[tokio::test]
 async fn repeating_a_decision_succeeds_unless_it_has_been_undone() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let one = pending(&server, "w1").await;
     let two = pending(&server, "w2").await;
     let alice = Person::of("alice", server.address);
@@ -233,7 +231,7 @@ async fn repeating_a_decision_succeeds_unless_it_has_been_undone() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn the_exit_code_reports_the_outcome_even_if_the_output_fails() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let full = || std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
     let mut unreachable = bare(&["pending", "--server", "127.0.0.1:1"]);
     unreachable.env("APPROVAL_AUTHORITY_TOKEN", "a-token").stderr(full());
@@ -253,7 +251,7 @@ async fn the_exit_code_reports_the_outcome_even_if_the_output_fails() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_command_ends_if_its_token_file_hangs() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let dir = tempfile::tempdir().expect("a directory");
     let pipe = dir.path().join("token");
     let made = std::process::Command::new("mkfifo").arg(&pipe).status().expect("mkfifo");

@@ -3,11 +3,11 @@
 use approval_client::proto::Approval;
 
 use super::{Person, asked, pending, short};
-use crate::harness::{TestServer, request};
+use crate::{fixture::Fixture, harness::request};
 
 #[tokio::test]
 async fn unique_id_prefix_or_suffix_is_accepted() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, bob, .. } = Fixture::new().await;
     let one = pending(&server, "w1").await;
     let two = pending(&server, "w2").await;
     let alice = Person::of("alice", server.address);
@@ -33,7 +33,7 @@ async fn unique_id_prefix_or_suffix_is_accepted() {
     assert!(nothing.err.contains("has this short id"), "{nothing:?}");
 
     // A pending approval takes precedence over a closed one. Closed ones can still be named.
-    server.caller("bob").await.deny(&two.id).await;
+    bob.deny(&two.id).await;
     let shown = alice.runs(&["show", &one.id[..6]]).await;
     assert!(shown.out.contains(&one.id), "{shown:?}");
     let over = alice.runs(&["approve", short(&two), "--request-hash", &two.request_hash]).await;
@@ -43,7 +43,7 @@ async fn unique_id_prefix_or_suffix_is_accepted() {
 
 #[tokio::test]
 async fn a_workspace_names_its_only_approval() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, bob, .. } = Fixture::new().await;
     let approval = pending(&server, "payments-staging").await;
     let alice = Person::of("alice", server.address);
     let shown = alice.runs(&["show", "payments-staging"]).await;
@@ -58,7 +58,7 @@ async fn a_workspace_names_its_only_approval() {
         let line = format!("\n{}  pending  {}, ", short(one), one.title);
         assert!(refused.err.contains(&line), "{refused:?}");
     }
-    server.caller("bob").await.deny(&second.id).await;
+    bob.deny(&second.id).await;
     let approved = alice.runs(&approve).await;
     assert_eq!(approved.code, Some(0), "a closed one does not count: {approved:?}");
     let nothing = alice.runs(&approve).await;
@@ -68,7 +68,7 @@ async fn a_workspace_names_its_only_approval() {
 
 #[tokio::test]
 async fn id_takes_precedence_over_a_workspace_of_the_same_name() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let one = pending(&server, "w1").await;
     let alice = Person::of("alice", server.address);
     for name in [&one.id, short(&one)] {

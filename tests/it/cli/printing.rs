@@ -6,6 +6,7 @@ use tokio::task::JoinSet;
 use super::{Person, Terminal, asked, pending, run, short};
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::{TestServer, context, request},
     server::{ServerBuilder, policy_text},
     snapshot::assert_snapshot,
@@ -23,7 +24,7 @@ async fn one(server: &TestServer) -> Approval {
 
 #[tokio::test]
 async fn json_output_follows_the_proto_schema() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let approval = one(&server).await;
     let alice = Person::of("alice", server.address);
     let shown = alice.runs(&["show", &approval.id, "--output", "json"]).await;
@@ -49,7 +50,7 @@ async fn json_output_follows_the_proto_schema() {
 
 #[tokio::test]
 async fn lists_show_requester_operation_reason_and_time() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, bob, .. } = Fixture::new().await;
     let alice = Person::of("alice", server.address);
     assert_eq!(alice.runs(&["pending"]).await.out, "nothing is pending\n");
     let approval = one(&server).await;
@@ -63,7 +64,7 @@ async fn lists_show_requester_operation_reason_and_time() {
     let second = asked(&server, request).await;
     let listed = alice.runs(&["pending"]).await.out;
     assert!(listed.starts_with(short(&approval)), "the first to expire is at the top: {listed}");
-    server.caller("bob").await.deny(&second.id).await;
+    bob.deny(&second.id).await;
     let listed = alice.runs(&["list"]).await.out;
     let lines: Vec<&str> = listed.lines().collect();
     assert_eq!(lines.len(), 2, "{listed}");
@@ -85,7 +86,7 @@ async fn lists_show_requester_operation_reason_and_time() {
 
 #[tokio::test]
 async fn show_prints_the_operation_before_the_ids() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, bob, .. } = Fixture::new().await;
     let approval = one(&server).await;
     let alice = Person::of("alice", server.address);
     let shown = alice.runs(&["show", &approval.id]).await.out;
@@ -95,7 +96,7 @@ async fn show_prints_the_operation_before_the_ids() {
     }
 
     // The end of a closed approval matters most.
-    server.caller("bob").await.approve(&approval.id).await;
+    bob.approve(&approval.id).await;
     alice.runs(&["revoke", &approval.id, "--reason", "the wrong one"]).await;
     let shown = alice.runs(&["show", &approval.id]).await.out;
     assert_snapshot!("show_revoked", shown);
@@ -106,7 +107,7 @@ async fn show_prints_the_operation_before_the_ids() {
 
 #[tokio::test]
 async fn times_are_in_the_time_zone_of_the_reader() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let approval = pending(&server, "w1").await;
     let alice = Person::of("alice", server.address);
     let created = approval.create_time.expect("a time").seconds;
@@ -123,8 +124,7 @@ async fn times_are_in_the_time_zone_of_the_reader() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn all_pages_of_a_list_are_read() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { server, backend, .. } = Fixture::new().await;
     let mut asking = JoinSet::new();
     for number in 0..510 {
         let backend = backend.clone();
@@ -154,7 +154,7 @@ async fn all_pages_of_a_list_are_read() {
 
 #[tokio::test]
 async fn only_terminals_get_colours() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let approval = pending(&server, "w1").await;
     let alice = Person::of("alice", server.address);
     let show = ["show", &approval.id];
@@ -185,7 +185,7 @@ async fn high_severity_request_is_listed_first_and_labelled() {
 
 #[tokio::test]
 async fn pending_groups_similar_requests_and_marks_the_odd_one() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     for workspace in ["pr-1", "pr-2", "pr-3", "pr-4", "payments-prod", "pr-5"] {
         asked(&server, request(workspace, "delete_workspace")).await;
     }
@@ -204,7 +204,7 @@ async fn pending_groups_similar_requests_and_marks_the_odd_one() {
 
 #[tokio::test]
 async fn require_prints_the_reason_of_a_denial_that_allows_a_retry() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let Approval { id, request_hash, .. } = asked(&server, request("w1", "delete_workspace")).await;
     let deny = ["deny", &id, "--request-hash", &request_hash, "-r", "back it up", "--allow-retry"];
     let denied = Person::of("alice", server.address).runs(&deny).await;

@@ -21,10 +21,10 @@ use crate::{
         Token,
         fake::{Fake, LOST, approved_response},
     },
-    database::Database,
-    harness::{Caller, TestServer},
+    fixture::Fixture,
+    harness::Caller,
     program,
-    server::{ServerBuilder, policy_text},
+    server::policy_text,
 };
 
 const GATED: &[&str] = &["w1", "delete_workspace"];
@@ -64,8 +64,7 @@ async fn newest(viewer: &Caller) -> Approval {
 
 #[tokio::test]
 async fn approval_runs_the_exact_arguments_once() {
-    let (_database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let more = ["--context", r#"{"build":7}"#, "--reason", "unused", "--on-behalf-of", "sam"];
     let options = [GATED, &more[..]].concat();
     let argv = ["printf", "[%s]", "$HOME; *", "", "--help", "--", "DB_PASSWORD=hunter22"];
@@ -92,8 +91,7 @@ async fn approval_runs_the_exact_arguments_once() {
 
 #[tokio::test]
 async fn exit_code_and_result_say_how_the_command_ended() {
-    let (_database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let broken = dir.path().join("broken");
     fs::write(&broken, "#!/no/such/interpreter\n").unwrap();
@@ -115,8 +113,7 @@ async fn exit_code_and_result_say_how_the_command_ended() {
 
 #[tokio::test]
 async fn request_and_result_stay_in_the_namespace() {
-    let (_database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let in_acme = [GATED, &["--namespace", "acme"][..]].concat();
     let newest_in_acme = async || {
         let request = ListApprovalsRequest { namespace: "acme".to_owned(), ..Default::default() };
@@ -142,9 +139,8 @@ async fn command_runs_without_approval_until_the_budget_is_used() {
         when = "workspace == 'w1'"
         allow = true
         budget = { name = "restarts", max_calls = 1, window = "24h" }"#;
-    let database = Database::new().await;
     let policy = format!("{}{action}\n", policy_text());
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     let stderr = assert_exit(server.address, &["w1", "restart"], 0).await;
     assert_eq!(stderr, "allowed: no approval is required\n");
     assert_exit(server.address, &["w1", "restart"], 3).await;
@@ -152,7 +148,7 @@ async fn command_runs_without_approval_until_the_budget_is_used() {
 
 #[tokio::test]
 async fn stop_ends_the_wait_and_blocks_even_ungated_commands() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let mut waiting = Terminal::start(job(server.address, WAITING, &["true"]));
     waiting.shows("waiting: ").await;
     let stopped = Person::of("alice", server.address).runs(&["stop", "--reason", "a drill"]).await;
@@ -195,7 +191,7 @@ async fn usage_errors_are_found_before_anybody_is_asked() {
 
 #[tokio::test]
 async fn command_gets_the_streams_and_the_environment_but_not_the_token() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let token = Token::of("backend");
     let input = tempfile::NamedTempFile::new().unwrap();
     fs::write(&input, "input").unwrap();
@@ -228,18 +224,18 @@ async fn failed_report_does_not_change_the_exit_code() {
 
 #[tokio::test]
 async fn signal_during_the_wait_leaves_the_request_open() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let mut job = Terminal::start(job(server.address, WAITING, &["true"]));
     job.shows("waiting: ").await;
     job.signal(Signal::SIGTERM);
     let (code, screen) = job.ends().await;
     assert!(code == Some(1) && screen.contains("did not run"), "{code:?}: {screen}");
-    assert_eq!(newest(&server.caller("alice").await).await.state(), ApprovalState::Pending);
+    assert_eq!(newest(&alice).await.state(), ApprovalState::Pending);
 }
 
 #[tokio::test]
 async fn signals_are_forwarded_to_a_separate_process_group() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let script = format!(
         r#"kill -0 -$$ || exit
         for name in HUP INT QUIT USR1 USR2; do trap "echo got SIG$name" $name; done; {IDLE}"#
@@ -259,7 +255,7 @@ async fn signals_are_forwarded_to_a_separate_process_group() {
 
 #[tokio::test]
 async fn command_reads_the_terminal_and_gets_ctrl_c_once() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let script = format!("read line; trap 'echo interrupted' INT; trap 'exit 0' TERM; {IDLE}");
     let command = job_under(&["setsid", "--ctty"], server.address, UNGATED, &["sh", "-c", &script]);
     let mut job = Terminal::start(command);
@@ -277,8 +273,7 @@ async fn command_reads_the_terminal_and_gets_ctrl_c_once() {
 
 #[tokio::test]
 async fn ctrl_c_ends_the_calling_script_unless_the_command_succeeds() {
-    let (_database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     for (trap, result, continues) in [
         ("-", OperationResult::Unknown, false),
         ("exit 1", OperationResult::Unknown, false),
@@ -298,7 +293,7 @@ async fn ctrl_c_ends_the_calling_script_unless_the_command_succeeds() {
 
 #[tokio::test]
 async fn ctrl_c_during_the_wait_ends_the_calling_script() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let mut job = Terminal::start(job_under(SCRIPT, server.address, WAITING, &["true"]));
     job.shows("waiting: ").await;
     job.types("\x03");
@@ -308,7 +303,7 @@ async fn ctrl_c_during_the_wait_ends_the_calling_script() {
 
 #[tokio::test]
 async fn nohup_also_protects_the_command() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let argv = ["sh", "-c", "kill -HUP $PPID $$"];
     let ran = run(job_under(&["setsid", "nohup"], server.address, UNGATED, &argv)).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");

@@ -15,7 +15,8 @@ use super::Person;
 use crate::{
     api::policy::budgets::refund,
     database::Database,
-    harness::{Caller, TestServer, id},
+    fixture::Fixture,
+    harness::{Caller, id},
     operations::documents::recipe,
     poll::eventually,
     server::{ServerBuilder, policy_text},
@@ -45,7 +46,7 @@ pub async fn fill(database: &Database, others: usize) {
 
 #[tokio::test]
 async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
-    let (database, server) = TestServer::new().await;
+    let Fixture { database, server, .. } = Fixture::new().await;
     fill(&database, 4_500).await;
     let viewer = Person::of("viewer", server.address);
     let tree = Person::of("tree-approver", server.address);

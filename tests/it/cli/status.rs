@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 
 use super::{Person, bare, pending, run};
 use crate::{
-    database::Database,
+    fixture::Fixture,
     harness::{TestServer, binding},
-    server::{ServerBuilder, policy_text},
+    server::policy_text,
     snapshot::assert_snapshot,
 };
 
@@ -17,10 +17,10 @@ async fn status_json(subject: &str, server: &TestServer) -> Value {
 
 #[tokio::test]
 async fn status_shows_the_server_the_caller_and_what_is_pending_or_stopped() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, bob, .. } = Fixture::new().await;
     pending(&server, "w1").await;
     server.caller("backend-2").await.require("w2", "delete_workspace").await;
-    let stop_id = server.caller("bob").await.stop("w3", "").await.expect("stopped");
+    let stop_id = bob.stop("w3", "").await.expect("stopped");
 
     let ran = Person::of("alice", server.address).runs(&["status"]).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
@@ -35,11 +35,8 @@ async fn status_shows_the_server_the_caller_and_what_is_pending_or_stopped() {
 
 #[tokio::test]
 async fn requester_sees_only_the_stops_that_refuse_its_calls() {
-    let database = Database::new().await;
     let policy = policy_text() + &binding("requester", "stranger", "workspaces = [\"team\"]");
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let admin = server.caller("admin").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, alice, admin, .. } = Fixture::with_policy(&policy).await;
     for (workspace, parent) in [("org", ""), ("team", "org"), ("app", "team"), ("other", "org")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
@@ -63,9 +60,9 @@ async fn requester_sees_only_the_stops_that_refuse_its_calls() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn status_says_what_to_do_about_a_problem() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     pending(&server, "w1").await;
-    server.caller("alice").await.stop("w2", "").await.expect("stopped");
+    alice.stop("w2", "").await.expect("stopped");
     let address = server.address.to_string();
     let with_token = async |token: &str, server: &str| {
         let mut command = bare(&["status", "--server", server]);
@@ -101,9 +98,8 @@ async fn status_says_what_to_do_about_a_problem() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn advice_names_the_workspaces_the_token_file_and_the_stopped_service() {
-    let database = Database::new().await;
     let policy = policy_text() + &binding("requester", "stranger", "workspaces = [\"team\"]");
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     let stranger = Person::of("stranger", server.address);
     let ran = stranger.runs(&["require", "taem", "delete_workspace"]).await;
     assert!(ran.code == Some(5) && ran.err.contains("can request in team"), "{ran:?}");

@@ -7,7 +7,8 @@ use super::Person;
 use crate::{
     clients::rust::fake::{Fake, approved_response},
     database::Database,
-    harness::{Caller, TestServer},
+    fixture::Fixture,
+    harness::Caller,
     port::unused_address,
     server::ServerBuilder,
 };
@@ -20,9 +21,8 @@ async fn newest_id(viewer: &Caller) -> String {
 
 #[tokio::test]
 async fn long_wait_ends_with_its_own_request() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let backend = Person::of("backend", server.address);
-    let alice = server.caller("alice").await;
 
     let mut job = backend.types(&ASK);
     job.shows("waiting: ").await;

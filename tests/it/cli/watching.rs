@@ -11,6 +11,7 @@ use tokio::{
 use super::{Person, Terminal};
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::id,
     port::unused_address,
     server::{ServerBuilder, log_of, until},
@@ -99,7 +100,7 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
 
 #[tokio::test]
 async fn a_watch_has_colours_escapes_text_and_resumes_after_a_cursor() {
-    let (_database, server) = crate::harness::TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let backend = server.caller("backend").await;
     let hostile = approval_client::proto::RequireApprovalRequest {
         reason: "\u{1b}[2J\u{202e}\n".to_owned(),

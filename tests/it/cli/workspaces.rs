@@ -4,11 +4,7 @@ use approval_client::proto::ApprovalState;
 use serde_json::Value;
 
 use super::{CommandOutput, Person, pending};
-use crate::{
-    database::Database,
-    harness::{TestServer, binding},
-    server::{ServerBuilder, policy_text},
-};
+use crate::{fixture::Fixture, harness::binding, server::policy_text};
 
 async fn workspace(person: &Person, arguments: &str) -> CommandOutput {
     person.runs(&["workspace"].into_iter().chain(arguments.split(' ')).collect::<Vec<_>>()).await
@@ -28,9 +24,8 @@ async fn fails(person: &Person, arguments: &str, code: i32, why: &str) {
 
 #[tokio::test]
 async fn put_keeps_omitted_fields() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, viewer, .. } = Fixture::new().await;
     let admin = Person::of("admin", server.address);
-    let viewer = server.caller("viewer").await;
     for put in ["put a", "put b", "put w1 --parent a --name Old"] {
         assert!(succeeds(&admin, put).await.starts_with("added: "));
     }
@@ -53,7 +48,7 @@ async fn put_keeps_omitted_fields() {
 
 #[tokio::test]
 async fn put_and_list_read_every_page() {
-    let (database, server) = TestServer::new().await;
+    let Fixture { database, server, .. } = Fixture::new().await;
     let admin = Person::of("admin", server.address);
     succeeds(&admin, "put team").await;
     let fill = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
@@ -67,7 +62,7 @@ async fn put_and_list_read_every_page() {
 
 #[tokio::test]
 async fn delete_needs_force_for_children_and_warns_of_an_unknown_id() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let admin = Person::of("admin", server.address);
     succeeds(&admin, "put team").await;
     succeeds(&admin, "put w1 --parent team").await;
@@ -84,10 +79,8 @@ async fn delete_needs_force_for_children_and_warns_of_an_unknown_id() {
 
 #[tokio::test]
 async fn admin_of_a_subtree_manages_only_that_subtree() {
-    let database = Database::new().await;
     let policy = policy_text() + &binding("admin", "stranger", r#"workspaces = ["tree"]"#);
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let admin = server.caller("admin").await;
+    let Fixture { server, admin, .. } = Fixture::with_policy(&policy).await;
     for (id, parent) in [("org", ""), ("other", "org"), ("tree", "org"), ("a", "tree"), ("b", "a")]
     {
         admin.put_workspace(id, parent).await.expect("put");
@@ -110,7 +103,7 @@ async fn admin_of_a_subtree_manages_only_that_subtree() {
 
 #[tokio::test]
 async fn each_namespace_has_its_own_tree() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let admin = Person::of("admin", server.address);
     let tenant = Person::of("acme-only", server.address);
     succeeds(&admin, "put w1 --name Default").await;
@@ -124,7 +117,7 @@ async fn each_namespace_has_its_own_tree() {
 
 #[tokio::test]
 async fn put_replaces_keeps_and_removes_tags() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let admin = Person::of("admin", server.address);
     assert_eq!(succeeds(&admin, "put w1 --tags sandbox,eu").await, "added: w1 [eu, sandbox]\n");
     assert_eq!(succeeds(&admin, "put w1 --name A").await, "renamed: w1 [eu, sandbox] (A)\n");
@@ -137,7 +130,7 @@ async fn put_replaces_keeps_and_removes_tags() {
 
 #[tokio::test]
 async fn put_names_a_deleted_parent_and_warns_when_old_tags_return() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let admin = Person::of("admin", server.address);
     succeeds(&admin, "put team --tags sandbox").await;
     succeeds(&admin, "delete team").await;
