@@ -15,8 +15,8 @@ use super::{ACTIONS, endpoints::Endpoints, rust::describe_outcome, script::cases
 use crate::{
     cli::{bare, run},
     clients::rust::{gate, gate_of, held, operation},
-    database::Database,
-    server::{ServerBuilder, TestServer, policy_text},
+    fixture::Fixture,
+    server::policy_text,
 };
 
 /// The part of every secret in the table.
@@ -186,7 +186,7 @@ async fn denial_without_a_reason_is_a_bad_request() {
 #[ignore = "slow"]
 async fn call_waits_as_long_as_it_asks_to() {
     let WaitCase { wait, deadline, lasts_at_least } = mistakes().wait;
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let gate = gate_of("backend", &[server.address], |gate| {
         gate.wait(Duration::from_secs(wait)).deadline(Duration::from_secs(deadline))
     })
@@ -200,9 +200,8 @@ async fn call_waits_as_long_as_it_asks_to() {
 #[tokio::test]
 async fn fake_has_what_a_page_shows() {
     let page = mistakes().page;
-    let database = Database::new().await;
     let policy = format!("{}{ACTIONS}", policy_text());
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     let real = async |subject| gate_of(subject, &[server.address], |gate| gate).await;
     let fake = FakeGate::default().gate();
     for [admin, backend, approver] in [

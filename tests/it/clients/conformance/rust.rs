@@ -15,8 +15,8 @@ use super::{
 };
 use crate::{
     clients::rust::{Token, gate_of},
+    fixture::Fixture,
     operations::documents::read,
-    server::TestServer,
 };
 
 fn operation(gates: &Gates, case: &GateCase) -> Operation {
@@ -123,14 +123,14 @@ async fn subscription_passes_every_case() {
 
 #[tokio::test]
 async fn resumed_call_consumes_only_its_approval() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let gate = gate_of("backend", &[server.address], |gate| gate).await;
     let operation = || Operation::new("w1", "delete_workspace", User::nobody());
     let asked = gate.prepare_approval(&operation()).await.expect("asked").approval;
     let id = asked.expect("gated").id;
     let require = async || gate.require(operation()).approval_id(&id).await;
     assert_eq!(describe_outcome(require().await).0, "pending");
-    server.caller("alice").await.approve(&id).await;
+    alice.approve(&id).await;
     assert_eq!(describe_outcome(require().await).0, "permitted");
     let Err(ApprovalError::Call(error)) = require().await else { panic!("used twice") };
     assert_eq!(error.state().as_deref(), Some("CONSUMED"));
@@ -171,10 +171,9 @@ async fn readme_example_runs_unmodified() {
     let without_spaces = |text: &str| text.split_whitespace().collect::<String>();
     assert!(without_spaces(include_str!("rust.rs")).contains(&without_spaces(shown)));
 
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let url = format!("http://{}", server.address);
     let token = Token::of("backend");
-    let alice = server.caller("alice").await;
     let deletions = Cell::new(0);
     let run = async || {
         let delete = async |_: &str| {

@@ -17,7 +17,7 @@ use super::{
     endpoints::Endpoints,
     script::{Subscriptions, cases, message},
 };
-use crate::server::TestServer;
+use crate::fixture::Fixture;
 
 /// Holds the servers' addresses in the child process.
 const SERVERS_VARIABLE: &str = "ENDINGS_SERVERS";
@@ -64,7 +64,7 @@ async fn rust_subscriptions_leave_nothing_behind() {
         let program = end_subscriptions(serde_json::from_str(&servers).unwrap());
         return timeout(Duration::from_secs(200), program).await.expect("all have ended");
     }
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let endpoints = Endpoints::open().await;
     let mut servers = HashMap::from(Endpoints::NAMES.map(|name| (name, endpoints.address(name))));
     servers.insert("authority", server.address);

@@ -27,7 +27,10 @@ use super::{
     fake::{Fake, approved_response},
     gate,
 };
-use crate::{database::Database, harness::Caller, server::ServerBuilder, watch, workspace_server};
+use crate::{
+    database::Database, fixture::Fixture, harness::Caller, server::ServerBuilder, watch,
+    workspace_server,
+};
 
 /// Serves it on a port of its own; returns its URL.
 async fn serve(app: Router) -> String {
@@ -254,7 +257,7 @@ async fn authority_is_not_asked_after_an_outer_layer_has_responded() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_result_is_reported() {
-    let (_database, server) = crate::harness::TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let by_body = async move |body: String| match body.as_str() {

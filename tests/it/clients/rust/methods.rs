@@ -11,7 +11,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use serde_json::json;
 
 use super::{call_error, gate, operation, pending};
-use crate::harness::TestServer;
+use crate::fixture::Fixture;
 
 const APPROVE: Verdict = Verdict::Approve { reason: None };
 
@@ -115,13 +115,13 @@ async fn fake_passes_the_scenario() -> Result<(), ApprovalError> {
 
 #[tokio::test]
 async fn real_server_passes_the_scenario() -> Result<(), ApprovalError> {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     scenario(gate(server.address).await).await
 }
 
 #[tokio::test]
 async fn approver_revokes_lifts_stops_and_resumes() -> Result<(), Error> {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let backend = gate(server.address).await;
     let alice = as_subject(&backend, "alice");
     let reason = || "a mistake".to_owned();
@@ -153,7 +153,7 @@ async fn approver_revokes_lifts_stops_and_resumes() -> Result<(), Error> {
 
 #[tokio::test]
 async fn oversized_headers_are_a_refusal() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let gate = gate(server.address).await.with_token(Token::fixed(&"x".repeat(16_384)).unwrap());
     let error = call_error(gate.require(operation("w")).await);
     assert!(matches!(error, Error::Refused(_)), "{error:?}");
@@ -163,7 +163,7 @@ async fn oversized_headers_are_a_refusal() {
 
 #[tokio::test]
 async fn closing_a_gate_closes_those_derived_from_it_but_not_its_origin() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let backend = gate(server.address).await;
     let alice = as_subject(&backend, "alice");
     as_subject(&backend, "viewer").close();

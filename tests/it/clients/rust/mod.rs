@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::{
     database::Database,
-    harness::TestServer,
+    fixture::Fixture,
     relay::{CommitAction, Relay},
     server::{ServerBuilder, policy_text, tokens_text},
     watch,
@@ -122,9 +122,8 @@ pub fn call_error(outcome: Result<Permit, ApprovalError>) -> Error {
 
 #[tokio::test]
 async fn an_approval_permits_one_operation_and_records_its_result() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let gate = gate(server.address).await;
-    let alice = server.caller("alice").await;
     let asked = || operation_for(User::named("sam"), "w1").reason("spring cleaning");
     let id = pending(gate.require(asked()).await);
     assert_eq!(pending(gate.require(asked()).await), id, "asking again joins it");
@@ -144,9 +143,8 @@ async fn an_approval_permits_one_operation_and_records_its_result() {
 
 #[tokio::test]
 async fn denied_operations_are_held_and_ungated_ones_are_not() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let gate = gate(server.address).await;
-    let alice = server.caller("alice").await;
     alice.deny(&pending(gate.require(operation("w1")).await)).await;
     let ApprovalError::Denied(denied) = held(gate.require(operation("w1")).await) else {
         panic!("denied")
@@ -162,11 +160,10 @@ async fn denied_operations_are_held_and_ungated_ones_are_not() {
 
 #[tokio::test]
 async fn a_gate_waits_for_the_decision() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let seconds = Duration::from_secs;
     let long_wait = |gate: Builder| gate.wait(seconds(30)).deadline(seconds(40));
     let gate = gate_of("backend", &[server.address], long_wait).await;
-    let alice = server.caller("alice").await;
     let waiting = tokio::spawn(async move { gate.require(operation("w1")).await });
     let requested = watch::events(&alice, watch::from(proto::WatchStart::Oldest), 1).await;
     alice.approve(&requested[0].approval().unwrap().id).await;
@@ -227,7 +224,7 @@ async fn an_operation_is_held_if_its_server_is_killed_and_the_next_server_takes_
 
 #[tokio::test]
 async fn the_next_call_uses_a_replaced_token() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let token = Token::of("backend");
     let gate = to(&[server.address], &token).connect().await.expect("a gate");
     pending(gate.require(operation("w1")).await);

@@ -8,7 +8,7 @@ use approval_client::{
 };
 use serde_json::{Value, json};
 
-use crate::{harness::TestServer, operations::documents::read};
+use crate::{fixture::Fixture, harness::TestServer, operations::documents::read};
 
 async fn backend(server: &TestServer, deadline: Duration) -> Gate {
     let token = Token::from_fn(async || Ok::<_, String>("backend-token-for-tests".to_owned()));
@@ -24,7 +24,7 @@ async fn readme_approves_a_secret_in_a_tenant() -> Result<(), Box<dyn std::error
         let snippet = readme.split("```").nth(index).unwrap().strip_prefix("rust").unwrap();
         assert!(this_file.contains(&snippet.replace(' ', "")), "{snippet}");
     }
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let gate = backend(&server, Duration::from_secs(30)).await;
     let admin_token = "admin-token-for-tests";
     let user_token = "acme-only-token-for-tests";
@@ -73,7 +73,7 @@ fn to_json(approval: &proto::Approval) -> Result<String, Box<dyn std::error::Err
 
 #[tokio::test]
 async fn failed_token_function_does_not_fall_back_to_the_gates_token() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let gate = backend(&server, Duration::from_millis(200)).await;
     let user = gate.with_token(Token::from_fn(async || Err("down")));
     let error = user.prepare_approval(&Operation::new("w1", "secret_write", User::nobody())).await;

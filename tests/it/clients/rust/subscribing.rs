@@ -13,7 +13,8 @@ use tokio::time::timeout;
 use super::{Token, gate_of, to};
 use crate::{
     database::Database,
-    harness::{TestServer, id},
+    fixture::Fixture,
+    harness::id,
     port::unused_address,
     relay::Relay,
     server::ServerBuilder,
@@ -84,7 +85,7 @@ async fn subscription_survives_a_server_shutdown() {
 
 #[tokio::test]
 async fn a_subscription_renews_its_token_and_changes_servers() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let gone = unused_address();
     let token = Token::new("not-yet-a-token-of-anybody");
     let gate = to(&[gone, server.address], &token).connect().await.expect("a gate");
@@ -97,8 +98,7 @@ async fn a_subscription_renews_its_token_and_changes_servers() {
 
 #[tokio::test]
 async fn a_subscription_ends_only_with_a_permanent_error() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, server, backend, .. } = Fixture::new().await;
     let gate = viewer(server.address).await;
     let mut subscription = gate.subscribe(from(WatchStart::Oldest));
     let mut cursors = Vec::new();
@@ -136,7 +136,7 @@ async fn next_with_cancellation(subscription: &mut Subscription, turns: usize) -
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropping_the_future_makes_no_extra_connection() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let slow = Relay::new(server.address, Duration::from_millis(40)).await;
     let mut subscription = viewer(slow.address).await.subscribe(from(WatchStart::Oldest));
     let message = next_with_cancellation(&mut subscription, 1_500).await;
@@ -153,13 +153,13 @@ async fn dropping_the_future_makes_no_extra_connection() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_snapshot_is_marked() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, alice, .. } = Fixture::new().await;
     let relay = Relay::of_a_hundred_pending(&server).await;
     let mut subscription = viewer(relay.address).await.subscribe(from(WatchStart::Pending));
     let (message, _) = subscription.next().await.expect("a message");
     let Message::PendingApproval(first) = message else { panic!("{message:?}") };
     assert_eq!(subscription.snapshot_count(), 1);
-    server.caller("alice").await.deny(&first.id).await;
+    alice.deny(&first.id).await;
     relay.narrow_to(usize::MAX);
     relay.cut();
     let mut anew = Vec::new();
