@@ -8,7 +8,8 @@ use approval_client::proto::{
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, context, id, outcome_and_state, refusal, request, request_with},
+    fixture::Fixture,
+    harness::{Caller, context, id, outcome_and_state, refusal, request, request_with},
     poll::eventually,
     server::{ServerBuilder, policy_text, tokens_text},
     watch::events,
@@ -22,10 +23,7 @@ fn on_behalf_of(name: &str) -> RequireApprovalRequest {
 
 #[tokio::test]
 async fn a_quorum_needs_distinct_people_and_one_denial_denies() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
-    let bob = server.caller("bob").await;
+    let Fixture { database, backend, alice, bob, .. } = Fixture::new().await;
     let asked = id(&backend.require("w1", "org_token_mint").await);
     let first = alice.approve(&asked).await;
     assert_eq!((first.state(), first.version), (ApprovalState::Pending, 2));
@@ -56,10 +54,7 @@ async fn a_quorum_needs_distinct_people_and_one_denial_denies() {
 
 #[tokio::test]
 async fn a_mistaken_denial_can_be_lifted_and_approves_nothing() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
-    let bob = server.caller("bob").await;
+    let Fixture { database, backend, alice, bob, .. } = Fixture::new().await;
     let lift = async |caller: &Caller, id: &str| {
         let approval_id = id.to_owned();
         let reason = "the wrong one".to_owned();
@@ -86,10 +81,10 @@ async fn a_mistaken_denial_can_be_lifted_and_approves_nothing() {
 
 #[tokio::test]
 async fn a_denial_holds_for_all_requesters_during_the_cooldown() {
-    let (database, server) = TestServer::new().await;
-    let (backend, other) = (server.caller("backend").await, server.caller("backend-2").await);
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
+    let other = server.caller("backend-2").await;
     let denied = id(&backend.require("w1", "delete_workspace").await);
-    server.caller("alice").await.deny(&denied).await;
+    alice.deny(&denied).await;
     let so_far = database.count(EVENTS).await;
     for (caller, in_the_name_of) in [(&backend, ""), (&backend, "mallory"), (&other, "")] {
         let on_behalf_of = in_the_name_of.to_owned();
@@ -126,13 +121,8 @@ async fn a_denial_holds_for_all_requesters_during_the_cooldown() {
 
 #[tokio::test]
 async fn a_denial_revokes_unused_approvals_for_the_same_operation() {
-    let (_database, server) = TestServer::new().await;
-    let [backend, other, alice, bob] = [
-        server.caller("backend").await,
-        server.caller("backend-2").await,
-        server.caller("alice").await,
-        server.caller("bob").await,
-    ];
+    let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
+    let other = server.caller("backend-2").await;
     let approved = id(&backend.ask(on_behalf_of("u1")).await.expect("pending"));
     let by_another = id(&other.ask(on_behalf_of("u1")).await.expect("pending"));
     let elsewhere = id(&backend.require("w2", "delete_workspace").await);
@@ -177,14 +167,12 @@ async fn a_denial_and_an_approval_at_once_agree_on_their_order() {
 
 #[tokio::test]
 async fn invisible_text_and_distrusted_principals_do_not_count() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, backend, mut alice, .. } = Fixture::new().await;
     let policy = format!(
         "distrusted = ['tokens:bob']\n{}[actions.wipe]\nrequired_context = ['disk']\n",
         policy_text()
     );
     server.reload(&policy, &tokens_text()).await;
-    let backend = server.caller("backend").await;
-    let mut alice = server.caller("alice").await;
     let denied = alice.deny(&id(&backend.require("w1", "delete_workspace").await)).await.id;
     let lift = |reason: &str| LiftDenialRequest {
         approval_id: denied.clone(),
@@ -225,9 +213,7 @@ fn deny_and_allow_retry(approval: &str) -> DecideRequest {
 
 #[tokio::test]
 async fn requester_reads_the_reason_of_a_denial_that_allows_a_retry() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let mut alice = server.caller("alice").await;
+    let Fixture { database, backend, mut alice, .. } = Fixture::new().await;
     let first = id(&backend.require("w1", "delete_workspace").await);
     let approve =
         DecideRequest { decision: Decision::Approve.into(), ..deny_and_allow_retry(&first) };
@@ -260,9 +246,7 @@ async fn requester_reads_the_reason_of_a_denial_that_allows_a_retry() {
 
 #[tokio::test]
 async fn duplicate_of_a_denied_request_cannot_allow_a_retry() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let mut alice = server.caller("alice").await;
+    let Fixture { backend, mut alice, .. } = Fixture::new().await;
     let first = id(&backend.ask(on_behalf_of("u1")).await.expect("held"));
     let second = id(&backend.ask(on_behalf_of("u2")).await.expect("held"));
     alice.deny(&first).await;

@@ -8,7 +8,8 @@ use approval_engine::auth::tokens;
 
 use crate::{
     cli::Person,
-    harness::{TestServer, id, refusal, request},
+    fixture::Fixture,
+    harness::{id, refusal, request},
     poll::eventually,
     server::{policy_text, tokens_text},
 };
@@ -19,9 +20,7 @@ fn asked_by(person: &str) -> RequireApprovalRequest {
 
 #[tokio::test]
 async fn denial_cancels_a_pending_duplicate_whose_callers_get_that_denial() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, bob, .. } = Fixture::new().await;
     let sams = id(&backend.ask(asked_by("sam")).await.unwrap());
     let wait = Some(prost_types::Duration { seconds: 50, nanos: 0 });
     let deny = async {
@@ -41,7 +40,7 @@ async fn denial_cancels_a_pending_duplicate_whose_callers_get_that_denial() {
     let cancellation = duplicate.cancellation.unwrap();
     assert_eq!((cancellation.cause(), &cancellation.denial_id), (CancellationCause::Denial, &sams));
     assert!(duplicate.verdicts.is_empty());
-    let late = server.caller("bob").await.decide(&duplicate.id, Decision::Approve).await;
+    let late = bob.decide(&duplicate.id, Decision::Approve).await;
     assert_eq!(refusal(&late.unwrap_err()).1, "NOT_PENDING");
 
     for clock in ["0 minutes", "20 minutes"] {
@@ -56,27 +55,23 @@ async fn denial_cancels_a_pending_duplicate_whose_callers_get_that_denial() {
 
 #[tokio::test]
 async fn denying_both_duplicates_succeeds_with_one_verdict() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { backend, alice, bob, .. } = Fixture::new().await;
     let sams = id(&backend.ask(asked_by("sam")).await.unwrap());
     let kims = id(&backend.ask(asked_by("kim")).await.unwrap());
-    let alice = server.caller("alice").await;
     alice.deny(&sams).await;
     let duplicate = alice.deny(&kims).await;
     assert_eq!((duplicate.state(), duplicate.verdicts.len()), (ApprovalState::Cancelled, 0));
-    let other = server.caller("bob").await.decide(&kims, Decision::Deny).await;
+    let other = bob.decide(&kims, Decision::Deny).await;
     assert_eq!(refusal(&other.unwrap_err()).1, "NOT_PENDING");
 }
 
 #[tokio::test]
 async fn stopped_duplicate_keeps_the_stop_as_its_cause() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let sams = id(&backend.ask(asked_by("sam")).await.unwrap());
     let kims = id(&backend.ask(asked_by("kim")).await.unwrap());
     let no_sweep = "ALTER TABLE approval_authority.stops ALTER is_swept SET DEFAULT true";
     database.connect().await.batch_execute(no_sweep).await.unwrap();
-    let alice = server.caller("alice").await;
     let stop_id = alice.stop("w1", "kim").await.unwrap();
     alice.deny(&sams).await;
     assert_eq!(alice.get(&kims).await.unwrap().cancellation.unwrap().stop_id, stop_id);
@@ -84,9 +79,7 @@ async fn stopped_duplicate_keeps_the_stop_as_its_cause() {
 
 #[tokio::test]
 async fn denial_without_a_cooldown_leaves_a_duplicate_pending() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let mut alice = server.caller("alice").await;
+    let Fixture { backend, mut alice, .. } = Fixture::new().await;
     let duplicate = id(&backend.ask(asked_by("kim")).await.unwrap());
     let denial = DecideRequest {
         approval_id: id(&backend.ask(asked_by("sam")).await.unwrap()),
@@ -101,15 +94,14 @@ async fn denial_without_a_cooldown_leaves_a_duplicate_pending() {
 
 #[tokio::test]
 async fn approval_that_does_not_count_is_an_error() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, backend, .. } = Fixture::new().await;
     let [first, second] = ["alex@acme.example", "alex@agency.example"];
     let entry = |name| {
         tokens::entry(name, &format!("{name}-token-for-tests").replace('.', "-"), &["approvers"])
             .unwrap()
     };
     server.reload(&policy_text(), &(tokens_text() + &entry(first) + &entry(second))).await;
-    let held =
-        server.caller("backend").await.require("w1", "org_token_mint").await.approval.unwrap();
+    let held = backend.require("w1", "org_token_mint").await.approval.unwrap();
     let alex = server.caller("alex@acme-example").await;
     assert_eq!(alex.approve(&held.id).await, alex.approve(&held.id).await);
 
@@ -121,9 +113,7 @@ async fn approval_that_does_not_count_is_an_error() {
 
 #[tokio::test]
 async fn request_that_a_newer_rule_refuses_can_only_be_denied() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let covered = id(&backend.require("w1", "delete_workspace").await);
     let other = id(&backend.require("w2", "delete_workspace").await);
     let rule = "[[actions.delete_workspace.refuse]]\nwhen = \"workspace == 'w1'\"\nreason = 'legal hold'\n";

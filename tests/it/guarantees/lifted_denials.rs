@@ -5,9 +5,9 @@ use approval_client::proto::{ApprovalState, Decision, Eligibility, RequireApprov
 use approval_store::erase::NotErased;
 
 use crate::{
-    database::Database,
+    fixture::Fixture,
     harness::{Caller, id, refusal, request},
-    server::{ServerBuilder, policy_text},
+    server::policy_text,
 };
 
 /// The cooldown outlasts the day for which the table `denials` keeps a lifted denial.
@@ -21,10 +21,8 @@ async fn ask_for(backend: &Caller, person: &str) -> String {
 
 #[tokio::test]
 async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + WIPE)).start().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, backend, alice, bob, .. } =
+        Fixture::with_policy(&(policy_text() + WIPE)).await;
     let carol = server.caller("carol").await;
     let sams = ask_for(&backend, "sam").await;
     let duplicate = ask_for(&backend, "carol").await;
@@ -55,7 +53,7 @@ async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
     let barred = carol.decide(&own, Decision::Approve).await.unwrap_err();
     assert_eq!(refusal(&barred).1, "SELF_APPROVAL");
     assert!(barred.message().contains("you lifted"), "{barred:?}");
-    server.caller("bob").await.approve(&ask_for(&backend, "bob").await).await;
+    bob.approve(&ask_for(&backend, "bob").await).await;
 
     database.move_clock("4 days").await;
     assert_eq!(carol.approve(&own).await.state(), ApprovalState::Approved);
@@ -64,10 +62,7 @@ async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
 
 #[tokio::test]
 async fn lone_approver_lifts_their_own_denial_and_approves() {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + WIPE)).start().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::with_policy(&(policy_text() + WIPE)).await;
     let denied = ask_for(&backend, "alice").await;
     alice.deny(&denied).await;
     alice.lift(&denied).await.unwrap();

@@ -4,15 +4,14 @@ use approval_client::proto::{ApprovalState, Decision, RequireApprovalRequest};
 use tonic::Code;
 
 use crate::{
-    harness::{TestServer, id, refusal, request},
+    fixture::Fixture,
+    harness::{id, refusal, request},
     server::{policy_text, tokens_text},
 };
 
 #[tokio::test]
 async fn the_person_a_request_names_can_deny_it_and_not_approve_it() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let on_behalf_of = "A. Smith <alice@corp.example>".to_owned();
     let named = RequireApprovalRequest { on_behalf_of, ..request("w1", "delete_workspace") };
     let named = id(&backend.ask(named).await.expect("pending"));
@@ -23,14 +22,13 @@ async fn the_person_a_request_names_can_deny_it_and_not_approve_it() {
 
 #[tokio::test]
 async fn two_principals_of_one_person_are_not_a_quorum() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
     let people =
         "\n[[people]]\nname = \"alice\"\nprincipals = [\"tokens:alice\", \"tokens:bob\"]\n";
     server.reload(&(policy_text() + people), &tokens_text()).await;
-    let backend = server.caller("backend").await;
     let minted = id(&backend.require("w1", "org_token_mint").await);
-    server.caller("alice").await.approve(&minted).await;
-    let second = server.caller("bob").await.decide(&minted, Decision::Approve).await;
+    alice.approve(&minted).await;
+    let second = bob.decide(&minted, Decision::Approve).await;
     assert_eq!(refusal(&second.unwrap_err()).1, "ALREADY_COUNTED");
     let approved = server.caller("carol").await.approve(&minted).await;
     assert_eq!((approved.state(), approved.verdicts.len()), (ApprovalState::Approved, 2));

@@ -7,8 +7,10 @@ use approval_client::proto::{
 
 use crate::{
     cli::Person,
+    database::Database,
+    fixture::Fixture,
     harness::{TestServer, id, refusal, request},
-    server::{policy_text, tokens_text},
+    server::{ServerBuilder, policy_text, tokens_text},
 };
 
 async fn set_rule(server: &TestServer, rule: &str) {
@@ -26,7 +28,8 @@ async fn weaker_approval_is_neither_consumed_nor_joined_nor_approved() {
         "self_approval = true\napprovers_from = ['tokens:approvers']",
         "self_approval = false",
     ] {
-        let (_database, server) = TestServer::new().await;
+        let database = Database::new().await;
+        let server = ServerBuilder::new(&database.url).start().await;
         set_rule(&server, "self_approval = true").await;
         let backend = server.caller("backend").await;
         let alice = server.caller("alice").await;
@@ -58,14 +61,11 @@ async fn weaker_approval_is_neither_consumed_nor_joined_nor_approved() {
 
 #[tokio::test]
 async fn terms_that_depend_on_the_path_are_compared_with_it() {
-    let (_database, server) = TestServer::new().await;
-    let admin = server.caller("admin").await;
+    let Fixture { server, backend, alice, admin, .. } = Fixture::new().await;
     for (workspace, parent) in [("staging", ""), ("w1", "staging"), ("w2", "")] {
         admin.put_workspace(workspace, parent).await.unwrap();
     }
     set_rule(&server, "").await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
     let kept = id(&backend.require("w1", "wipe").await);
     let outdated = id(&backend.require("w2", "wipe").await);
     let case = "[[actions.wipe.cases]]\nwhen = \"'staging' in path\"\napprovals_required = 1";
@@ -80,22 +80,19 @@ async fn terms_that_depend_on_the_path_are_compared_with_it() {
 
 #[tokio::test]
 async fn call_that_needs_no_approval_cancels_nothing() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     set_rule(&server, "self_approval = true").await;
-    let backend = server.caller("backend").await;
     let held = id(&backend.require("w1", "wipe").await);
     let case = "[[actions.wipe.cases]]\nwhen = \"workspace == 'w1'\"\nallow = true";
     set_rule(&server, &format!("approvals_required = 2\n{case}")).await;
     assert_eq!(backend.require("w1", "wipe").await.outcome(), Outcome::NotRequired);
-    server.caller("alice").await.approve(&held).await;
+    alice.approve(&held).await;
     assert_eq!(backend.ask(naming("w1", &held)).await.unwrap().outcome(), Outcome::Approved);
 }
 
 #[tokio::test]
 async fn approver_is_warned_before_and_after_deciding_on_a_removed_action() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let terminal = Person::of("alice", server.address);
     for verb in ["approve", "deny"] {
         set_rule(&server, "").await;
@@ -113,11 +110,9 @@ async fn approver_is_warned_before_and_after_deciding_on_a_removed_action() {
 
 #[tokio::test]
 async fn repeated_approval_completes_the_quorum_once_an_approver_is_trusted_again() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
     let held = id(&backend.require("w1", "org_token_mint").await);
-    server.caller("bob").await.approve(&held).await;
+    bob.approve(&held).await;
     server.reload(&format!("distrusted = ['tokens:bob']\n{}", policy_text()), &tokens_text()).await;
     assert_eq!(alice.approve(&held).await.state(), ApprovalState::Pending);
     server.reload(&policy_text(), &tokens_text()).await;

@@ -17,6 +17,7 @@ use jiff::Timestamp;
 use super::*;
 use crate::{
     database,
+    fixture::Fixture,
     poll::eventually,
     relay::{CommitAction, Relay},
     rng::seeded_rng,
@@ -209,8 +210,7 @@ fn random_change(rng: &mut Rng, ids: &[WorkspaceId]) -> (Change, Scope) {
 /// do for one change after another on the whole tree.
 #[tokio::test]
 async fn storm_of_changes_has_the_results_of_running_them_in_order() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, backend, .. } = Fixture::new().await;
     let executor = Executor::new(database.store());
     let mut rng = seeded_rng();
     let ids: Vec<WorkspaceId> = (0..16).map(|n| workspace(&format!("w{n}"))).collect();

@@ -7,15 +7,14 @@ use approval_client::proto::{
 use tonic::Code;
 
 use crate::{
-    harness::{TestServer, context, id, outcome_and_state, refusal, request},
+    fixture::Fixture,
+    harness::{context, id, outcome_and_state, refusal, request},
     watch::events,
 };
 
 #[tokio::test]
 async fn an_approval_allows_one_operation() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
 
     let first = backend.require("w1", "delete_workspace").await;
     assert_eq!(outcome_and_state(&first), (Outcome::Pending, ApprovalState::Pending));
@@ -52,9 +51,7 @@ async fn an_approval_allows_one_operation() {
 
 #[tokio::test]
 async fn an_approval_is_for_its_requester_only() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let held = backend.require("w1", "secret_write").await;
     alice.approve(&id(&held)).await;
 
@@ -69,9 +66,7 @@ async fn an_approval_is_for_its_requester_only() {
 
 #[tokio::test]
 async fn a_request_is_escalated_to_the_parent_at_once() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let admin = server.caller("admin").await;
+    let Fixture { backend, viewer, admin, .. } = Fixture::new().await;
     admin.put_workspace("root", "").await.expect("put");
     admin.put_workspace("child", "root").await.expect("put");
     let root = backend.require("root", "delete_workspace").await;
@@ -79,7 +74,7 @@ async fn a_request_is_escalated_to_the_parent_at_once() {
     assert_eq!(child.approval.as_ref().unwrap().version, 2);
 
     let watch = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
-    let received: Vec<_> = events(&server.caller("viewer").await, watch, 3)
+    let received: Vec<_> = events(&viewer, watch, 3)
         .await
         .into_iter()
         .map(|event| {
@@ -99,8 +94,7 @@ async fn a_request_is_escalated_to_the_parent_at_once() {
 
 #[tokio::test]
 async fn an_unlisted_action_needs_no_approval_and_writes_nothing() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, backend, .. } = Fixture::new().await;
     let answer = backend.require("w1", "read_logs").await;
     assert_eq!(answer.outcome(), Outcome::NotRequired);
     assert_eq!(answer.approval, None);
@@ -110,8 +104,7 @@ async fn an_unlisted_action_needs_no_approval_and_writes_nothing() {
 
 #[tokio::test]
 async fn the_order_of_keys_in_a_context_does_not_matter() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { backend, .. } = Fixture::new().await;
     let mut ask = request("w1", "secret_write");
     ask.context = Some(context(&[("a", 1.0), ("b", 2.5), ("c", -0.0)]));
     let first = backend.ask(ask.clone()).await.expect("held");
@@ -124,9 +117,7 @@ async fn the_order_of_keys_in_a_context_does_not_matter() {
 
 #[tokio::test]
 async fn namespaces_are_separate() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let in_acme = |mut ask: proto::RequireApprovalRequest| {
         ask.namespace = "acme".to_owned();
         ask

@@ -12,6 +12,7 @@ use tokio::{
 use super::timeouts::{fails_by_deadline, verdict};
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::{TestServer, id},
     poll::eventually,
 };
@@ -46,8 +47,7 @@ async fn cancel_while_locked(
 
 #[tokio::test]
 async fn cancelled_put_does_not_bring_an_old_tag_back() {
-    let (database, server) = TestServer::new().await;
-    let admin = server.caller("admin").await;
+    let Fixture { database, server, admin, .. } = Fixture::new().await;
     admin.put_tagged("w1", "", &["small-team"]).await.unwrap();
     let put = json!({ "workspace": { "id": "w1", "tags": { "names": ["single-user"] } } });
     cancel_while_locked(&database, &server, "admin", "WorkspaceService/PutWorkspace", put).await;
@@ -60,17 +60,16 @@ async fn cancelled_put_does_not_bring_an_old_tag_back() {
 
 #[tokio::test]
 async fn cancelled_verdict_approves_nothing() {
-    let (database, server) = TestServer::new().await;
-    let pending = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+    let Fixture { database, server, backend, bob, .. } = Fixture::new().await;
+    let pending = id(&backend.require("w1", "delete_workspace").await);
     let (_, approve) = verdict("default", &pending);
     cancel_while_locked(&database, &server, "alice", "ApprovalService/Decide", approve).await;
-    assert_eq!(server.caller("bob").await.deny(&pending).await.state(), ApprovalState::Denied);
+    assert_eq!(bob.deny(&pending).await.state(), ApprovalState::Denied);
 }
 
 #[tokio::test]
 async fn resume_that_is_cancelled_or_times_out_leaves_the_stop() {
-    let (database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, alice, .. } = Fixture::new().await;
     let stop_id = alice.stop("", "").await.unwrap();
     let message = json!({ "stopId": stop_id, "reason": "by mistake" });
     cancel_while_locked(&database, &server, "alice", "ApprovalService/Resume", message.clone())
@@ -88,8 +87,7 @@ async fn resume_that_is_cancelled_or_times_out_leaves_the_stop() {
 
 #[tokio::test]
 async fn cancelled_stop_takes_effect() {
-    let (database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, alice, .. } = Fixture::new().await;
     alice.stop("w1", "").await.unwrap();
     let message = json!({ "workspaceId": "w2", "reason": "an incident" });
     cancel_while_locked(&database, &server, "alice", "ApprovalService/Stop", message).await;

@@ -19,11 +19,12 @@ use futures_util::{FutureExt, future::join_all};
 use tonic::{Code, Status};
 
 use crate::{
-    database::{cluster_dir, deploy, installation, store},
+    database::{Database, cluster_dir, deploy, installation, store},
+    fixture::Fixture,
     harness::{Caller, id, refusal, request},
     poll::Wait,
     processes::FrozenCluster,
-    server::{ServerBuilder, TestServer},
+    server::ServerBuilder,
     service::{Service, call},
 };
 
@@ -124,9 +125,7 @@ async fn a_silent_database_holds_no_call_past_its_deadline() {
 /// The last statements of a batch are sent together with its COMMIT.
 #[tokio::test]
 async fn a_batch_is_not_committed_if_one_of_its_statements_fails_or_changes_too_little() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let held = id(&backend.require("w1", "delete_workspace").await);
     let owner = database.connect().await;
     for fault in ["RETURN NULL", "RAISE 'a fault'"] {
@@ -149,9 +148,7 @@ async fn a_batch_is_not_committed_if_one_of_its_statements_fails_or_changes_too_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_locked_approval_delays_only_its_own_commands() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, bob, .. } = Fixture::new().await;
     let locked = id(&backend.require("w1", "delete_workspace").await);
     let mut client = database.connect().await;
     let holder = client.transaction().await.expect("begun");
@@ -166,7 +163,6 @@ async fn a_locked_approval_delays_only_its_own_commands() {
     });
     database.until_a_lock_is_waited_for().await;
     // These make the next batch, together with another verdict that meets the same lock.
-    let bob = server.caller("bob").await;
     let stuck_too = tokio::spawn({
         let locked = locked.clone();
         async move { bob.decide(&locked, Decision::Approve).await }
@@ -319,7 +315,8 @@ async fn a_cancelled_call_consumes_no_approval() {
 
 /// The call's wait in seconds, if any.
 async fn gone(wait: Option<i64>) {
-    let (database, server) = TestServer::new().await;
+    let database = Database::new().await;
+    let server = ServerBuilder::new(&database.url).start().await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);

@@ -8,7 +8,10 @@ use prost_types::{ListValue, Struct, Value, value::Kind};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
-use crate::harness::{TestServer, context, id, refusal, request};
+use crate::{
+    fixture::Fixture,
+    harness::{context, id, refusal, request},
+};
 
 /// The fields that a refusal names.
 fn fields(refused: &Status) -> Vec<String> {
@@ -20,8 +23,7 @@ fn fields(refused: &Status) -> Vec<String> {
 
 #[tokio::test]
 async fn all_violations_are_named_at_once() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let all_wrong = RequireApprovalRequest {
         namespace: "Acme!".to_owned(),
         workspace_id: String::new(),
@@ -47,7 +49,6 @@ async fn all_violations_are_named_at_once() {
             "on_behalf_of"
         ]
     );
-    let alice = server.caller("alice").await;
     let all_wrong = DecideRequest {
         namespace: "-".repeat(64),
         approval_id: "7".to_owned(),
@@ -90,9 +91,8 @@ async fn all_violations_are_named_at_once() {
 
 #[tokio::test]
 async fn a_denial_needs_a_reason() {
-    let (_, server) = TestServer::new().await;
-    let held = server.caller("backend").await.require("w1", "secret_write").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    let held = backend.require("w1", "secret_write").await;
     let deny = DecideRequest {
         approval_id: id(&held),
         decision: proto::Decision::Deny.into(),
@@ -105,9 +105,8 @@ async fn a_denial_needs_a_reason() {
 
 #[tokio::test]
 async fn a_verdict_with_another_request_hash_is_refused() {
-    let (_, server) = TestServer::new().await;
-    let held = server.caller("backend").await.require("w1", "secret_write").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    let held = backend.require("w1", "secret_write").await;
     let decide = |request_hash: &str| DecideRequest {
         approval_id: id(&held),
         decision: proto::Decision::Approve.into(),
@@ -122,10 +121,9 @@ async fn a_verdict_with_another_request_hash_is_refused() {
 
 #[tokio::test]
 async fn a_late_verdict_gets_the_state_of_the_approval() {
-    let (_, server) = TestServer::new().await;
-    let held = server.caller("backend").await.require("w1", "secret_write").await;
-    server.caller("alice").await.deny(&id(&held)).await;
-    let bob = server.caller("bob").await;
+    let Fixture { backend, alice, bob, .. } = Fixture::new().await;
+    let held = backend.require("w1", "secret_write").await;
+    alice.deny(&id(&held)).await;
     let late = bob.decide(&id(&held), proto::Decision::Approve).await.expect_err("settled");
     assert_eq!(refusal(&late), (Code::FailedPrecondition, "NOT_PENDING".to_owned()));
     let details = late.get_error_details();
@@ -137,8 +135,7 @@ async fn a_late_verdict_gets_the_state_of_the_approval() {
 
 #[tokio::test]
 async fn context_limits_are_enforced() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { backend, .. } = Fixture::new().await;
     let with = |context: proto::Struct| {
         let mut ask = request("w1", "secret_write");
         ask.context = Some(context);
@@ -183,9 +180,7 @@ async fn context_limits_are_enforced() {
 
 #[tokio::test]
 async fn lists_have_pages_with_the_newest_approvals_first() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let mut expected = Vec::new();
     for number in 0..7 {
         expected.insert(0, id(&backend.require(&format!("w{number}"), "secret_write").await));
@@ -224,9 +219,7 @@ async fn lists_have_pages_with_the_newest_approvals_first() {
 /// Regression: a dozen requests with the largest context made a page too large for clients.
 #[tokio::test]
 async fn no_page_is_too_large_for_a_client() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let ones = vec![Value { kind: Some(Kind::NumberValue(1.0)) }; 32_000];
     let large = Value { kind: Some(Kind::ListValue(ListValue { values: ones })) };
     let context: proto::Struct =
@@ -252,8 +245,7 @@ async fn no_page_is_too_large_for_a_client() {
 
 #[tokio::test]
 async fn long_lists_of_violations_are_shortened() {
-    let (_, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
+    let Fixture { alice, .. } = Fixture::new().await;
     let list = ListApprovalsRequest {
         workspace_ids: vec![String::new(); 1_000],
         actions: vec!["?".to_owned(); 50],
@@ -275,8 +267,7 @@ async fn long_lists_of_violations_are_shortened() {
 
 #[tokio::test]
 async fn active_policy_can_be_read() {
-    let (_, server) = TestServer::new().await;
-    let mut backend = server.caller("backend").await;
+    let Fixture { mut backend, .. } = Fixture::new().await;
     let policy = backend.approvals.get_policy(proto::GetPolicyRequest {}).await.unwrap();
     let policy = policy.into_inner();
     let actions: Vec<&str> = policy.actions.iter().map(|rule| rule.action.as_str()).collect();

@@ -14,7 +14,8 @@ use tonic::{Code, Status};
 use super::stops::is_stopped;
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, binding, id, refusal, request},
+    fixture::Fixture,
+    harness::{Caller, binding, id, refusal, request},
     server::{ServerBuilder, policy_text, tokens_text},
 };
 
@@ -162,9 +163,8 @@ impl BlockedCall {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_call_rechecks_stops_and_permissions_before_it_responds() {
-    let database = Database::new().await;
     let policy = policy_text() + &binding("requester", "carol", "workspaces = [\"tree\"]");
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { database, server, .. } = Fixture::with_policy(&policy).await;
     let [admin, alice, carol] = ["admin", "alice", "carol"].map(|who| server.caller(who));
     let admin = admin.await;
     let alice = alice.await;
@@ -194,7 +194,7 @@ async fn slow_call_rechecks_stops_and_permissions_before_it_responds() {
 
 #[tokio::test]
 async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
-    let (database, server) = TestServer::new().await;
+    let Fixture { database, alice, .. } = Fixture::new().await;
     // Nothing refreshes the stops here, as in a frozen server.
     let stops = Stops::new(&database.store(), Duration::from_secs(60));
     let lock = database.connect().await;
@@ -202,7 +202,7 @@ async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
     stops.active().await.expect_err("it waits in vain");
     lock.batch_execute("COMMIT").await.expect("free");
     stops.read().await.expect("the database is back");
-    server.caller("alice").await.stop("", "").await.expect("stopped");
+    alice.stop("", "").await.expect("stopped");
     // The maximum time until a stop takes effect on every server.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(stops.active().await.expect("read").of(&Namespace::default_namespace()).len(), 1);
@@ -210,11 +210,8 @@ async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
 
 #[tokio::test]
 async fn waiting_call_keeps_its_named_approval_after_a_reload_exempts_the_action() {
-    let database = Database::new().await;
     let policy = policy_text() + "[actions.wipe]\n";
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::with_policy(&policy).await;
     let held = id(&backend.require("w1", "wipe").await);
     let mut named = request("w1", "wipe");
     (named.approval_id, named.reason) = (held.clone(), "it waits now".to_owned());

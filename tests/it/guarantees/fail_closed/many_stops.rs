@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use approval_client::proto::{GetStatusRequest, ListStopsRequest};
 use prost::Message;
 
-use crate::{cli::Person, harness::TestServer};
+use crate::{cli::Person, fixture::Fixture};
 
 /// They have the same time, and together more than the 4 MiB that a gRPC client accepts.
 const INSERT_720_STOPS: &str = "SET session_replication_role = replica;
@@ -15,8 +15,7 @@ const INSERT_720_STOPS: &str = "SET session_replication_role = replica;
 
 #[tokio::test]
 async fn stops_beyond_the_size_of_one_response_can_be_listed_and_resumed() {
-    let (database, server) = TestServer::new().await;
-    let mut alice = server.caller("alice").await;
+    let Fixture { database, server, mut alice, .. } = Fixture::new().await;
     let newest = alice.stop("tree", "").await.unwrap();
     database.connect().await.batch_execute(INSERT_720_STOPS).await.unwrap();
 

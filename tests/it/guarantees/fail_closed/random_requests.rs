@@ -18,7 +18,8 @@ use tonic::{
 };
 
 use crate::{
-    harness::{TestServer, context, id},
+    fixture::Fixture,
+    harness::{context, id},
     rng::seeded_rng,
 };
 
@@ -132,9 +133,7 @@ async fn status(channel: &mut Channel, path: &str, body: Vec<u8>) -> Status {
 #[tokio::test]
 #[ignore = "slow"]
 async fn every_request_body_gets_a_status() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let approval_id = id(&backend.require("w0", "delete_workspace").await);
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
     let mut channel = endpoint.connect().await.expect("a connection");

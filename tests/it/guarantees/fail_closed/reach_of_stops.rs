@@ -20,6 +20,7 @@ use super::stops::{is_stopped, until_state, until_stopped};
 use crate::{
     api::policy::budgets::refund,
     database::Database,
+    fixture::Fixture,
     harness::{Caller, TestServer, binding, id, refusal, request},
     issuer::{Key, issuer, key_set},
     operations::documents::recipe,
@@ -75,7 +76,7 @@ async fn ask(caller: &Caller, action: &str, on_behalf_of: &str) -> Result<(), St
 
 #[tokio::test]
 async fn stop_affects_only_its_target() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let [backend, other, alice] = ["backend", "backend-2", "alice"].map(|who| server.caller(who));
     let backend = backend.await;
     let other = other.await;
@@ -252,9 +253,7 @@ async fn reach(caller: &Caller, workspace: &str, requester: &str) -> StopRespons
 
 #[tokio::test]
 async fn stop_response_lists_the_affected_requesters() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     for name in ["sam", "Sam <sam@corp.example>", "kim"] {
         ask(&backend, "delete_workspace", name).await.expect("pending");
     }
@@ -289,9 +288,7 @@ async fn stop_response_lists_the_affected_requesters() {
 
 #[tokio::test]
 async fn a_server_that_hangs_with_the_lock_of_a_log_delays_a_stop_by_seconds() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     backend.require("w1", "delete_workspace").await;
     // Simulates a server that freezes between its reads and its writes.
     let namespaces = [Namespace::default_namespace()].into();
@@ -307,9 +304,7 @@ async fn a_server_that_hangs_with_the_lock_of_a_log_delays_a_stop_by_seconds() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn stop_reports_that_it_is_waiting_and_continues() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     backend.require("w1", "delete_workspace").await;
     let person = database.connect().await;
     let lock = "BEGIN; SELECT namespace FROM approval_authority.log_locks FOR UPDATE";
@@ -324,9 +319,7 @@ async fn stop_reports_that_it_is_waiting_and_continues() {
 
 #[tokio::test]
 async fn distrusted_principal_resumes_no_stop() {
-    let (_database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
-    let admin = server.caller("admin").await;
+    let Fixture { server, alice, admin, .. } = Fixture::new().await;
     let stopped = alice.stop("", "").await.expect("stopped");
     let distrust = format!("distrusted = [\"tokens:admin\"]\n{}", policy_text());
     server.reload(&distrust, &tokens_text()).await;
@@ -338,9 +331,8 @@ async fn distrusted_principal_resumes_no_stop() {
 
 #[tokio::test]
 async fn a_viewer_of_one_workspace_does_not_see_why_others_are_stopped() {
-    let database = Database::new().await;
     let policy = policy_text() + &binding("viewer", "stranger", "workspaces = [\"w1\"]");
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     let [alice, all, one] = ["alice", "viewer", "stranger"].map(|who| server.caller(who));
     let alice = alice.await;
     let all = all.await;
@@ -368,9 +360,7 @@ async fn a_viewer_of_one_workspace_does_not_see_why_others_are_stopped() {
 
 #[tokio::test]
 async fn cancelled_approval_and_its_events_lack_the_reason_of_the_stop() {
-    let (database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let pending = id(&backend.require("w1", "delete_workspace").await);
     let approved = id(&backend.require("w2", "delete_workspace").await);
     alice.approve(&approved).await;
@@ -421,8 +411,8 @@ async fn lifting_needs_the_same_login_as_a_decision() {
 
 #[tokio::test]
 async fn cli_prints_the_requesters_that_a_stop_affects() {
-    let (_database, server) = TestServer::new().await;
-    server.caller("backend").await.require("payments", "delete_workspace").await;
+    let Fixture { server, backend, .. } = Fixture::new().await;
+    backend.require("payments", "delete_workspace").await;
     for (workspace, words) in [("paymnets", "no such workspace"), ("payments", "1 open request")] {
         let stop = ["stop", "--workspace", workspace, "--reason", "a test"];
         let ran = crate::cli::Person::of("alice", server.address).runs(&stop).await;

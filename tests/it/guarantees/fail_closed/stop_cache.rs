@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 
 use crate::{
     database::Database,
-    harness::TestServer,
+    fixture::Fixture,
     poll::eventually,
     server::ServerBuilder,
     service::{call, jobs, principal},
@@ -31,8 +31,7 @@ async fn until_swept(database: &Database) {
 
 #[tokio::test]
 async fn only_the_stop_that_an_alias_changes_is_read_again() {
-    let (database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, alice, .. } = Fixture::new().await;
     alice.stop("", "kim@corp.example").await.unwrap();
     alice.stop("", "sam@corp.example").await.unwrap();
     until_swept(&database).await;
@@ -52,8 +51,7 @@ async fn only_the_stop_that_an_alias_changes_is_read_again() {
 
 #[tokio::test]
 async fn concurrent_reads_see_every_change_before_them() {
-    let (database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, alice, .. } = Fixture::new().await;
     let cache = cache_of(&database);
     let stop_and_resume = async |number: usize| {
         let id = alice.stop(&format!("w{number}"), "").await.unwrap();
@@ -85,8 +83,7 @@ async fn cache_starts_over_when_the_database_has_lost_changes() {
 
 #[tokio::test]
 async fn cache_misses_no_stop_whose_change_was_pruned() {
-    let (database, server) = TestServer::new().await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, alice, .. } = Fixture::new().await;
     let cache = cache_of(&database);
     alice.stop("w1", "").await.unwrap();
     assert_eq!(read(&cache).await.len(), 1);
@@ -103,10 +100,10 @@ async fn cache_misses_no_stop_whose_change_was_pruned() {
 
 #[tokio::test]
 async fn calls_of_one_batch_share_their_stops() {
-    let (database, server) = TestServer::new().await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let call = call();
-    server.caller("backend").await.require("w1", "delete_workspace").await;
-    server.caller("alice").await.stop("", "nobody").await.unwrap();
+    backend.require("w1", "delete_workspace").await;
+    alice.stop("", "nobody").await.unwrap();
     let found = database.store().look_up(&jobs([&call, &call])).await.unwrap();
     let inputs = Vec::from_iter(found.inputs.into_values());
     assert!(Arc::ptr_eq(&inputs[0].stops[0], &inputs[1].stops[0]));

@@ -24,7 +24,8 @@ use uuid::Uuid;
 
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
-    harness::{Caller, TestServer, id, refusal, request},
+    fixture::Fixture,
+    harness::{Caller, id, refusal, request},
     poll::{Wait, eventually},
     server::{Process, ServerBuilder, policy_text},
     service::{Service, call, principal},
@@ -193,7 +194,7 @@ async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
 
 #[tokio::test]
 async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let [backend, admin, alice, bob, tree, secrets] =
         ["backend", "admin", "alice", "bob", "tree-approver", "secrets-approver"]
             .map(|who| server.caller(who));

@@ -6,7 +6,7 @@ use approval_client::proto::{
 };
 use tonic::Streaming;
 
-use crate::{harness::TestServer, poll::eventually, watch};
+use crate::{fixture::Fixture, poll::eventually, watch};
 
 fn summary(stop: &proto::Stop) -> String {
     format!("{}: {}", stop.workspace_id, stop.reason)
@@ -25,12 +25,10 @@ async fn next_stop(stream: &mut Streaming<WatchApprovalsResponse>) -> String {
 
 #[tokio::test]
 async fn lead_sees_the_stop_of_an_ancestor_without_its_reason() {
-    let (_database, server) = TestServer::new().await;
-    let admin = server.caller("admin").await;
+    let Fixture { server, alice, admin, .. } = Fixture::new().await;
     for (id, parent) in [("root", ""), ("org", "root"), ("tree", "org"), ("other", "root")] {
         admin.put_workspace(id, parent).await.unwrap();
     }
-    let alice = server.caller("alice").await;
     let mut lead = server.caller("tree-approver").await;
     let only = |id: &str| WatchApprovalsRequest {
         workspace_ids: vec![id.to_owned()],
@@ -72,8 +70,7 @@ async fn lead_sees_the_stop_of_an_ancestor_without_its_reason() {
 
 #[tokio::test]
 async fn resume_that_waited_behind_a_move_needs_a_role_in_the_new_place() {
-    let (database, server) = TestServer::new().await;
-    let admin = server.caller("admin").await;
+    let Fixture { database, server, admin, .. } = Fixture::new().await;
     for (id, parent) in [("tree", ""), ("prod", ""), ("w1", "tree")] {
         admin.put_workspace(id, parent).await.unwrap();
     }

@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    harness::{TestServer, id},
+    fixture::Fixture,
+    harness::id,
     service::{Service, call},
 };
 
@@ -50,9 +51,7 @@ pub fn verdict(namespace: &str, approval: &str) -> (&'static str, Value) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn call_that_times_out_in_the_queue_never_takes_effect() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
     let pending = id(&backend.require("w2", "delete_workspace").await);

@@ -11,7 +11,7 @@ use crate::{
     database::{connect, store},
     guarantees::nothing_is_lost::failover::CANCEL,
     poll::Wait,
-    server::{ServerBuilder, TestServer},
+    server::ServerBuilder,
     service::{Service, call},
     watch::after,
 };
@@ -152,7 +152,8 @@ async fn poll_with_an_older_snapshot_expects_no_newer_commit() {
 
 #[tokio::test]
 async fn cursor_from_a_longer_log_is_no_loss() {
-    let (database, longer) = TestServer::new().await;
+    let database = Database::new().await;
+    let longer = ServerBuilder::new(&database.url).start().await;
     let backend = longer.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     let shorter = database.copy().await;

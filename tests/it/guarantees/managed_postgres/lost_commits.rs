@@ -13,7 +13,7 @@ use crate::{
     operations::telemetry::numbers,
     poll::{Wait, eventually},
     relay::CommitAction,
-    server::{ServerBuilder, TestServer, program, write_deployment},
+    server::{ServerBuilder, program, write_deployment},
     service::{Service, call},
     watch::{next, revision},
 };
@@ -100,7 +100,8 @@ async fn idle_server_notices_a_lost_stop_even_if_it_cannot_set_the_marker() {
 
 #[tokio::test]
 async fn server_notices_the_loss_of_an_event_that_it_has_only_streamed() {
-    let (database, writer) = TestServer::new().await;
+    let database = Database::new().await;
+    let writer = ServerBuilder::new(&database.url).start().await;
     let reader = ServerBuilder::new(&database.url).start().await;
     let mut stream = reader.caller("viewer").await.watch(Default::default()).await.unwrap();
     writer.caller("backend").await.require("w1", "delete_workspace").await;
@@ -134,7 +135,8 @@ async fn doubtful_commit_counts_only_if_it_succeeded() {
 
 #[tokio::test]
 async fn server_that_only_answered_a_retry_notices_the_loss_of_the_use() {
-    let (database, first) = TestServer::new().await;
+    let database = Database::new().await;
+    let first = ServerBuilder::new(&database.url).start().await;
     let held = first.caller("backend").await.require("w1", "delete_workspace").await;
     first.caller("alice").await.approve(&id(&held)).await;
     first.drain().await;

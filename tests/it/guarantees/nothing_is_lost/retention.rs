@@ -12,7 +12,8 @@ use tonic::Code;
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, id, refusal},
+    fixture::Fixture,
+    harness::{Caller, id, refusal},
     poll::eventually,
     server::{RETENTION, ServerBuilder},
     service::{Service, call},
@@ -166,9 +167,7 @@ async fn bookmark(
 #[tokio::test]
 #[ignore = "slow"]
 async fn server_prunes_old_events_and_their_cursors_expire() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let begin = bookmark(&alice, "", WatchStart::Oldest).await.expect("a place").cursor;
     let asked = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&asked).await;

@@ -12,7 +12,8 @@ use tonic::Code;
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, id, refusal, request},
+    fixture::Fixture,
+    harness::{Caller, id, refusal, request},
     server::{LIMITS, ServerBuilder},
 };
 
@@ -102,9 +103,7 @@ async fn next(
 #[ignore = "slow"]
 async fn slow_subscriber_gets_the_pending_snapshot_and_then_later_events() {
     const PENDING: usize = 120;
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let mut asked = Vec::new();
     for number in 0..PENDING {
         let workspace = format!("w{number}");

@@ -8,7 +8,12 @@ use approval_client::proto::{
 use approval_engine::feed::{Feed, Topic};
 use tonic::Code;
 
-use crate::harness::{Caller, TestServer, id, refusal, request};
+use crate::{
+    database::Database,
+    fixture::Fixture,
+    harness::{Caller, id, refusal, request},
+    server::ServerBuilder,
+};
 
 /// The first events about approvals. Streams never go idle, so the timeout covers all of them.
 pub async fn events(caller: &Caller, request: WatchApprovalsRequest, count: usize) -> Vec<Event> {
@@ -50,9 +55,7 @@ pub fn revision(response: &WatchApprovalsResponse) -> i64 {
 
 #[tokio::test]
 async fn a_stream_begins_with_a_bookmark_and_sends_events_as_they_happen() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { backend, viewer, .. } = Fixture::new().await;
     backend.require("w0", "delete_workspace").await;
     let mut stream = viewer.watch(from(WatchStart::Unspecified)).await.expect("a stream");
     let first = next(&mut stream).await;
@@ -68,9 +71,7 @@ async fn a_stream_begins_with_a_bookmark_and_sends_events_as_they_happen() {
 /// Regression: each stream for a nonexistent namespace left a permanent row.
 #[tokio::test]
 async fn reading_an_unused_namespace_writes_nothing() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { database, backend, viewer, .. } = Fixture::new().await;
     let made_up = |watch| WatchApprovalsRequest { namespace: "made-up".to_owned(), ..watch };
     let mut streams = Vec::new();
     for start in [WatchStart::Unspecified, WatchStart::Oldest, WatchStart::Pending] {
@@ -96,9 +97,7 @@ async fn reading_an_unused_namespace_writes_nothing() {
 
 #[tokio::test]
 async fn a_stream_can_begin_with_the_pending_approvals() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let settled = backend.require("w0", "delete_workspace").await;
     alice.approve(&id(&settled)).await;
     let one = backend.require("w1", "delete_workspace").await;
@@ -121,9 +120,7 @@ async fn a_stream_can_begin_with_the_pending_approvals() {
 
 #[tokio::test]
 async fn an_escalated_request_is_pending_at_the_parent_too() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let admin = server.caller("admin").await;
+    let Fixture { backend, admin, .. } = Fixture::new().await;
     admin.put_workspace("root", "").await.expect("put");
     admin.put_workspace("child", "root").await.expect("put");
     let held = backend.require("child", "delete_workspace").await;
@@ -140,10 +137,7 @@ async fn an_escalated_request_is_pending_at_the_parent_too() {
 
 #[tokio::test]
 async fn filters_select_events() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let admin = server.caller("admin").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, admin, .. } = Fixture::new().await;
     for (workspace, parent) in [("root", ""), ("child", "root"), ("other", "")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
@@ -166,9 +160,7 @@ async fn filters_select_events() {
 
 #[tokio::test]
 async fn subscribers_see_only_their_part_of_the_tree() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let admin = server.caller("admin").await;
+    let Fixture { server, backend, admin, .. } = Fixture::new().await;
     admin.put_workspace("tree", "").await.expect("put");
     admin.put_workspace("branch", "tree").await.expect("put");
     backend.require("outside", "delete_workspace").await;
@@ -184,9 +176,7 @@ async fn subscribers_see_only_their_part_of_the_tree() {
 
 #[tokio::test]
 async fn invalid_expired_and_foreign_cursors_are_refused() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { database, server, backend, viewer, .. } = Fixture::new().await;
     for workspace in ["w1", "w2", "w3"] {
         backend.require(workspace, "delete_workspace").await;
     }
@@ -229,8 +219,7 @@ async fn invalid_expired_and_foreign_cursors_are_refused() {
 
 #[tokio::test]
 async fn start_and_cursor_exclude_each_other() {
-    let (_, server) = TestServer::new().await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { viewer, .. } = Fixture::new().await;
     let mut both = from(WatchStart::Oldest);
     both.after_cursor = "x".to_owned();
     let refused = viewer.watch(both).await.expect_err("both");
@@ -241,9 +230,7 @@ async fn start_and_cursor_exclude_each_other() {
 /// earlier revisions.
 #[tokio::test]
 async fn a_stream_ends_when_the_log_loses_events() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { database, backend, viewer, .. } = Fixture::new().await;
     backend.require("w1", "delete_workspace").await;
     let lost = backend.require("w2", "delete_workspace").await;
     let mut stream = viewer.watch(from(WatchStart::Oldest)).await.expect("a stream");
@@ -267,8 +254,8 @@ async fn a_stream_ends_when_the_log_loses_events() {
 /// woke the subscriber.
 #[tokio::test]
 async fn an_event_before_the_feeds_first_read_is_delivered() {
-    let (database, server) = TestServer::new().await;
-    server.caller("backend").await.require("w1", "delete_workspace").await;
+    let Fixture { database, backend, .. } = Fixture::new().await;
+    backend.require("w1", "delete_workspace").await;
     let namespace = Namespace::default_namespace();
     let log = database.store().log(&namespace).await.expect("a log");
     let feed = Feed::new(database.store());
@@ -294,7 +281,8 @@ async fn an_event_before_the_feeds_first_read_is_delivered() {
 /// replaced.
 #[tokio::test]
 async fn an_event_after_an_empty_page_does_not_look_like_another_history() {
-    let (database, server) = TestServer::new().await;
+    let database = Database::new().await;
+    let server = ServerBuilder::new(&database.url).start().await;
     server.caller("backend").await.require("w1", "delete_workspace").await;
     let namespace = Namespace::default_namespace();
     let store = database.store();

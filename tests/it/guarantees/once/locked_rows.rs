@@ -6,7 +6,8 @@ use tokio_postgres::Client;
 
 use crate::{
     database::Database,
-    harness::{TestServer, id, refusal, request},
+    fixture::Fixture,
+    harness::{id, refusal, request},
     poll::eventually,
 };
 
@@ -46,13 +47,11 @@ async fn once_unlocked<T>(database: &Database, id: &str, call: impl Future<Outpu
 
 #[tokio::test]
 async fn stop_commits_while_a_verdict_and_a_move_wait_for_a_locked_approval() {
-    let (database, server) = TestServer::new().await;
-    let admin = server.caller("admin").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, admin, .. } = Fixture::new().await;
     for (workspace, parent) in [("root", ""), ("other", ""), ("w1", "root")] {
         admin.put_workspace(workspace, parent).await.unwrap();
     }
-    let held = id(&server.caller("backend").await.require("w1", DELETE).await);
+    let held = id(&backend.require("w1", DELETE).await);
     let holder = lock(&database, &held).await;
     let stop_meanwhile = async {
         until_waiting_for_a_row(&database, 2).await;
@@ -73,9 +72,7 @@ async fn stop_commits_while_a_verdict_and_a_move_wait_for_a_locked_approval() {
 
 #[tokio::test]
 async fn locked_approval_is_never_taken_for_an_absent_one() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let attempt =
         RequireApprovalRequest { idempotency_key: "attempt-1".to_owned(), ..request("w1", DELETE) };
     let held = id(&backend.ask(attempt.clone()).await.unwrap());

@@ -7,7 +7,8 @@ use approval_client::proto::{
 use tonic::{Code, Status};
 
 use crate::{
-    harness::{Caller, TestServer, id, outcome_and_state, refusal, request},
+    fixture::Fixture,
+    harness::{Caller, id, outcome_and_state, refusal, request},
     poll::eventually,
     server::{policy_text, tokens_text},
 };
@@ -43,8 +44,7 @@ fn refused(code: Code, reason: &str) -> Result<Outcome, (Code, String)> {
 
 #[tokio::test]
 async fn an_agent_that_pauses_asks_once_and_executes_once() {
-    let (_database, server) = TestServer::new().await;
-    let [backend, alice] = [server.caller("backend").await, server.caller("alice").await];
+    let Fixture { server, backend, alice, viewer, .. } = Fixture::new().await;
 
     let asked = ask(&backend, "w1", "delete_workspace").await.expect("an approval");
     assert_eq!(asked.state(), ApprovalState::Pending);
@@ -66,14 +66,13 @@ async fn an_agent_that_pauses_asks_once_and_executes_once() {
         let twice = resume_with(&backend, "w1", &asked.id).await;
         assert_eq!(twice, refused(Code::FailedPrecondition, "NOT_APPROVED"));
     }
-    let all = server.caller("viewer").await.list(Default::default()).await.expect("a list");
+    let all = viewer.list(Default::default()).await.expect("a list");
     assert_eq!(all.approvals.len(), 1, "nobody was asked again");
 }
 
 #[tokio::test]
 async fn ask_only_call_reports_a_denial() {
-    let (_database, server) = TestServer::new().await;
-    let [backend, alice] = [server.caller("backend").await, server.caller("alice").await];
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let asked = ask(&backend, "w1", "delete_workspace").await.expect("an approval");
     alice.deny(&asked.id).await;
     let again = ask(&backend, "w1", "delete_workspace").await.expect("the denial");
@@ -83,10 +82,9 @@ async fn ask_only_call_reports_a_denial() {
 
 #[tokio::test]
 async fn asking_about_an_ungated_operation_records_nothing() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { backend, viewer, .. } = Fixture::new().await;
     assert_eq!(ask(&backend, "w1", "unlisted").await, None);
-    let all = server.caller("viewer").await.list(Default::default()).await.expect("a list");
+    let all = viewer.list(Default::default()).await.expect("a list");
     assert_eq!(all.approvals, []);
     let later = backend.require("w1", "delete_workspace").await;
     assert_eq!(outcome_and_state(&later), (Outcome::Pending, ApprovalState::Pending));
@@ -95,8 +93,7 @@ async fn asking_about_an_ungated_operation_records_nothing() {
 /// Otherwise the approval would stay unused, and permit the same once more after the next reload.
 #[tokio::test]
 async fn named_approval_decides_the_outcome_even_if_the_action_is_now_ungated() {
-    let (_database, server) = TestServer::new().await;
-    let [backend, alice] = [server.caller("backend").await, server.caller("alice").await];
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let [used, open] = ["w1", "w2"].map(|workspace| ask(&backend, workspace, "delete_workspace"));
     let used = used.await.expect("asked").id;
     let open = open.await.expect("asked").id;
@@ -119,8 +116,7 @@ async fn named_approval_decides_the_outcome_even_if_the_action_is_now_ungated() 
 
 #[tokio::test]
 async fn used_key_is_not_replayed_for_another_approval() {
-    let (_database, server) = TestServer::new().await;
-    let [backend, alice] = [server.caller("backend").await, server.caller("alice").await];
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let call = |id: &str| RequireApprovalRequest {
         approval_id: id.to_owned(),
         idempotency_key: "attempt".to_owned(),
@@ -140,8 +136,7 @@ async fn used_key_is_not_replayed_for_another_approval() {
 
 #[tokio::test]
 async fn call_waiting_for_a_named_approval_reports_its_withdrawal() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { backend, .. } = Fixture::new().await;
     let asked = ask(&backend, "w1", "delete_workspace").await.expect("asked").id;
     let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
     let reason = "approvers read this once the call waits".to_owned();
@@ -167,9 +162,7 @@ async fn call_waiting_for_a_named_approval_reports_its_withdrawal() {
 
 #[tokio::test]
 async fn closed_or_unknown_named_approval_answers_despite_later_denials_and_stops() {
-    let (_database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let other = server.caller("backend-2").await;
     let ask = async |caller: &Caller| id(&caller.require("w1", "delete_workspace").await);
     let naming = async |caller: &Caller, named: &str| {

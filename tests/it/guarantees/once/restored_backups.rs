@@ -13,7 +13,8 @@ use uuid::Uuid;
 use crate::{
     cli::Person,
     database::Database,
-    harness::{Caller, TestServer, id, refusal, request},
+    fixture::Fixture,
+    harness::{Caller, id, refusal, request},
     poll::eventually,
     processes::refuses,
     program::RESUME_RESTORE,
@@ -50,9 +51,7 @@ async fn new_history(database: &Database) -> String {
 #[tokio::test]
 #[ignore = "slow"]
 async fn approvals_consumed_after_the_backup_are_not_restored() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
     let pending = id(&backend.require("w2", "delete_workspace").await);
@@ -102,8 +101,8 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
 /// The backup's tree may still give a former approver their role.
 #[tokio::test]
 async fn denial_cannot_be_lifted_until_the_restore_is_complete() {
-    let (database, server) = TestServer::new().await;
-    let held = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+    let Fixture { database, server, backend, .. } = Fixture::new().await;
+    let held = id(&backend.require("w1", "delete_workspace").await);
     server.caller("alice").await.deny(&held).await;
     server.drain().await;
     assert!(begin_history(&database).await.status.success());
@@ -119,9 +118,7 @@ async fn denial_cannot_be_lifted_until_the_restore_is_complete() {
 /// The attempt may have finished after the backup, so its key must not allow it again.
 #[tokio::test]
 async fn no_idempotency_key_survives_a_restore_despite_narrower_stops() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     let attempt = RequireApprovalRequest {
         idempotency_key: "attempt-1".to_owned(),
         ..request("w1", "delete_workspace")
@@ -155,7 +152,7 @@ async fn no_idempotency_key_survives_a_restore_despite_narrower_stops() {
 /// The workspace may have left the approver's subtree after the backup.
 #[tokio::test]
 async fn approvers_resume_nothing_until_the_restore_is_complete() {
-    let (database, server) = TestServer::new().await;
+    let Fixture { database, server, .. } = Fixture::new().await;
     let stop_id = server.caller("tree-approver").await.stop("tree", "agent-7").await.unwrap();
     server.drain().await;
     assert!(begin_history(&database).await.status.success());
@@ -173,9 +170,7 @@ async fn approvers_resume_nothing_until_the_restore_is_complete() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_interrupted_new_history_keeps_servers_from_starting() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     for namespace in ["acme", "default"] {
         let namespace = namespace.to_owned();
         let ask = RequireApprovalRequest {
@@ -224,8 +219,7 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
 
 #[tokio::test]
 async fn a_running_server_does_not_write_until_the_new_history_is_complete() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let held = backend.require("w1", "delete_workspace").await;
     let owner = database.connect().await;
     let mark = "INSERT INTO approval_authority.new_history DEFAULT VALUES";
@@ -241,5 +235,5 @@ async fn a_running_server_does_not_write_until_the_new_history_is_complete() {
         backend.ask(request("w2", "delete_workspace")).await.is_ok()
     })
     .await;
-    server.caller("alice").await.approve(&id(&held)).await;
+    alice.approve(&id(&held)).await;
 }

@@ -1,10 +1,10 @@
 //! Calls that are repeated while nobody has decided.
 
-use crate::{harness::TestServer, server::ServerBuilder};
+use crate::{fixture::Fixture, server::ServerBuilder};
 
 #[tokio::test]
 async fn approvers_are_asked_once_however_often_a_call_is_repeated() {
-    let (database, server) = TestServer::new().await;
+    let Fixture { database, server, .. } = Fixture::new().await;
     let other = ServerBuilder::new(&database.url).start().await;
     let callers = [server.caller("backend").await, other.caller("backend").await];
     let first = callers[0].require("w1", "delete_workspace").await;

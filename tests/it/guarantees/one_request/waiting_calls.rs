@@ -13,7 +13,8 @@ use tonic::{Code, Request, Status};
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, id, outcome_and_state, request},
+    fixture::Fixture,
+    harness::{Caller, id, outcome_and_state, request},
     poll::eventually,
     server::ServerBuilder,
 };
@@ -40,9 +41,8 @@ async fn answer(call: Call) -> RequireApprovalResponse {
 
 #[tokio::test]
 async fn waiting_call_is_woken_by_a_decision_on_any_server() {
-    let (database, server) = TestServer::new().await;
+    let Fixture { database, backend, .. } = Fixture::new().await;
     let other = ServerBuilder::new(&database.url).start().await;
-    let backend = server.caller("backend").await;
     let alice = other.caller("alice").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     let denied = id(&backend.require("w2", "delete_workspace").await);
@@ -69,9 +69,7 @@ async fn waiting_call_is_woken_by_a_decision_on_any_server() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_verdict_between_the_request_and_the_wait_is_not_missed() {
     const ROUNDS: usize = 60;
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let rounds = (0..ROUNDS).map(|round| {
         let backend = backend.clone();
         let alice = alice.clone();
@@ -96,9 +94,7 @@ async fn a_verdict_between_the_request_and_the_wait_is_not_missed() {
 
 #[tokio::test]
 async fn of_two_calls_that_wait_for_one_approval_one_consumes_it_and_the_other_requests_again() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::new().await;
     let first = id(&backend.require("w1", "delete_workspace").await);
     let calls = [(); 2].map(|()| call(&backend, waiting("w1", LONG_WAIT)));
     alice.approve(&first).await;
@@ -118,9 +114,7 @@ async fn of_two_calls_that_wait_for_one_approval_one_consumes_it_and_the_other_r
 
 #[tokio::test]
 async fn a_denial_of_the_same_operation_for_another_requester_ends_the_wait() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     backend.require("w1", "delete_workspace").await;
     let others = id(&server.caller("backend-2").await.require("w1", "delete_workspace").await);
     let call = call(&backend, waiting("w1", LONG_WAIT));
@@ -133,8 +127,7 @@ async fn a_denial_of_the_same_operation_for_another_requester_ends_the_wait() {
 /// withdrawn.
 #[tokio::test]
 async fn a_withdrawal_ends_the_wait_and_creates_no_new_request() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, server, backend, .. } = Fixture::new().await;
     let asked = "SELECT count(*) FROM approval_authority.approvals";
     let call = call(&backend, waiting("w1", LONG_WAIT));
     eventually("the call is recorded", async || database.count(asked).await > 0).await;
@@ -158,8 +151,7 @@ async fn a_withdrawal_ends_the_wait_and_creates_no_new_request() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn wait_ends_at_its_timeout_or_before_the_callers_deadline() {
-    let (_, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { backend, .. } = Fixture::new().await;
     let began = Instant::now();
     let short = backend.ask(waiting("w1", Duration::from_millis(300))).await.expect("held");
     assert_eq!(short.outcome(), Outcome::Pending);
@@ -182,8 +174,7 @@ async fn wait_ends_at_its_timeout_or_before_the_callers_deadline() {
 
 #[tokio::test]
 async fn a_draining_server_ends_waiting_calls() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, server, backend, .. } = Fixture::new().await;
     let calls: Vec<Call> =
         (0..50).map(|number| call(&backend, waiting(&format!("w{number}"), LONG_WAIT))).collect();
     let asked = "SELECT count(*) FROM approval_authority.approvals";
