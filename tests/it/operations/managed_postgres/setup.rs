@@ -6,7 +6,8 @@ use tonic::Code;
 
 use crate::{
     database::{Database, cluster_dir, installation, store},
-    harness::{TestServer, refusal, request},
+    fixture::Fixture,
+    harness::{refusal, request},
     processes::refuses,
     server::{Process, ServerBuilder, run_as_owner, write_deployment},
     watch,
@@ -25,7 +26,7 @@ async fn connect_timeout_waits_for_a_database_that_wakes_up_slowly() {
 
 #[tokio::test]
 async fn transaction_timeout_makes_the_database_unavailable() {
-    let (database, server) = TestServer::new().await;
+    let Fixture { database, backend, .. } = Fixture::new().await;
     // Before PostgreSQL 17, which introduced the setting, the trigger raises its error.
     let time_out = "CREATE FUNCTION time_out() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
             IF current_setting('server_version_num')::integer < 170000 THEN
@@ -36,7 +37,6 @@ async fn transaction_timeout_makes_the_database_unavailable() {
         END $$;
         CREATE TRIGGER time_out BEFORE INSERT ON approval_authority.logs EXECUTE FUNCTION time_out()";
     database.connect().await.batch_execute(time_out).await.unwrap();
-    let backend = server.caller("backend").await;
     let failed = backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
     assert_eq!(refusal(&failed), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
     assert_eq!(failed.message(), "the database is unavailable; this attempt changed nothing");

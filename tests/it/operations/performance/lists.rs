@@ -14,7 +14,8 @@ use uuid::Uuid;
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer},
+    fixture::Fixture,
+    harness::Caller,
     rng::seeded_rng,
     server::ServerBuilder,
     service::{Service, call},
@@ -361,8 +362,7 @@ async fn only_approvals_that_fit_on_a_page_are_read() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn pending_request_is_listed_behind_11000_newer_closed_ones() {
-    let (database, server) = TestServer::new().await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
     let pending = crate::harness::id(&backend.require("w1", "delete_workspace").await);
     let close = "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash,
             requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
@@ -377,7 +377,7 @@ async fn pending_request_is_listed_behind_11000_newer_closed_ones() {
         states: vec![ApprovalState::Pending.into()],
         ..Default::default()
     };
-    let page = server.caller("alice").await.list(list).await.expect("a page");
+    let page = alice.list(list).await.expect("a page");
     let listed: Vec<String> = page.approvals.into_iter().map(|approval| approval.id).collect();
     assert_eq!((listed, page.next_page_token), (vec![pending], String::new()));
 }

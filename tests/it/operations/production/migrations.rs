@@ -10,7 +10,8 @@ use approval_store::{
 
 use crate::{
     database::{Database, cluster_dir, connect, deploy, installation, store},
-    harness::{TestServer, id, request},
+    fixture::Fixture,
+    harness::{id, request},
     server::ServerBuilder,
 };
 
@@ -128,8 +129,8 @@ async fn no_index_depends_on_the_operating_system() {
 
 #[tokio::test]
 async fn the_schema_refuses_impossible_states() {
-    let (database, server) = TestServer::new().await;
-    let held = server.caller("backend").await.require("w1", "delete_workspace").await;
+    let Fixture { database, backend, .. } = Fixture::new().await;
+    let held = backend.require("w1", "delete_workspace").await;
     let client = database.connect().await;
     for (set, constraint) in [
         ("state = 'CONSUMED'", "approvals_consume_time_check"),
@@ -201,8 +202,8 @@ async fn a_database_that_can_lose_commits_from_now_on_is_noticed() {
 /// first release.
 #[tokio::test]
 async fn later_migrations_keep_the_approvals() {
-    let (database, server) = TestServer::new().await;
-    let held = server.caller("backend").await.require("w1", "delete_workspace").await;
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let held = backend.require("w1", "delete_workspace").await;
     let client = database.connect().await;
     let later: Vec<_> = reversals().into_iter().filter(|(number, _)| *number > 1).collect();
     for (_, reversal) in &later {
@@ -210,7 +211,7 @@ async fn later_migrations_keep_the_approvals() {
     }
     let again = database.owners_store().migrate().await.expect("migrated");
     assert_eq!(again.len(), later.len());
-    server.caller("alice").await.approve(&id(&held)).await;
+    alice.approve(&id(&held)).await;
 }
 
 #[tokio::test]

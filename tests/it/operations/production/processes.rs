@@ -23,7 +23,8 @@ use tonic_reflection::pb::v1::{
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, id, refusal, request},
+    fixture::Fixture,
+    harness::{Caller, id, refusal, request},
     server::{ServerBuilder, program, start, write_deployment},
 };
 
@@ -256,7 +257,7 @@ async fn the_health_service_needs_no_credential() {
 
 #[tokio::test]
 async fn reflection_v1_lists_the_services() {
-    let (_, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address));
     let channel = endpoint.expect("an address").connect().await.expect("connected");
     let list = ServerReflectionRequest {
@@ -275,8 +276,7 @@ async fn reflection_v1_lists_the_services() {
 
 #[tokio::test]
 async fn a_drain_does_not_wait_for_idle_streams() {
-    let (_, server) = TestServer::new().await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { server, viewer, .. } = Fixture::new().await;
     let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.expect("a stream");
     stream.message().await.expect("a message").expect("a bookmark");
     assert_eq!(server.drain().await, Drained::Completely);
