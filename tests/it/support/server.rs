@@ -37,7 +37,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     certificates::{Authority, Certified},
-    database::{Database, store},
+    database::store,
     harness::{BINDINGS, Caller, SUBJECTS},
 };
 
@@ -288,13 +288,6 @@ fn access(policy: &str, tokens: &str, issuers: Issuers) -> Arc<Access> {
 }
 
 impl TestServer {
-    /// A new database, and a server on it with the defaults of [`ServerBuilder`].
-    pub async fn new() -> (Database, Self) {
-        let database = Database::new().await;
-        let server = ServerBuilder::new(&database.url).start().await;
-        (database, server)
-    }
-
     /// From now on, dropping it does not stop the server.
     pub(super) fn keep_running(&mut self) {
         self.stop_on_drop.take().map(DropGuard::disarm);

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{Backend, Envoy, Front, HELD, Scene, with_each_front};
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::request,
     server::{ServerBuilder, policy_text, tokens_text},
 };
@@ -140,10 +141,8 @@ async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
         request = "POST /deploy/{workspace_id}"
         action = "deploy"
 "#;
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + deploys)).start().await;
+    let Fixture { server, alice, .. } = Fixture::with_policy(&(policy_text() + deploys)).await;
     let backend = Backend::start().await;
-    let alice = server.caller("alice").await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let deploy =
         async |version| envoy.send(&format!("POST /deploy/prod?version={version}"), &[], "").await;

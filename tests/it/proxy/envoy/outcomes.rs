@@ -4,11 +4,7 @@ use approval_client::proto::{self, ReportResultRequest};
 use serde_json::json;
 
 use super::{Backend, Envoy, Front, HELD, Scene, policy, with_each_front};
-use crate::{
-    database::Database,
-    harness::{TestServer, id},
-    server::ServerBuilder,
-};
+use crate::{database::Database, fixture::Fixture, harness::id, server::ServerBuilder};
 
 async fn an_approved_request_reaches_the_backend_once(front: Front) {
     let scene = Scene::behind(front).await;
@@ -169,8 +165,7 @@ async fn approval_does_not_match_another_header(front: Front) {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn the_proxy_needs_the_requester_role() {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(&policy()).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&policy()).await;
     let backend = Backend::start().await;
     for token in ["alice-token-for-tests", "nobody", ""] {
         let token = ("Bearer %ENVIRONMENT(BACKEND)%", &*format!("Bearer {token}"));
@@ -185,7 +180,7 @@ async fn the_proxy_needs_the_requester_role() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn without_routes_the_service_is_off() {
-    let (_database, server) = TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     assert_eq!(envoy.send("GET /", &[], "").await.status, 503);

@@ -12,6 +12,7 @@ use nix::sys::signal::Signal;
 use super::{Scene, etcd_descriptors};
 use crate::{
     cli::{bare, run},
+    fixture::Fixture,
     operations::documents::read,
 };
 
@@ -111,7 +112,7 @@ async fn server_answers_v1alpha_reflection() {
         server_reflection_request::MessageRequest,
     };
 
-    let (_database, server) = crate::server::TestServer::new().await;
+    let Fixture { server, .. } = Fixture::new().await;
     let endpoint = tonic::transport::Endpoint::try_from(format!("http://{}", server.address));
     let mut client = ServerReflectionClient::new(endpoint.unwrap().connect_lazy());
     let message_request = Some(MessageRequest::ListServices(String::new()));
