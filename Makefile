@@ -7,7 +7,7 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 debug := $(or $(CARGO_TARGET_DIR),target)/debug
 
 # Cheap ones first.
-checks := fmt ruff biome shellcheck gofmt check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny
+checks := fmt ruff biome shellcheck gofmt machete check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny
 
 .DEFAULT_GOAL := run
 .PHONY: run check test test-all test-extended update-snapshots docs update-docs pictures update-api-image fixtures agent-test deep-models fuzz mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) list-checks binary linker postgres help
@@ -132,6 +132,9 @@ check-api: ## check that no change to the proto files breaks clients
 
 deny: ## check licences, sources and unwanted crates
 	deny=$$(scripts/tool cargo-deny) && "$$deny" --locked check bans licenses sources
+
+machete: ## check for unused dependencies
+	machete=$$(scripts/tool cargo-machete) && "$$machete"
 
 advisories: ## check dependencies for known vulnerabilities; needs the network, so not part of lint
 	deny=$$(scripts/tool cargo-deny) && "$$deny" --locked check advisories

@@ -7,6 +7,7 @@ dependencies:
   - biome=2.4.10
   - caddy=2.11.2
   - cargo-deny=0.19.0
+  - cargo-machete=0.9.1
   - cargo-nextest=0.9.132
   - etcd=3.4.16
   - gitea=1.25.5
