@@ -10,7 +10,7 @@ debug := $(or $(CARGO_TARGET_DIR),target)/debug
 checks := fmt ruff biome shellcheck gofmt machete check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny
 
 .DEFAULT_GOAL := run
-.PHONY: run check test test-all test-extended update-snapshots docs update-docs pictures update-api-image fixtures agent-test deep-models fuzz mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) list-checks binary linker postgres help
+.PHONY: run check test test-all test-extended update-snapshots docs generate pictures update-api-image fixtures agent-test deep-models fuzz mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) list-checks binary linker postgres help
 
 run: postgres binary ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin $(debug)/approval-authority dev $(ARGS)
@@ -33,7 +33,8 @@ update-snapshots: linker ## accept the current terminal output and messages, ARG
 docs: binary ## build the documentation site in target/docs/site, and check its links and anchors
 	scripts/docs build $(debug)/approval-authority
 
-update-docs: binary ## regenerate the reference pages after a change to the commands, the proto or the metrics
+generate: binary ## regenerate the reference pages and the Go code after a change to the commands, the proto or the metrics
+	clients/go/generate
 	scripts/docs update $(debug)/approval-authority
 	UPDATE_DOCS=1 scripts/test all every_metric_is_documented
 
