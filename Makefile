@@ -10,7 +10,7 @@ debug := $(or $(CARGO_TARGET_DIR),target)/debug
 checks := fmt ruff biome shellcheck gofmt machete check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny
 
 .DEFAULT_GOAL := run
-.PHONY: run check test test-all test-extended update-snapshots docs generate pictures update-api-image fixtures agent-test deep-models fuzz mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) list-checks binary linker postgres help
+.PHONY: run check test test-all test-extended test-weekly update-snapshots docs generate pictures update-api-image fixtures agent-test deep-models fuzz mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) list-checks binary linker postgres help
 
 run: postgres binary ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin $(debug)/approval-authority dev $(ARGS)
@@ -26,6 +26,9 @@ test-all: linker ## also run the tests with browsers, proxies and other language
 
 test-extended: linker ## run only the tests that test-all adds
 	scripts/test extended
+
+test-weekly: linker ## run the tests that mainly exercise other people's software, or wait for minutes
+	scripts/test weekly
 
 update-snapshots: linker ## accept the current terminal output and messages, ARGS=NAME for some tests; review them with git diff
 	INSTA_UPDATE=always scripts/test all $(ARGS)

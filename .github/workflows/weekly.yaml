@@ -14,6 +14,7 @@ jobs:
       fail-fast: false
       matrix:
         command:
+          - make test-weekly
           - make agent-test
           - make deep-models
           - make failover

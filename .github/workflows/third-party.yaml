@@ -1,0 +1,34 @@
+# Runs `make test-weekly` for a change to the code that those tests cover. `scripts/test` lists them.
+name: third-party
+on:
+  pull_request:
+    paths:
+      - clients/**
+      - crates/routes/**
+      - crates/runtime/**
+      - docs/guides/pipelines.md
+      - examples/**
+      - extensions/ext-authz/**
+      - extensions/notify/**
+      - src/transport/**
+      - tests/it/clients/**
+      - tests/it/operations/**
+      - tests/it/proxy/**
+      - tools/**
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    env:
+      NEXTEST_PROFILE: ci
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95.0-bookworm
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - run: make test-weekly
