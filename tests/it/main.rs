@@ -2,7 +2,7 @@
 //! of its own on a cluster that the run starts, and that is gone when the run is, however it ends.
 //!
 //! Tests that need other software or much processor time are `#[ignore]`d, with the reason.
-//! `make test-all` runs them.
+//! `make test-all` runs most of them, and CONTRIBUTING.md lists the suites that run the others.
 
 // clippy.toml allows it only in the test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]

@@ -32,7 +32,7 @@ use super::{
     wait::Waiting,
 };
 
-/// What to do after a request was matched against the policy.
+/// The next step for a request that was matched against the policy.
 pub(super) enum Step {
     Respond(Result<Pass, Rejection>),
     /// Let it pass although it is gated or refused, unless it is stopped.
@@ -40,7 +40,7 @@ pub(super) enum Step {
     Ask(Box<Ask>),
 }
 
-/// What the policy says about a request, before the database is asked.
+/// The policy's decision about a request, before any query to the database.
 pub(super) struct Plan {
     pub(super) step: Step,
     pub(super) reply: Reply,

@@ -205,7 +205,7 @@ impl Walker<'_, '_> {
             self.secrets.saved_files.note_reads(command, &commands, context.depth);
             self.command(command, source, context)?;
         }
-        // What follows the last command may run in any directory that the script has visited.
+        // The remaining substitutions may run in any directory that the script has visited.
         self.remember_directories(&mut visited)?;
         self.directories.current = visited;
         for (own, word) in words {

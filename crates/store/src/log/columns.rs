@@ -81,7 +81,7 @@ pub(crate) enum Group {
     Position,
     /// Null without `[evidence]`.
     Proof,
-    /// What any event can have.
+    /// In events of every type.
     Common,
     /// Only in the event of an approval.
     Approval,

@@ -1,7 +1,7 @@
 //! Applies the files in `migrations/`.
 //!
-//! Each migration has its own transaction, which first takes a lock and only then looks at what is
-//! missing. So any number of processes can migrate at once. The lock ends with the transaction, so
+//! Each migration has its own transaction, which takes a lock before it reads the schema's
+//! version. So any number of processes can migrate at once. The lock ends with the transaction, so
 //! it works through a pooler, and outlives a killed process for as long as its statement runs.
 //!
 //! Refinery embeds the files and computes their checksums. Its runner cannot hold such a lock,
@@ -78,7 +78,7 @@ pub enum MigrationState {
     Newer,
 }
 
-/// What one transaction has done.
+/// The result of one transaction.
 enum Step {
     Applied(String),
     /// It has changed nothing, because another session holds a lock that it needs.

@@ -86,8 +86,8 @@ fn subjects_of<'a>(calls: &Calls<'a>) -> Vec<Subject<'a, JobId>> {
     subjects
 }
 
-/// The stops of some subjects, each with its subject's owner: those that began at `since` or later,
-/// or else those that are not over.
+/// The stops of some subjects, each with its subject's owner. With `since`, returns the stops that
+/// began then or later. Without it, returns the stops that are not over.
 async fn read<O: Copy>(
     on: &Lease,
     subjects: &[Subject<'_, O>],

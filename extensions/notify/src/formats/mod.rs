@@ -1,4 +1,4 @@
-//! What a notification says (`message`, `escape`), and how each kind of receiver gets it.
+//! The content of notifications (`message`, `escape`), and their format for each kind of receiver.
 
 pub(crate) mod email;
 mod escape;

@@ -4,7 +4,7 @@ use approval_api::names::WorkspaceId;
 
 use crate::approval::{Approval, ApprovalStatus, PartialApproval};
 
-/// What an event needs of its approval.
+/// A whole or a partial approval. Either is enough to build an event.
 pub(in crate::approval) trait HasStatus: Clone {
     fn workspace_id(&self) -> &WorkspaceId;
     fn status(&self) -> &ApprovalStatus;
