@@ -16,12 +16,16 @@ mod operations;
 mod proxy;
 mod support;
 
-// Short paths for what tests of many directories use.
+// Short paths for the shared helpers.
 use guarantees::nothing_is_lost::watch;
 use operations::production::processes;
 use support::{
-    certificates, database, fixture, gitea, harness, issuer, poll, pooler, port, program, relay,
-    rng, server, service, snapshot, tool,
+    certificates, database, fixture, harness, notify,
+    peers::{
+        backend, browser, collector, envoy, fake, gitea, issuer, pooler, provider, receiver, relay,
+        reverse_proxy,
+    },
+    poll, port, program, raw_http, rng, server, service, snapshot, tool,
 };
 
 #[allow(dead_code)] // its main()

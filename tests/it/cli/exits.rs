@@ -6,10 +6,8 @@ use approval_client::proto::RequireApprovalResponse;
 
 use super::{Person, bare, pending, run};
 use crate::{
-    clients::rust::{
-        Token,
-        fake::{Fake, approved_response},
-    },
+    clients::rust::Token,
+    fake::{Fake, approved_response},
     fixture::Fixture,
 };
 

@@ -17,10 +17,8 @@ use tokio::process::Command;
 
 use super::{Person, Terminal, bare, isolated, run, run_with};
 use crate::{
-    clients::rust::{
-        Token,
-        fake::{Fake, LOST, approved_response},
-    },
+    clients::rust::Token,
+    fake::{Fake, LOST, approved_response},
     fixture::Fixture,
     harness::Caller,
     program,

@@ -11,18 +11,16 @@ use tokio::process::Command;
 use super::{bare, run};
 use crate::{
     database::Database,
-    inbox::{
-        self,
-        provider::{Provider, SECRET},
-    },
     issuer::encoded,
+    port::unused_host,
+    provider::{Provider, SECRET},
     server::{Process, ServerBuilder, policy_text},
 };
 
 /// A server with an inbox page, on which alice at the provider can decide. Deprovisioning needs a
 /// fresh login.
 async fn serve(database: &Database) -> (Process, String, Arc<Provider>) {
-    let address = inbox::address();
+    let address = unused_host();
     let provider = Provider::start().await;
     let binding = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:alice\"]\nworkspaces = [\"*\"]\n\
         actions = [\"*\"]\n";

@@ -5,8 +5,8 @@ use tonic::Status;
 
 use super::Person;
 use crate::{
-    clients::rust::fake::{Fake, approved_response},
     database::Database,
+    fake::{Fake, approved_response},
     fixture::Fixture,
     harness::Caller,
     port::unused_address,

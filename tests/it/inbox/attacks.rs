@@ -7,13 +7,12 @@ use axum::{Router, response::Html, routing::get};
 use reqwest::{Client, StatusCode, header, redirect::Policy};
 use tokio::net::TcpListener;
 
-use super::{
-    Site, address,
-    browser::{Browser, PHONE},
-    provider::{Provider, SECRET},
-};
+use super::Site;
 use crate::{
+    browser::{Browser, PHONE},
     database::Database,
+    port::unused_host,
+    provider::{Provider, SECRET},
     server::{Process, ServerBuilder},
 };
 
@@ -63,7 +62,7 @@ async fn disabled_inbox_opens_no_port() {
 
 #[tokio::test]
 async fn cookies_belong_to_one_host_and_never_leave_over_plaintext() {
-    let address = address();
+    let address = unused_host();
     let provider = Provider::start().await;
     let local = format!("http://{address}");
     let public = "https://approvals.example.com";

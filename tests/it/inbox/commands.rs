@@ -4,11 +4,11 @@ use serde_json::json;
 
 use super::{
     Site,
-    browser::{Browser, DESKTOP, PHONE},
     reading::{Reader, check},
 };
 use crate::{
     api::policy::series::execute,
+    browser::{Browser, DESKTOP, PHONE},
     cli::Person,
     harness::{id, request_with},
 };

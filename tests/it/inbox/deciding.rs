@@ -5,10 +5,10 @@ use serde_json::json;
 
 use super::{
     Site,
-    browser::{Browser, PHONE},
     reading::{Reader, check},
 };
 use crate::{
+    browser::{Browser, PHONE},
     cli::Person,
     harness::{id, request, request_with},
 };

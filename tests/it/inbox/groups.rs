@@ -6,10 +6,12 @@ use serde_json::{Value, json};
 
 use super::{
     Site,
-    browser::{Browser, DESKTOP, PHONE},
     reading::{Reader, check},
 };
-use crate::harness::{id, request, request_with};
+use crate::{
+    browser::{Browser, DESKTOP, PHONE},
+    harness::{id, request, request_with},
+};
 
 const ACTIONS: &str = r#"
 [actions.deploy]

@@ -7,11 +7,11 @@ use serde_json::json;
 
 use super::{
     Site,
-    browser::{Browser, PHONE},
     reading::{Reader, check},
 };
 use crate::{
     api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
+    browser::{Browser, PHONE},
     cli::{Person, export::orders},
     harness::id,
     poll::eventually,

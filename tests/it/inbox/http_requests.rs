@@ -1,12 +1,10 @@
 //! Proxied requests, as approvers see them.
 
-use super::{
-    Site,
+use super::{Site, reading::check};
+use crate::{
+    backend::Backend,
     browser::{Browser, PHONE},
-    reading::check,
-};
-use crate::proxy::{
-    envoy::{Backend, send},
+    raw_http::send,
     reverse_proxy::ReverseProxy,
 };
 

@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use super::{
-    Site,
+use super::Site;
+use crate::{
     browser::{Browser, DESKTOP, PHONE},
+    cli::stats::fill,
 };
-use crate::cli::stats::fill;
 
 #[tokio::test]
 #[ignore = "needs Chromium"]

@@ -1,7 +1,6 @@
 //! The inbox page, in a real browser, with people who log in at a real provider.
 
 mod attacks;
-pub mod browser;
 mod commands;
 mod deciding;
 mod earlier;
@@ -15,38 +14,26 @@ mod openid;
 mod pages;
 mod parameters;
 mod passkeys;
-pub mod provider;
 mod reading;
 mod recipes;
 mod sessions;
 mod uuids;
 
-use std::{
-    net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
-};
+use std::{net::SocketAddr, sync::Arc};
 
 use approval_client::proto::{RequireApprovalRequest, RequireApprovalResponse};
 
-use self::{
-    browser::Browser,
-    provider::{Provider, SECRET},
-};
 use crate::{
+    browser::Browser,
     database::Database,
     harness::{Caller, id, request},
+    port::unused_host,
+    provider::{Provider, SECRET},
     server::{Process, ServerBuilder, policy_text},
 };
 
 /// Makes the approvers of the provider approvers of the service.
 const APPROVERS: &str = "\n[[bindings]]\nrole = \"approver\"\ngroups = [\"corp:approvers\"]\nworkspaces = [\"*\"]\nactions = [\"*\"]\n";
-
-/// An address of this machine that no other test has, so that the page's URL is known before the
-/// server runs.
-pub fn address() -> SocketAddr {
-    let [high, low] = crate::port::free_port().to_be_bytes();
-    (Ipv4Addr::new(127, high, low, 1), 8080).into()
-}
 
 /// A server with the page, and the provider at which people log in.
 struct Site {
@@ -69,7 +56,7 @@ impl Site {
 
     /// With more in its policy, and in its configuration.
     async fn with(more: &str, config: &str) -> Self {
-        let address = address();
+        let address = unused_host();
         let provider = Provider::start().await;
         let database = Database::new().await;
         let hosts = "link_hosts = [\"git.example.com\"]";

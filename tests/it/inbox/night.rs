@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 
 use super::{
     Site,
-    browser::{Browser, DESKTOP, PHONE},
     reading::{Reader, check},
     request_with_reason,
 };
 use crate::{
+    browser::{Browser, DESKTOP, PHONE},
     harness::{id, request},
     poll::eventually,
 };

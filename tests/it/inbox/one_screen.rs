@@ -6,11 +6,11 @@ use serde_json::json;
 
 use super::{
     Site,
-    browser::Browser,
     reading::{Reader, check},
 };
 use crate::{
     api::policy::series::execute,
+    browser::Browser,
     cli::Person,
     harness::{id, request, request_with},
 };

@@ -5,13 +5,12 @@ use std::process::Stdio;
 use serde_json::json;
 use tokio::process::Command;
 
-use super::{
-    APPROVERS, address,
-    browser::{Browser, PHONE},
-    provider::{CLIENT, SECRET, config},
-};
+use super::APPROVERS;
 use crate::{
+    browser::{Browser, PHONE},
     database::Database,
+    port::unused_host,
+    provider::{CLIENT, SECRET, config},
     server::{ServerBuilder, policy_text},
     tool::{listening, tool},
 };
@@ -26,8 +25,8 @@ const LOG_IN: &str = "
 async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     for claims_parameter in [false, true] {
-        let inbox = address();
-        let provider = address();
+        let inbox = unused_host();
+        let provider = unused_host();
         let issuer = format!("http://{provider}");
         let back = format!("http://{inbox}/callback");
         let client =
@@ -35,7 +34,7 @@ async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
         let settings =
             json!({ "issuer": issuer, "client": client, "claimsParameter": claims_parameter });
         let mut node = Command::new("node");
-        node.arg(concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/inbox/browser/provider.mjs"));
+        node.arg(concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/inbox/provider.mjs"));
         node.args([tool("node-tests"), settings.to_string()]);
         let _node = listening(node.stdout(Stdio::null()).stderr(Stdio::null()), provider).await;
         let database = Database::new().await;

@@ -6,12 +6,9 @@ use approval_client::proto::{
 };
 use serde_json::json;
 
-use super::{
-    Site,
-    browser::{Browser, DESKTOP, PHONE},
-    request_with_reason,
-};
+use super::{Site, request_with_reason};
 use crate::{
+    browser::{Browser, DESKTOP, PHONE},
     harness::{context, id, request},
     poll::eventually,
 };

@@ -6,16 +6,17 @@ use serde_json::{Value, json};
 
 use super::{
     Site,
-    browser::{Browser, DESKTOP, PHONE},
     reading::{Reader, check},
     recipes::with_chat,
 };
 use crate::{
     api::policy::series::{HEADING, deploy, execute},
+    backend::Backend,
+    browser::{Browser, DESKTOP, PHONE},
     cli::{Person, bare, run},
+    envoy::Envoy,
     harness::{id, request_with},
     operations::documents::recipe,
-    proxy::envoy::{Backend, Envoy},
 };
 
 const DIFFS: &str = "Diffs and highlights";

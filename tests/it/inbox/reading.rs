@@ -10,8 +10,9 @@ use super::Site;
 use crate::{
     cli::Person,
     harness::{context, id, request, request_with},
-    operations::notify::{Endpoint, programs::until_followed, receiver::Receiver},
+    notify::{Endpoint, until_followed},
     poll::eventually,
+    receiver::Receiver,
     server::ACTIONS,
 };
 

@@ -5,21 +5,17 @@ use approval_client::proto::{
 };
 use serde_json::json;
 
-use super::{
-    Site,
-    browser::{Browser, PHONE},
-    request_with_reason,
-};
+use super::{Site, request_with_reason};
 use crate::{
     api::policy::{
         budgets::{refund, use_190},
         series::{HEADING, WARNING, deploy, execute},
     },
+    browser::{Browser, PHONE},
     harness::{id, refusal},
-    operations::{
-        documents::recipe,
-        notify::{Endpoint, programs::until_followed, receiver::Receiver},
-    },
+    notify::{Endpoint, until_followed},
+    operations::documents::recipe,
+    receiver::Receiver,
 };
 
 /// A site that sends one type of event to a chat.

@@ -7,12 +7,9 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use tonic::Code;
 
-use super::{
-    APPROVERS, Site,
-    browser::{Browser, PHONE},
-    request_with_reason,
-};
+use super::{APPROVERS, Site, request_with_reason};
 use crate::{
+    browser::{Browser, PHONE},
     cli::dev::Dev,
     harness::{Caller, context, id, refusal, request},
     issuer::encoded,

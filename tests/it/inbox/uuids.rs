@@ -5,11 +5,13 @@ use serde_json::json;
 
 use super::{
     Site,
-    browser::{Browser, PHONE},
     reading::{Reader, check},
     request_with_reason,
 };
-use crate::harness::{id, request_with};
+use crate::{
+    browser::{Browser, PHONE},
+    harness::{id, request_with},
+};
 
 const PAYMENTS: &str = "0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a4";
 const SEARCH: &str = "0193b6f2-7c1f-7a02-8c3b-91d47be06f13";

@@ -1,16 +1,15 @@
-//! Test fixtures: databases, servers, issuers, certificates and faulty networks.
+//! Helpers that more than one group of tests uses. Most tests start with [`fixture::Fixture`].
 
 pub mod certificates;
 pub mod database;
 pub mod fixture;
-pub mod gitea;
 pub mod harness;
-pub mod issuer;
+pub mod notify;
+pub mod peers;
 pub mod poll;
-pub mod pooler;
 pub mod port;
 pub mod program;
-pub mod relay;
+pub mod raw_http;
 pub mod rng;
 pub mod server;
 pub mod service;

@@ -1,6 +1,6 @@
 //! Ports for programs that cannot listen on port 0.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 const FIRST_PORT: u16 = 12_000;
 const BLOCKS: usize = 6_000;
@@ -29,4 +29,11 @@ pub fn free_port() -> u16 {
 /// An address without a listener. No other test gets it.
 pub fn unused_address() -> SocketAddr {
     ([127, 0, 0, 1], free_port()).into()
+}
+
+/// An address of this machine that no other test has, so that the page's URL is known before the
+/// server runs.
+pub fn unused_host() -> SocketAddr {
+    let [high, low] = free_port().to_be_bytes();
+    (Ipv4Addr::new(127, high, low, 1), 8080).into()
 }

@@ -26,10 +26,11 @@ use tonic::{
 use crate::{
     api::credentials::database_tls::{self, TlsDatabase},
     certificates::{Authority, Certified},
+    collector::Collector,
     database::Database,
     harness::{Caller, context, id, request},
     issuer::{Key, published},
-    operations::telemetry::{collector::Collector, get},
+    operations::telemetry::get,
     program::approvalctl,
     server::{ServerBuilder, policy_text, program, tokens_text},
 };

@@ -13,9 +13,10 @@ use crate::{
     database::Database,
     guarantees::fail_closed::stops::until_state,
     harness::{Caller, binding, id, request},
-    operations::notify::{Endpoint, programs::until_followed, receiver::Receiver},
+    notify::{Endpoint, until_followed},
     poll::eventually,
     proxy::reverse_proxy::waiting::until_waiting,
+    receiver::Receiver,
     server::{ServerBuilder, policy_text},
 };
 

@@ -9,7 +9,7 @@ use tokio::{
 };
 
 use super::script;
-use crate::{clients::rust::fake::Fake, port::unused_address};
+use crate::{fake::Fake, port::unused_address};
 
 /// A connection that takes longer finds the queue full. On a slower machine the endpoint is silent,
 /// which is as bad.

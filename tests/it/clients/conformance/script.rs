@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::{
-    clients::rust::fake::{Fake, LOST, SILENCE, approved_response, error_page},
+    fake::{Fake, LOST, SILENCE, approved_response, error_page},
     operations::documents::read,
 };
 

@@ -23,13 +23,14 @@ use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
 use tower::{Layer, Service, service_fn};
 
-use super::{
-    fake::{Fake, approved_response},
-    gate,
-};
+use super::gate;
 use crate::{
-    database::Database, fixture::Fixture, harness::Caller, server::ServerBuilder, watch,
-    workspace_server,
+    database::Database,
+    fake::{Fake, approved_response},
+    fixture::Fixture,
+    harness::Caller,
+    server::ServerBuilder,
+    watch, workspace_server,
 };
 
 /// Serves it on a port of its own; returns its URL.

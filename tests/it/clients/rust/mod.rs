@@ -18,7 +18,6 @@ use crate::{
 };
 
 mod errors;
-pub mod fake;
 mod http;
 mod methods;
 mod platform;

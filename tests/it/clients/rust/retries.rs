@@ -5,11 +5,8 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use approval_client::{Error, Gate};
 use tonic::Status;
 
-use super::{
-    Token, call_error,
-    fake::{Fake, SILENCE, approved_response},
-    gate_of, let_through, operation, to,
-};
+use super::{Token, call_error, gate_of, let_through, operation, to};
+use crate::fake::{Fake, SILENCE, approved_response};
 
 /// An authority that refuses so many calls with a status before it lets one through.
 async fn refusing(times: usize, status: Status) -> Fake {

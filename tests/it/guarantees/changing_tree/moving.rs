@@ -1,5 +1,8 @@
 use super::*;
-use crate::operations::notify::{Endpoint, receiver::Receiver};
+use crate::{
+    notify::{Endpoint, until_followed},
+    receiver::Receiver,
+};
 
 #[tokio::test]
 async fn move_cancels_the_subtree_but_registering_and_renaming_cancel_nothing() {
@@ -118,7 +121,7 @@ async fn webhook_of_a_subtree_catches_up_after_a_deletion_and_a_move() {
     let url = format!("http://{}/events", receiver.address);
     let endpoint = Endpoint::new("team", "webhook", &url, "events = ['*']\nworkspaces = ['tree']");
     let sender = endpoint.server(&scene.database.url).await;
-    crate::operations::notify::programs::until_followed(&scene.database, "team").await;
+    until_followed(&scene.database, "team").await;
     sender.stop().await;
 
     scene.approved("w1", DELETE).await;

@@ -21,12 +21,11 @@ use crate::{
     database::{Database, cluster_dir, connect, deploy, installation, service_url},
     guarantees::fail_closed::timeouts::{deletion, fails_by_deadline, verdict},
     harness::{id, outcome_and_state, refusal, request},
-    operations::{
-        notify::{Endpoint, programs::until_followed, receiver::Receiver},
-        telemetry::numbers,
-    },
+    notify::{Endpoint, until_followed},
+    operations::telemetry::numbers,
     poll::{Wait, eventually},
     processes::{FrozenCluster, processes, signal},
+    receiver::Receiver,
     server::ServerBuilder,
     watch::{after, from, next, revision},
 };

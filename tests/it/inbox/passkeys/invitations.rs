@@ -6,7 +6,8 @@ use serde_json::json;
 use super::{Fields, Site, answer, new_phone};
 use crate::{
     database::{Database, connect},
-    operations::notify::{Endpoint, receiver::Receiver},
+    notify::Endpoint,
+    receiver::Receiver,
     server::{policy_text, program},
 };
 

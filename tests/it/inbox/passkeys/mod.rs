@@ -12,8 +12,8 @@ use approval_client::proto::ApprovalState;
 use reqwest::{StatusCode, header, redirect::Policy};
 use serde_json::Value;
 
-use super::browser::{Browser, PHONE};
 use crate::{
+    browser::{Browser, PHONE},
     database::Database,
     harness::{Caller, id},
     port::free_port,

@@ -18,8 +18,8 @@ use tokio::process::Command;
 use super::Site;
 use crate::{
     api::evidence::new_key,
+    browser::Browser,
     database::{Database, connect},
-    inbox::browser::Browser,
     poll::eventually,
     program::approvalctl,
 };

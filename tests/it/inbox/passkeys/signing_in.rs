@@ -5,7 +5,7 @@ use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
 
 use super::{Fields, Site, answer, session_cookie};
-use crate::inbox::browser::{Browser, PHONE};
+use crate::browser::{Browser, PHONE};
 
 async fn signed_login(site: &Site, phone: &mut Browser) -> Fields {
     answer(phone, &site.prompt("/login", "", &Fields::new()).await).await

@@ -13,7 +13,7 @@ use crate::{
     cli::{CommandOutput, Person, bare_server, run},
     database::{Database, installation},
     operations::documents::root,
-    proxy::envoy::exchange,
+    raw_http::exchange,
     server::Process,
 };
 

@@ -6,10 +6,11 @@ use approval_client::proto::{PutWorkspaceRequest, RevokeApprovalRequest, Workspa
 use approval_display::short_id;
 use serde_json::json;
 
-use super::{Endpoint, Receiver, SHORT_DELAYS, programs::until_followed};
+use super::Receiver;
 use crate::{
     database::Database,
     harness::{Caller, id, request_with},
+    notify::{Endpoint, SHORT_DELAYS, until_followed},
     server::{ServerBuilder, TestServer, policy_text},
 };
 

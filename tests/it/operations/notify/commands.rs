@@ -5,9 +5,10 @@ use std::process::Output;
 use axum::http::StatusCode;
 use tokio::process::Command;
 
-use super::{Endpoint, KEYS, Receiver, check_signature, programs::until_followed};
+use super::{Receiver, check_signature};
 use crate::{
     database::Database,
+    notify::{Endpoint, KEYS, until_followed},
     processes::refuses,
     server::{Process, ServerBuilder, program, write_deployment},
 };

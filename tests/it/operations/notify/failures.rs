@@ -5,10 +5,11 @@ use std::time::Duration;
 use approval_client::proto::{ResumeRequest, StopRequest};
 use axum::http::{StatusCode, header};
 
-use super::{Endpoint, INBOX, Receiver, programs::until_followed};
+use super::{INBOX, Receiver};
 use crate::{
     database::Database,
     harness::{id, request},
+    notify::{Endpoint, until_followed},
     operations::telemetry::get,
     server::ServerBuilder,
 };

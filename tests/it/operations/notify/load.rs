@@ -17,9 +17,10 @@ use futures_util::future::join_all;
 use nix::sys::signal::Signal;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Endpoint, KEYS, Receiver, check_signature, programs::until_followed};
+use super::{Receiver, check_signature};
 use crate::{
     harness::{Caller, id, request},
+    notify::{Endpoint, KEYS, until_followed},
     server::Process,
     service::{Service, call, principal},
 };

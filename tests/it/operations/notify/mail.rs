@@ -9,11 +9,11 @@ use tokio::{
     process::{Child, ChildStdout, Command},
 };
 
-use super::{Endpoint, programs::until_followed};
 use crate::{
     certificates::Authority,
     database::Database,
     harness::request,
+    notify::{Endpoint, until_followed},
     server::{Process, ServerBuilder},
     tool::tool,
 };

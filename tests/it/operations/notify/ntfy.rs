@@ -5,11 +5,12 @@ use std::{process::Stdio, time::Duration};
 use serde_json::Value;
 use tokio::process::Command;
 
-use super::{Endpoint, INBOX, programs::until_followed};
+use super::INBOX;
 use crate::{
     database::Database,
     harness::{id, request},
-    inbox::address,
+    notify::{Endpoint, until_followed},
+    port::unused_host,
     server::{ServerBuilder, policy_text},
     tool::{listening, tool},
 };
@@ -17,7 +18,7 @@ use crate::{
 /// The message about a request of high severity, whose reason has 4 KB. A denial clears it.
 async fn message(options: &[&str]) -> Value {
     let mut ntfy = Command::new(tool("ntfy"));
-    let address = address();
+    let address = unused_host();
     ntfy.args(["serve", "--listen-http", &address.to_string()]).args(options);
     let _ntfy = listening(ntfy.stderr(Stdio::null()), address).await;
     let database = Database::new().await;

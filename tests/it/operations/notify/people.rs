@@ -10,11 +10,12 @@ use futures_util::future::join_all;
 use serde_json::json;
 use tokio::{process::Command, time::timeout};
 
-use super::{Endpoint, Receiver, SHORT_DELAYS, programs::until_followed};
+use super::Receiver;
 use crate::{
     cli::dev::Dev,
     database::Database,
     harness::{id, request, request_with},
+    notify::{Endpoint, SHORT_DELAYS, until_followed},
     operations::documents::read,
     server::{ServerBuilder, policy_text},
     snapshot::assert_snapshot,

@@ -7,10 +7,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Endpoint, programs::until_followed};
 use crate::{
     database::Database,
-    inbox::address,
+    notify::{Endpoint, until_followed},
+    port::unused_host,
     server::{ServerBuilder, policy_text},
     tool::{listening, optional_tool},
 };
@@ -21,7 +21,7 @@ use crate::{
 async fn a_strict_postfix_delivers_the_mail() {
     let Some(package) = optional_tool("postfix") else { return };
     let dir = tempfile::tempdir().expect("a directory");
-    let address = address();
+    let address = unused_host();
     let mut postfix =
         Command::new(concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/operations/notify/postfix.sh"));
     postfix.arg(package).arg(dir.path()).arg(address.to_string());

@@ -1,6 +1,6 @@
 //! Webhooks: every event once and in order, as proto JSON, with signatures.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use approval_client::proto::{
     DeleteWorkspaceRequest, EventType, RequireApprovalRequest, ResumeRequest, StopRequest,
@@ -10,12 +10,13 @@ use axum::http::StatusCode;
 use futures_util::future::join_all;
 use serde_json::json;
 
-use super::{Endpoint, KEYS, Received, Receiver, check_signature};
+use super::{Received, Receiver, check_signature};
 use crate::{
     api::policy::budgets::refund,
     cli::{Person, export::rows},
     database::Database,
     harness::{Caller, id, request},
+    notify::{Endpoint, KEYS, until_followed},
     operations::documents::recipe,
     server::{ServerBuilder, policy_text},
 };
@@ -194,15 +195,6 @@ async fn only_a_webhook_for_all_workspaces_learns_why_a_requester_was_stopped() 
     let redacted = some.next().await.json();
     assert_eq!(redacted["stop"]["requester"], "sam");
     assert!(!redacted.to_string().contains("a drill"), "{redacted}");
-}
-
-/// Returns once a server has begun to notify an endpoint. Earlier events are not for it.
-pub async fn until_followed(database: &Database, endpoint: &str) {
-    let cursors = format!(
-        "SELECT count(*) FROM approval_authority.endpoint_cursors WHERE endpoint = '{endpoint}'"
-    );
-    let followed = async { while database.count(&cursors).await == 0 {} };
-    tokio::time::timeout(Duration::from_secs(60), followed).await.expect("a server notifies it");
 }
 
 #[tokio::test]

@@ -4,11 +4,12 @@ use axum::http::StatusCode;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use super::{Endpoint, INBOX, Received, Receiver, commands::notify, programs::until_followed};
+use super::{INBOX, Received, Receiver, commands::notify};
 use crate::{
+    browser::{Browser, PHONE},
     database::Database,
     harness::{id, request},
-    inbox::browser::{Browser, PHONE},
+    notify::{Endpoint, until_followed},
     server::{Process, ServerBuilder},
     tool::tool,
 };

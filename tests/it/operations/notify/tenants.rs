@@ -8,10 +8,11 @@ use approval_notify::Delays;
 use axum::http::{StatusCode, header::RETRY_AFTER};
 use serde_json::json;
 
-use super::{Endpoint, Receiver, SHORT_DELAYS, programs::until_followed};
+use super::Receiver;
 use crate::{
     database::Database,
     harness::{Caller, id, request, request_with},
+    notify::{Endpoint, SHORT_DELAYS, until_followed},
     poll::eventually,
     server::ServerBuilder,
 };

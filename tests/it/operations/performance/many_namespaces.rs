@@ -7,8 +7,9 @@ use crate::{
     api::evidence,
     database::Database,
     harness::request,
-    operations::notify::{Endpoint, receiver::Receiver},
+    notify::Endpoint,
     poll::eventually,
+    receiver::Receiver,
     server::{Process, ServerBuilder, write_deployment},
 };
 

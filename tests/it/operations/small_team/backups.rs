@@ -9,6 +9,7 @@ use super::{Installation, mode, private_database::terminate};
 use crate::{
     cli::{CommandOutput, run},
     database::installation,
+    envoy::etcd_descriptors,
     harness::id,
     poll::eventually,
 };
@@ -241,7 +242,7 @@ async fn descriptors_of_the_policy_are_audited_saved_and_restored() {
     let backend = "\n[backends.etcd]\nmode = 'observe'\ndescriptors = 'etcd.binpb'\n";
     fs::write(site.dir.join("policy.toml"), site.read("policy.toml") + backend).unwrap();
     let file = site.dir.join("etcd.binpb");
-    let descriptors = crate::proxy::grpc::etcd_descriptors();
+    let descriptors = etcd_descriptors();
     fs::write(&file, &descriptors).unwrap();
     let (server, _) = site.serve().await;
     let audit = site.run(&["audit"]).await;

@@ -12,15 +12,12 @@ use tokio::process::Command;
 
 use super::{URL, private_home, shell::Shell};
 use crate::{
+    browser::{Browser, PHONE},
     cli::dev::Dev,
     database::{cluster_dir, connect, installation},
     harness::id,
-    inbox::{
-        address,
-        browser::{Browser, PHONE},
-    },
     operations::documents::read,
-    port::{free_port, unused_address},
+    port::{free_port, unused_address, unused_host},
     tool::{listening, tool},
 };
 
@@ -121,7 +118,7 @@ async fn small_team_guide_works() {
     };
     phone.add_authenticator().await;
     let mut ntfy = Command::new(ntfy);
-    let ntfy_address = address();
+    let ntfy_address = unused_host();
     ntfy.args(["serve", "--listen-http", &ntfy_address.to_string()]).stderr(Stdio::null());
     let _ntfy = listening(&mut ntfy, ntfy_address).await;
     let ntfy_url = format!("http://{ntfy_address}");

@@ -24,10 +24,10 @@ use super::{Installation, URL, mode, private_database::terminate, private_home};
 use crate::{
     cli::{CommandOutput, Terminal, bare, run},
     harness::{request, request_with},
-    operations::notify::receiver::Receiver,
     poll::eventually,
     port::unused_address,
     program::RESUME_RESTORE,
+    receiver::Receiver,
     server::start,
 };
 

@@ -14,10 +14,10 @@ use super::{
 use crate::{
     cli::run,
     harness::{id, request},
-    operations::notify::receiver::Receiver,
     poll::eventually,
     port::unused_address,
     program::RESUME_RESTORE,
+    receiver::Receiver,
     server::start,
 };
 

@@ -10,7 +10,8 @@ use crate::{
     api::evidence::{CONFIG, new_key},
     database::Database,
     harness::id,
-    operations::{documents::read, notify::Endpoint},
+    notify::Endpoint,
+    operations::documents::read,
     server::{Process, policy_text, tokens_text, write_deployment},
     tool::tool,
 };

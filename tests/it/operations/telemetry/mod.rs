@@ -26,7 +26,6 @@ use crate::{
 };
 
 mod background;
-pub mod collector;
 mod documents;
 mod log_output;
 mod metrics;

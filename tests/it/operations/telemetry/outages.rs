@@ -9,8 +9,9 @@ use crate::{
     cli::Person,
     database::{Database, cluster_dir, deploy, installation},
     harness::request,
-    inbox::{address, provider},
     poll::Wait,
+    port::unused_host,
+    provider,
     server::{ServerBuilder, log_of, program, until, write_deployment},
     watch::after,
 };
@@ -102,7 +103,7 @@ async fn server_reports_clock_skew() {
 #[tokio::test]
 async fn server_reports_that_nobody_can_log_in() {
     let database = Database::new().await;
-    let inbox = address();
+    let inbox = unused_host();
     let config = provider::config("http://127.0.0.1:1", inbox);
     let mut process = ServerBuilder::new(&database.url).config(&config).spawn().await;
     let browser = reqwest::Client::builder().no_proxy().build().expect("a client");

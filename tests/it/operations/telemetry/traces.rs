@@ -7,11 +7,9 @@ use opentelemetry_proto::tonic::trace::v1::{Span, span::SpanKind, status::Status
 use tokio::net::{TcpListener, TcpSocket};
 use tonic::{Code, Request, Status};
 
-use super::{
-    SERVICE,
-    collector::{Collector, attribute, endpoint},
-};
+use super::SERVICE;
 use crate::{
+    collector::{Collector, attribute, endpoint},
     database::Database,
     harness::{Caller, context, id, request},
     server::ServerBuilder,

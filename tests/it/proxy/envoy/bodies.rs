@@ -13,7 +13,8 @@ use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 use tower::ServiceExt;
 
-use super::{Envoy, HELD, Scene};
+use super::{HELD, Scene};
+use crate::envoy::Envoy;
 
 /// More than Envoy sends to the authority.
 const UPLOAD_BYTES: usize = 5_000_000;

@@ -2,11 +2,14 @@
 
 use serde_json::json;
 
-use super::{Backend, Envoy, Front, HELD, Scene, with_each_front};
+use super::{HELD, Scene, with_each_front};
 use crate::{
+    backend::Backend,
     database::Database,
+    envoy::{Envoy, Front},
     fixture::Fixture,
     harness::request,
+    raw_http::Answer,
     server::{ServerBuilder, policy_text, tokens_text},
 };
 
@@ -179,7 +182,7 @@ async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
 
 const PATH_VARIANTS: [&str; 4] = ["w1", "W1", "w1.json", "w1%20"];
 
-async fn refund(scene: &Scene, target: &str) -> super::Answer {
+async fn refund(scene: &Scene, target: &str) -> Answer {
     let headers = [("content-type", "application/json")];
     scene.envoy.send(&format!("POST /refunds/{target}"), &headers, r#"{"amount":10}"#).await
 }

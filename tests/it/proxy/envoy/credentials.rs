@@ -6,10 +6,13 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use super::{Answer, Backend, CONFIG, Envoy, HELD, policy};
+use super::{CONFIG, HELD, policy};
 use crate::{
+    backend::Backend,
     database::Database,
+    envoy::Envoy,
     harness::Caller,
+    raw_http::Answer,
     server::{Process, ServerBuilder},
 };
 

@@ -4,13 +4,13 @@ use std::{net::SocketAddr, path::Path};
 
 use tokio::process::{Child, Command};
 
-use super::{
-    Envoy, Front, HELD, observed, policy, send, walkthrough::until_it_listens, with_each_front,
-};
+use super::{HELD, observed, policy, walkthrough::until_it_listens, with_each_front};
 use crate::{
     database::Database,
+    envoy::{Envoy, Front},
     harness::{Caller, TestServer},
     port::free_port,
+    raw_http::send,
     server::ServerBuilder,
     tool::tool,
 };

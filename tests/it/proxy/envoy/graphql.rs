@@ -3,10 +3,13 @@
 use approval_client::proto::ListApprovalsRequest;
 use serde_json::json;
 
-use super::{Answer, Backend, Envoy, Front, Scene, with_each_front};
+use super::{Scene, with_each_front};
 use crate::{
+    backend::Backend,
     database::Database,
-    proxy::reverse_proxy::ReverseProxy,
+    envoy::{Envoy, Front},
+    raw_http::Answer,
+    reverse_proxy::ReverseProxy,
     server::{ServerBuilder, policy_text},
 };
 
@@ -43,9 +46,7 @@ async fn scene(front: Front) -> Scene {
         Front::Builtin => {
             let to = format!("http://{}", backend.address);
             let arguments = ["--backend", "shop", "--to", to.as_str(), "--user", "agent"];
-            let ReverseProxy { address, child, dir, .. } =
-                ReverseProxy::with(server.address, &arguments).await;
-            Envoy { address, _child: child, _dir: dir }
+            ReverseProxy::with(server.address, &arguments).await.into()
         }
     };
     let alice = server.caller("alice").await;

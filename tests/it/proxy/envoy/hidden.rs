@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::{Backend, CONFIG, Envoy, policy};
-use crate::{database::Database, server::ServerBuilder};
+use super::{CONFIG, policy};
+use crate::{backend::Backend, database::Database, envoy::Envoy, server::ServerBuilder};
 
 const SECRETS: &str = r#"
 [[backends.api.routes]]

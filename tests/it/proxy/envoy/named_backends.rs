@@ -2,9 +2,11 @@
 
 use approval_client::proto::StopRequest;
 
-use super::{Backend, Envoy, HELD, naming};
+use super::HELD;
 use crate::{
+    backend::Backend,
     database::Database,
+    envoy::{Envoy, naming},
     harness::{TestServer, binding},
     server::{ServerBuilder, policy_text, tokens_text},
 };

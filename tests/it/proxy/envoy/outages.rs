@@ -10,9 +10,11 @@ use approval_store::postgres::{Cluster, Keep};
 use futures_util::{StreamExt, stream};
 use nix::sys::signal::Signal;
 
-use super::{Backend, CONFIG, Envoy, Front, HELD, Scene, policy, with_each_front};
+use super::{CONFIG, HELD, Scene, policy, with_each_front};
 use crate::{
+    backend::Backend,
     database::{cluster_dir, deploy, installation},
+    envoy::{Envoy, Front},
     harness::Caller,
     poll::eventually,
     processes::{processes, signal},

@@ -3,8 +3,15 @@
 use approval_client::proto::{self, ReportResultRequest};
 use serde_json::json;
 
-use super::{Backend, Envoy, Front, HELD, Scene, policy, with_each_front};
-use crate::{database::Database, fixture::Fixture, harness::id, server::ServerBuilder};
+use super::{HELD, Scene, policy, with_each_front};
+use crate::{
+    backend::Backend,
+    database::Database,
+    envoy::{Envoy, Front},
+    fixture::Fixture,
+    harness::id,
+    server::ServerBuilder,
+};
 
 async fn an_approved_request_reaches_the_backend_once(front: Front) {
     let scene = Scene::behind(front).await;

@@ -9,9 +9,11 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::{Envoy, Front, Scene, policy, send, with_each_front};
+use super::{Scene, policy, with_each_front};
 use crate::{
     database::Database,
+    envoy::{Envoy, Front},
+    raw_http::send,
     server::{ServerBuilder, log_of, until},
     tool::tool,
 };

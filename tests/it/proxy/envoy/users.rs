@@ -3,10 +3,12 @@
 use nix::sys::signal::Signal;
 use serde_json::json;
 
-use super::{Backend, Envoy, HELD, policy};
+use super::{HELD, policy};
 use crate::{
+    backend::Backend,
     certificates::Authority,
     database::Database,
+    envoy::Envoy,
     issuer::{Key, published},
     operations::documents::section,
     server::{Process, ServerBuilder},

@@ -20,7 +20,7 @@ use crate::{
     database::Database,
     harness::Caller,
     operations::documents::read,
-    proxy::envoy::{Answer, exchange},
+    raw_http::{Answer, exchange},
     server::{Process, ServerBuilder, log_of, policy_text, until},
     tool::tool,
 };

@@ -9,7 +9,7 @@ use super::{Scene, policy};
 use crate::{
     certificates::Authority,
     database::Database,
-    proxy::envoy::{Answer, exchange},
+    raw_http::{Answer, exchange},
     server::ServerBuilder,
 };
 

@@ -16,7 +16,7 @@ use crate::{
     operations::documents::{read, root},
     poll::Wait,
     port::unused_address,
-    proxy::reverse_proxy::ReverseProxy,
+    reverse_proxy::ReverseProxy,
     server::{Process, policy_text, write_deployment},
     snapshot::assert_snapshot,
     tool::{listening, tool},

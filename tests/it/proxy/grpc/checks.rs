@@ -9,9 +9,10 @@ use approval_client::proto::{
 };
 use nix::sys::signal::Signal;
 
-use super::{Scene, etcd_descriptors};
+use super::Scene;
 use crate::{
     cli::{bare, run},
+    envoy::etcd_descriptors,
     fixture::Fixture,
     operations::documents::read,
 };

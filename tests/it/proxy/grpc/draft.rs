@@ -7,10 +7,11 @@ use prost_types::FileDescriptorSet;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::{Identity, Server, ServerTlsConfig, server::TcpIncoming};
 
-use super::{etcd_descriptors, passed};
+use super::passed;
 use crate::{
     certificates::Authority,
     cli::{bare, run},
+    envoy::etcd_descriptors,
 };
 
 #[tokio::test]

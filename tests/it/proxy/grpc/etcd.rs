@@ -8,12 +8,12 @@ use tokio::{
     process::{Child, Command},
 };
 
-use super::{Scene, etcd_descriptors, passed, shows};
+use super::{Scene, passed, shows};
 use crate::{
     cli::run,
+    envoy::{Envoy, etcd_descriptors},
     operations::documents::read,
     port::unused_address,
-    proxy::envoy::Envoy,
     tool::{listening, tool},
 };
 

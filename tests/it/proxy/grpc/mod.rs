@@ -3,14 +3,12 @@
 use std::{fs, net::SocketAddr};
 
 use approval_client::proto::{ApprovalState, ListApprovalsRequest};
-use prost::Message;
 
 use crate::{
     cli::{CommandOutput, Person},
     database::Database,
     harness::Caller,
-    operations::documents::root,
-    proxy::reverse_proxy::ReverseProxy,
+    reverse_proxy::ReverseProxy,
     server::{Process, policy_text, write_deployment},
 };
 
@@ -18,12 +16,6 @@ mod checks;
 mod draft;
 mod etcd;
 mod temporal;
-
-/// The descriptor set of the Envoy example.
-pub fn etcd_descriptors() -> Vec<u8> {
-    let set = protox::compile(["etcd.proto"], [root().join("examples/envoy")]);
-    set.expect("a valid proto").encode_to_vec()
-}
 
 /// An authority with one gRPC backend.
 struct Scene {

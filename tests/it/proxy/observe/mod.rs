@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use crate::{
     database::Database,
     harness::Caller,
-    proxy::envoy::exchange,
+    raw_http::exchange,
     server::{ServerBuilder, TestServer, policy_text},
 };
 

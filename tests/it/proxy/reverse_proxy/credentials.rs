@@ -5,10 +5,10 @@ use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
 use super::{
-    DELETE, ReverseProxy, Scene,
+    DELETE, Scene,
     waiting::{approvals, until_waiting},
 };
-use crate::{program::approvalctl, server::until};
+use crate::{program::approvalctl, raw_http::send, reverse_proxy::ReverseProxy, server::until};
 
 const TOKEN: &str = "client-token-for-tests";
 const BEARER: (&str, &str) = ("authorization", "Bearer client-token-for-tests");
@@ -111,7 +111,7 @@ async fn sighup_reloads_both_files_also_for_waiting_requests() {
         (rotated, TOKEN, "reloaded", 200, "Bearer secret-two"),
         (HEADERS, new_token, "reloaded", 401, "Bearer secret-two"),
     ] {
-        let waiter = crate::proxy::envoy::send(proxy.address, "DELETE /waiting/w1", &[BEARER], "");
+        let waiter = send(proxy.address, "DELETE /waiting/w1", &[BEARER], "");
         let (answer, ()) = tokio::join!(waiter, async {
             until_waiting(admin, 1).await;
             files.write(headers, token);

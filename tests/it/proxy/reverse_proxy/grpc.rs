@@ -26,11 +26,11 @@ use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 
 use super::{
-    RawBackend, ReverseProxy, Scene,
+    RawBackend, Scene,
     http2::Http2,
     waiting::{approvals, until_waiting},
 };
-use crate::{certificates::Authority, server::policy_text};
+use crate::{certificates::Authority, reverse_proxy::ReverseProxy, server::policy_text};
 
 const ROUTES: &str = r#"
 [[backends.api.routes]]

@@ -15,8 +15,8 @@ use tokio::{
 };
 use tonic::codegen::Bytes;
 
-use super::{DELETE, RawBackend, ReverseProxy, Scene};
-use crate::server::until;
+use super::{DELETE, RawBackend, Scene};
+use crate::{reverse_proxy::ReverseProxy, server::until};
 
 /// A client that sends whatever a test says, with the `:authority` `api`.
 pub(super) struct Http2(SendRequest<Bytes>);

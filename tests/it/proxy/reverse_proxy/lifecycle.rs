@@ -12,12 +12,13 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-use super::{Backend, DELETE, RawBackend, ReverseProxy, Scene, read_to_close, read_until, request};
+use super::{Backend, DELETE, RawBackend, Scene, read_to_close, read_until, request};
 use crate::{
     certificates::Authority,
     operations::telemetry::{get, numbers},
     poll::eventually,
-    proxy::envoy::exchange,
+    raw_http::exchange,
+    reverse_proxy::ReverseProxy,
     server::{admin_of, until},
 };
 

@@ -3,10 +3,8 @@
 use approval_client::proto::ApprovalState;
 use tokio::{io::AsyncWriteExt, process::Command, task::JoinSet};
 
-use super::{
-    DELETE, RawBackend, ReverseProxy, Scene, http2::Http2, read_to_close, read_until, request,
-};
-use crate::poll::eventually;
+use super::{DELETE, RawBackend, Scene, http2::Http2, read_to_close, read_until, request};
+use crate::{poll::eventually, reverse_proxy::ReverseProxy};
 
 const UPLOAD: &str = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 250000\r\n\r\n";
 

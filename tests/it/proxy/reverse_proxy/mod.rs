@@ -1,24 +1,18 @@
 //! `approvalctl proxy`, as a process between raw sockets and a backend that records what it
 //! gets. The tests of ways around the gate are in `envoy`, and run through this proxy, too.
 
-use std::{net::SocketAddr, process::Stdio, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
 use approval_client::proto;
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
 use parking_lot::Mutex;
-use tempfile::TempDir;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite},
     net::{TcpListener, TcpStream},
-    process::{Child, Command},
-    sync::mpsc,
+    process::Command,
 };
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::AbortOnDropHandle;
@@ -28,9 +22,9 @@ use crate::{
     database::Database,
     harness::Caller,
     poll::Wait,
-    program::approvalctl,
-    proxy::envoy::{Answer, HELD, send},
-    server::{Process, ServerBuilder, log_of, policy_text, start},
+    proxy::envoy::HELD,
+    reverse_proxy::ReverseProxy,
+    server::{Process, ServerBuilder, policy_text},
 };
 
 mod clients;
@@ -84,58 +78,6 @@ allow = true
 "#;
 
 const DELETE: &str = "DELETE /workspaces/w1";
-
-/// A running proxy, with the token of `backend`.
-pub struct ReverseProxy {
-    pub address: SocketAddr,
-    pub child: Child,
-    /// It has the file `token`.
-    pub dir: TempDir,
-    log: mpsc::UnboundedReceiver<String>,
-}
-
-impl ReverseProxy {
-    /// For the backend `api`, and the user `agent`.
-    pub async fn start(authority: SocketAddr, backend: SocketAddr) -> Self {
-        Self::with(authority, &["--to", &format!("http://{backend}"), "--user", "agent"]).await
-    }
-
-    pub async fn with(authority: SocketAddr, arguments: &[&str]) -> Self {
-        Self::run(approvalctl(), authority, arguments).await
-    }
-
-    async fn run(mut command: Command, authority: SocketAddr, arguments: &[&str]) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let token = dir.path().join("token");
-        std::fs::write(&token, "backend-token-for-tests").unwrap();
-        command.args(["proxy", "--server", &authority.to_string(), "--token-file"]).arg(token);
-        if !arguments.contains(&"--backend") {
-            command.args(["--backend", "api"]);
-        }
-        if !arguments.contains(&"--listen") {
-            command.args(["--listen", "127.0.0.1:0"]);
-        }
-        command.args(arguments).env("RUST_LOG", "approval=info").stderr(Stdio::piped());
-        let (mut child, address) = start(command).await;
-        Self { address, log: log_of(&mut child), child, dir }
-    }
-
-    async fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
-        send(self.address, line, headers, body).await
-    }
-
-    /// Sends these bytes, and leaves the connection open.
-    async fn open(&self, request: &str) -> TcpStream {
-        let mut connection = TcpStream::connect(self.address).await.expect("a proxy");
-        connection.write_all(request.as_bytes()).await.expect("sent");
-        connection
-    }
-
-    fn signal(&self, signal: Signal) {
-        let id = self.child.id().expect("running").cast_signed();
-        kill(Pid::from_raw(id), signal).expect("signalled");
-    }
-}
 
 /// Reads until the text has arrived, and returns all of it.
 async fn read_until(connection: &mut TcpStream, text: &str) -> String {

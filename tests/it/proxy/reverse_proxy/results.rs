@@ -7,7 +7,7 @@ use approval_runtime::tls;
 use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 
-use super::{Backend, DELETE, ROUTES, RawBackend, ReverseProxy, Scene, read_until};
+use super::{Backend, DELETE, ROUTES, RawBackend, Scene, read_until};
 use crate::{
     certificates::Authority,
     database::Database,
@@ -15,6 +15,7 @@ use crate::{
     poll::eventually,
     port::unused_address,
     relay::{CommitAction, Relay},
+    reverse_proxy::ReverseProxy,
     server::{ServerBuilder, admin_of, policy_text, until},
 };
 

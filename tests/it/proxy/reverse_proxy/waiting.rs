@@ -11,13 +11,16 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{DELETE, ReverseProxy, Scene, read_to_close, request};
+use super::{DELETE, Scene, read_to_close, request};
 use crate::{
     certificates::{Authority, ending_in},
+    envoy::{Envoy, Front},
     harness::Caller,
     operations::telemetry::until_page,
     program::approvalctl,
-    proxy::envoy::{Answer, Envoy, Front, HELD, send},
+    proxy::envoy::HELD,
+    raw_http::{Answer, send},
+    reverse_proxy::ReverseProxy,
     server::{ServerBuilder, policy_text, start},
 };
 

@@ -8,7 +8,7 @@ use tokio::process::{Child, Command};
 
 use super::script::{Script, run_command};
 use crate::{
-    inbox::browser::{Browser, DESKTOP},
+    browser::{Browser, DESKTOP},
     operations::documents::{root, section},
     poll::Wait,
     port::free_port,

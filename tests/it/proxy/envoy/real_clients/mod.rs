@@ -9,10 +9,17 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use self::seaweed::Seaweed;
-use super::{Envoy, Front, with_each_front};
+use super::with_each_front;
 use crate::{
-    database::Database, gitea::Gitea, harness::Caller, operations::documents::read,
-    port::unused_address, proxy::reverse_proxy::ReverseProxy, server::ServerBuilder, tool::tool,
+    database::Database,
+    envoy::{Envoy, Front},
+    gitea::Gitea,
+    harness::Caller,
+    operations::documents::read,
+    port::unused_address,
+    reverse_proxy::ReverseProxy,
+    server::ServerBuilder,
+    tool::tool,
 };
 
 mod seaweed;

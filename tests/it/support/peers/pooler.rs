@@ -7,7 +7,7 @@ use tokio::process::{Child, Command};
 
 use crate::{
     database::{Database, connect},
-    inbox::address,
+    port::unused_host,
     tool::listening,
 };
 
@@ -24,7 +24,7 @@ pub struct Pooler {
 impl Pooler {
     pub async fn new(program: &str, database: &Database, settings: &str) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let address = address();
+        let address = unused_host();
         let users = dir.path().join("users");
         let settings = format!(
             "[pgbouncer]\nlisten_addr = {}\nlisten_port = {}\nunix_socket_dir =\n\

@@ -1,5 +1,5 @@
 //! A real browser. All tests share its process, and each has a context of its own, with its own
-//! cookies and storage. `browser/driver.mjs` runs what a test says.
+//! cookies and storage. `driver.mjs` runs what a test says.
 
 use std::{
     fs::{self, File},
@@ -42,7 +42,9 @@ fn driver() -> Option<&'static Path> {
 fn start_driver(chromium: String) -> PathBuf {
     let log = Path::new(env!("CARGO_TARGET_TMPDIR")).join("browser.log");
     let mut command = Command::new("node");
-    command.arg(Path::new(env!("CARGO_WORKSPACE_DIR")).join("tests/it/inbox/browser/driver.mjs"));
+    command.arg(
+        Path::new(env!("CARGO_WORKSPACE_DIR")).join("tests/it/support/peers/browser/driver.mjs"),
+    );
     command.args([tool("node-tests"), chromium]).stdin(Stdio::piped()).stdout(Stdio::piped());
     command.stderr(File::create(&log).unwrap()).process_group(0);
     let mut child = command.spawn().expect("started");
