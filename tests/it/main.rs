@@ -20,7 +20,7 @@ mod support;
 use guarantees::nothing_is_lost::watch;
 use operations::production::processes;
 use support::{
-    certificates, database, fixture, harness, notify,
+    certificates, database, fixture, gate, harness, hook, notify,
     peers::{
         backend, browser, collector, envoy, fake, gitea, issuer, pooler, provider, receiver, relay,
         reverse_proxy,

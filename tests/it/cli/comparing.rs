@@ -5,10 +5,10 @@ use std::fs;
 use approval_api::names::Namespace;
 use jiff::SignedDuration;
 
-use super::Person;
 use crate::{
     api::policy::budget_uses::{REFUNDS, refund, start, use_budget, uses},
     harness::TestServer,
+    program::Person,
     server::policy_text,
 };
 

@@ -1,6 +1,6 @@
 //! The global `--config` of `approval-authority`.
 
-use super::{bare_server, run};
+use crate::program::{bare_server, run};
 
 #[tokio::test]
 async fn config_is_accepted_before_between_and_after_the_commands() {

@@ -3,10 +3,11 @@
 use approval_client::proto::{ApprovalState, Decision, RequireApprovalRequest, WatchStart};
 use prost_types::{ListValue, Struct, Value, value::Kind};
 
-use super::{Person, asked, pending, short};
+use super::{asked, pending, short};
 use crate::{
     fixture::Fixture,
     harness::{TestServer, request},
+    program::Person,
     watch,
 };
 

@@ -1,124 +1,21 @@
 //! `dev`: it keeps its data, closes it to others, and survives having been killed.
 
-use std::{
-    net::SocketAddr,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    process::Stdio,
-    time::{Duration, Instant},
-};
+use std::{os::unix::fs::PermissionsExt, path::Path, process::Stdio};
 
 use approval_client::proto::{GetPolicyRequest, Outcome};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    process::Child,
-};
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::{
     database::connect,
-    harness::{Caller, id},
+    harness::id,
     poll::{Wait, eventually},
+    program::{Dev, bare, run},
     server::program,
 };
-
-/// A running `dev`.
-pub struct Dev {
-    pub address: SocketAddr,
-    /// The command's output.
-    pub output: String,
-    pub dir: PathBuf,
-    pub child: Child,
-    remove: bool,
-}
-
-impl Dev {
-    pub async fn start_fresh() -> Self {
-        Self::start_in(&Self::new_dir()).await
-    }
-
-    /// An empty directory for `dev`.
-    pub fn new_dir() -> PathBuf {
-        tempfile::Builder::new().prefix("aa-dev-").tempdir().expect("a directory").keep()
-    }
-
-    /// Removes the directory at the end.
-    pub async fn start_in(dir: &Path) -> Self {
-        Self::start_with(dir, &[]).await
-    }
-
-    /// The same with more arguments.
-    pub async fn start_with(dir: &Path, arguments: &[&str]) -> Self {
-        let mut dev = Self::start(dir, arguments).await;
-        dev.remove = true;
-        dev
-    }
-
-    async fn start(dir: &Path, arguments: &[&str]) -> Self {
-        let mut command = program();
-        command.args(["dev", "--listen", "127.0.0.1:0", "--data-dir"]).arg(dir).args(arguments);
-        // A developer's shell can have it, for another database.
-        command.env("PGPORT", "6543");
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("the program");
-        let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
-        let mut output = String::new();
-        while let Some(line) = lines.next_line().await.expect("output") {
-            output.push_str(&line);
-            output.push('\n');
-            if line.starts_with("Ctrl-C") {
-                break;
-            }
-        }
-        let address = output.lines().find_map(|line| line.strip_prefix("listening on "));
-        let address = address.and_then(|address| address.parse().ok()).expect("an address");
-        Self { address, output, child, dir: dir.to_owned(), remove: false }
-    }
-
-    /// The line that it asks people to paste.
-    pub fn environment(&self) -> String {
-        self.output.lines().find(|line| line.starts_with(". ")).expect("printed").to_owned()
-    }
-
-    /// A caller with the token that `dev` has stored.
-    pub async fn caller(&self, subject: &str) -> Caller {
-        let token = std::fs::read_to_string(self.dir.join(format!("{subject}.token")));
-        Caller::with_token(self.address, token.expect("kept").trim()).await
-    }
-
-    fn postgres(&self) -> i32 {
-        let pid = self.dir.join("postgres/data/postmaster.pid");
-        let pid = std::fs::read_to_string(pid).expect("running");
-        pid.lines().next().and_then(|line| line.parse().ok()).expect("a number")
-    }
-
-    async fn signal_and_wait(&mut self, signal: Signal) -> Option<i32> {
-        let pid = self.child.id().expect("running").cast_signed();
-        kill(Pid::from_raw(pid), signal).expect("signalled");
-        self.child.wait().await.expect("exited").code()
-    }
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        if !self.remove {
-            return;
-        }
-        // Dropping it stops its PostgreSQL and then removes the directory.
-        let postgres = self.dir.join("postgres/data/postmaster.pid");
-        if let Some(pid) = self.child.id() {
-            // After SIGTERM, it would wait for the test's connections, which this thread drives.
-            let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
-        }
-        let until = Instant::now() + Duration::from_secs(20);
-        while postgres.exists() && Instant::now() < until {
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        let _ = std::fs::remove_dir_all(&self.dir);
-    }
-}
 
 fn mode(path: &Path) -> u32 {
     std::fs::metadata(path).expect("there").permissions().mode() & 0o777
@@ -257,7 +154,7 @@ request = "POST /restart/{workspace_id}"
 action = "restart"
 "#;
     std::fs::write(&file, std::fs::read_to_string(&file).expect("a policy") + restarts).unwrap();
-    let mut command = super::bare(&["policy", "explain", "POST", "/restart/w1"]);
+    let mut command = bare(&["policy", "explain", "POST", "/restart/w1"]);
     let output = command.current_dir(&dev.dir).output().await.expect("the program");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
     assert!(text.starts_with("allow: restart in w1, within a budget"), "{text}");
@@ -270,7 +167,7 @@ async fn dev_on_a_busy_port_fails_with_one_error_that_names_the_remedy() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut command = program();
     command.args(["dev", "--listen", &address, "--data-dir"]).arg(dir.path());
-    let ran = super::run(command).await;
+    let ran = run(command).await;
     assert_eq!((ran.code, ran.err.lines().count()), (Some(1), 1), "{ran:?}");
     assert!(ran.err.contains("pass --listen"), "{ran:?}");
 }
@@ -297,7 +194,7 @@ async fn commands_that_read_work_with_the_environment_of_dev() {
     let checks = "approval-authority health && approval-authority passkeys list";
     let mut shell = tokio::process::Command::new("bash");
     shell.args(["-c", &format!("{}\n{checks}", dev.environment())]).current_dir(elsewhere.path());
-    let ran = super::run(shell).await;
+    let ran = run(shell).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
 }
 
@@ -348,7 +245,7 @@ async fn mistake_in_the_extra_configuration_names_that_file() {
         let mut command = program();
         command.args(["dev", "--listen", "127.0.0.1:0", "--data-dir", "data"]);
         command.args(["--extra-config", "extra.toml"]).current_dir(dir.path());
-        let ran = super::run(command).await;
+        let ran = run(command).await;
         assert!(ran.err.contains(expected) && !ran.err.contains("dev.toml"), "{ran:?}");
     }
 }

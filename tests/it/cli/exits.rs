@@ -4,11 +4,11 @@ use std::{os::unix::fs::PermissionsExt, process::Stdio, time::Duration};
 
 use approval_client::proto::RequireApprovalResponse;
 
-use super::{Person, bare, pending, run};
+use super::pending;
 use crate::{
-    clients::rust::Token,
     fake::{Fake, approved_response},
     fixture::Fixture,
+    program::{Person, Token, bare, run},
 };
 
 #[tokio::test]

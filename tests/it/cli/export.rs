@@ -12,11 +12,11 @@ use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
 use tokio::process::Command;
 
-use super::{Person, Terminal};
 use crate::{
     api::policy::budget_uses::{refund, start, use_budget},
     database::Database,
     harness::{Caller, id, refusal},
+    program::{Person, Terminal},
 };
 
 /// The rows of an export, each by column name.

@@ -4,8 +4,10 @@ use std::path::Path;
 
 use tokio::process::Command;
 
-use super::{bare, bare_server, run};
-use crate::operations::documents::texts;
+use crate::{
+    operations::documents::texts,
+    program::{bare, bare_server, run},
+};
 
 type Start = fn(&[&str]) -> Command;
 

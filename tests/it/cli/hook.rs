@@ -1,58 +1,22 @@
 //! `hook`: a coding agent runs a command only if the hook ends with 0.
 
-use std::{
-    fs::File,
-    io::{Seek, Write},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use approval_client::proto::{Decision, context::context};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::{CommandOutput, Person, bare, dev::Dev, run, run_with, short};
+use super::short;
 use crate::{
     database::Database,
     harness::{Caller, binding},
+    hook::{HELD_MESSAGE, TEAM_RULES, actions, call, hook, tool_call},
     operations::documents::read,
     poll::Wait,
+    program::{CommandOutput, Dev, Person, bare, run},
     server::{ServerBuilder, TestServer, policy_text},
     snapshot::assert_snapshot,
 };
-
-pub(crate) const HELD_MESSAGE: &str = "Waiting for approval: ";
-
-pub(crate) const TEAM_RULES: &str =
-    concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/cli/team-rules.toml");
-
-/// The actions as `docs/guides/coding-agents.md` defines them.
-pub(crate) fn actions() -> String {
-    let page = read("docs/guides/coding-agents.md");
-    let start = page.find("[actions.run_command]").expect("the actions");
-    page[start..].split("[[bindings]]").next().expect("a part").to_owned()
-}
-
-/// A call as Claude Code and Codex write it.
-pub(crate) fn call(command: &str, id: &str) -> String {
-    let mut call = tool_call("Bash", json!({ "command": command, "description": "as asked" }));
-    call["tool_use_id"] = id.into();
-    call.to_string()
-}
-
-pub(super) fn tool_call(tool: &str, input: Value) -> Value {
-    json!({ "hook_event_name": "PreToolUse", "cwd": "/srv", "tool_name": tool, "tool_input": input })
-}
-
-pub(super) fn stdin(input: &str) -> File {
-    let mut file = tempfile::tempfile().expect("a file");
-    file.write_all(input.as_bytes()).unwrap();
-    file.rewind().expect("at its beginning");
-    file
-}
-
-pub async fn hook(command: Command, input: &str) -> CommandOutput {
-    run_with(command, stdin(input)).await
-}
 
 /// Checks that the output is a refusal that every agent understands, and returns its reason.
 pub(super) fn refusal(ran: &CommandOutput) -> &str {

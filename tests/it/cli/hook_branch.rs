@@ -7,15 +7,13 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{
-    CommandOutput, Person,
-    hook::{HELD_MESSAGE, actions, hook, refusal, server, tool_call},
-    run,
-};
+use super::hook::{refusal, server};
 use crate::{
     database::Database,
     harness::Caller,
+    hook::{HELD_MESSAGE, actions, hook, tool_call},
     poll::Wait,
+    program::{CommandOutput, Person, run},
     server::{TestServer, policy_text, tokens_text},
 };
 

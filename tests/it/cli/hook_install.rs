@@ -10,14 +10,12 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{
-    CommandOutput, Person, bare,
-    hook::{HELD_MESSAGE, actions, call, hook, refusal, server},
-    run,
-};
+use super::hook::{refusal, server};
 use crate::{
     database::Database,
     harness::binding,
+    hook::{HELD_MESSAGE, actions, call, hook},
+    program::{CommandOutput, Person, Token, bare, run},
     server::{ServerBuilder, policy_text},
 };
 
@@ -280,7 +278,7 @@ async fn status_finds_what_keeps_a_hook_from_working() {
 
     let installed = home.read(CLAUDE_FILE);
     let address = server.address.to_string();
-    let wrong_token = crate::clients::rust::Token::of("unknown");
+    let wrong_token = Token::of("unknown");
     let token = installed.split("--token-file=").nth(1).and_then(|rest| rest.split(' ').next());
     for (old, new, words) in [
         ("|PowerShell", "", "outdated or was edited"),

@@ -7,14 +7,13 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{
-    CommandOutput, Person, bare,
-    hook::{HELD_MESSAGE, actions, hook, refusal, server, stdin, tool_call},
-};
+use super::hook::{refusal, server};
 use crate::{
     database::Database,
     harness::Caller,
+    hook::{HELD_MESSAGE, actions, hook, stdin, tool_call},
     poll::{Wait, eventually},
+    program::{CommandOutput, Person, bare},
     server::{ServerBuilder, TestServer, policy_text},
 };
 

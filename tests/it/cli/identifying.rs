@@ -2,8 +2,8 @@
 
 use approval_client::proto::Approval;
 
-use super::{Person, asked, pending, short};
-use crate::{fixture::Fixture, harness::request};
+use super::{asked, pending, short};
+use crate::{fixture::Fixture, harness::request, program::Person};
 
 #[tokio::test]
 async fn unique_id_prefix_or_suffix_is_accepted() {

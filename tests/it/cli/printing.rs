@@ -3,11 +3,12 @@
 use approval_client::proto::{Approval, RequireApprovalRequest};
 use tokio::task::JoinSet;
 
-use super::{Person, Terminal, asked, pending, run, short};
+use super::{asked, pending, short};
 use crate::{
     database::Database,
     fixture::Fixture,
     harness::{TestServer, context, request},
+    program::{Person, Terminal, run},
     server::{ServerBuilder, policy_text},
     snapshot::assert_snapshot,
 };

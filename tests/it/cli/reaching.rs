@@ -2,9 +2,11 @@
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa};
 
-use super::{Person, bare, run};
 use crate::{
-    certificates::Authority, clients::rust::Token, database::Database, server::ServerBuilder,
+    certificates::Authority,
+    database::Database,
+    program::{Person, Token, bare, run},
+    server::ServerBuilder,
 };
 
 #[tokio::test]

@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, net::SocketAddr};
 
 use approval_client::proto::{self, ErrorReason, RequireApprovalRequest, WatchStart};
 
-use super::Person;
 use crate::{
     database::Database,
     harness::request,
+    program::Person,
     server::{ServerBuilder, policy_text},
     watch,
 };

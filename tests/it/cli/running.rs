@@ -15,13 +15,11 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use tokio::process::Command;
 
-use super::{Person, Terminal, bare, isolated, run, run_with};
 use crate::{
-    clients::rust::Token,
     fake::{Fake, LOST, approved_response},
     fixture::Fixture,
     harness::Caller,
-    program,
+    program::{self, Person, Terminal, Token, bare, isolated, run, run_with},
     server::policy_text,
 };
 

@@ -8,11 +8,11 @@ use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{bare, run};
 use crate::{
     database::Database,
     issuer::encoded,
     port::unused_host,
+    program::{bare, run},
     provider::{Provider, SECRET},
     server::{Process, ServerBuilder, policy_text},
 };

@@ -11,7 +11,6 @@ use approval_store::approvals::listing::Selection;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-use super::Person;
 use crate::{
     api::policy::budgets::refund,
     database::Database,
@@ -19,6 +18,7 @@ use crate::{
     harness::{Caller, id},
     operations::documents::recipe,
     poll::eventually,
+    program::Person,
     server::{ServerBuilder, policy_text},
 };
 

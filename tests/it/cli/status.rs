@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::{Person, bare, pending, run};
+use super::pending;
 use crate::{
     fixture::Fixture,
     harness::{TestServer, binding},
+    program::{Person, bare, run},
     server::policy_text,
     snapshot::assert_snapshot,
 };

@@ -3,13 +3,13 @@
 use approval_client::proto::{ApprovalState, Outcome};
 use tonic::Status;
 
-use super::Person;
 use crate::{
     database::Database,
     fake::{Fake, approved_response},
     fixture::Fixture,
     harness::Caller,
     port::unused_address,
+    program::Person,
     server::ServerBuilder,
 };
 

@@ -8,12 +8,12 @@ use tokio::{
     process::{Child, ChildStdout},
 };
 
-use super::{Person, Terminal};
 use crate::{
     database::Database,
     fixture::Fixture,
     harness::id,
     port::unused_address,
+    program::{Person, Terminal},
     server::{ServerBuilder, log_of, until},
 };
 

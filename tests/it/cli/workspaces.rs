@@ -3,8 +3,13 @@
 use approval_client::proto::ApprovalState;
 use serde_json::Value;
 
-use super::{CommandOutput, Person, pending};
-use crate::{fixture::Fixture, harness::binding, server::policy_text};
+use super::pending;
+use crate::{
+    fixture::Fixture,
+    harness::binding,
+    program::{CommandOutput, Person},
+    server::policy_text,
+};
 
 async fn workspace(person: &Person, arguments: &str) -> CommandOutput {
     person.runs(&["workspace"].into_iter().chain(arguments.split(' ')).collect::<Vec<_>>()).await

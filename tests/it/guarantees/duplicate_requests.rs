@@ -7,10 +7,10 @@ use approval_client::proto::{
 use approval_engine::auth::tokens;
 
 use crate::{
-    cli::Person,
     fixture::Fixture,
     harness::{id, refusal, request},
     poll::eventually,
+    program::Person,
     server::{policy_text, tokens_text},
 };
 

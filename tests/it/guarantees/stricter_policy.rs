@@ -6,10 +6,10 @@ use approval_client::proto::{
 };
 
 use crate::{
-    cli::Person,
     database::Database,
     fixture::Fixture,
     harness::{TestServer, id, refusal, request},
+    program::Person,
     server::{ServerBuilder, policy_text, tokens_text},
 };
 

@@ -9,8 +9,8 @@ use super::{
 use crate::{
     api::policy::series::execute,
     browser::{Browser, DESKTOP, PHONE},
-    cli::Person,
     harness::{id, request_with},
+    program::Person,
 };
 
 const POLICY: &str = r#"

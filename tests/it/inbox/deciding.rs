@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     browser::{Browser, PHONE},
-    cli::Person,
     harness::{id, request, request_with},
+    program::Person,
 };
 
 fn for_sam(workspace: &str) -> RequireApprovalRequest {

@@ -12,8 +12,9 @@ use super::{
 };
 use crate::{
     api::policy::series::execute,
-    cli::{Person, export::rows},
+    cli::export::rows,
     harness::{id, request_with},
+    program::Person,
 };
 
 /// The page of an approval, and the output of `show`.

@@ -12,9 +12,10 @@ use super::{
 use crate::{
     api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
     browser::{Browser, PHONE},
-    cli::{Person, export::orders},
+    cli::export::orders,
     harness::id,
     poll::eventually,
+    program::Person,
 };
 
 const CAROL: &str = r#"

@@ -11,8 +11,8 @@ use super::{
 use crate::{
     api::policy::series::execute,
     browser::Browser,
-    cli::Person,
     harness::{id, request, request_with},
+    program::Person,
 };
 
 /// The part of an iPhone 13's screen that Safari leaves for the page.

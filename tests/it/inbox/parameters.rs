@@ -13,10 +13,10 @@ use crate::{
     api::policy::series::{HEADING, deploy, execute},
     backend::Backend,
     browser::{Browser, DESKTOP, PHONE},
-    cli::{Person, bare, run},
     envoy::Envoy,
     harness::{id, request_with},
     operations::documents::recipe,
+    program::{Person, bare, run},
 };
 
 const DIFFS: &str = "Diffs and highlights";

@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 
 use super::Site;
 use crate::{
-    cli::Person,
     harness::{context, id, request, request_with},
     notify::{Endpoint, until_followed},
     poll::eventually,
+    program::Person,
     receiver::Receiver,
     server::ACTIONS,
 };

@@ -10,9 +10,9 @@ use tonic::Code;
 use super::{APPROVERS, Site, request_with_reason};
 use crate::{
     browser::{Browser, PHONE},
-    cli::dev::Dev,
     harness::{Caller, context, id, refusal, request},
     issuer::encoded,
+    program::Dev,
     server::policy_text,
 };
 

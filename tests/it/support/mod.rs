@@ -3,7 +3,9 @@
 pub mod certificates;
 pub mod database;
 pub mod fixture;
+pub mod gate;
 pub mod harness;
+pub mod hook;
 pub mod notify;
 pub mod peers;
 pub mod poll;

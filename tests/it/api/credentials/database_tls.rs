@@ -18,8 +18,8 @@ use uuid::Uuid;
 
 use crate::{
     certificates::{Authority, Certified, expired},
-    cli::{bare_server, run},
     database::{cluster_dir, connect, installation},
+    program::{bare_server, run},
     server::{Process, write_deployment},
 };
 

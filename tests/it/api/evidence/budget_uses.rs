@@ -6,8 +6,9 @@ use approval_evidence::VerifyError;
 use super::{Site, limits::erase};
 use crate::{
     api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
-    cli::{Person, export::rows},
+    cli::export::rows,
     harness::refusal,
+    program::Person,
     server::policy_text,
 };
 

@@ -8,10 +8,10 @@ use tokio::process::Command;
 use super::{Site, new_key, one_operation};
 use crate::{
     api::policy::budgets::{refund, use_190},
-    cli::Person,
     harness::id,
     operations::documents::recipe,
     poll::eventually,
+    program::Person,
     server::policy_text,
 };
 

@@ -13,12 +13,11 @@ use tonic::Code;
 
 use super::{CONFIG, Site, one_operation};
 use crate::{
-    cli::Person,
     database::{Database, connect},
     harness::{refusal, request},
     poll::eventually,
     processes::refuses,
-    program::RESUME_RESTORE,
+    program::{Person, RESUME_RESTORE},
     server::{Process, program, write_deployment},
 };
 

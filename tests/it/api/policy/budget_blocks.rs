@@ -7,10 +7,10 @@ use approval_client::proto::{
 
 use super::budgets::{erase_and_cut, refund};
 use crate::{
-    cli::Person,
     database::Database,
     harness::{Caller, TestServer, id},
     operations::documents::recipe,
+    program::Person,
     server::{ServerBuilder, policy_text, tokens_text},
 };
 

@@ -10,10 +10,10 @@ use jiff::SignedDuration;
 use serde_json::json;
 
 use crate::{
-    cli::Person,
     database::Database,
     harness::{Caller, TestServer, id, refusal, request_with},
     operations::documents::recipe,
+    program::Person,
     server::{ServerBuilder, policy_text},
     watch,
 };

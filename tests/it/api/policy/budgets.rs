@@ -11,10 +11,10 @@ use serde_json::json;
 use tokio::sync::Notify;
 
 use crate::{
-    cli::{Person, bare, run},
     database::Database,
     harness::{Caller, TestServer, id, refusal, request_with},
     operations::documents::recipe,
+    program::{Person, bare, run},
     server::{ServerBuilder, policy_text},
     watch,
 };

@@ -8,9 +8,9 @@ use approval_routes::{HttpRequest, Settings, Treatment};
 use serde_json::{Value, json};
 
 use crate::{
-    cli::{CommandOutput, bare, run},
     gitea::Gitea,
     port::unused_address,
+    program::{CommandOutput, bare, run},
     tool::tool,
 };
 

@@ -4,10 +4,10 @@ use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
 use futures_util::future::join_all;
 
 use crate::{
-    cli::Person,
     database::Database,
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
+    program::Person,
     server::{ServerBuilder, policy_text, tokens_text},
 };
 

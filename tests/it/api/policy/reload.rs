@@ -17,12 +17,11 @@ use tokio::{io::AsyncWriteExt, net::unix::pipe};
 use tonic::Code;
 
 use crate::{
-    cli::dev::Dev,
     database::Database,
     harness::{Caller, id, outcome_and_state, refusal},
     operations::telemetry::numbers,
     poll::Wait,
-    program::approvalctl,
+    program::{Dev, approvalctl},
     server::{
         Process, ServerBuilder, log_of, policy_text, program, tokens_text, until, write_deployment,
     },

@@ -11,10 +11,10 @@ use tonic::Status;
 
 use super::budgets::erase_and_cut;
 use crate::{
-    cli::Person,
     database::Database,
     harness::{Caller, TestServer, id, refusal, request, request_with},
     operations::documents::recipe,
+    program::Person,
     server::{ServerBuilder, policy_text, tokens_text},
     watch,
 };

@@ -11,7 +11,7 @@ use tokio::{
 
 use crate::{
     certificates::{Authority, Certified},
-    cli::hook,
+    hook::actions,
     operations::documents::read,
     poll::eventually,
     port::unused_address,
@@ -34,7 +34,7 @@ workspace_id = 'arguments:/workspace'
 ";
 
 pub fn policy() -> String {
-    format!("{}\n{}{TOOLS}", policy_text(), hook::actions())
+    format!("{}\n{}{TOOLS}", policy_text(), actions())
 }
 
 /// The servers, which keep their addresses when they restart.

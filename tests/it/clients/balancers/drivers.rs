@@ -24,7 +24,12 @@ use tokio::{
     sync::oneshot,
 };
 
-use crate::{cli, clients::conformance::SKIPPED_EXIT_CODE, operations::documents::root};
+use crate::{
+    clients::conformance::SKIPPED_EXIT_CODE,
+    hook::{HELD_MESSAGE, call},
+    operations::documents::root,
+    program::{bare, run},
+};
 
 /// The settings of a gate. A client keeps one gate for equal settings.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize)]
@@ -108,7 +113,7 @@ impl Client {
 }
 
 fn approvalctl(gate: &Settings, arguments: &[&str]) -> Command {
-    let mut command = cli::bare(arguments);
+    let mut command = bare(arguments);
     command.args(["--server", &gate.url]);
     command.arg(format!("--wait={}s", gate.wait)).arg("--ca").arg(&gate.ca);
     match &gate.credential {
@@ -121,7 +126,7 @@ fn approvalctl(gate: &Settings, arguments: &[&str]) -> Command {
 }
 
 async fn approvalctl_require(gate: &Settings, workspace: &str) -> String {
-    let output = cli::run(approvalctl(gate, &["require", workspace, "delete_workspace"])).await;
+    let output = run(approvalctl(gate, &["require", workspace, "delete_workspace"])).await;
     match output.code {
         Some(0) => "permitted".to_owned(),
         Some(3) => "pending".to_owned(),
@@ -132,10 +137,10 @@ async fn approvalctl_require(gate: &Settings, workspace: &str) -> String {
 
 async fn hook(gate: &Settings, workspace: &str) -> String {
     let command = approvalctl(gate, &["hook", "--workspace", workspace]);
-    let output = cli::hook::hook(command, &cli::hook::call("terraform destroy", workspace)).await;
+    let output = crate::hook::hook(command, &call("terraform destroy", workspace)).await;
     match output.code {
         Some(0) => "permitted".to_owned(),
-        _ if output.err.starts_with(cli::hook::HELD_MESSAGE) => "pending".to_owned(),
+        _ if output.err.starts_with(HELD_MESSAGE) => "pending".to_owned(),
         _ => output.err.replace("cannot be reached", "is unavailable"),
     }
 }

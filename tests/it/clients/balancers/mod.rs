@@ -20,10 +20,10 @@ use self::{
 };
 use crate::{
     certificates::ending_in,
-    clients::rust::Token,
     database::Database,
     harness::{Caller, refusal},
     poll::Wait,
+    program::Token,
     server::{Process, ServerBuilder},
     tool::tool,
 };

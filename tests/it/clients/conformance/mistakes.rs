@@ -13,9 +13,10 @@ use serde_json::{Map, Value};
 
 use super::{ACTIONS, endpoints::Endpoints, rust::describe_outcome, script::cases, strict_server};
 use crate::{
-    cli::{bare, run},
-    clients::rust::{gate, gate_of, held, operation},
+    clients::rust::{gate, held, operation},
     fixture::Fixture,
+    gate::gate_of,
+    program::{bare, run},
     server::policy_text,
 };
 

@@ -9,10 +9,10 @@ use tokio::process::Command;
 use self::endpoints::Endpoints;
 use crate::{
     certificates::Authority,
-    clients::rust::Token,
     database::Database,
     harness::binding,
     operations::documents::read,
+    program::Token,
     server::{ServerBuilder, TestServer, policy_text},
 };
 

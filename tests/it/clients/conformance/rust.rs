@@ -13,11 +13,7 @@ use super::{
     endpoints::Endpoints,
     script::{GateCase, Gates, SubscriptionCase, Subscriptions, cases, message},
 };
-use crate::{
-    clients::rust::{Token, gate_of},
-    fixture::Fixture,
-    operations::documents::read,
-};
+use crate::{fixture::Fixture, gate::gate_of, operations::documents::read, program::Token};
 
 fn operation(gates: &Gates, case: &GateCase) -> Operation {
     let of = |field: &str| case.operation.get(field).or_else(|| gates.operation.get(field));

@@ -5,10 +5,11 @@ use std::{net::SocketAddr, time::Duration};
 use approval_client::{Error, Operation, User};
 use serde_json::json;
 
-use super::{call_error, gate, gate_of, operation, pending};
+use super::{call_error, gate, operation, pending};
 use crate::{
     database::Database,
     fake::{Fake, approved_response},
+    gate::gate_of,
     server::{LIMITS, ServerBuilder, policy_text},
 };
 

@@ -1,17 +1,18 @@
 //! The Rust gate in front of real servers. It allows what was approved, once, and holds everything
 //! else.
 
-use std::{net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
 use approval_client::{
     ApprovalError, Builder, Error, Gate, Operation, OperationResult, Permit, User,
     proto::{self, Decision},
 };
-use tempfile::TempDir;
 
 use crate::{
     database::Database,
     fixture::Fixture,
+    gate::{gate_of, to},
+    program::Token,
     relay::{CommitAction, Relay},
     server::{ServerBuilder, policy_text, tokens_text},
     watch,
@@ -24,52 +25,6 @@ mod platform;
 mod retries;
 mod secured;
 mod subscribing;
-
-/// A file with a token, which can be replaced.
-pub struct Token(TempDir);
-
-impl Token {
-    /// The token of one of the harness's subjects, or an unknown one.
-    pub fn of(subject: &str) -> Self {
-        Self::new(&format!("{subject}-token-for-tests"))
-    }
-
-    pub fn new(text: &str) -> Self {
-        let token = Self(tempfile::tempdir().expect("a directory"));
-        token.replace(text);
-        token
-    }
-
-    pub fn replace(&self, text: &str) {
-        let new = self.0.path().join("new");
-        std::fs::write(&new, text).unwrap();
-        std::fs::set_permissions(&new, PermissionsExt::from_mode(0o600)).expect("closed");
-        std::fs::rename(new, self.path()).expect("replaced");
-    }
-
-    pub fn path(&self) -> PathBuf {
-        self.0.path().join("token")
-    }
-}
-
-/// A gate to some servers, which it tries in this order.
-pub fn to(servers: &[SocketAddr], token: &Token) -> Builder {
-    let urls: Vec<String> = servers.iter().map(|address| format!("http://{address}")).collect();
-    let (first, others) = urls.split_first().expect("a server");
-    others
-        .iter()
-        .fold(Gate::builder(first).token_file(token.path()).keep_order(), Builder::endpoint)
-}
-
-/// A subject's gate with custom settings. It keeps working after its token file is deleted.
-pub async fn gate_of(
-    subject: &str,
-    servers: &[SocketAddr],
-    change: impl FnOnce(Builder) -> Builder,
-) -> Gate {
-    let token = Token::of(subject);
-    change(to(servers, &token)).connect().await.expect("a gate")
-}
 
 /// The backend's gate to a server.
 pub async fn gate(server: SocketAddr) -> Gate {

@@ -5,8 +5,12 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use approval_client::{Error, Gate};
 use tonic::Status;
 
-use super::{Token, call_error, gate_of, let_through, operation, to};
-use crate::fake::{Fake, SILENCE, approved_response};
+use super::{call_error, let_through, operation};
+use crate::{
+    fake::{Fake, SILENCE, approved_response},
+    gate::{gate_of, to},
+    program::Token,
+};
 
 /// An authority that refuses so many calls with a status before it lets one through.
 async fn refusing(times: usize, status: Status) -> Fake {

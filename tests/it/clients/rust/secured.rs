@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use approval_client::{Builder, Error, Gate};
 
-use super::{Token, call_error, operation, pending};
-use crate::{certificates::Authority, database::Database, server::ServerBuilder};
+use super::{call_error, operation, pending};
+use crate::{certificates::Authority, database::Database, program::Token, server::ServerBuilder};
 
 const SERVER_NAME: &str = "approvals.test";
 

@@ -10,12 +10,13 @@ use approval_client::{
 };
 use tokio::time::timeout;
 
-use super::{Token, gate_of, to};
 use crate::{
     database::Database,
     fixture::Fixture,
+    gate::{gate_of, to},
     harness::id,
     port::unused_address,
+    program::Token,
     relay::Relay,
     server::ServerBuilder,
     watch::{after, from},

@@ -1,6 +1,7 @@
 use jiff::SignedDuration;
 
 use super::*;
+use crate::program::Person;
 
 #[tokio::test]
 async fn approver_of_a_subtree_keeps_the_history_of_a_deleted_workspace() {
@@ -49,7 +50,7 @@ async fn deleted_workspace_takes_no_requests_budget_uses_or_children() {
         }
         assert_reason(admin.put_workspace("child", workspace).await, "WORKSPACE_DELETED");
     }
-    let script = crate::cli::Person::of("backend", server.address);
+    let script = Person::of("backend", server.address);
     assert_eq!(script.runs(&["require", "w1", DELETE]).await.code, Some(5));
 }
 

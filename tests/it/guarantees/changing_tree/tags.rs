@@ -1,4 +1,5 @@
 use super::*;
+use crate::program::{Person, bare, run};
 
 async fn tags_of(caller: &Caller, id: &str) -> Vec<String> {
     let request = proto::ListWorkspacesRequest::default();
@@ -144,15 +145,15 @@ async fn policy_compare_and_explain_read_tags() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, policy_text() + &ACTIONS.replace("single-user", "solo")).unwrap();
     let policy = file.path().to_str().unwrap();
-    let alice = crate::cli::Person::of("alice", scene.server.address);
+    let alice = Person::of("alice", scene.server.address);
     let compared = alice.runs(&["policy", "compare", policy]).await;
     assert!(compared.out.contains("1 approval, self-approval allowed"), "{compared:?}");
     assert!(compared.out.contains("1 of 2 recorded requests"), "{compared:?}");
 
     for (tags, expected) in [("eu,solo", "may approve it too"), ("eu", "2 people")] {
-        let mut explain = crate::cli::bare(&["policy", "explain", "--policy", policy]);
+        let mut explain = bare(&["policy", "explain", "--policy", policy]);
         explain.args(["--action", "transfer", "--workspace", "w1", "--tags", tags]);
-        let explained = crate::cli::run(explain).await;
+        let explained = run(explain).await;
         assert!(explained.out.contains(expected), "{explained:?}");
     }
 }

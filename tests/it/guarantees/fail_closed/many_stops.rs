@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use approval_client::proto::{GetStatusRequest, ListStopsRequest};
 use prost::Message;
 
-use crate::{cli::Person, fixture::Fixture};
+use crate::{fixture::Fixture, program::Person};
 
 /// They have the same time, and together more than the 4 MiB that a gRPC client accepts.
 const INSERT_720_STOPS: &str = "SET session_replication_role = replica;

@@ -25,6 +25,7 @@ use crate::{
     issuer::{Key, issuer, key_set},
     operations::documents::recipe,
     poll::eventually,
+    program::Person,
     server::{ServerBuilder, policy_text, tokens_text},
     watch,
 };
@@ -415,7 +416,7 @@ async fn cli_prints_the_requesters_that_a_stop_affects() {
     backend.require("payments", "delete_workspace").await;
     for (workspace, words) in [("paymnets", "no such workspace"), ("payments", "1 open request")] {
         let stop = ["stop", "--workspace", workspace, "--reason", "a test"];
-        let ran = crate::cli::Person::of("alice", server.address).runs(&stop).await;
+        let ran = Person::of("alice", server.address).runs(&stop).await;
         assert!(ran.out.contains(words) || ran.err.contains(words), "{} {}", ran.out, ran.err);
     }
 }

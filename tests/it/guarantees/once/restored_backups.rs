@@ -11,13 +11,12 @@ use tonic::Code;
 use uuid::Uuid;
 
 use crate::{
-    cli::Person,
     database::Database,
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
     poll::eventually,
     processes::refuses,
-    program::RESUME_RESTORE,
+    program::{Person, RESUME_RESTORE},
     server::{ServerBuilder, program, run_as_owner, write_deployment},
 };
 

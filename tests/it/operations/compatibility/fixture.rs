@@ -10,9 +10,9 @@ use tempfile::TempDir;
 use tokio::{net::TcpStream, process::Command};
 
 use crate::{
-    cli::{CommandOutput, Person, bare_server, run},
     database::{Database, installation},
     operations::documents::root,
+    program::{CommandOutput, Person, bare_server, run},
     raw_http::exchange,
     server::Process,
 };

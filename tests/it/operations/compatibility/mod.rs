@@ -18,10 +18,9 @@ use tokio::{
 
 use self::fixture::{Fixture, assert_success, run_in};
 use crate::{
-    cli::{self, bare, run},
-    clients::rust::Token,
     database::{Database, installation},
-    program,
+    hook::{TEAM_RULES, hook},
+    program::{self, Token, bare, run},
 };
 
 /// The exit codes of `approvalctl require`.
@@ -194,7 +193,7 @@ async fn installed_hook_still_holds_resumes_and_reports() {
         let token = Token::of("backend");
         let settings = (fixture.read("claude-settings.json"))
             .replace("https://approvals.example.com", &upgraded.server.address.to_string())
-            .replace("/etc/team-rules.toml", cli::hook::TEAM_RULES)
+            .replace("/etc/team-rules.toml", TEAM_RULES)
             .replace("/etc/agent.token", &token.path().display().to_string());
         let settings = parse(&settings);
         let hook = async |event: &str, command: &str| {
@@ -206,7 +205,7 @@ async fn installed_hook_still_holds_resumes_and_reports() {
             let mut shell = Command::new("/bin/sh");
             shell.args(["-c", line]).env_clear().env("PATH", program::directory());
             shell.env("XDG_STATE_HOME", state.path());
-            cli::hook::hook(shell, &input.to_string()).await
+            hook(shell, &input.to_string()).await
         };
         let alice = upgraded.person("alice");
         let newest = async || {

@@ -10,10 +10,9 @@ use tokio::process::Command;
 
 use super::{recipe, section};
 use crate::{
-    cli::{CommandOutput, Person, Terminal, run},
     database::Database,
     harness::Caller,
-    program,
+    program::{self, CommandOutput, Person, Terminal, run},
     server::{ServerBuilder, TestServer, policy_text},
     tool::tool,
 };

@@ -4,10 +4,10 @@ use approval_store::postgres::{Cluster, Keep};
 use tokio::process::Command;
 
 use crate::{
-    cli::Terminal,
     database::{cluster_dir, connect, installation},
     operations::documents::section,
     port::free_port,
+    program::Terminal,
 };
 
 /// The runbook's backup and restore, after the commands of the guide. An approval is consumed

@@ -6,7 +6,7 @@ use tokio::process::Command;
 
 use super::read;
 use crate::{
-    cli::{Terminal, dev::Dev},
+    program::{Dev, Terminal},
     tool::tool,
 };
 

@@ -12,11 +12,11 @@ use tokio::{process::Command, time::timeout};
 
 use super::Receiver;
 use crate::{
-    cli::dev::Dev,
     database::Database,
     harness::{id, request, request_with},
     notify::{Endpoint, SHORT_DELAYS, until_followed},
     operations::documents::read,
+    program::Dev,
     server::{ServerBuilder, policy_text},
     snapshot::assert_snapshot,
 };

@@ -21,8 +21,8 @@ use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use uuid::Uuid;
 
 use crate::{
-    clients::rust::gate_of,
     database::connect,
+    gate::gate_of,
     guarantees::{
         history::{
             check::check,

@@ -11,10 +11,10 @@ use super::{
     restarts::{start_again, stop},
 };
 use crate::{
-    cli::{CommandOutput, run},
     database::{Database, store},
     harness::id,
     processes::refuses,
+    program::{CommandOutput, run},
     server::{ServerBuilder, program, write_deployment},
 };
 

@@ -7,11 +7,11 @@ use tempfile::TempDir;
 
 use super::{Installation, mode, private_database::terminate};
 use crate::{
-    cli::{CommandOutput, run},
     database::installation,
     envoy::etcd_descriptors,
     harness::id,
     poll::eventually,
+    program::{CommandOutput, run},
 };
 
 pub(super) const ARCHIVE: &str = "../backup.tar.gz";

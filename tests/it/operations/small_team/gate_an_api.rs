@@ -8,12 +8,12 @@ use tokio::process::Command;
 
 use super::{private_home, shell::Shell};
 use crate::{
-    cli::Terminal,
     database::installation,
     gitea::Gitea,
     harness::{Caller, id, request},
     operations::documents::read,
     port::unused_address,
+    program::Terminal,
     tool::tool,
 };
 

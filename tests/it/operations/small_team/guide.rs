@@ -13,11 +13,11 @@ use tokio::process::Command;
 use super::{URL, private_home, shell::Shell};
 use crate::{
     browser::{Browser, PHONE},
-    cli::dev::Dev,
     database::{cluster_dir, connect, installation},
     harness::id,
     operations::documents::read,
     port::{free_port, unused_address, unused_host},
+    program::Dev,
     tool::{listening, tool},
 };
 

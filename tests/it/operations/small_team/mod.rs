@@ -12,8 +12,8 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use crate::{
-    cli::{CommandOutput, bare, bare_server, run},
     harness::Caller,
+    program::{CommandOutput, bare, bare_server, run},
     server::start,
 };
 

@@ -22,11 +22,10 @@ use tonic::Code;
 
 use super::{Installation, URL, mode, private_database::terminate, private_home};
 use crate::{
-    cli::{CommandOutput, Terminal, bare, run},
     harness::{request, request_with},
     poll::eventually,
     port::unused_address,
-    program::RESUME_RESTORE,
+    program::{CommandOutput, RESUME_RESTORE, Terminal, bare, run},
     receiver::Receiver,
     server::start,
 };

@@ -12,11 +12,10 @@ use super::{
     private_database::terminate,
 };
 use crate::{
-    cli::run,
     harness::{id, request},
     poll::eventually,
     port::unused_address,
-    program::RESUME_RESTORE,
+    program::{RESUME_RESTORE, run},
     receiver::Receiver,
     server::start,
 };

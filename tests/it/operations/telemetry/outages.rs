@@ -6,11 +6,11 @@ use approval_store::postgres::{Cluster, Keep};
 
 use super::{numbers, until_failing};
 use crate::{
-    cli::Person,
     database::{Database, cluster_dir, deploy, installation},
     harness::request,
     poll::Wait,
     port::unused_host,
+    program::Person,
     provider,
     server::{ServerBuilder, log_of, program, until, write_deployment},
     watch::after,

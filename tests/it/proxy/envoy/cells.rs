@@ -11,10 +11,10 @@ use tonic::{Code, Request};
 
 use super::walkthrough::{bash, until_it_listens};
 use crate::{
-    cli::dev::Dev,
     harness::{Caller, refusal},
     operations::documents::read,
     port::free_port,
+    program::Dev,
     tool::tool,
     watch::after,
 };

@@ -8,10 +8,10 @@ use tokio::{
 };
 
 use crate::{
-    cli::{Terminal, dev::Dev},
     operations::documents::read,
     poll::eventually,
     port::free_port,
+    program::{Dev, Terminal},
     tool::tool,
 };
 

@@ -10,12 +10,12 @@ use tokio::{
 };
 
 use crate::{
-    cli::{Person, bare, run},
     database::Database,
     harness::Caller,
     operations::documents::{read, root},
     poll::Wait,
     port::unused_address,
+    program::{Person, bare, run},
     reverse_proxy::ReverseProxy,
     server::{Process, policy_text, write_deployment},
     snapshot::assert_snapshot,

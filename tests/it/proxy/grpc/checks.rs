@@ -11,10 +11,10 @@ use nix::sys::signal::Signal;
 
 use super::Scene;
 use crate::{
-    cli::{bare, run},
     envoy::etcd_descriptors,
     fixture::Fixture,
     operations::documents::read,
+    program::{bare, run},
 };
 
 const DELETE: &str = "/etcdserverpb.KV/DeleteRange";

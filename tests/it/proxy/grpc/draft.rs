@@ -10,8 +10,8 @@ use tonic::transport::{Identity, Server, ServerTlsConfig, server::TcpIncoming};
 use super::passed;
 use crate::{
     certificates::Authority,
-    cli::{bare, run},
     envoy::etcd_descriptors,
+    program::{bare, run},
 };
 
 #[tokio::test]

@@ -10,10 +10,10 @@ use tokio::{
 
 use super::{Scene, passed, shows};
 use crate::{
-    cli::run,
     envoy::{Envoy, etcd_descriptors},
     operations::documents::read,
     port::unused_address,
+    program::run,
     tool::{listening, tool},
 };
 

@@ -5,9 +5,9 @@ use std::{fs, net::SocketAddr};
 use approval_client::proto::{ApprovalState, ListApprovalsRequest};
 
 use crate::{
-    cli::{CommandOutput, Person},
     database::Database,
     harness::Caller,
+    program::{CommandOutput, Person},
     reverse_proxy::ReverseProxy,
     server::{Process, policy_text, write_deployment},
 };

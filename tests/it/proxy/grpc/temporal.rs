@@ -6,9 +6,9 @@ use tokio::process::Command;
 
 use super::{Scene, passed, shows};
 use crate::{
-    cli::{bare, run},
     poll::eventually,
     port::unused_address,
+    program::{bare, run},
     tool::{listening, tool},
 };
 

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 
 use super::{Peer, Scene, call, policy, text, until_some, wrapper};
 use crate::{
-    clients::rust::Token,
     database::Database,
     operations::telemetry::numbers,
+    program::Token,
     server::{ServerBuilder, policy_text, tokens_text},
 };
 

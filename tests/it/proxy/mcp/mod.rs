@@ -11,12 +11,11 @@ use tokio::{
 };
 
 use crate::{
-    cli::bare,
-    clients::rust::Token,
     database::Database,
     harness::{Caller, TestServer},
     operations::documents::recipe,
     poll::Wait,
+    program::{Token, bare},
     server::{ServerBuilder, policy_text},
 };
 

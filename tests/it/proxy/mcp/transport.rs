@@ -11,10 +11,7 @@ use nix::{
 use serde_json::{Value, json};
 
 use super::{Peer, Scene, call, text, until_some, wrapper};
-use crate::{
-    cli::{bare, run},
-    clients::rust::Token,
-};
+use crate::program::{Token, bare, run};
 
 /// Nothing listens here. Only tool calls need the authority.
 const NO_AUTHORITY: &str = "127.0.0.1:1";

@@ -7,9 +7,9 @@ use tonic::Code;
 
 use super::{DELETE, check, check_with, enforcing, observing, outcomes, start, traffic};
 use crate::{
-    cli::Person,
     harness::binding,
     poll::eventually,
+    program::Person,
     server::{ServerBuilder, tokens_text},
 };
 

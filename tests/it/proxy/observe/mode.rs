@@ -9,10 +9,10 @@ use super::{
     traffic,
 };
 use crate::{
-    cli::{Person, bare, run},
     database::Database,
     operations::telemetry::numbers,
     poll::eventually,
+    program::{Person, bare, run},
     server::{ServerBuilder, tokens_text},
 };
 

@@ -4,7 +4,7 @@ use axum::{Router, routing::get};
 use serde_json::json;
 
 use super::*;
-use crate::tool::tool;
+use crate::{program::Person, tool::tool};
 
 const POLICY: &str = r#"
 [actions.refund]
@@ -125,6 +125,6 @@ async fn npm_gets_an_id_that_it_prints_and_that_approvers_can_use() {
         super::read_to_close(&mut proxy.open(&format!("{} {head}", super::DELETE)).await).await;
     let (_, rest) = response.split_once("approvalctl approve ").expect(&response);
     let (id, _) = rest.split_once('`').unwrap();
-    let shown = crate::cli::Person::of("alice", scene.server.address).runs(&["show", id]).await;
+    let shown = Person::of("alice", scene.server.address).runs(&["show", id]).await;
     assert!(id.len() == 32 && shown.code == Some(0), "{id}: {shown:?}");
 }

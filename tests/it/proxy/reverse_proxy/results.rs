@@ -14,6 +14,7 @@ use crate::{
     operations::telemetry::numbers,
     poll::eventually,
     port::unused_address,
+    program::Person,
     relay::{CommitAction, Relay},
     reverse_proxy::ReverseProxy,
     server::{ServerBuilder, admin_of, policy_text, until},
@@ -207,7 +208,7 @@ async fn success_reads_as_the_backends_answer_and_a_location_around_the_proxy_is
     running.write_all(response.as_bytes()).await.unwrap();
     until(&mut proxy.log, "leads clients around the proxy").await;
     assert_eq!(scene.result(&id).await, proto::OperationResult::Succeeded);
-    let shown = crate::cli::Person::of("alice", scene.server.address).runs(&["show", &id]).await;
+    let shown = Person::of("alice", scene.server.address).runs(&["show", &id]).await;
     assert!(shown.out.contains("result: the backend answered OK"), "{shown:?}");
 }
 
