@@ -17,15 +17,14 @@ mod proxy;
 mod support;
 
 // Short paths for the shared helpers.
-use guarantees::nothing_is_lost::watch;
-use operations::production::processes;
 use support::{
-    certificates, database, fixture, gate, harness, hook, notify,
+    certificates, database, documents, evidence, export, fixture, gate, harness, hook, metrics,
+    notify,
     peers::{
         backend, browser, collector, envoy, fake, gitea, issuer, pooler, provider, receiver, relay,
         reverse_proxy,
     },
-    poll, port, program, raw_http, rng, server, service, snapshot, tool,
+    poll, port, processes, program, raw_http, rng, server, service, snapshot, tool, watch,
 };
 
 #[allow(dead_code)] // its main()

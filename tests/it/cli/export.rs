@@ -1,7 +1,5 @@
 //! `list --since --until --output csv`, and the period of `ListApprovals` behind it.
 
-use std::collections::BTreeMap;
-
 use approval_api::names::Namespace;
 use approval_client::proto::{
     BudgetUses, DecideRequest, Decision, LiftDenialRequest, ListApprovalsRequest, OperationResult,
@@ -15,24 +13,10 @@ use tokio::process::Command;
 use crate::{
     api::policy::budget_uses::{refund, start, use_budget},
     database::Database,
+    export::{order, orders, rows},
     harness::{Caller, id, refusal},
     program::{Person, Terminal},
 };
-
-/// The rows of an export, each by column name.
-pub fn rows(csv: &str) -> Vec<BTreeMap<String, String>> {
-    let mut reader = csv::Reader::from_reader(csv.as_bytes());
-    reader.deserialize().map(|row| row.expect("a row")).collect()
-}
-
-fn order(title: &str) -> String {
-    title.split(' ').nth(2).expect("an order number").to_owned()
-}
-
-/// The order number of each row.
-pub fn orders(csv: &str) -> Vec<String> {
-    rows(csv).iter().map(|row| order(&row["title"])).collect()
-}
 
 /// Stops the database's clock at a time.
 async fn set_clock(database: &Database, time: &str) {

@@ -5,7 +5,7 @@ use std::path::Path;
 use tokio::process::Command;
 
 use crate::{
-    operations::documents::texts,
+    documents::texts,
     program::{bare, bare_server, run},
 };
 

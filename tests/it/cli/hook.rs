@@ -9,9 +9,9 @@ use tokio::process::Command;
 use super::short;
 use crate::{
     database::Database,
+    documents::read,
     harness::{Caller, binding},
     hook::{HELD_MESSAGE, TEAM_RULES, actions, call, hook, tool_call},
-    operations::documents::read,
     poll::Wait,
     program::{CommandOutput, Dev, Person, bare, run},
     server::{ServerBuilder, TestServer, policy_text},

@@ -14,9 +14,9 @@ use serde_json::Value;
 use crate::{
     api::policy::budgets::refund,
     database::Database,
+    documents::recipe,
     fixture::Fixture,
     harness::{Caller, id},
-    operations::documents::recipe,
     poll::eventually,
     program::Person,
     server::{ServerBuilder, policy_text},

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     api::policy::series::execute,
-    cli::export::rows,
+    export::rows,
     harness::{id, request_with},
     program::Person,
 };

@@ -12,7 +12,8 @@ use super::{
 use crate::{
     api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
     browser::{Browser, PHONE},
-    cli::export::orders,
+    evidence::new_key,
+    export::orders,
     harness::id,
     poll::eventually,
     program::Person,
@@ -29,7 +30,7 @@ workspaces = ["w2"]
 #[ignore = "slow"]
 async fn history_and_export_show_the_uses_that_the_person_may_see() {
     let keys = tempfile::tempdir().expect("a directory");
-    crate::api::evidence::new_key(keys.path()).await;
+    new_key(keys.path()).await;
     let config = format!("[evidence]\nkey_file = {:?}\n", keys.path().join("evidence.key"));
     let site = Site::with(&format!("{REFUNDS}{CAROL}"), &config).await;
     let approver = site.process.caller("alice").await;

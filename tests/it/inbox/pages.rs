@@ -9,6 +9,7 @@ use serde_json::json;
 use super::{Site, request_with_reason};
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
+    evidence::new_key,
     harness::{context, id, request},
     poll::eventually,
 };
@@ -280,7 +281,7 @@ async fn every_page_is_accessible() {
 async fn a_person_downloads_the_receipt_of_an_approval() {
     let Some(mut browser) = Browser::new(DESKTOP).await else { return };
     let key = tempfile::tempdir().expect("a directory");
-    crate::api::evidence::new_key(key.path()).await;
+    new_key(key.path()).await;
     let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
     let site = Site::with("", &format!("[evidence]\nkey_file = {file}\n")).await;
     let approval = site.request("w1", "delete_workspace").await;

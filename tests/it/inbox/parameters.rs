@@ -13,9 +13,9 @@ use crate::{
     api::policy::series::{HEADING, deploy, execute},
     backend::Backend,
     browser::{Browser, DESKTOP, PHONE},
+    documents::recipe,
     envoy::Envoy,
     harness::{id, request_with},
-    operations::documents::recipe,
     program::{Person, bare, run},
 };
 

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::Site;
 use crate::{
+    evidence::new_key,
     harness::{context, id, request, request_with},
     notify::{Endpoint, until_followed},
     poll::eventually,
@@ -235,7 +236,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
 #[ignore = "slow"]
 async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     let key = tempfile::tempdir().expect("a directory");
-    crate::api::evidence::new_key(key.path()).await;
+    new_key(key.path()).await;
     let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
     let payments = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\"]\nworkspaces = [\"payments\"]\nactions = [\"*\"]\n";
     let site = Site::with(payments, &format!("[evidence]\nkey_file = {file}\n")).await;
@@ -269,7 +270,7 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
 #[ignore = "slow"]
 async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
     let key = tempfile::tempdir().expect("a directory");
-    crate::api::evidence::new_key(key.path()).await;
+    new_key(key.path()).await;
     let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
     let lead =
         "\n[[bindings]]\nrole = 'viewer'\nprincipals = ['corp:carol']\nworkspaces = ['org']\n";

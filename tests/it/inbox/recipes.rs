@@ -12,9 +12,9 @@ use crate::{
         series::{HEADING, WARNING, deploy, execute},
     },
     browser::{Browser, PHONE},
+    documents::recipe,
     harness::{id, refusal},
     notify::{Endpoint, until_followed},
-    operations::documents::recipe,
     receiver::Receiver,
 };
 

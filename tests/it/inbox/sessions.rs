@@ -12,6 +12,7 @@ use crate::{
     browser::{Browser, PHONE},
     harness::{Caller, context, id, refusal, request},
     issuer::encoded,
+    metrics::until_failing,
     program::Dev,
     server::policy_text,
 };
@@ -185,7 +186,7 @@ async fn a_client_secret_that_the_provider_refuses_raises_an_alert() {
     browser.press("link", "Log in as alice").await;
     browser.see("invalid_client").await;
     let admin = site.process.admin().await;
-    crate::operations::telemetry::until_failing(admin, "oidc_client_secret").await;
+    until_failing(admin, "oidc_client_secret").await;
 }
 
 #[tokio::test]

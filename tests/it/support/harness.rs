@@ -21,6 +21,8 @@ use tonic::{
 };
 use tonic_types::StatusExt;
 
+use crate::poll::Wait;
+
 pub use crate::server::TestServer;
 
 /// The tests' subjects. Each token is the subject followed by `-token-for-tests`.
@@ -361,4 +363,21 @@ pub fn refusal(status: &Status) -> (Code, String) {
     let details = status.get_error_details();
     let reason = details.error_info().map(|info| info.reason.clone()).unwrap_or_default();
     (status.code(), reason)
+}
+
+pub fn is_stopped<T: std::fmt::Debug>(answer: Result<T, Status>) {
+    let refused = answer.expect_err("stopped");
+    assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
+    assert!(refused.message().contains("tokens:alice: an agent runs wild"), "{refused:?}");
+}
+
+pub async fn until_state(caller: &Caller, id: &str, state: ApprovalState) -> proto::Approval {
+    let wait = Wait::until("the approval has the state");
+    loop {
+        let approval = caller.get(id).await.unwrap();
+        if approval.state() == state {
+            return approval;
+        }
+        wait.pause().await;
+    }
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::{
-    operations::documents::read,
+    documents::read,
     program::{CommandOutput, run_with},
 };
 

@@ -2,14 +2,19 @@
 
 pub mod certificates;
 pub mod database;
+pub mod documents;
+pub mod evidence;
+pub mod export;
 pub mod fixture;
 pub mod gate;
 pub mod harness;
 pub mod hook;
+pub mod metrics;
 pub mod notify;
 pub mod peers;
 pub mod poll;
 pub mod port;
+pub mod processes;
 pub mod program;
 pub mod raw_http;
 pub mod rng;
@@ -19,3 +24,4 @@ mod shared_cluster;
 pub mod shared_process;
 pub mod snapshot;
 pub mod tool;
+pub mod watch;

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{Caller, TestServer, id, refusal, request},
-    proxy::reverse_proxy::waiting::until_waiting,
+    metrics::until_waiting,
     server::{LIMITS, ServerBuilder},
 };
 

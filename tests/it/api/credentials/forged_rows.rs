@@ -15,8 +15,8 @@ use super::forged_changes::{approval, logged_change};
 use crate::{
     api::policy::budgets::refund,
     database::{Database, connect},
+    documents::recipe,
     harness::{TestServer, id, refusal, request},
-    operations::documents::recipe,
     program::RESUME_RESTORE,
     server::{ServerBuilder, policy_text, program, write_deployment},
 };

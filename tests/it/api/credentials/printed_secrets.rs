@@ -30,7 +30,7 @@ use crate::{
     database::Database,
     harness::{Caller, context, id, request},
     issuer::{Key, published},
-    operations::telemetry::get,
+    metrics::get,
     program::approvalctl,
     server::{ServerBuilder, policy_text, program, tokens_text},
 };

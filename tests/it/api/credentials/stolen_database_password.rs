@@ -17,7 +17,7 @@ use crate::{
     database::{Database, cluster_dir, connect, installation, store},
     fixture::Fixture,
     harness::id,
-    processes::refuses,
+    program::refuses,
     server::{ServerBuilder, program, write_deployment},
     service::{Service, call},
 };

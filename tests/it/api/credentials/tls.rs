@@ -25,7 +25,7 @@ use crate::{
     certificates::{Authority, Certified, ending_in, expired, for_servers, not_yet},
     database::Database,
     harness::{Caller, refusal, request},
-    operations::telemetry::{until_failing, until_page},
+    metrics::{until_failing, until_page},
     poll::eventually,
     server::{Process, policy_text, program, tokens_text, write_deployment},
 };

@@ -11,9 +11,9 @@ use crate::{
         budgets::{refund, use_190},
         series::{HEADING, deploy, execute},
     },
-    operations::documents::recipe,
+    documents::recipe,
     poll::eventually,
-    processes::refuses,
+    program::refuses,
     server::{Process, policy_text},
 };
 

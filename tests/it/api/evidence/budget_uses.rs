@@ -6,7 +6,7 @@ use approval_evidence::VerifyError;
 use super::{Site, limits::erase};
 use crate::{
     api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
-    cli::export::rows,
+    export::rows,
     harness::refusal,
     program::Person,
     server::policy_text,

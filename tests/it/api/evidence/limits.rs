@@ -3,8 +3,9 @@
 
 use approval_evidence::VerifyError;
 
-use super::{CONFIG, Site, one_operation};
+use super::{Site, one_operation};
 use crate::{
+    evidence::CONFIG,
     harness::id,
     poll::eventually,
     server::{ServerBuilder, program, write_deployment},

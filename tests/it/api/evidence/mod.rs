@@ -12,11 +12,7 @@ mod receipts;
 mod signing;
 mod tables;
 
-use std::{
-    path::{Path, PathBuf},
-    process::Output,
-    time::Duration,
-};
+use std::{path::PathBuf, process::Output, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_client::proto::{OperationResult, ReportResultRequest, RequireApprovalRequest};
@@ -26,23 +22,11 @@ use tempfile::TempDir;
 
 use crate::{
     database::Database,
+    evidence::{CONFIG, new_key},
     harness::{id, request},
     program::approvalctl,
     server::{Process, program, write_deployment},
 };
-
-/// Switches the proofs on.
-pub const CONFIG: &str = "[evidence]\nkey_file = \"evidence.key\"\n";
-
-/// Makes the key of a deployment. Returns the public half.
-pub async fn new_key(dir: &Path) -> String {
-    let _ = std::fs::remove_file(dir.join("evidence.key"));
-    let mut new = program();
-    new.current_dir(dir).args(["key", "new", "approvals.example.com", "evidence.key"]);
-    let made = new.output().await.expect("the program");
-    assert!(made.status.success(), "{made:?}");
-    String::from_utf8(made.stdout).expect("text").trim().to_owned()
-}
 
 /// A deployment with a key.
 struct Site {

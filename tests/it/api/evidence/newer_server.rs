@@ -7,8 +7,8 @@ use tonic::Code;
 
 use super::Site;
 use crate::{
-    guarantees::nothing_is_lost::watch::{events, from},
     harness::{id, refusal, request},
+    watch::{events, from},
 };
 
 const NEWER_CAUSE: &str = r#"'{"cause": "QUOTA", "id": "eu-1", "limit": 3}'"#;

@@ -14,9 +14,8 @@ use super::{Site, one_operation};
 use crate::{
     api::policy::budgets::refund,
     database::Database,
-    guarantees::fail_closed::stops::is_stopped,
-    harness::{Caller, refusal, request},
-    operations::documents::{recipe, section},
+    documents::{recipe, section},
+    harness::{Caller, is_stopped, refusal, request},
     poll::eventually,
     server::policy_text,
     watch,

@@ -5,11 +5,12 @@ use std::process::Output;
 use approval_client::proto::StopRequest;
 use tokio::process::Command;
 
-use super::{Site, new_key, one_operation};
+use super::{Site, one_operation};
 use crate::{
     api::policy::budgets::{refund, use_190},
+    documents::recipe,
+    evidence::new_key,
     harness::id,
-    operations::documents::recipe,
     poll::eventually,
     program::Person,
     server::policy_text,

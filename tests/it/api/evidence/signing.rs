@@ -11,13 +11,14 @@ use nix::sys::signal::Signal;
 use tokio_postgres::Client;
 use tonic::Code;
 
-use super::{CONFIG, Site, one_operation};
+use super::{Site, one_operation};
 use crate::{
     database::{Database, connect},
+    evidence::CONFIG,
     harness::{refusal, request},
+    metrics::until_failing,
     poll::eventually,
-    processes::refuses,
-    program::{Person, RESUME_RESTORE},
+    program::{Person, RESUME_RESTORE, refuses},
     server::{Process, program, write_deployment},
 };
 
@@ -386,7 +387,7 @@ async fn held_lock_on_the_checkpoint_file_is_a_failing_component() {
     let file = std::fs::File::open(&path).unwrap();
     file.lock().unwrap();
     one_operation(&server, "w1").await;
-    crate::operations::telemetry::until_failing(server.admin().await, "checkpoint_file").await;
+    until_failing(server.admin().await, "checkpoint_file").await;
     file.unlock().unwrap();
     server.logs("evidence.checkpoint_file has recovered").await;
     assert!(!std::fs::read(path).unwrap().is_empty());

@@ -7,13 +7,14 @@ use approval_store::evidence::trees::Tree;
 use jiff::SignedDuration;
 
 use super::{
-    CONFIG, Site,
+    Site,
     alterations::{DISABLE_PROTECTIONS, another, columns},
 };
 use crate::{
     api::policy::budgets::refund,
+    documents::recipe,
+    evidence::CONFIG,
     harness::id,
-    operations::documents::recipe,
     poll::eventually,
     server::{Process, policy_text, program, write_deployment},
 };

@@ -13,9 +13,9 @@ use uuid::Uuid;
 use super::denied;
 use crate::{
     database::Database,
-    guarantees::nothing_is_lost::event,
     harness::{Caller, TestServer, binding, id, refusal, request},
     server::{ServerBuilder, policy_text, tokens_text},
+    watch::event,
 };
 
 const MINE: &str = "workspaces = [\"mine\"]";

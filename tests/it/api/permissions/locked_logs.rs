@@ -6,8 +6,13 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use crate::{
-    database::Database, fixture::Fixture, guarantees::fail_closed::stops::is_stopped,
-    harness::request, poll::eventually, relay::Relay, server::ServerBuilder, service::Service,
+    database::Database,
+    fixture::Fixture,
+    harness::{is_stopped, request},
+    poll::eventually,
+    relay::Relay,
+    server::ServerBuilder,
+    service::Service,
 };
 
 const LOCK: &str =

@@ -12,9 +12,9 @@ use tonic::{Code, transport::Endpoint};
 use tonic_prost::ProstCodec;
 
 use crate::{
+    documents::section,
     fixture::Fixture,
     harness::{Caller, TestServer, id, refusal, request},
-    operations::documents::section,
     server::{ServerBuilder, policy_text},
 };
 

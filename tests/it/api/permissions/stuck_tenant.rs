@@ -11,11 +11,10 @@ use tokio::{task::JoinSet, time::timeout};
 use super::matrix::{Actor, CALLS, ROUTE, attempt};
 use crate::{
     database::Database,
-    guarantees::fail_closed::stops::until_state,
-    harness::{Caller, binding, id, request},
+    harness::{Caller, binding, id, request, until_state},
+    metrics::until_waiting,
     notify::{Endpoint, until_followed},
     poll::eventually,
-    proxy::reverse_proxy::waiting::until_waiting,
     receiver::Receiver,
     server::{ServerBuilder, policy_text},
 };

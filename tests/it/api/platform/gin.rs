@@ -16,7 +16,7 @@ use tokio::{
 
 use super::script::{Script, run_command};
 use crate::{
-    operations::documents::{read, root},
+    documents::{read, root},
     poll::eventually,
     port::free_port,
     tool::{listening, tool},

@@ -7,9 +7,9 @@ use tonic::Status;
 
 use crate::{
     database::Database,
+    documents::read,
     harness::{Caller, TestServer, request},
     issuer::{Key, issuer, key_set},
-    operations::documents::read,
     server::ServerBuilder,
 };
 

@@ -8,7 +8,7 @@ use nix::{
 };
 use tokio::process::{Child, Command};
 
-use crate::{operations::documents::root, program};
+use crate::{documents::root, program};
 
 /// The command that starts `examples/NAME`, with a new data directory in `dir`.
 pub fn run_command(name: &str, address: SocketAddr, dir: &Path) -> Command {

@@ -8,8 +8,8 @@ use approval_client::proto::{
 use super::budgets::{erase_and_cut, refund};
 use crate::{
     database::Database,
+    documents::recipe,
     harness::{Caller, TestServer, id},
-    operations::documents::recipe,
     program::Person,
     server::{ServerBuilder, policy_text, tokens_text},
 };

@@ -11,8 +11,8 @@ use serde_json::json;
 
 use crate::{
     database::Database,
+    documents::recipe,
     harness::{Caller, TestServer, id, refusal, request_with},
-    operations::documents::recipe,
     program::Person,
     server::{ServerBuilder, policy_text},
     watch,

@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 
 use crate::{
     database::Database,
+    documents::recipe,
     harness::{Caller, TestServer, id, refusal, request_with},
-    operations::documents::recipe,
     program::{Person, bare, run},
     server::{ServerBuilder, policy_text},
     watch,

@@ -19,7 +19,7 @@ use tonic::Code;
 use crate::{
     database::Database,
     harness::{Caller, id, outcome_and_state, refusal},
-    operations::telemetry::numbers,
+    metrics::numbers,
     poll::Wait,
     program::{Dev, approvalctl},
     server::{

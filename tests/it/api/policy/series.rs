@@ -12,8 +12,8 @@ use tonic::Status;
 use super::budgets::erase_and_cut;
 use crate::{
     database::Database,
+    documents::recipe,
     harness::{Caller, TestServer, id, refusal, request, request_with},
-    operations::documents::recipe,
     program::Person,
     server::{ServerBuilder, policy_text, tokens_text},
     watch,

@@ -11,8 +11,8 @@ use tokio::{
 
 use crate::{
     certificates::{Authority, Certified},
+    documents::read,
     hook::actions,
-    operations::documents::read,
     poll::eventually,
     port::unused_address,
     relay::Relay,

@@ -26,8 +26,8 @@ use tokio::{
 
 use crate::{
     clients::conformance::SKIPPED_EXIT_CODE,
+    documents::root,
     hook::{HELD_MESSAGE, call},
-    operations::documents::root,
     program::{bare, run},
 };
 

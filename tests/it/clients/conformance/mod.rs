@@ -10,8 +10,8 @@ use self::endpoints::Endpoints;
 use crate::{
     certificates::Authority,
     database::Database,
+    documents::read,
     harness::binding,
-    operations::documents::read,
     program::Token,
     server::{ServerBuilder, TestServer, policy_text},
 };

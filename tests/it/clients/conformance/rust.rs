@@ -13,7 +13,7 @@ use super::{
     endpoints::Endpoints,
     script::{GateCase, Gates, SubscriptionCase, Subscriptions, cases, message},
 };
-use crate::{fixture::Fixture, gate::gate_of, operations::documents::read, program::Token};
+use crate::{documents::read, fixture::Fixture, gate::gate_of, program::Token};
 
 fn operation(gates: &Gates, case: &GateCase) -> Operation {
     let of = |field: &str| case.operation.get(field).or_else(|| gates.operation.get(field));

@@ -17,8 +17,8 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::{
+    documents::read,
     fake::{Fake, LOST, SILENCE, approved_response, error_page},
-    operations::documents::read,
 };
 
 /// `gate.json`: what a gate must do for each behaviour of the server.

@@ -8,7 +8,7 @@ use approval_client::{
 };
 use serde_json::{Value, json};
 
-use crate::{fixture::Fixture, harness::TestServer, operations::documents::read};
+use crate::{documents::read, fixture::Fixture, harness::TestServer};
 
 async fn backend(server: &TestServer, deadline: Duration) -> Gate {
     let token = Token::from_fn(async || Ok::<_, String>("backend-token-for-tests".to_owned()));

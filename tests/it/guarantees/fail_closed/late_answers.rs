@@ -11,11 +11,10 @@ use nix::sys::signal::Signal;
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
-use super::stops::is_stopped;
 use crate::{
     database::Database,
     fixture::Fixture,
-    harness::{Caller, binding, id, refusal, request},
+    harness::{Caller, binding, id, is_stopped, refusal, request},
     server::{ServerBuilder, policy_text, tokens_text},
 };
 

@@ -16,14 +16,14 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-use super::stops::{is_stopped, until_state, until_stopped};
+use super::stops::until_stopped;
 use crate::{
     api::policy::budgets::refund,
     database::Database,
+    documents::recipe,
     fixture::Fixture,
-    harness::{Caller, TestServer, binding, id, refusal, request},
+    harness::{Caller, TestServer, binding, id, is_stopped, refusal, request, until_state},
     issuer::{Key, issuer, key_set},
-    operations::documents::recipe,
     poll::eventually,
     program::Person,
     server::{ServerBuilder, policy_text, tokens_text},

@@ -25,8 +25,8 @@ use uuid::Uuid;
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
     fixture::Fixture,
-    harness::{Caller, id, refusal, request},
-    poll::{Wait, eventually},
+    harness::{Caller, id, is_stopped, refusal, request, until_state},
+    poll::eventually,
     server::{Process, ServerBuilder, policy_text},
     service::{Service, call, principal},
     watch,
@@ -35,12 +35,6 @@ use crate::{
 fn is_stopped_after_use<T: std::fmt::Debug>(answer: Result<T, Status>) {
     let refused = answer.expect_err("stopped");
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED_AFTER_USE".to_owned()));
-}
-
-pub fn is_stopped<T: std::fmt::Debug>(answer: Result<T, Status>) {
-    let refused = answer.expect_err("stopped");
-    assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
-    assert!(refused.message().contains("tokens:alice: an agent runs wild"), "{refused:?}");
 }
 
 /// Other servers follow the stops in memory.
@@ -57,17 +51,6 @@ async fn until_allowed(backend: &Caller, workspace: &str) -> proto::RequireAppro
             Ok(answer) => return answer,
             refused => is_stopped(refused),
         }
-    }
-}
-
-pub async fn until_state(caller: &Caller, id: &str, state: ApprovalState) -> proto::Approval {
-    let wait = Wait::until("the approval has the state");
-    loop {
-        let approval = caller.get(id).await.unwrap();
-        if approval.state() == state {
-            return approval;
-        }
-        wait.pause().await;
     }
 }
 

@@ -10,7 +10,7 @@ use super::*;
 use crate::{
     database::connect,
     harness::id,
-    operations::telemetry::numbers,
+    metrics::numbers,
     poll::{Wait, eventually},
     relay::CommitAction,
     server::{ServerBuilder, program, write_deployment},

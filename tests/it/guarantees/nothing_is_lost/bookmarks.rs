@@ -10,16 +10,13 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tonic::Streaming;
 
-use super::{
-    check::{self, EventCoverage, check_log, check_stream},
-    event,
-};
+use super::check::{self, EventCoverage, check_log, check_stream};
 use crate::{
     database::Database,
     harness::Caller,
     rng::seeded_rng,
     server::ServerBuilder,
-    watch::{after, events, from, next, revision},
+    watch::{after, event, events, from, next, revision},
 };
 
 /// Number of streams. Each is for the events of one workspace.

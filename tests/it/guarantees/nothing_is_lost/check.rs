@@ -6,7 +6,7 @@ use approval_client::proto::{
     Event, EventType, WatchApprovalsResponse, watch_approvals_response::Message,
 };
 
-use crate::database::connect;
+use crate::{database::connect, watch::event};
 
 /// An error in the messages of a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ fn cursor_revision(response: &WatchApprovalsResponse) -> Option<i64> {
 
 /// The events in the messages.
 pub fn entries(history: &[WatchApprovalsResponse]) -> Vec<Entry> {
-    let events = history.iter().filter_map(super::event);
+    let events = history.iter().filter_map(event);
     let entries = events.map(|event| {
         let approval = event.approval().expect("an approval");
         Entry {

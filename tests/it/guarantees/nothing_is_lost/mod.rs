@@ -2,8 +2,10 @@
 //! in order. The tests record the messages of subscribers, and the pure functions in `check` check
 //! them.
 
-use approval_client::proto::{Event, WatchApprovalsResponse, watch_approvals_response::Message};
+use approval_client::proto::WatchApprovalsResponse;
 use tonic::{Code, Status, Streaming};
+
+use crate::watch::event;
 
 mod bookmarks;
 pub mod check;
@@ -18,14 +20,6 @@ mod tail;
 mod unread;
 mod wake_ups;
 pub mod watch;
-
-/// The event in a response, if it has one about an approval.
-pub fn event(response: &WatchApprovalsResponse) -> Option<&Event> {
-    match response.message.as_ref()? {
-        Message::Event(event) => event.approval().is_some().then_some(event),
-        Message::Bookmark(_) | Message::PendingApproval(_) => None,
-    }
-}
 
 /// Reads a stream until it ends with an error.
 pub async fn read_to_the_end(

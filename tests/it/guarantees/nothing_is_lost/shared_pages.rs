@@ -6,16 +6,13 @@ use approval_client::proto::{
 };
 use tonic::Streaming;
 
-use super::{
-    read_up_to,
-    unread::large,
-    watch::{events, from},
-};
+use super::{read_up_to, unread::large};
 use crate::{
     database::Database,
     harness::id,
     relay::Relay,
     server::{Process, ServerBuilder},
+    watch::{events, from},
 };
 
 /// A server that gets no notifications, and a stream that keeps its cache filled.

@@ -15,8 +15,7 @@ use crate::{
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
     poll::eventually,
-    processes::refuses,
-    program::{Person, RESUME_RESTORE},
+    program::{Person, RESUME_RESTORE, refuses},
     server::{ServerBuilder, program, run_as_owner, write_deployment},
 };
 

@@ -17,9 +17,9 @@ use tokio::process::Command;
 
 use super::Site;
 use crate::{
-    api::evidence::new_key,
     browser::Browser,
     database::{Database, connect},
+    evidence::new_key,
     poll::eventually,
     program::approvalctl,
 };

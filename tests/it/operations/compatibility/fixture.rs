@@ -11,7 +11,7 @@ use tokio::{net::TcpStream, process::Command};
 
 use crate::{
     database::{Database, installation},
-    operations::documents::root,
+    documents::root,
     program::{CommandOutput, Person, bare_server, run},
     raw_http::exchange,
     server::Process,

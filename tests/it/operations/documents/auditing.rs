@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{files, read, root};
+use crate::documents::{files, read, root};
 
 const PAGE: &str = "docs/explanation/auditing.md";
 

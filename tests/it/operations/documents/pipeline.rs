@@ -8,9 +8,9 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{recipe, section};
 use crate::{
     database::Database,
+    documents::{recipe, section},
     harness::Caller,
     program::{self, CommandOutput, Person, Terminal, run},
     server::{ServerBuilder, TestServer, policy_text},

@@ -5,7 +5,7 @@ use tokio::process::Command;
 
 use crate::{
     database::{cluster_dir, connect, installation},
-    operations::documents::section,
+    documents::section,
     port::free_port,
     program::Terminal,
 };

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use tokio::process::Command;
 
-use super::read;
 use crate::{
+    documents::read,
     program::{Dev, Terminal},
     tool::tool,
 };

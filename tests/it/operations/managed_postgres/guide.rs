@@ -8,8 +8,8 @@ use tokio::process::Command;
 
 use crate::{
     database::{Database, cluster_dir, connect, installation},
+    documents::section,
     harness::{id, request},
-    operations::documents::section,
     poll::eventually,
     program::RESUME_RESTORE,
     server::{ServerBuilder, run_as_owner},

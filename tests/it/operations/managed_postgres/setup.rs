@@ -8,7 +8,7 @@ use crate::{
     database::{Database, cluster_dir, installation, store},
     fixture::Fixture,
     harness::{refusal, request},
-    processes::refuses,
+    program::refuses,
     server::{Process, ServerBuilder, run_as_owner, write_deployment},
     watch,
 };

@@ -9,7 +9,7 @@ use super::{Receiver, check_signature};
 use crate::{
     database::Database,
     notify::{Endpoint, KEYS, until_followed},
-    processes::refuses,
+    program::refuses,
     server::{Process, ServerBuilder, program, write_deployment},
 };
 

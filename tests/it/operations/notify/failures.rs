@@ -9,8 +9,8 @@ use super::{INBOX, Receiver};
 use crate::{
     database::Database,
     harness::{id, request},
+    metrics::get,
     notify::{Endpoint, until_followed},
-    operations::telemetry::get,
     server::ServerBuilder,
 };
 

@@ -13,9 +13,9 @@ use tokio::{process::Command, time::timeout};
 use super::Receiver;
 use crate::{
     database::Database,
+    documents::read,
     harness::{id, request, request_with},
     notify::{Endpoint, SHORT_DELAYS, until_followed},
-    operations::documents::read,
     program::Dev,
     server::{ServerBuilder, policy_text},
     snapshot::assert_snapshot,

@@ -13,11 +13,11 @@ use serde_json::json;
 use super::{Received, Receiver, check_signature};
 use crate::{
     api::policy::budgets::refund,
-    cli::export::rows,
     database::Database,
+    documents::recipe,
+    export::rows,
     harness::{Caller, id, request},
     notify::{Endpoint, KEYS, until_followed},
-    operations::documents::recipe,
     program::Person,
     server::{ServerBuilder, policy_text},
 };

@@ -4,8 +4,8 @@ use approval_api::names::Namespace;
 use approval_client::proto::RequireApprovalRequest;
 
 use crate::{
-    api::evidence,
     database::Database,
+    evidence::{CONFIG, new_key},
     harness::request,
     notify::Endpoint,
     poll::eventually,
@@ -59,12 +59,8 @@ async fn signer_and_notifier_follow_wake_ups_and_sweep_for_lost_ones() {
     let receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
     let dir = tempfile::tempdir().expect("a directory");
-    write_deployment(
-        dir.path(),
-        &database.url,
-        &format!("{}{}", evidence::CONFIG, endpoint.config),
-    );
-    evidence::new_key(dir.path()).await;
+    write_deployment(dir.path(), &database.url, &format!("{}{}", CONFIG, endpoint.config));
+    new_key(dir.path()).await;
     let _server = Process::of(dir).await;
     // The wake-ups come from another server, which neither signs nor notifies.
     let other = ServerBuilder::new(&database.url).spawn().await;

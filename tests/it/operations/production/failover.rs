@@ -15,7 +15,7 @@ use crate::{
         history::record::{Answer, Ask},
         nothing_is_lost::failover::Pair,
     },
-    operations::telemetry::get,
+    metrics::get,
     server::ServerBuilder,
 };
 

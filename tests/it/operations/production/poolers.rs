@@ -3,11 +3,12 @@
 use futures_util::future::join_all;
 use tokio::process::Command;
 
-use super::processes::refuses;
 use crate::{
     database::Database,
-    operations::{documents::section, telemetry::until_failing},
+    documents::section,
+    metrics::until_failing,
     pooler::{Pooler, TRANSACTION_POOLING},
+    program::refuses,
     server::{ServerBuilder, program, write_deployment},
     tool::{optional_tool, tool},
 };

@@ -13,8 +13,7 @@ use super::{
 use crate::{
     database::{Database, store},
     harness::id,
-    processes::refuses,
-    program::{CommandOutput, run},
+    program::{CommandOutput, refuses, run},
     server::{ServerBuilder, program, write_deployment},
 };
 

@@ -9,9 +9,9 @@ use tokio::process::Command;
 use super::{private_home, shell::Shell};
 use crate::{
     database::installation,
+    documents::read,
     gitea::Gitea,
     harness::{Caller, id, request},
-    operations::documents::read,
     port::unused_address,
     program::Terminal,
     tool::tool,

@@ -14,8 +14,8 @@ use super::{URL, private_home, shell::Shell};
 use crate::{
     browser::{Browser, PHONE},
     database::{cluster_dir, connect, installation},
+    documents::read,
     harness::id,
-    operations::documents::read,
     port::{free_port, unused_address, unused_host},
     program::Dev,
     tool::{listening, tool},

@@ -5,8 +5,12 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use super::{numbers, until_page};
-use crate::{database::Database, server::ServerBuilder, service::Service};
+use crate::{
+    database::Database,
+    metrics::{numbers, until_page},
+    server::ServerBuilder,
+    service::Service,
+};
 
 /// Inserts pending approvals. `which` is a query for the namespace of each, a number within it, and
 /// its creation time.

@@ -5,13 +5,13 @@ use std::{collections::BTreeSet, process::Stdio};
 use serde_json::{Value, json};
 use tokio::{io::AsyncWriteExt, process::Command};
 
-use super::get;
 use crate::{
-    api::evidence::{CONFIG, new_key},
     database::Database,
+    documents::{read, root},
+    evidence::{CONFIG, new_key},
     harness::id,
+    metrics::get,
     notify::Endpoint,
-    operations::documents::read,
     server::{Process, policy_text, tokens_text, write_deployment},
     tool::tool,
 };
@@ -110,11 +110,7 @@ async fn every_metric_is_documented_and_no_dashboard_or_alert_shows_another() {
     }
     let generated = format!("{prose}{GENERATED}{table}");
     if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(
-            crate::operations::documents::root().join("docs/reference/metrics.md"),
-            generated,
-        )
-        .unwrap();
+        std::fs::write(root().join("docs/reference/metrics.md"), generated).unwrap();
     } else {
         assert_eq!(documented, generated, "run `make generate`");
     }

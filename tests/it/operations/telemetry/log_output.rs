@@ -9,10 +9,10 @@ use nix::{
 use serde_json::Value;
 use tokio::{process::Command, time::timeout};
 
-use super::{get, numbers};
 use crate::{
     database::Database,
     harness::Caller,
+    metrics::{get, numbers},
     operations::production::deployment::free_address,
     poll::eventually,
     program::approvalctl,

@@ -8,10 +8,11 @@ use std::{
 use approval_client::proto::{Decision, RequireApprovalRequest};
 use tonic::Code;
 
-use super::{SERVICE, numbers, until_page};
+use super::SERVICE;
 use crate::{
     database::Database,
     harness::{id, request},
+    metrics::{numbers, until_page},
     relay::{CommitAction, Relay},
     server::ServerBuilder,
     watch,

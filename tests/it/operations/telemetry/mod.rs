@@ -1,6 +1,6 @@
 //! The admin listener, the metrics, the traces and the log.
 
-use std::{collections::BTreeMap, net::SocketAddr, process::Stdio, time::Duration};
+use std::process::Stdio;
 
 use approval_client::proto::DeleteWorkspaceRequest;
 use approval_store::postgres::{Cluster, Keep};
@@ -8,10 +8,7 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::{io::AsyncReadExt, net::TcpStream};
 use tonic::{Code, transport::Endpoint};
 use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
@@ -20,7 +17,7 @@ use tonic_health::pb::{
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
     harness::{id, request},
-    poll::eventually,
+    metrics::{get, numbers, until_page},
     processes::FrozenCluster,
     server::{ServerBuilder, admin_of, log_of, program, until, write_deployment},
 };
@@ -31,39 +28,6 @@ mod log_output;
 mod metrics;
 mod outages;
 mod traces;
-
-/// Gets a page. Returns the status and the body.
-pub async fn get(admin: SocketAddr, path: &str) -> (u16, String) {
-    let mut socket = TcpStream::connect(admin).await.expect("somebody listens");
-    let request = format!("GET {path} HTTP/1.1\r\nhost: {admin}\r\nconnection: close\r\n\r\n");
-    socket.write_all(request.as_bytes()).await.expect("sent");
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).await.expect("an answer");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
-    let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-    (status.expect("a status"), body.to_owned())
-}
-
-/// Every number on the metrics page, by its name and labels.
-pub async fn numbers(admin: SocketAddr) -> BTreeMap<String, f64> {
-    let (status, page) = get(admin, "/metrics").await;
-    assert_eq!(status, 200, "{page}");
-    let lines = page.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
-    lines
-        .map(|line| {
-            let (name, number) = line.rsplit_once(' ').expect("a number");
-            (name.to_owned(), number.parse().expect("a number"))
-        })
-        .collect()
-}
-
-/// Waits until a condition holds on the metrics page.
-pub async fn until_page(admin: SocketAddr, holds: impl Fn(&BTreeMap<String, f64>) -> bool) {
-    let looks = async {
-        eventually("the metrics meet the condition", async || holds(&numbers(admin).await)).await;
-    };
-    tokio::time::timeout(Duration::from_secs(30), looks).await.expect("the page comes to say so");
-}
 
 fn series(name: &str, method: &str, kind: &str, code: &str) -> String {
     let service = if method == "Check" { "grpc.health.v1.Health" } else { SERVICE };
@@ -241,10 +205,4 @@ async fn the_json_log_has_an_object_on_each_line() {
         }
     }
     assert!(!lines.concat().contains('\u{202e}'), "{lines:?}");
-}
-
-/// Waits until the metrics say that a component is failing.
-pub async fn until_failing(admin: SocketAddr, component: &str) {
-    let series = format!("approval_authority_failing{{component=\"{component}\"}}");
-    until_page(admin, |page| page.get(&series) == Some(&1.0)).await;
 }

@@ -4,10 +4,10 @@ use std::process::Stdio;
 
 use approval_store::postgres::{Cluster, Keep};
 
-use super::{numbers, until_failing};
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
     harness::request,
+    metrics::{numbers, until_failing},
     poll::Wait,
     port::unused_host,
     program::Person,

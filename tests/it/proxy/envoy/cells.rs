@@ -11,8 +11,8 @@ use tonic::{Code, Request};
 
 use super::walkthrough::{bash, until_it_listens};
 use crate::{
+    documents::read,
     harness::{Caller, refusal},
-    operations::documents::read,
     port::free_port,
     program::Dev,
     tool::tool,

@@ -8,9 +8,9 @@ use crate::{
     backend::Backend,
     certificates::Authority,
     database::Database,
+    documents::section,
     envoy::Envoy,
     issuer::{Key, published},
-    operations::documents::section,
     server::{Process, ServerBuilder},
 };
 

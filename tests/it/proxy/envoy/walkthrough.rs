@@ -8,7 +8,7 @@ use tokio::{
 };
 
 use crate::{
-    operations::documents::read,
+    documents::read,
     poll::eventually,
     port::free_port,
     program::{Dev, Terminal},

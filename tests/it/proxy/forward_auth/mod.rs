@@ -18,8 +18,8 @@ use tonic::codegen::Bytes;
 
 use crate::{
     database::Database,
+    documents::read,
     harness::Caller,
-    operations::documents::read,
     raw_http::{Answer, exchange},
     server::{Process, ServerBuilder, log_of, policy_text, until},
     tool::tool,

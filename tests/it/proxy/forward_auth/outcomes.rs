@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{DELETE, ProxyKind, Scene, with_each_proxy};
-use crate::{database::Database, operations::documents::section, port::unused_address};
+use crate::{database::Database, documents::section, port::unused_address};
 
 with_each_proxy!(
     an_approved_request_passes_once,

@@ -3,7 +3,7 @@
 use nix::sys::signal::Signal;
 
 use super::{DELETE, ProxyKind, Scene, policy, with_each_proxy};
-use crate::proxy::reverse_proxy::waiting::{approvals, until_waiting};
+use crate::{metrics::until_waiting, proxy::reverse_proxy::waiting::approvals};
 
 async fn waiter_passes_once_and_only_while_its_client_is_connected(kind: ProxyKind) {
     let (_database, mut scene) = Scene::new().await;

@@ -11,8 +11,8 @@ use tokio::{
 
 use crate::{
     database::Database,
+    documents::{read, root},
     harness::Caller,
-    operations::documents::{read, root},
     poll::Wait,
     port::unused_address,
     program::{Person, bare, run},

@@ -11,9 +11,9 @@ use nix::sys::signal::Signal;
 
 use super::Scene;
 use crate::{
+    documents::read,
     envoy::etcd_descriptors,
     fixture::Fixture,
-    operations::documents::read,
     program::{bare, run},
 };
 

@@ -10,8 +10,8 @@ use tokio::{
 
 use super::{Scene, passed, shows};
 use crate::{
+    documents::read,
     envoy::{Envoy, etcd_descriptors},
-    operations::documents::read,
     port::unused_address,
     program::run,
     tool::{listening, tool},

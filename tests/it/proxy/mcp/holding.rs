@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{Peer, Scene, call, policy, text, until_some, wrapper};
 use crate::{
     database::Database,
-    operations::telemetry::numbers,
+    metrics::numbers,
     program::Token,
     server::{ServerBuilder, policy_text, tokens_text},
 };

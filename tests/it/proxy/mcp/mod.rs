@@ -12,8 +12,8 @@ use tokio::{
 
 use crate::{
     database::Database,
+    documents::recipe,
     harness::{Caller, TestServer},
-    operations::documents::recipe,
     poll::Wait,
     program::{Token, bare},
     server::{ServerBuilder, policy_text},

@@ -9,7 +9,7 @@ use tokio::process::Command;
 
 use super::{Peer, Scene, call, text, until_some};
 use crate::{
-    operations::documents::{read, root},
+    documents::{read, root},
     tool::tool,
 };
 

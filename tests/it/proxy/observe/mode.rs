@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     database::Database,
-    operations::telemetry::numbers,
+    metrics::numbers,
     poll::eventually,
     program::{Person, bare, run},
     server::{ServerBuilder, tokens_text},

@@ -4,11 +4,11 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
-use super::{
-    DELETE, Scene,
-    waiting::{approvals, until_waiting},
+use super::{DELETE, Scene, waiting::approvals};
+use crate::{
+    metrics::until_waiting, program::approvalctl, raw_http::send, reverse_proxy::ReverseProxy,
+    server::until,
 };
-use crate::{program::approvalctl, raw_http::send, reverse_proxy::ReverseProxy, server::until};
 
 const TOKEN: &str = "client-token-for-tests";
 const BEARER: (&str, &str) = ("authorization", "Bearer client-token-for-tests");

@@ -25,12 +25,11 @@ use tonic::{
 use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 
-use super::{
-    RawBackend, Scene,
-    http2::Http2,
-    waiting::{approvals, until_waiting},
+use super::{RawBackend, Scene, http2::Http2, waiting::approvals};
+use crate::{
+    certificates::Authority, metrics::until_waiting, reverse_proxy::ReverseProxy,
+    server::policy_text,
 };
-use crate::{certificates::Authority, reverse_proxy::ReverseProxy, server::policy_text};
 
 const ROUTES: &str = r#"
 [[backends.api.routes]]

@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 use super::{Backend, DELETE, RawBackend, Scene, read_to_close, read_until, request};
 use crate::{
     certificates::Authority,
-    operations::telemetry::{get, numbers},
+    metrics::{get, numbers},
     poll::eventually,
     raw_http::exchange,
     reverse_proxy::ReverseProxy,

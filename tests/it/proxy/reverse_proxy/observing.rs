@@ -1,10 +1,7 @@
 //! The proxy and `wait` in front of a backend that is only observed.
 
-use super::{
-    DELETE, Scene,
-    waiting::{approvals, until_waiting},
-};
-use crate::server::policy_text;
+use super::{DELETE, Scene, waiting::approvals};
+use crate::{metrics::until_waiting, server::policy_text};
 
 const OBSERVED: &str = r#"
 [backends.api]

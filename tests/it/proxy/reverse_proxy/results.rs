@@ -11,7 +11,7 @@ use super::{Backend, DELETE, ROUTES, RawBackend, Scene, read_until};
 use crate::{
     certificates::Authority,
     database::Database,
-    operations::telemetry::numbers,
+    metrics::numbers,
     poll::eventually,
     port::unused_address,
     program::Person,

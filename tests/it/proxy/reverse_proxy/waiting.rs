@@ -16,7 +16,7 @@ use crate::{
     certificates::{Authority, ending_in},
     envoy::{Envoy, Front},
     harness::Caller,
-    operations::telemetry::until_page,
+    metrics::{until_page, until_waiting},
     program::approvalctl,
     proxy::envoy::HELD,
     raw_http::{Answer, send},
@@ -67,11 +67,6 @@ async fn scene() -> (Scene, SocketAddr) {
     let mut scene = Scene::with(&(policy_text() + ROUTES), CONFIG).await;
     let admin = scene.server.admin().await;
     (scene, admin)
-}
-
-/// Waits until exactly so many checks are waiting on a server.
-pub async fn until_waiting(admin: SocketAddr, count: u8) {
-    until_page(admin, |page| page["approval_authority_waiting_calls"] == f64::from(count)).await;
 }
 
 /// The newest first.

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use crate::{
-    operations::documents::root,
+    documents::root,
     raw_http::{Answer, send},
     reverse_proxy::ReverseProxy,
     server::{log_of, until},

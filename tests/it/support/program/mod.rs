@@ -86,3 +86,12 @@ pub async fn run_with(mut command: Command, input: impl Into<Stdio>) -> CommandO
     let text = |bytes| String::from_utf8(bytes).expect("text");
     CommandOutput { code: done.status.code(), out: text(done.stdout), err: text(done.stderr) }
 }
+
+/// The errors of a `serve` that refuses to start.
+pub async fn refuses(dir: &std::path::Path) -> String {
+    let mut command = program();
+    command.arg("serve").arg("--config").arg(dir.join("approval-authority.toml"));
+    let output = command.stderr(Stdio::piped()).output().await.expect("the program");
+    assert_eq!(output.status.code(), Some(1));
+    String::from_utf8(output.stderr).expect("text")
+}

@@ -17,7 +17,7 @@ use crate::{
     database::Database,
     harness::{Caller, id, outcome_and_state, refusal, request},
     issuer::{JwksServer, Key, issuer, key_set, published},
-    operations::telemetry::until_failing,
+    metrics::until_failing,
     server::{Process, ServerBuilder, TestServer, policy_text},
 };
 

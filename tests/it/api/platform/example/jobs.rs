@@ -6,7 +6,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::Example;
-use crate::{database::store, operations::documents::root, poll::eventually};
+use crate::{database::store, documents::root, poll::eventually};
 
 const WRITE: &str = "PUT /workspaces/w1/secrets/KEY";
 

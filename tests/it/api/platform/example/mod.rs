@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 use super::script::{Script, run_command};
 use crate::{
     browser::{Browser, DESKTOP},
-    operations::documents::{root, section},
+    documents::{root, section},
     poll::Wait,
     port::free_port,
     tool::{listening, tool},

@@ -15,10 +15,8 @@ use serde_json::Value;
 
 use crate::{
     database::{Database, installation},
-    operations::{
-        documents::{root, texts},
-        performance::labels::label,
-    },
+    documents::{root, texts},
+    operations::performance::labels::label,
     server::{RETENTION, ServerBuilder},
     service::{Service, call, jobs},
 };
@@ -214,7 +212,7 @@ async fn no_statement_reads_too_much_after_an_early_vacuum() {
 #[ignore = "takes a database that benches/full.rs has filled"]
 async fn no_statement_reads_too_much_of_millions() {
     let dir = std::env::var_os("BENCH_DATABASE").expect("where benches/full.rs keeps it");
-    let dir = crate::operations::documents::root().join(dir);
+    let dir = root().join(dir);
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await;
     let cluster = cluster.expect("its cluster");
     let database = Database::of(&cluster, "bench");

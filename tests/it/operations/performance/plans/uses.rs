@@ -30,8 +30,8 @@ use crate::{
         series::{HEADING, deploy, execute},
     },
     database::Database,
+    documents::recipe,
     harness::{Caller, TestServer, id, request},
-    operations::documents::recipe,
     server::{policy_text, tokens_text},
     watch::{after, from},
 };

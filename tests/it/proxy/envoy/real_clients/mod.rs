@@ -12,10 +12,10 @@ use self::seaweed::Seaweed;
 use super::with_each_front;
 use crate::{
     database::Database,
+    documents::read,
     envoy::{Envoy, Front},
     gitea::Gitea,
     harness::Caller,
-    operations::documents::read,
     port::unused_address,
     reverse_proxy::ReverseProxy,
     server::ServerBuilder,

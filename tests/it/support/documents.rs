@@ -1,0 +1,54 @@
+//! The documentation, whose examples the tests run.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+pub fn root() -> &'static Path {
+    Path::new(env!("CARGO_WORKSPACE_DIR"))
+}
+
+pub fn read(path: &str) -> String {
+    fs::read_to_string(root().join(path)).unwrap_or_else(|why| panic!("{path}: {why}"))
+}
+
+/// All files in a directory and its subdirectories.
+pub fn files(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).expect("a directory");
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+fn pages() -> Vec<PathBuf> {
+    let docs = files(&root().join("docs")).into_iter();
+    let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
+    let clients = fs::read_dir(root().join("clients")).expect("the folder");
+    let clients = clients.map(|client| client.expect("a client").path().join("README.md"));
+    // The commands for people have pages of the service.
+    let clients = clients.filter(|page| page.exists());
+    let others = ["README.md", "SECURITY.md", "CHANGELOG.md", "CONTRIBUTING.md"]
+        .map(|page| root().join(page));
+    docs.chain(clients).chain(others).collect()
+}
+
+/// The text below a heading, on whichever page it stands.
+pub fn section(heading: &str) -> String {
+    let heading = format!("\n## {heading}\n");
+    let texts = pages().into_iter().map(|page| fs::read_to_string(page).expect("a page"));
+    let text = texts.into_iter().find(|text| text.contains(&heading)).expect(&heading);
+    let (_, below) = text.split_once(&heading).expect("found above");
+    below.split("\n## ").next().expect("the text").to_owned()
+}
+
+/// The first piece of a policy below a heading.
+pub fn recipe(heading: &str) -> String {
+    let section = section(heading);
+    let (_, block) = section.split_once("```toml").expect("a block");
+    block.split("```").next().expect("its text").to_owned()
+}
+
+/// All texts below a directory.
+pub fn texts(dir: &Path) -> String {
+    files(dir).into_iter().map(|path| fs::read_to_string(path).unwrap_or_default()).collect()
+}
