@@ -6,9 +6,9 @@ use approval_api::names::Namespace;
 use jiff::SignedDuration;
 
 use crate::{
-    api::policy::budget_uses::{REFUNDS, refund, start, use_budget, uses},
     harness::TestServer,
     program::Person,
+    samples::orders::{REFUNDS, refund, start, use_budget, uses},
     server::policy_text,
 };
 

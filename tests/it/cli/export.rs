@@ -11,11 +11,11 @@ use prost_types::Timestamp as ProtoTimestamp;
 use tokio::process::Command;
 
 use crate::{
-    api::policy::budget_uses::{refund, start, use_budget},
     database::Database,
     export::{order, orders, rows},
     harness::{Caller, id, refusal},
     program::{Person, Terminal},
+    samples::orders::{refund, start, use_budget},
 };
 
 /// Stops the database's clock at a time.

@@ -7,10 +7,10 @@ use super::{
     reading::{Reader, check},
 };
 use crate::{
-    api::policy::series::execute,
     browser::{Browser, DESKTOP, PHONE},
     harness::{id, request_with},
     program::Person,
+    samples::series::execute,
 };
 
 const POLICY: &str = r#"

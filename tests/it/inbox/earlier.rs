@@ -11,10 +11,10 @@ use super::{
     recipes::with_chat,
 };
 use crate::{
-    api::policy::series::execute,
     export::rows,
     harness::{id, request_with},
     program::Person,
+    samples::series::execute,
 };
 
 /// The page of an approval, and the output of `show`.

@@ -10,13 +10,13 @@ use super::{
     reading::{Reader, check},
 };
 use crate::{
-    api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
     browser::{Browser, PHONE},
     evidence::new_key,
     export::orders,
     harness::id,
     poll::eventually,
     program::Person,
+    samples::orders::{REFUNDS, refund, use_budget, uses},
 };
 
 const CAROL: &str = r#"

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::Site;
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
-    cli::stats::fill,
+    samples::history::fill,
 };
 
 #[tokio::test]

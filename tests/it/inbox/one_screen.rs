@@ -9,10 +9,10 @@ use super::{
     reading::{Reader, check},
 };
 use crate::{
-    api::policy::series::execute,
     browser::Browser,
     harness::{id, request, request_with},
     program::Person,
+    samples::series::execute,
 };
 
 /// The part of an iPhone 13's screen that Safari leaves for the page.

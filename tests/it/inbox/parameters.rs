@@ -10,13 +10,13 @@ use super::{
     recipes::with_chat,
 };
 use crate::{
-    api::policy::series::{HEADING, deploy, execute},
     backend::Backend,
     browser::{Browser, DESKTOP, PHONE},
     documents::recipe,
     envoy::Envoy,
     harness::{id, request_with},
     program::{Person, bare, run},
+    samples::series::{HEADING, deploy, execute},
 };
 
 const DIFFS: &str = "Diffs and highlights";

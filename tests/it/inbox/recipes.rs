@@ -7,15 +7,15 @@ use serde_json::json;
 
 use super::{Site, request_with_reason};
 use crate::{
-    api::policy::{
-        budgets::{refund, use_190},
-        series::{HEADING, WARNING, deploy, execute},
-    },
     browser::{Browser, PHONE},
     documents::recipe,
     harness::{id, refusal},
     notify::{Endpoint, until_followed},
     receiver::Receiver,
+    samples::{
+        budgets::{refund, use_190},
+        series::{HEADING, WARNING, deploy, execute},
+    },
 };
 
 /// A site that sends one type of event to a chat.

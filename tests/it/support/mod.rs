@@ -18,6 +18,7 @@ pub mod processes;
 pub mod program;
 pub mod raw_http;
 pub mod rng;
+pub mod samples;
 pub mod server;
 pub mod service;
 mod shared_cluster;

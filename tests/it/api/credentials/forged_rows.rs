@@ -13,11 +13,11 @@ use uuid::Uuid;
 
 use super::forged_changes::{approval, logged_change};
 use crate::{
-    api::policy::budgets::refund,
     database::{Database, connect},
     documents::recipe,
     harness::{TestServer, id, refusal, request},
     program::RESUME_RESTORE,
+    samples::budgets::refund,
     server::{ServerBuilder, policy_text, program, write_deployment},
 };
 

@@ -7,13 +7,13 @@ use tokio_postgres::Client;
 
 use super::{Site, one_operation};
 use crate::{
-    api::policy::{
-        budgets::{refund, use_190},
-        series::{HEADING, deploy, execute},
-    },
     documents::recipe,
     poll::eventually,
     program::refuses,
+    samples::{
+        budgets::{refund, use_190},
+        series::{HEADING, deploy, execute},
+    },
     server::{Process, policy_text},
 };
 

@@ -5,10 +5,10 @@ use approval_evidence::VerifyError;
 
 use super::{Site, limits::erase};
 use crate::{
-    api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
     export::rows,
     harness::refusal,
     program::Person,
+    samples::orders::{REFUNDS, refund, use_budget, uses},
     server::policy_text,
 };
 

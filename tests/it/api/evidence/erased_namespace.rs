@@ -9,11 +9,11 @@ use jiff::SignedDuration;
 
 use super::{Site, one_operation};
 use crate::{
-    api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
     database::connect,
     harness::{id, refusal, request},
     poll::{Wait, eventually},
     program::RESUME_RESTORE,
+    samples::orders::{REFUNDS, refund, use_budget, uses},
     server::{Process, policy_text, program},
 };
 

@@ -7,11 +7,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::Site;
 use crate::{
-    api::policy::budget_uses::{REFUNDS, refund, use_budget},
     database::Database,
     fixture::Fixture,
     harness::id,
     poll::{Wait, eventually},
+    samples::orders::{REFUNDS, refund, use_budget},
     server::{Process, ServerBuilder, policy_text},
 };
 

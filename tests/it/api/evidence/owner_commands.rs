@@ -12,11 +12,11 @@ use tonic::Code;
 
 use super::{Site, one_operation};
 use crate::{
-    api::policy::budgets::refund,
     database::Database,
     documents::{recipe, section},
     harness::{Caller, is_stopped, refusal, request},
     poll::eventually,
+    samples::budgets::{refund, use_190},
     server::policy_text,
     watch,
 };
@@ -253,7 +253,7 @@ async fn released_budgets_allow_operations_and_still_count_known_uses() {
     let site = Site::new().await;
     let policy = policy_text() + &recipe("Budgets");
     let server = site.server_with(&policy).await;
-    crate::api::policy::budgets::use_190(&server.caller("backend").await).await;
+    use_190(&server.caller("backend").await).await;
     server.stop().await;
     site.migrate("--new-history").await;
     site.run_runbook("Restore", "force-resume --restore", str::to_owned).await;

@@ -7,12 +7,12 @@ use tokio::process::Command;
 
 use super::{Site, one_operation};
 use crate::{
-    api::policy::budgets::{refund, use_190},
     documents::recipe,
     evidence::new_key,
     harness::id,
     poll::eventually,
     program::Person,
+    samples::budgets::{refund, use_190},
     server::policy_text,
 };
 

@@ -11,11 +11,11 @@ use super::{
     alterations::{DISABLE_PROTECTIONS, another, columns},
 };
 use crate::{
-    api::policy::budgets::refund,
     documents::recipe,
     evidence::CONFIG,
     harness::id,
     poll::eventually,
+    samples::budgets::refund,
     server::{Process, policy_text, program, write_deployment},
 };
 

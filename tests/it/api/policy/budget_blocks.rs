@@ -5,12 +5,13 @@ use approval_client::proto::{
     RevokeApprovalRequest, WithdrawApprovalRequest,
 };
 
-use super::budgets::{erase_and_cut, refund};
+use super::budgets::erase_and_cut;
 use crate::{
     database::Database,
     documents::recipe,
     harness::{Caller, TestServer, id},
     program::Person,
+    samples::budgets::refund,
     server::{ServerBuilder, policy_text, tokens_text},
 };
 

@@ -2,64 +2,21 @@
 
 use approval_api::names::Namespace;
 use approval_client::proto::{
-    BudgetUse, BudgetUses, GetPolicyRequest, ListApprovalsRequest, Outcome, RequireApprovalRequest,
+    BudgetUses, GetPolicyRequest, ListApprovalsRequest, Outcome, RequireApprovalRequest,
     WatchStart, event::Subject, watch_approvals_response::Message,
 };
 use approval_display::record::context_json;
 use jiff::SignedDuration;
-use serde_json::json;
 
 use crate::{
     database::Database,
     documents::recipe,
-    harness::{Caller, TestServer, id, refusal, request_with},
+    harness::{id, refusal},
     program::Person,
+    samples::orders::{REFUNDS, refund, start, use_budget, uses},
     server::{ServerBuilder, policy_text},
     watch,
 };
-
-/// Refunds of up to 20 need no approval, until they add up to 50.
-pub const REFUNDS: &str = r#"
-[actions.refund]
-title = "Refund order {order} in {workspace}"
-fields = { amount = "number", order = "string" }
-series_key = ["order"]
-
-[[actions.refund.cases]]
-when = "context.amount <= 20"
-extra_fields = ["order"]
-allow = true
-budget = { name = "refunds", sum = "amount", max_sum = 50, window = "30d" }
-"#;
-
-pub fn refund(workspace: &str, order: &str, amount: u32) -> RequireApprovalRequest {
-    RequireApprovalRequest {
-        on_behalf_of: "sam".to_owned(),
-        reason: "arrived broken".to_owned(),
-        ..request_with(workspace, "refund", json!({ "order": order, "amount": amount }))
-    }
-}
-
-pub async fn use_budget(backend: &Caller, request: RequireApprovalRequest) {
-    let response = backend.ask(request).await.expect("a response");
-    assert_eq!((response.outcome(), response.approval), (Outcome::NotRequired, None));
-}
-
-/// Newest first.
-pub async fn uses(caller: &Caller) -> Vec<BudgetUse> {
-    let request =
-        ListApprovalsRequest { budget_uses: BudgetUses::Only.into(), ..Default::default() };
-    let page = caller.list(request).await.expect("a page");
-    assert_eq!(page.approvals, []);
-    page.budget_uses
-}
-
-pub async fn start() -> (Database, TestServer, Caller) {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + REFUNDS)).start().await;
-    let backend = server.caller("backend").await;
-    (database, server, backend)
-}
 
 #[tokio::test]
 async fn use_is_listed_with_its_context_but_never_as_an_approval() {
@@ -111,7 +68,7 @@ async fn amount_of_a_use_is_listed_as_money() {
         .policy(&(policy_text() + &recipe("Budgets")))
         .start()
         .await;
-    use_budget(&server.caller("backend").await, super::budgets::refund("w1", 14.99)).await;
+    use_budget(&server.caller("backend").await, crate::samples::budgets::refund("w1", 14.99)).await;
     let out = Person::of("alice", server.address).runs(&["list"]).await.out;
     assert!(out.contains("amount 14.99 EUR"), "{out}");
 }

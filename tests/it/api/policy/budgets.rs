@@ -15,6 +15,7 @@ use crate::{
     documents::recipe,
     harness::{Caller, TestServer, id, refusal, request_with},
     program::{Person, bare, run},
+    samples::budgets::{refund, use_190},
     server::{ServerBuilder, policy_text},
     watch,
 };
@@ -23,10 +24,6 @@ const USES: &str = "SELECT count(*) FROM approval_authority.budget_uses";
 
 fn policy() -> String {
     policy_text() + &recipe("Budgets")
-}
-
-pub fn refund(workspace: &str, amount: f64) -> RequireApprovalRequest {
-    request_with(workspace, "refund", json!({ "amount": amount, "currency": "EUR" }))
 }
 
 /// Erases a closed approval, and lets retention delete it at a later time.
@@ -49,17 +46,6 @@ async fn start(policy: &str) -> (Database, TestServer, Caller) {
 
 async fn outcome(caller: &Caller, amount: f64) -> Outcome {
     caller.ask(refund("w1", amount)).await.expect("a response").outcome()
-}
-
-/// Uses 190, in ten workspaces and for ten people.
-pub async fn use_190(backend: &Caller) {
-    for n in 0..10 {
-        let asked = RequireApprovalRequest {
-            on_behalf_of: format!("user-{n}"),
-            ..refund(&format!("w{n}"), 19.0)
-        };
-        assert_eq!(backend.ask(asked).await.expect("allowed").outcome(), Outcome::NotRequired);
-    }
 }
 
 #[tokio::test]

@@ -1,26 +1,23 @@
 //! Series, with the example of the docs: a request is stale once another operation has run.
 
 use approval_client::proto::{
-    Approval, ApprovalState, BudgetExcessCause, DecideRequest, Decision, OperationResult, Outcome,
-    ReportResultRequest, RequireApprovalRequest, WatchStart, WithdrawApprovalRequest,
-    watch_approvals_response::Message,
+    Approval, ApprovalState, BudgetExcessCause, OperationResult, Outcome, ReportResultRequest,
+    RequireApprovalRequest, WatchStart, WithdrawApprovalRequest, watch_approvals_response::Message,
 };
 use futures_util::future::join_all;
-use serde_json::json;
-use tonic::Status;
 
 use super::budgets::erase_and_cut;
 use crate::{
     database::Database,
     documents::recipe,
-    harness::{Caller, TestServer, id, refusal, request, request_with},
+    harness::{Caller, TestServer, id, refusal, request},
     program::Person,
+    samples::series::{
+        HEADING, WARNING, approve_as_shown, deploy, execute, held, review_and_approve,
+    },
     server::{ServerBuilder, policy_text, tokens_text},
     watch,
 };
-
-pub const HEADING: &str = "Series";
-pub const WARNING: &str = "Deploy api v42 to prod ran at ";
 
 const TWO_APPROVERS: &str = "approvals_required = 2\n";
 
@@ -32,39 +29,6 @@ extra_fields = ["service"]
 allow = true
 budget = { name = "deploys", max_calls = 200, window = "1h" }
 "#;
-
-pub fn deploy(service: &str, version: usize) -> RequireApprovalRequest {
-    request_with("prod", "deploy", json!({ "service": service, "version": version }))
-}
-
-async fn held(backend: &Caller, asked: RequireApprovalRequest) -> String {
-    let answer = backend.ask(asked).await.expect("held");
-    assert_eq!(answer.outcome(), Outcome::Pending);
-    id(&answer)
-}
-
-/// Approves a request as somebody who was shown it like this.
-async fn approve_as_shown(approver: &Caller, shown: &Approval) -> Result<Approval, Status> {
-    let request = DecideRequest {
-        approval_id: shown.id.clone(),
-        decision: Decision::Approve.into(),
-        last_run_id: shown.last_run().map(|run| run.id.clone()).unwrap_or_default(),
-        ..Default::default()
-    };
-    Ok(approver.approvals.clone().decide(request).await?.into_inner().approval.unwrap())
-}
-
-async fn review_and_approve(approver: &Caller, id: &str) -> Approval {
-    approve_as_shown(approver, &approver.get(id).await.expect("there")).await.expect("approved")
-}
-
-/// Requests, approves and uses an operation. Returns the id.
-pub async fn execute(backend: &Caller, alice: &Caller, asked: RequireApprovalRequest) -> String {
-    review_and_approve(alice, &held(backend, asked.clone()).await).await;
-    let used = backend.ask(asked).await.expect("approved");
-    assert_eq!(used.outcome(), Outcome::Approved);
-    id(&used)
-}
 
 struct Scene {
     server: TestServer,

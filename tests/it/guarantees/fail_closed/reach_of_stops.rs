@@ -18,7 +18,6 @@ use tonic::{Code, Status};
 
 use super::stops::until_stopped;
 use crate::{
-    api::policy::budgets::refund,
     database::Database,
     documents::recipe,
     fixture::Fixture,
@@ -26,6 +25,7 @@ use crate::{
     issuer::{Key, issuer, key_set},
     poll::eventually,
     program::Person,
+    samples::budgets::refund,
     server::{ServerBuilder, policy_text, tokens_text},
     watch,
 };

@@ -12,13 +12,13 @@ use serde_json::json;
 
 use super::{Received, Receiver, check_signature};
 use crate::{
-    api::policy::budgets::refund,
     database::Database,
     documents::recipe,
     export::rows,
     harness::{Caller, id, request},
     notify::{Endpoint, KEYS, until_followed},
     program::Person,
+    samples::budgets::refund,
     server::{ServerBuilder, policy_text},
 };
 

@@ -25,13 +25,13 @@ use approval_store::{
 
 use super::proofs::proofs;
 use crate::{
-    api::policy::{
-        budgets::refund,
-        series::{HEADING, deploy, execute},
-    },
     database::Database,
     documents::recipe,
     harness::{Caller, TestServer, id, request},
+    samples::{
+        budgets::refund,
+        series::{HEADING, deploy, execute},
+    },
     server::{policy_text, tokens_text},
     watch::{after, from},
 };
