@@ -1,10 +1,10 @@
 //! The service as its callers see it: credentials, permissions, the policy, evidence and limits.
 
-pub mod abuse;
-pub mod credentials;
-pub mod evidence;
+mod abuse;
+mod credentials;
+mod evidence;
 mod extensions;
-pub mod permissions;
-pub mod plain_http;
-pub mod platform;
-pub mod policy;
+mod permissions;
+mod plain_http;
+mod platform;
+mod policy;

@@ -2,4 +2,4 @@
 
 mod balancers;
 mod conformance;
-pub mod rust;
+mod rust;

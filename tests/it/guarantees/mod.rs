@@ -5,7 +5,7 @@ mod changing_tree;
 mod denial_is_binding;
 mod duplicate_requests;
 mod exactly_this_operation;
-pub mod fail_closed;
+mod fail_closed;
 pub mod history;
 mod large_requests;
 mod lifted_denials;

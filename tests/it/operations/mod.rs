@@ -1,10 +1,10 @@
 //! Running the service: installation, upgrades, backups, notifications and monitoring.
 
-pub mod compatibility;
-pub mod documents;
+mod compatibility;
+mod documents;
 mod managed_postgres;
-pub mod notify;
-pub mod performance;
-pub mod production;
-pub mod small_team;
-pub mod telemetry;
+mod notify;
+mod performance;
+mod production;
+mod small_team;
+mod telemetry;

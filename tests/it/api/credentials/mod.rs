@@ -1,6 +1,6 @@
 //! Credentials: forged ones are refused, stolen ones can be stopped, and nobody reads them.
 
-pub mod database_tls;
+mod database_tls;
 mod forged_changes;
 mod forged_rows;
 mod jwt;

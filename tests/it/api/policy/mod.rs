@@ -1,8 +1,8 @@
 //! The policy does what it says: mistakes are reported, changes take effect, and terms are kept.
 
 mod budget_blocks;
-pub mod budget_uses;
-pub mod budgets;
+mod budget_uses;
+mod budgets;
 mod cases;
 mod check;
 mod draft;
@@ -10,5 +10,5 @@ mod expiry_and_escalation;
 mod explain;
 mod refusals;
 mod reload;
-pub mod series;
+mod series;
 mod too_few_approvers;

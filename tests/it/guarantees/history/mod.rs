@@ -5,7 +5,7 @@
 pub mod check;
 pub mod client;
 mod example;
-pub mod faults;
+mod faults;
 mod mutations;
 pub mod outcome;
 pub mod record;

@@ -19,7 +19,7 @@ mod snapshots;
 mod tail;
 mod unread;
 mod wake_ups;
-pub mod watch;
+mod watch;
 
 /// Reads a stream until it ends with an error.
 pub async fn read_to_the_end(

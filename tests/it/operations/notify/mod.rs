@@ -10,7 +10,7 @@ mod mail;
 mod ntfy;
 mod people;
 mod postfix;
-pub mod programs;
+mod programs;
 mod teams;
 mod tenants;
 

@@ -7,7 +7,7 @@ mod helm_chart;
 mod load;
 mod migrations;
 mod poolers;
-pub mod processes;
+mod processes;
 mod restarts;
 mod second_migration;
 mod upgrades;
