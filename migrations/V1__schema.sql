@@ -1547,12 +1547,14 @@ BEGIN
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
-    -- A forged event must not keep the owner from cancelling an approval, or from erasing it.
+    -- A forged or missing event must not keep the owner from cancelling an approval, from ending
+    -- its idempotency key, or from erasing it.
     IF pg_has_role(
             current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER')
         AND NOT EXISTS (
             SELECT n.id FROM new_approvals AS n
-            WHERE n.erase_time IS NULL AND n.cancellation IS DISTINCT FROM '{"cause": "RESTORE"}')
+            WHERE n.erase_time IS NULL AND n.cancellation IS DISTINCT FROM '{"cause": "RESTORE"}'
+                AND n.result IS DISTINCT FROM 'UNKNOWN')
     THEN
         RETURN NULL;
     END IF;

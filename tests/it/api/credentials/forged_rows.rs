@@ -23,6 +23,8 @@ use crate::{
 
 const NEXT_REVISION: &str = "(SELECT max(revision) + 1 FROM approval_authority.events)";
 
+const NEXT_YEAR: &str = "now() + interval '1 year'";
+
 /// A database whose servers are stopped. Its only approval is a pending request for w1.
 struct Site {
     database: Database,
@@ -62,6 +64,18 @@ impl Site {
         ))
         .await;
         id.to_string()
+    }
+
+    /// Inserts an approval that is dated next year, and was consumed with the key `approval`.
+    async fn forge_postdated_use(&self, workspace: &str) -> String {
+        let times = format!("'create_time', {NEXT_YEAR}, 'expire_time', 'infinity'");
+        let id = self.forge_request(workspace, &times).await;
+        let expires = format!("{NEXT_YEAR} + interval '1 minute'");
+        self.forge(&approval(workspace, &["tokens:alice"], NEXT_YEAR, &expires)).await;
+        let consume = "state = 'CONSUMED', consume_time = decide_time, consumed_by = requested_by,
+            consumed_key = 'approval'";
+        self.forge(&logged_change(workspace, "CONSUMED", consume)).await;
+        id
     }
 
     /// Appends an event about an approval, without changing its row.
@@ -210,14 +224,7 @@ async fn new_history_cancels_the_other_approvals_normally_on_every_page() {
 #[tokio::test]
 async fn new_history_ends_the_keys_of_uses_that_are_dated_in_the_future() {
     let site = Site::new().await;
-    let next_year = "now() + interval '1 year'";
-    let times = format!("'create_time', {next_year}, 'expire_time', 'infinity'");
-    let consumed = site.forge_request("w2", &times).await;
-    let expires = format!("{next_year} + interval '1 minute'");
-    site.forge(&approval("w2", &["tokens:alice"], next_year, &expires)).await;
-    let consume = "state = 'CONSUMED', consume_time = decide_time, consumed_by = requested_by,
-        consumed_key = 'approval'";
-    site.forge(&logged_change("w2", "CONSUMED", consume)).await;
+    let consumed = site.forge_postdated_use("w2").await;
 
     let policy = policy_text() + &recipe("Budgets");
     let start = async || ServerBuilder::new(&site.database.url).policy(&policy).start().await;
@@ -229,7 +236,7 @@ async fn new_history_ends_the_keys_of_uses_that_are_dated_in_the_future() {
         "INSERT INTO approval_authority.events
             (namespace, revision, type, workspace_id, actor, budget_use, event_time, batch_id)
         SELECT namespace, {NEXT_REVISION}, type, workspace_id, actor,
-            budget_use || '{{\"id\": \"{used}\", \"key\": \"budget\"}}', {next_year}, gen_random_uuid()
+            budget_use || '{{\"id\": \"{used}\", \"key\": \"budget\"}}', {NEXT_YEAR}, gen_random_uuid()
         FROM approval_authority.events WHERE type = 'BUDGET_USED'"
     ))
     .await;
@@ -247,6 +254,18 @@ async fn new_history_ends_the_keys_of_uses_that_are_dated_in_the_future() {
     assert_eq!(refusal(&backend.ask(of_approval).await.unwrap_err()).1, "IDEMPOTENCY_KEY_SPENT");
     assert_eq!(backend.ask(of_budget).await.unwrap().outcome(), Outcome::Pending);
     assert_names(&warnings, &[consumed, used]);
+}
+
+/// A thief can make retention delete the last event of an approval whose row stays.
+#[tokio::test]
+async fn new_history_ends_the_key_of_a_use_that_has_lost_its_event() {
+    let site = Site::new().await;
+    let consumed = site.forge_postdated_use("w2").await;
+    let delete = "SET session_replication_role = replica;
+        DELETE FROM approval_authority.events WHERE type = 'CONSUMED'";
+    site.database.connect().await.batch_execute(delete).await.unwrap();
+    assert_names(&site.begin_history().await, &[consumed]);
+    site.assert_works().await;
 }
 
 /// The new primary's clock is behind, so real uses are dated in its future.
