@@ -1537,7 +1537,10 @@ BEGIN
                     )
                     AND (
                         n.approvers_from = '[]'
-                        OR n.approvers_from <@ jsonb_path_query_array(e.verdicts, '$[*].groups[*]')
+                        OR n.approvers_from <@ jsonb_path_query_array(
+                            e.verdicts,
+                            '$[*] ? (@.decision == "APPROVE" && @.approver != $requester).groups[*]',
+                            jsonb_build_object('requester', n.requested_by))
                     )
             )
         FROM approval_authority.events AS e

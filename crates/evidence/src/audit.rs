@@ -460,14 +460,25 @@ fn difference(
     None
 }
 
-/// Whether the request has its required number of approvals. The first event has the request,
-/// unless retention has deleted it.
+/// Whether enough principals besides the requester have approved, with every required group among
+/// them. The first event has the request, unless retention has deleted it.
 fn has_enough_verdicts(events: &[StoredEvent<'_>], approved: &Private<'_>) -> bool {
-    let given = approved.verdicts.iter().filter(|verdict| verdict.decision == Decision::Approve);
+    let Some(first) = events.first() else { return true };
+    let Some(terms) = &first.leaf.request else { return true };
+    let mut counted: Vec<_> =
+        approved.verdicts.iter().filter(|verdict| verdict.decision == Decision::Approve).collect();
+    // Erasure removes the names and the groups.
+    if !approved.is_erased() {
+        let requester = first.private.request.as_ref().map(|request| &request.requested_by);
+        counted.retain(|verdict| Some(&verdict.approver) != requester);
+        let is_represented = |group| counted.iter().any(|verdict| verdict.groups.contains(group));
+        if !terms.approvers_from.iter().all(is_represented) {
+            return false;
+        }
+    }
     // A copy of a signed verdict is not a second one.
-    let approvers: BTreeSet<&str> = given.map(|verdict| &*verdict.approver).collect();
-    let request = events.first().and_then(|event| event.leaf.request.as_ref());
-    request.is_none_or(|terms| approvers.len() >= terms.approvals_required as usize)
+    let approvers: BTreeSet<&str> = counted.iter().map(|verdict| &*verdict.approver).collect();
+    approvers.len() >= terms.approvals_required as usize
 }
 
 /// Whether an approval's next escalation time is correct: the first step after the last one that

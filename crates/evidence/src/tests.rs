@@ -331,6 +331,28 @@ fn verdict_from_before_confirm_is_unsigned_and_not_altered() {
 }
 
 #[test]
+fn audit_finds_a_required_group_without_an_approver() {
+    let mut events = events();
+    assert!(!audit_error(&events).contains("too few verdicts"));
+    for Event { approval, .. } in &mut events {
+        let legal = Principal::parse("corp:legal").unwrap();
+        Arc::make_mut(&mut approval.request).approvers_from = [legal].into();
+    }
+    assert!(audit_error(&events).contains("too few verdicts"));
+}
+
+#[test]
+fn audit_does_not_count_the_requesters_own_verdict() {
+    let mut events = events();
+    for Event { approval, .. } in &mut events {
+        for verdict in &mut approval.status.verdicts {
+            verdict.approver = approval.request.operation.requested_by.clone();
+        }
+    }
+    assert!(audit_error(&events).contains("too few verdicts"));
+}
+
+#[test]
 fn audit_counts_a_copied_verdict_once_and_still_names_forged_ones() {
     let mut events = events();
     for Event { approval, .. } in &mut events {

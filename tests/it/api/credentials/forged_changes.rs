@@ -1,5 +1,6 @@
 //! Changes that the schema refuses although an event records them.
 
+use serde_json::json;
 use tokio_postgres::Client;
 
 use crate::{
@@ -71,7 +72,7 @@ pub(super) fn approval(
     expires: &str,
 ) -> String {
     let verdicts = approvers.iter().map(|approver| {
-        serde_json::json!({
+        json!({
             "approver": approver, "decision": "APPROVE", "reason": "", "time": "2026-01-01T00:00:00Z",
         })
     });
@@ -155,6 +156,13 @@ async fn quorum_needs_a_verdict_from_each_required_group() {
     thief.assert_refused(&approved, "required group").await;
     thief.assert_refused(&in_groups(r#""tokens:finance""#), "required group").await;
     thief.assert_accepted(&in_groups(r#""tokens:legal", "tokens:finance""#)).await;
+
+    for (approver, decision) in [("tokens:backend", "APPROVE"), ("tokens:carol", "DENY")] {
+        let groups = ["tokens:finance", "tokens:legal"];
+        let uncounted = json!({ "approver": approver, "decision": decision, "groups": groups });
+        let forged = approved.replace("verdicts = '[", &format!("verdicts = '[{uncounted},"));
+        thief.assert_refused(&forged, "required group").await;
+    }
 }
 
 #[tokio::test]
