@@ -25,6 +25,18 @@ SET workspace_id = '*', requester = NULL, aliases = '{}', stopped_by = 'unknown:
     reason = 'replaces a stop that could not be read', stop_time = approval_authority.clock()
 WHERE s.namespace = $1 AND s.id = $2";
 
+/// A stop in the future ends the idempotency keys of all calls until then, even once it is resumed.
+/// A real stop can take its time from a forged approval, and a moved workspace from that stop.
+const REDATE_STOPS: &str = "\
+WITH /* redate_stops() */ moved AS (
+    UPDATE approval_authority.workspaces AS w SET replay_cutoff = approval_authority.clock()
+    WHERE w.replay_cutoff > approval_authority.clock() + interval '1 day'
+)
+UPDATE approval_authority.stops AS s
+SET stop_time = approval_authority.clock()
+WHERE s.stop_time > approval_authority.clock() + interval '1 day'
+RETURNING s.namespace, s.id";
+
 /// Also finds approvals in a namespace without a log. The version stays, because it may be the
 /// largest. `check_verdicts` accepts this change only from the owner.
 const CANCEL_REMAINING: &str = "\
@@ -80,6 +92,12 @@ impl NewHistory {
             }
         }
         Ok(replaced)
+    }
+
+    /// Dates to the present each stop that is more than a day ahead. Call it before
+    /// [`Self::end_postdated_keys`], which ends the keys that these stops no longer end.
+    pub async fn redate_stops(&self) -> Result<Vec<ChangedRow>, StoreError> {
+        self.client.query(REDATE_STOPS, &[]).await?.iter().map(changed_row).collect()
     }
 
     /// Cancels the approvals that are still open after the rules have cancelled all that they can.

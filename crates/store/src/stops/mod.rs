@@ -41,13 +41,22 @@ mod covering;
 pub mod restore;
 
 /// When the newest approval was requested. After a failover, the clock of the new primary can be
-/// behind that of the old one. Ids sort by time. A forged time that cannot be read must not prevent
-/// a stop.
+/// behind that of the old one. Ids sort by time.
+///
+/// Forged approvals must not prevent a stop, however many they are and whatever their times. A stop
+/// in the future ends all idempotency keys until then, so a time more than a day after `$2` counts
+/// only while the approval can still allow a call. A new history ends that for forged ones.
 const NEWEST: &str = "\
 SELECT /* newest_approval() */
     CASE WHEN a.create_time BETWEEN 'epoch' AND '9999-01-01' THEN a.create_time END AS create_time
-FROM approval_authority.approvals AS a
-WHERE a.namespace = $1 ORDER BY a.namespace DESC, a.id DESC LIMIT 1";
+FROM (
+    SELECT n.id, n.create_time, n.state, n.consumed_key, n.result
+    FROM approval_authority.approvals AS n
+    WHERE n.namespace = $1 ORDER BY n.namespace DESC, n.id DESC LIMIT 100
+) AS a
+WHERE a.create_time < $2::timestamptz + interval '1 day'
+    OR a.state IN ('PENDING', 'APPROVED') OR a.consumed_key IS NOT NULL AND a.result IS NULL
+ORDER BY a.id DESC LIMIT 1";
 
 pub(crate) const ALL: &str =
     concat!("SELECT /* all_stops() */ ", stop!(), " FROM approval_authority.stops AS s");
@@ -206,7 +215,7 @@ impl Store {
             }
             return Ok(same);
         }
-        let rows = tx.rows(NEWEST, &[&namespace]).await?;
+        let rows = tx.rows(NEWEST, &[&namespace, &time]).await?;
         let newest: Option<Timestamp> = match rows.first() {
             Some(row) => Columns::of(row).get("create_time")?,
             None => None,

@@ -53,6 +53,9 @@ pub(super) async fn begin_histories(
     for stop in begun.replace_unreadable_stops().await? {
         warn_of(&stop, "was an unreadable stop, and was replaced by a stop of everything");
     }
+    for stop in begun.redate_stops().await? {
+        warn_of(&stop, "was a stop in the future, and is now dated today");
+    }
     // A server refuses to start if a log that it has signed is missing, and the backup may be
     // older than the namespace. A forged log may lack its lock.
     begun.store.create_logs(&to_stop).await?;

@@ -268,6 +268,39 @@ async fn new_history_ends_the_key_of_a_use_that_has_lost_its_event() {
     site.assert_works().await;
 }
 
+/// A stop takes its time from the newest approval, and ends the keys of all earlier calls.
+#[tokio::test]
+async fn postdated_request_ends_no_keys_after_a_new_history() {
+    let site = Site::new().await;
+    let newest = Uuid::max();
+    let times = format!("'create_time', {NEXT_YEAR}, 'expire_time', {NEXT_YEAR} + '1 hour'");
+    site.forge_request("w2", &format!("'id', '{newest}', {times}")).await;
+    let stop_and_resume = async |server: &TestServer| {
+        let alice = server.caller("alice").await;
+        let stop_id = alice.stop("", "tokens:backend").await.unwrap();
+        alice.resume(&stop_id).await.unwrap();
+        stop_id
+    };
+    let server = site.server().await;
+    let during_the_theft = stop_and_resume(&server).await;
+    server.caller("admin").await.put_workspace("w3", "").await.unwrap();
+    server.drain().await;
+    site.forge(&format!("UPDATE approval_authority.workspaces SET replay_cutoff = {NEXT_YEAR}"))
+        .await;
+    let warnings = site.begin_history().await;
+    assert!(warnings.contains(&during_the_theft), "{warnings}");
+
+    let server = site.server().await;
+    stop_and_resume(&server).await;
+    let backend = server.caller("backend").await;
+    let idempotency_key = "attempt".to_owned();
+    let call = RequireApprovalRequest { idempotency_key, ..request("w3", "delete_workspace") };
+    server.caller("alice").await.approve(&id(&backend.ask(call.clone()).await.unwrap())).await;
+    for _attempt in 0..2 {
+        assert_eq!(backend.ask(call.clone()).await.unwrap().outcome(), Outcome::Approved);
+    }
+}
+
 /// The new primary's clock is behind, so real uses are dated in its future.
 #[tokio::test]
 async fn new_history_changes_no_real_use_after_the_clock_has_stepped_back() {

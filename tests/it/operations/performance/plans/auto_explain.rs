@@ -56,6 +56,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "delete_alias_users",
     "all_stops",
     "replace_stop",
+    "redate_stops",
     "cancel_remaining",
     "end_postdated_keys",
     "stop_namespaces",
