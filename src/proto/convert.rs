@@ -106,6 +106,8 @@ fn without_highlights(
     let status = &approval.status;
     let operation = &request.operation;
     let closing = approval.closing();
+    let is_pending = status.state == State::Pending;
+    let missing_approvers = if is_pending { approval.missing(policy.people()).people } else { 0 };
     proto::Approval {
         id: request.id.to_string(),
         namespace: request.namespace.to_string(),
@@ -143,6 +145,7 @@ fn without_highlights(
             severity: severity(policy.severity(request)).into(),
             raw_values: policy.display_has_changed(operation),
             proxied: operation.own_denial_hash().is_some(),
+            missing_approvers: missing_approvers.try_into().unwrap_or(i32::MAX),
             ..Default::default()
         }),
         reader_view: None,

@@ -9,7 +9,6 @@ use approval_api::{
         Approval, ApprovalState, CancellationCause, Decision, FollowUp, OperationResult,
         PolicyChange,
     },
-    quorum::count_represented,
 };
 use jiff::Timestamp;
 use prost_types::Timestamp as ProtoTimestamp;
@@ -138,16 +137,13 @@ pub fn progress(approval: &Approval) -> String {
     }
 }
 
-/// How many of a pending request's approvals count, and how many it needs. Each unrepresented group
-/// keeps a place free. At least one is missing, because a reload can keep a verdict from counting.
+/// How many of a pending request's approvals count, and how many it needs. At least one is missing,
+/// because a reload can complete a quorum without approving the request.
 fn quorum(approval: &Approval) -> (usize, usize) {
-    let required = usize::try_from(approval.approvals_required).unwrap_or_default();
-    let needed = required.max(approval.approvers_from.len());
-    let persons: Vec<Vec<&String>> =
-        approval.verdicts.iter().map(|verdict| verdict.groups.iter().collect()).collect();
-    let groups = approval.approvers_from.as_slice();
-    let unrepresented = groups.len() - count_represented(groups, &persons);
-    (persons.len().min(needed.saturating_sub(unrepresented.max(1))), needed)
+    let count = |number: i32| usize::try_from(number).unwrap_or_default();
+    let needed = count(approval.approvals_required).max(approval.approvers_from.len());
+    let missing = approval.display.as_ref().map_or(0, |hints| count(hints.missing_approvers));
+    (approval.verdicts.len().min(needed.saturating_sub(missing.max(1))), needed)
 }
 
 /// A state as people read it.
@@ -427,28 +423,20 @@ mod tests {
     }
 
     #[test]
-    fn progress_keeps_a_place_for_each_unrepresented_group() {
-        let groups = |letters: &str| letters.chars().map(String::from).collect::<Vec<_>>();
-        for (approvals_required, from, approvers, expected) in [
-            (2, "ab", &[""][..], ""),
-            (2, "ab", &["ab"], "1 of 2 approvals"),
-            (3, "ab", &["", ""], "1 of 3 approvals"),
-            (3, "abc", &["a", "a"], "1 of 3 approvals"),
-            (3, "abc", &["ab", "a"], "2 of 3 approvals"),
-            (3, "abc", &["abc", ""], "1 of 3 approvals"),
-        ] {
-            let verdict = |of: &&str| approval_api::proto::Verdict {
-                groups: groups(of),
-                ..Default::default()
-            };
+    fn progress_counts_people_and_not_verdicts() {
+        for (missing_approvers, expected) in
+            [(1, "2 of 3 approvals"), (2, "1 of 3 approvals"), (3, "")]
+        {
+            let hints =
+                approval_api::proto::DisplayHints { missing_approvers, ..Default::default() };
             let approval = Approval {
                 state: ApprovalState::Pending.into(),
-                verdicts: approvers.iter().map(verdict).collect(),
-                approvals_required,
-                approvers_from: groups(from),
+                verdicts: vec![Default::default(); 2],
+                approvals_required: 3,
+                display: Some(hints),
                 ..Default::default()
             };
-            assert_eq!(progress(&approval), expected, "{from} {approvers:?}");
+            assert_eq!(progress(&approval), expected);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use approval_client::proto::StopRequest;
+use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest, StopRequest};
 use tokio::process::Command;
 
 use super::{Site, one_operation};
@@ -12,13 +12,36 @@ use crate::{
     harness::id,
     poll::eventually,
     program::Person,
-    samples::budgets::{refund, use_190},
-    server::policy_text,
+    samples::{
+        budgets::{refund, use_190},
+        series::{self, deploy},
+    },
+    server::{policy_text, run_as_owner},
 };
 
 fn code_and_output(output: &Output) -> (Option<i32>, String) {
     let text = [&output.stdout[..], &output.stderr[..]].concat();
     (output.status.code(), String::from_utf8(text).expect("text"))
+}
+
+impl Site {
+    async fn verify_receipts_and_audit_erasure(&self, approvals: &[String]) {
+        for approval in approvals {
+            self.until_signed().await;
+            let file = format!("{approval}.json");
+            self.run(&["receipt", approval, "--output", &file]).await;
+            let (code, text) = code_and_output(&self.verify(&[&file, "--key", &self.key]).await);
+            assert_eq!(code, Some(0), "{text}");
+        }
+        assert_eq!(self.run(&["audit"]).await.status.code(), Some(0));
+
+        for approval in approvals {
+            run_as_owner(&self.database.owner_url, &["erase", approval]).await;
+        }
+        self.until_signed().await;
+        let (code, text) = code_and_output(&self.run(&["audit"]).await);
+        assert!(code == Some(3) && text.contains("which were erased"), "{text}");
+    }
 }
 
 #[tokio::test]
@@ -191,4 +214,52 @@ async fn a_new_key_leaves_old_receipts_valid() {
         assert_eq!(check(file, keys).await, Some(code), "{file}");
     }
     assert_eq!(site.run(&["audit", "--key", &old]).await.status.code(), Some(2));
+}
+
+/// Dana is `tree-approver` and `alice`, and only `alice` is in the required group.
+#[tokio::test]
+async fn person_with_two_verdicts_counts_once_and_passes_audits_and_erasure() {
+    let rules = "
+        [actions.launch]
+        approvals_required = 3
+        approvers_from = ['tokens:approvers']
+        [[people]]
+        name = 'Dana'
+        principals = ['tokens:tree-approver', 'tokens:alice']\n";
+    let site = Site::new().await;
+    let server = site.server_with(&(policy_text() + rules)).await;
+    let backend = server.caller("backend").await;
+    let approval = id(&backend.require("tree", "launch").await);
+    for (approver, progress) in [
+        ("tree-approver", "1 of 3 approvals"),
+        ("alice", "1 of 3 approvals"),
+        ("bob", "2 of 3 approvals"),
+        ("carol", ""),
+    ] {
+        let decided = server.caller(approver).await.approve(&approval).await;
+        assert_eq!(approval_display::progress(&decided), progress, "{approver}");
+    }
+    assert_eq!(backend.require("tree", "launch").await.outcome(), Outcome::Approved);
+    site.verify_receipts_and_audit_erasure(&[approval]).await;
+}
+
+/// The run changes the other requests without reading their contexts and reasons.
+#[tokio::test]
+async fn requests_that_a_series_has_overtaken_pass_audits_and_erasure() {
+    let site = Site::new().await;
+    let server = site.server_with(&(policy_text() + &recipe(series::HEADING))).await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let mut overtaken = Vec::new();
+    for version in [1, 2] {
+        overtaken.push(id(&backend.ask(deploy("api", version)).await.unwrap()));
+        let reason = "another reason".to_owned();
+        backend.ask(RequireApprovalRequest { reason, ..deploy("api", version) }).await.unwrap();
+    }
+    alice.approve(&overtaken[1]).await;
+    series::execute(&backend, &alice, deploy("api", 3)).await;
+    assert_eq!(alice.deny(&overtaken[0]).await.additional_reasons, ["another reason"]);
+    assert_eq!(alice.get(&overtaken[1]).await.unwrap().state(), ApprovalState::Revoked);
+    site.database.move_clock("1 day").await;
+    site.verify_receipts_and_audit_erasure(&overtaken).await;
 }
