@@ -15,5 +15,4 @@ pub mod money;
 pub mod names;
 #[cfg(feature = "proto")]
 pub mod proto;
-pub mod quorum;
 pub mod selector;

@@ -7,6 +7,7 @@ pub mod case_fold;
 pub mod deadlines;
 pub mod gate;
 pub mod lifted_denials;
+mod matching;
 pub mod people;
 pub mod period;
 pub mod quorum;

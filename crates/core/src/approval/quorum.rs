@@ -1,12 +1,10 @@
 //! Whose approvals count. Quorums count people, and nobody approves their own request.
 
-use approval_api::{
-    names::{Principal, Text},
-    quorum::count_represented,
-};
+use approval_api::names::{Principal, Text};
 
 use super::{
     Approval, Decision, Request, Verdict,
+    matching::count_represented,
     people::{Actor, People},
 };
 use crate::error::Error;

@@ -1,8 +1,8 @@
-//! The part of a quorum that both the rules and the display compute.
+//! Assigns approvers to the required groups.
 
 /// How many groups are represented by distinct people. Each person counts for one group, so this is
 /// the size of a maximum matching. `persons` has the groups of each person.
-pub fn count_represented<G: PartialEq>(groups: &[G], persons: &[Vec<&G>]) -> usize {
+pub(super) fn count_represented<G: PartialEq>(groups: &[G], persons: &[Vec<&G>]) -> usize {
     /// Finds a person for a group, reassigning others to different groups if necessary.
     fn assign<'a, G: PartialEq>(
         group: &'a G,
