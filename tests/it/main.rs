@@ -24,7 +24,8 @@ use support::{
         backend, browser, collector, envoy, fake, gitea, issuer, pooler, provider, receiver, relay,
         reverse_proxy,
     },
-    poll, port, processes, program, raw_http, rng, samples, server, service, snapshot, tool, watch,
+    poll, port, processes, program, raw_http, requests, rng, samples, server, service, snapshot,
+    tool, watch,
 };
 
 #[allow(dead_code)] // its main()

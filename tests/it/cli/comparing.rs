@@ -6,6 +6,7 @@ use approval_api::names::Namespace;
 use jiff::SignedDuration;
 
 use crate::{
+    fixture::Fixture,
     harness::TestServer,
     program::Person,
     samples::orders::{REFUNDS, refund, start, use_budget, uses},
@@ -29,7 +30,7 @@ async fn compare_as(name: &str, server: &TestServer, actions: &str, options: &[&
 
 #[tokio::test]
 async fn requests_that_were_over_budget_never_count_as_unchanged() {
-    let (_database, server, backend) = start().await;
+    let Fixture { server, backend, .. } = start().await;
     // The budget has room for two of them.
     for order in ["a", "b", "c", "d", "e"] {
         backend.ask(refund("w1", order, 20)).await.unwrap();
@@ -49,7 +50,7 @@ async fn requests_that_were_over_budget_never_count_as_unchanged() {
 
 #[tokio::test]
 async fn changed_limits_of_a_budget_are_named() {
-    let (_database, server, _backend) = start().await;
+    let Fixture { server, .. } = start().await;
     let unchanged = compare_as("admin", &server, REFUNDS, &[]).await;
     assert!(
         !unchanged.contains("The budget") && !unchanged.contains("not compared"),
@@ -72,7 +73,7 @@ async fn changed_limits_of_a_budget_are_named() {
 
 #[tokio::test]
 async fn new_budget_says_that_no_approval_is_needed() {
-    let (_database, server, backend) = start().await;
+    let Fixture { server, backend, .. } = start().await;
     for (order, amount) in [("small", 30), ("large", 60)] {
         backend.ask(refund("w1", order, amount)).await.unwrap();
     }
@@ -83,7 +84,7 @@ async fn new_budget_says_that_no_approval_is_needed() {
 
 #[tokio::test]
 async fn summary_says_what_was_left_out() {
-    let (database, server, backend) = start().await;
+    let Fixture { database, server, backend, .. } = start().await;
     use_budget(&backend, refund("w1", "deleted", 1)).await;
     database.move_clock("10 days").await;
     use_budget(&backend, refund("w1", "erased", 1)).await;

@@ -13,6 +13,7 @@ use tokio::process::Command;
 use crate::{
     database::Database,
     export::{order, orders, rows},
+    fixture::Fixture,
     harness::{Caller, id, refusal},
     program::{Person, Terminal},
     samples::orders::{refund, start, use_budget},
@@ -33,7 +34,7 @@ async fn hold(backend: &Caller, workspace: &str, order: &str) -> String {
 
 #[tokio::test]
 async fn row_says_what_ran_and_who_allowed_it() {
-    let (database, server, backend) = start().await;
+    let Fixture { database, server, backend, .. } = start().await;
     let alice = server.caller("alice").await;
     set_clock(&database, "2100-03-01 09:00:00").await;
     let approval_id = hold(&backend, "w1", "A-1").await;
@@ -104,7 +105,7 @@ async fn row_says_what_ran_and_who_allowed_it() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
-    let (database, server, backend) = start().await;
+    let Fixture { database, server, backend, .. } = start().await;
     let alice = server.caller("alice").await;
     server.caller("admin").await.put_workspace("tree", "").await.expect("a root");
     let run = async |workspace, order| backend.ask(refund(workspace, order, 500)).await;
@@ -187,7 +188,7 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
 
 #[tokio::test]
 async fn retention_warning_goes_to_stderr_only_if_the_period_is_affected() {
-    let (database, server, backend) = start().await;
+    let Fixture { database, server, backend, .. } = start().await;
     for (time, order) in [("2100-03-01 12:00:00", "deleted"), ("2100-03-05 12:00:00", "kept")] {
         set_clock(&database, time).await;
         use_budget(&backend, refund("w1", order, 1)).await;
@@ -212,7 +213,7 @@ async fn retention_warning_goes_to_stderr_only_if_the_period_is_affected() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn export_of_several_pages_is_complete_and_shows_progress_on_a_terminal() {
-    let (_database, server, backend) = start().await;
+    let Fixture { server, backend, .. } = start().await;
     for n in 0..20 {
         let amount = [1, 500][n % 2];
         let order = format!("{n}-{}", "x".repeat(60_000));

@@ -1,6 +1,6 @@
 //! A database for each test.
 
-use std::path::PathBuf;
+use std::{fmt::Debug, ops::RangeBounds, path::PathBuf};
 
 use approval_store::{
     Store, StoreConfig,
@@ -14,6 +14,10 @@ use crate::poll::eventually;
 
 /// The login that the service has in tests.
 const SERVICE: &str = "service";
+
+const WAITING_FOR_LOCKS: &str = "-- the test's own
+    SELECT count(*) FROM pg_stat_activity
+    WHERE datname = current_database() AND wait_event_type = 'Lock'";
 
 /// A database with the schema and nothing in it.
 pub struct Database {
@@ -120,6 +124,26 @@ impl Database {
         row.get(0)
     }
 
+    /// Runs statements as the owner. They must succeed.
+    pub async fn execute(&self, statements: &str) {
+        self.connect().await.batch_execute(statements).await.expect(statements);
+    }
+
+    /// Waits until the result of a query is in a range, such as `1..`.
+    pub async fn until_count(&self, query: &str, expected: impl RangeBounds<i64> + Debug) {
+        let what = format!("this is in {expected:?}: {query}");
+        eventually(&what, async || expected.contains(&self.count(query).await)).await;
+    }
+
+    pub async fn until_none(&self, query: &str) {
+        self.until_count(query, 0..=0).await;
+    }
+
+    /// Waits until every stop has cancelled its requests.
+    pub async fn until_swept(&self) {
+        self.until_none("SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept").await;
+    }
+
     /// The log file of its PostgreSQL.
     pub async fn server_log(&self) -> PathBuf {
         let row = self.connect().await.query_one("SHOW data_directory", &[]).await;
@@ -134,7 +158,7 @@ impl Database {
                 LANGUAGE sql VOLATILE PARALLEL SAFE
                 AS $$ SELECT clock_timestamp() + interval '{interval}' $$"
         );
-        self.connect().await.batch_execute(&clock).await.expect("another clock");
+        self.execute(&clock).await;
     }
 
     /// Returns once some session has waited for a lock in this database for longer than the shared
@@ -144,15 +168,16 @@ impl Database {
             SELECT count(*) FROM pg_stat_activity
             WHERE datname = current_database() AND wait_event_type = 'Lock'
                 AND query_start < now() - interval '150 milliseconds'";
-        eventually("a session waits for a lock", async || self.count(waiting).await > 0).await;
+        self.until_count(waiting, 1..).await;
     }
 
     /// How many statements wait for a lock.
     pub async fn waiting_for_locks(&self) -> i64 {
-        let waiting = "-- the test's own
-            SELECT count(*) FROM pg_stat_activity
-            WHERE datname = current_database() AND wait_event_type = 'Lock'";
-        self.count(waiting).await
+        self.count(WAITING_FOR_LOCKS).await
+    }
+
+    pub async fn until_waiting_for_locks(&self, at_least: i64) {
+        self.until_count(WAITING_FOR_LOCKS, at_least..).await;
     }
 
     pub fn store(&self) -> Store {

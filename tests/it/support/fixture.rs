@@ -1,22 +1,24 @@
 //! The usual start of a test.
 
+use std::net::SocketAddr;
+
 use crate::{
     database::Database,
     harness::Caller,
-    server::{ServerBuilder, TestServer, policy_text},
+    server::{Process, ServerBuilder, TestServer},
 };
 
-/// A new database, a server in this process, and connected callers. A test takes what it needs:
+/// A new database, a server, and connected callers. A test takes what it needs:
 ///
 /// ```ignore
 /// let Fixture { backend, alice, .. } = Fixture::new().await;
 /// ```
 ///
-/// The server runs until the test ends or drains it, even if it is dropped. For other settings, use
-/// [`ServerBuilder`].
-pub struct Fixture {
+/// A server in this process runs until the test ends or drains it, even if it is dropped. A
+/// [`Process`] is killed when it is dropped, so a test must keep it.
+pub struct Fixture<Server = TestServer> {
     pub database: Database,
-    pub server: TestServer,
+    pub server: Server,
     /// A requester.
     pub backend: Caller,
     /// An approver.
@@ -29,21 +31,44 @@ pub struct Fixture {
 
 impl Fixture {
     pub async fn new() -> Self {
-        Self::with_policy(&policy_text()).await
+        Self::start_with(|server| server).await
     }
 
     pub async fn with_policy(policy: &str) -> Self {
+        Self::start_with(|server| server.policy(policy)).await
+    }
+
+    pub async fn start_with(configure: impl FnOnce(ServerBuilder) -> ServerBuilder) -> Self {
         let database = Database::new().await;
-        let mut server = ServerBuilder::new(&database.url).policy(policy).start().await;
+        let mut server = configure(ServerBuilder::new(&database.url)).start().await;
         server.keep_running();
+        Self::connect(server.address, database, server).await
+    }
+}
+
+/// For tests that signal the server, or read its log or its metrics.
+impl Fixture<Process> {
+    pub async fn spawn() -> Self {
+        Self::spawn_with(|server| server).await
+    }
+
+    pub async fn spawn_with(configure: impl FnOnce(ServerBuilder) -> ServerBuilder) -> Self {
+        let database = Database::new().await;
+        let server = configure(ServerBuilder::new(&database.url)).spawn().await;
+        Self::connect(server.address, database, server).await
+    }
+}
+
+impl<Server> Fixture<Server> {
+    async fn connect(address: SocketAddr, database: Database, server: Server) -> Self {
         Self {
-            backend: server.caller("backend").await,
-            alice: server.caller("alice").await,
-            bob: server.caller("bob").await,
-            viewer: server.caller("viewer").await,
-            admin: server.caller("admin").await,
             database,
             server,
+            backend: Caller::new(address, "backend").await,
+            alice: Caller::new(address, "alice").await,
+            bob: Caller::new(address, "bob").await,
+            viewer: Caller::new(address, "viewer").await,
+            admin: Caller::new(address, "admin").await,
         }
     }
 }

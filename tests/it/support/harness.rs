@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use approval_client::proto::{
     self, ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
-    approval_service_client::ApprovalServiceClient,
+    Workspace, approval_service_client::ApprovalServiceClient,
     workspace_service_client::WorkspaceServiceClient,
 };
 use approval_service::proto::{
@@ -21,7 +21,10 @@ use tonic::{
 };
 use tonic_types::StatusExt;
 
-use crate::poll::Wait;
+use crate::{
+    poll::{eventually, until_some},
+    requests::in_namespace,
+};
 
 pub use crate::server::TestServer;
 
@@ -108,6 +111,8 @@ impl Interceptor for Credential {
 /// A client of a test server.
 #[derive(Clone)]
 pub struct Caller {
+    /// For the methods that build their own requests. Empty for the default namespace.
+    namespace: String,
     pub approvals: ApprovalServiceClient<InterceptedService<Channel, Credential>>,
     pub workspaces: WorkspaceServiceClient<InterceptedService<Channel, Credential>>,
     pub reports: ReportServiceClient<InterceptedService<Channel, Credential>>,
@@ -155,6 +160,7 @@ impl Caller {
     pub fn over(channel: Channel, credential: Option<MetadataValue<Ascii>>) -> Self {
         let with = Credential(credential);
         Self {
+            namespace: String::new(),
             approvals: ApprovalServiceClient::with_interceptor(channel.clone(), with.clone()),
             workspaces: WorkspaceServiceClient::with_interceptor(channel.clone(), with.clone()),
             reports: ReportServiceClient::with_interceptor(channel.clone(), with.clone()),
@@ -163,9 +169,15 @@ impl Caller {
         }
     }
 
+    /// The same caller, whose methods address another namespace.
+    pub fn in_namespace(&self, namespace: &str) -> Self {
+        Self { namespace: namespace.to_owned(), ..self.clone() }
+    }
+
     /// Asks for an action in a workspace, with no context.
     pub async fn require(&self, workspace: &str, action: &str) -> RequireApprovalResponse {
-        self.ask(request(workspace, action)).await.expect("an answer of the gate's")
+        let request = in_namespace(&self.namespace, request(workspace, action));
+        self.ask(request).await.expect("an answer of the gate's")
     }
 
     pub async fn ask(
@@ -177,6 +189,7 @@ impl Caller {
 
     pub async fn decide(&self, id: &str, decision: Decision) -> Result<proto::Approval, Status> {
         let request = proto::DecideRequest {
+            namespace: self.namespace.clone(),
             approval_id: id.to_owned(),
             decision: decision.into(),
             reason: "as discussed".to_owned(),
@@ -196,25 +209,28 @@ impl Caller {
 
     pub async fn lift(&self, id: &str) -> Result<(), Status> {
         let request = proto::LiftDenialRequest {
+            namespace: self.namespace.clone(),
             approval_id: id.to_owned(),
             reason: "a mistake".to_owned(),
-            ..Default::default()
         };
         self.approvals.clone().lift_denial(request).await.map(drop)
     }
 
     pub async fn withdraw(&self, id: &str) -> Result<proto::Approval, Status> {
-        let request =
-            proto::WithdrawApprovalRequest { approval_id: id.to_owned(), ..Default::default() };
+        let request = proto::WithdrawApprovalRequest {
+            namespace: self.namespace.clone(),
+            approval_id: id.to_owned(),
+            reason: String::new(),
+        };
         let answer = self.approvals.clone().withdraw_approval(request).await?.into_inner();
         Ok(answer.approval.expect("the approval"))
     }
 
     pub async fn revoke(&self, id: &str, reason: &str) -> Result<proto::Approval, Status> {
         let request = proto::RevokeApprovalRequest {
+            namespace: self.namespace.clone(),
             approval_id: id.to_owned(),
             reason: reason.to_owned(),
-            ..Default::default()
         };
         let answer = self.approvals.clone().revoke_approval(request).await?.into_inner();
         Ok(answer.approval.expect("the approval"))
@@ -224,12 +240,13 @@ impl Caller {
         &self,
         id: &str,
         result: proto::OperationResult,
+        detail: &str,
     ) -> Result<proto::Approval, Status> {
         let request = proto::ReportResultRequest {
+            namespace: self.namespace.clone(),
             approval_id: id.to_owned(),
             result: result.into(),
-            detail: "it went as it went".to_owned(),
-            ..Default::default()
+            detail: detail.to_owned(),
         };
         let answer = self.approvals.clone().report_result(request).await?.into_inner();
         Ok(answer.approval.expect("the approval"))
@@ -238,32 +255,59 @@ impl Caller {
     /// Stops a workspace and a requester. Empty names stand for all. Returns the id.
     pub async fn stop(&self, workspace: &str, requester: &str) -> Result<String, Status> {
         let request = proto::StopRequest {
+            namespace: self.namespace.clone(),
             workspace_id: workspace.to_owned(),
             requester: requester.to_owned(),
             reason: "an agent runs wild".to_owned(),
-            ..Default::default()
         };
         let stopped = self.approvals.clone().stop(request).await?.into_inner();
         Ok(stopped.stop.expect("the stop").id)
     }
 
     pub async fn resume(&self, stop_id: &str) -> Result<(), Status> {
-        let stop_id = stop_id.to_owned();
-        let reason = "it is off".to_owned();
-        let request = proto::ResumeRequest { stop_id, reason, ..Default::default() };
+        let request = proto::ResumeRequest {
+            namespace: self.namespace.clone(),
+            stop_id: stop_id.to_owned(),
+            reason: "it is off".to_owned(),
+        };
         self.approvals.clone().resume(request).await.map(drop)
     }
 
     pub async fn stops(&self) -> Vec<proto::Stop> {
-        let listed = self.approvals.clone().list_stops(proto::ListStopsRequest::default()).await;
-        listed.expect("a list").into_inner().stops
+        let namespace = self.namespace.clone();
+        let request = proto::ListStopsRequest { namespace, ..Default::default() };
+        self.approvals.clone().list_stops(request).await.expect("a list").into_inner().stops
     }
 
     pub async fn get(&self, id: &str) -> Result<proto::Approval, Status> {
-        let request =
-            proto::GetApprovalRequest { approval_id: id.to_owned(), ..Default::default() };
+        let namespace = self.namespace.clone();
+        let request = proto::GetApprovalRequest { namespace, approval_id: id.to_owned() };
         let got = self.approvals.clone().get_approval(request).await?.into_inner();
         Ok(got.approval.expect("the approval"))
+    }
+
+    pub async fn state(&self, id: &str) -> ApprovalState {
+        self.get(id).await.expect("the approval").state()
+    }
+
+    pub async fn until_state(&self, id: &str, state: ApprovalState) -> proto::Approval {
+        eventually(&format!("{id} is {state:?}"), async || self.state(id).await == state).await;
+        self.get(id).await.expect("the approval")
+    }
+
+    /// Waits until an approval has a result.
+    pub async fn until_reported(&self, id: &str) -> proto::OperationResult {
+        until_some("the result is reported", async || {
+            let result = self.get(id).await.expect("the approval").result();
+            (result != proto::OperationResult::Unspecified).then_some(result)
+        })
+        .await
+    }
+
+    /// Waits until the server refuses even an ungated call, as it does once it has seen a stop.
+    pub async fn until_refused(&self) {
+        let ungated = in_namespace(&self.namespace, request("w1", "unlisted"));
+        eventually("calls are refused", async || self.ask(ungated.clone()).await.is_err()).await;
     }
 
     pub async fn list(
@@ -271,6 +315,17 @@ impl Caller {
         request: proto::ListApprovalsRequest,
     ) -> Result<proto::ListApprovalsResponse, Status> {
         Ok(self.approvals.clone().list_approvals(request).await?.into_inner())
+    }
+
+    /// The first page of approvals, newest first.
+    pub async fn listed(&self) -> Vec<proto::Approval> {
+        let namespace = self.namespace.clone();
+        let request = proto::ListApprovalsRequest { namespace, ..Default::default() };
+        self.list(request).await.expect("a list").approvals
+    }
+
+    pub async fn newest(&self) -> proto::Approval {
+        self.listed().await.remove(0)
     }
 
     pub async fn watch(
@@ -281,34 +336,35 @@ impl Caller {
     }
 
     pub async fn delete_workspace(&self, id: &str, force: bool) -> Result<(), Status> {
-        let request = proto::DeleteWorkspaceRequest {
-            workspace_id: id.to_owned(),
-            force,
-            ..Default::default()
-        };
+        let namespace = self.namespace.clone();
+        let request =
+            proto::DeleteWorkspaceRequest { namespace, workspace_id: id.to_owned(), force };
         self.workspaces.clone().delete_workspace(request).await.map(drop)
+    }
+
+    pub async fn put_workspace(&self, id: &str, parent: &str) -> Result<(), Status> {
+        self.put(id, parent, Workspace::default()).await.map(drop)
     }
 
     pub async fn put_tagged(&self, id: &str, parent: &str, tags: &[&str]) -> Result<(), Status> {
         let names = tags.iter().map(ToString::to_string).collect();
-        let workspace = proto::Workspace {
-            id: id.to_owned(),
-            parent_id: parent.to_owned(),
-            tags: Some(proto::WorkspaceTags { names }),
-            ..Default::default()
-        };
-        let request = proto::PutWorkspaceRequest { workspace: Some(workspace) };
-        self.workspaces.clone().put_workspace(request).await.map(drop)
+        let tags = Some(proto::WorkspaceTags { names });
+        self.put(id, parent, Workspace { tags, ..Default::default() }).await.map(drop)
     }
 
-    pub async fn put_workspace(&self, id: &str, parent: &str) -> Result<(), Status> {
-        let workspace = proto::Workspace {
-            id: id.to_owned(),
-            parent_id: parent.to_owned(),
-            ..Default::default()
-        };
-        let request = proto::PutWorkspaceRequest { workspace: Some(workspace) };
-        self.workspaces.clone().put_workspace(request).await.map(|_| ())
+    /// Returns the display name as it was stored.
+    pub async fn put_named(&self, id: &str, parent: &str, name: &str) -> String {
+        let named = Workspace { display_name: name.to_owned(), ..Default::default() };
+        self.put(id, parent, named).await.expect("stored").display_name
+    }
+
+    async fn put(&self, id: &str, parent: &str, rest: Workspace) -> Result<Workspace, Status> {
+        let namespace = self.namespace.clone();
+        let workspace =
+            Some(Workspace { namespace, id: id.to_owned(), parent_id: parent.to_owned(), ..rest });
+        let put =
+            self.workspaces.clone().put_workspace(proto::PutWorkspaceRequest { workspace }).await;
+        Ok(put?.into_inner().workspace.expect("the workspace"))
     }
 }
 
@@ -369,15 +425,4 @@ pub fn is_stopped<T: std::fmt::Debug>(answer: Result<T, Status>) {
     let refused = answer.expect_err("stopped");
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
     assert!(refused.message().contains("tokens:alice: an agent runs wild"), "{refused:?}");
-}
-
-pub async fn until_state(caller: &Caller, id: &str, state: ApprovalState) -> proto::Approval {
-    let wait = Wait::until("the approval has the state");
-    loop {
-        let approval = caller.get(id).await.unwrap();
-        if approval.state() == state {
-            return approval;
-        }
-        wait.pause().await;
-    }
 }

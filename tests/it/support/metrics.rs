@@ -34,12 +34,11 @@ pub async fn numbers(admin: SocketAddr) -> BTreeMap<String, f64> {
         .collect()
 }
 
-/// Waits until a condition holds on the metrics page.
+/// Waits until a condition holds on the metrics page. The limit is shorter than the `wait` of the
+/// tests' routes, so a call that only times out does not meet the condition.
 pub async fn until_page(admin: SocketAddr, holds: impl Fn(&BTreeMap<String, f64>) -> bool) {
-    let looks = async {
-        eventually("the metrics meet the condition", async || holds(&numbers(admin).await)).await;
-    };
-    tokio::time::timeout(Duration::from_secs(30), looks).await.expect("the page comes to say so");
+    let met = eventually("the metrics meet the condition", async || holds(&numbers(admin).await));
+    tokio::time::timeout(Duration::from_secs(30), met).await.expect("the metrics change in time");
 }
 
 /// Waits until the metrics say that a component is failing.

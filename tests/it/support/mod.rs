@@ -17,6 +17,7 @@ pub mod port;
 pub mod processes;
 pub mod program;
 pub mod raw_http;
+pub mod requests;
 pub mod rng;
 pub mod samples;
 pub mod server;

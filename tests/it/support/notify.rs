@@ -7,6 +7,7 @@ use tempfile::TempDir;
 
 use crate::{
     database::Database,
+    fixture::Fixture,
     receiver::Receiver,
     server::{Process, ServerBuilder, TestServer},
 };
@@ -26,6 +27,7 @@ pub const SHORT_DELAYS: Delays = Delays {
 
 /// An endpoint of the configuration, with its secrets in a directory.
 pub struct Endpoint {
+    name: String,
     _secrets: TempDir,
     pub config: String,
 }
@@ -45,13 +47,27 @@ impl Endpoint {
         let config = format!(
             "\n[[notify]]\nname = \"{name}\"\nkind = \"{kind}\"\nurl_file = {url}\n{keys}{more}\n"
         );
-        Self { _secrets: dir, config }
+        Self { name: name.to_owned(), _secrets: dir, config }
     }
 
     /// A webhook for all events of all namespaces.
     pub fn audit(receiver: &Receiver) -> Self {
         let url = format!("http://{}/events", receiver.address);
         Self::new("audit", "webhook", &url, "events = [\"*\"]\nnamespaces = [\"*\"]")
+    }
+
+    /// A fixture whose server already follows the log for this endpoint, with [`SHORT_DELAYS`].
+    pub async fn start(&self) -> Fixture {
+        let fixture = Fixture::start_with(|server| server.notify(&self.config, SHORT_DELAYS)).await;
+        until_followed(&fixture.database, &self.name).await;
+        fixture
+    }
+
+    /// The same with `serve`, for tests that read its log or its metrics.
+    pub async fn spawn(&self) -> Fixture<Process> {
+        let fixture = Fixture::spawn_with(|server| server.config(&self.config)).await;
+        until_followed(&fixture.database, &self.name).await;
+        fixture
     }
 
     /// A server in this process that notifies this endpoint, with [`SHORT_DELAYS`].
@@ -74,6 +90,5 @@ pub async fn until_followed(database: &Database, endpoint: &str) {
     let cursors = format!(
         "SELECT count(*) FROM approval_authority.endpoint_cursors WHERE endpoint = '{endpoint}'"
     );
-    let followed = async { while database.count(&cursors).await == 0 {} };
-    tokio::time::timeout(Duration::from_secs(60), followed).await.expect("a server notifies it");
+    database.until_count(&cursors, 1..).await;
 }

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use tokio::time::{sleep, timeout};
+
 /// Shorter than the deadline in `.config/nextest.toml`, which cannot say where a test is stuck.
 const POLL_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -12,15 +14,34 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 ///
 /// # Panics
 ///
-/// After three minutes.
+/// After three minutes, even if a check hangs.
 pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let wait = Wait::until(what);
-    while !holds().await {
-        wait.pause().await;
-    }
+    within_deadline(what, async {
+        while !holds().await {
+            sleep(POLL_INTERVAL).await;
+        }
+    })
+    .await;
 }
 
-/// The deadline of [`eventually`], for a loop that yields a value or does more than check.
+/// Like [`eventually`], for a check that yields a value.
+pub async fn until_some<T>(what: &str, mut find: impl AsyncFnMut() -> Option<T>) -> T {
+    within_deadline(what, async {
+        loop {
+            match find().await {
+                Some(found) => return found,
+                None => sleep(POLL_INTERVAL).await,
+            }
+        }
+    })
+    .await
+}
+
+async fn within_deadline<T>(what: &str, wait: impl Future<Output = T>) -> T {
+    timeout(POLL_TIMEOUT, wait).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
+}
+
+/// The deadline of [`eventually`], for a loop that does more than check.
 pub struct Wait<'a> {
     what: &'a str,
     deadline: Instant,
@@ -34,6 +55,6 @@ impl<'a> Wait<'a> {
     /// Waits between two checks. Panics after the deadline.
     pub async fn pause(&self) {
         assert!(Instant::now() < self.deadline, "timed out waiting until {}", self.what);
-        tokio::time::sleep(POLL_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,10 +1,11 @@
-//! Signals for the processes of a PostgreSQL cluster.
+//! Signals for child processes, and for those of a PostgreSQL cluster.
 
 use approval_store::postgres::Cluster;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use tokio::process::Child;
 
 /// The processes of a cluster, the postmaster first, so that it does not see its children go.
 pub fn processes(cluster: &Cluster) -> Vec<i32> {
@@ -57,4 +58,8 @@ impl Drop for FrozenCluster {
     fn drop(&mut self) {
         signal(&self.0, Signal::SIGCONT);
     }
+}
+
+pub fn send_signal(child: &Child, signal: Signal) {
+    kill(Pid::from_raw(child.id().expect("running").cast_signed()), signal).expect("signalled");
 }

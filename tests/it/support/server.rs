@@ -39,6 +39,7 @@ use crate::{
     certificates::{Authority, Certified},
     database::store,
     harness::{BINDINGS, Caller, SUBJECTS},
+    processes::send_signal,
 };
 
 /// Longer than any test advances the clock, except the retention tests.
@@ -387,8 +388,7 @@ impl Process {
     }
 
     pub fn signal(&self, signal: nix::sys::signal::Signal) {
-        let id = self.child.id().expect("running").cast_signed();
-        nix::sys::signal::kill(nix::unistd::Pid::from_raw(id), signal).expect("signalled");
+        send_signal(&self.child, signal);
     }
 }
 

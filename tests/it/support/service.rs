@@ -62,6 +62,21 @@ pub fn call() -> Require {
     }
 }
 
+/// A verdict without a reason, groups or a signature.
+pub fn verdict(approver: Principal, decision: Decision) -> Command {
+    Command::Decide {
+        approver: Actor { principal: approver, alias: None },
+        decision,
+        reason: Text::empty(),
+        request_hash: None,
+        last_run: None,
+        allow_retry: false,
+        groups: Vec::new(),
+        signature: None,
+        passkeys: Vec::new(),
+    }
+}
+
 /// Gives each call an id, as the executor does.
 pub fn jobs<'a>(calls: impl IntoIterator<Item = &'a Require>) -> Calls<'a> {
     calls.into_iter().map(|call| (JobId::unique(), call)).collect()
@@ -95,17 +110,7 @@ impl Service {
 
     /// A verdict of alice's.
     pub async fn decide(&self, id: Uuid, decision: Decision) -> Result<ApprovalView, Error> {
-        let verdict = Command::Decide {
-            approver: Actor { principal: principal("alice"), alias: None },
-            decision,
-            reason: Text::empty(),
-            request_hash: None,
-            last_run: None,
-            allow_retry: false,
-            groups: Vec::new(),
-            signature: None,
-            passkeys: Vec::new(),
-        };
+        let verdict = verdict(principal("alice"), decision);
         let namespace = Namespace::default_namespace();
         let permissions = CommitPermissions::unchecked();
         self.executor.command(&namespace, id, verdict, permissions).await?.or_fail()

@@ -11,7 +11,7 @@ use tokio::{task::JoinSet, time::timeout};
 use super::matrix::{Actor, CALLS, ROUTE, attempt};
 use crate::{
     database::Database,
-    harness::{Caller, binding, id, request, until_state},
+    harness::{Caller, binding, id, request},
     metrics::until_waiting,
     notify::{Endpoint, until_followed},
     poll::eventually,
@@ -122,7 +122,7 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
 
     let held = id(&platform.require("w3", "delete_workspace").await);
     let stopped = alice.stop("w3", "").await.unwrap();
-    until_state(&alice, &held, ApprovalState::Cancelled).await;
+    alice.until_state(&held, ApprovalState::Cancelled).await;
     platform.resume(&stopped).await.unwrap();
     let delivered = async { while receiver.next().await.json()["approval"]["id"] != held {} };
     timeout(Duration::from_secs(60), delivered).await.expect("the webhook gets the other's events");

@@ -80,20 +80,29 @@ async fn an_approval_can_be_revoked_until_it_is_consumed() {
 async fn the_consumer_reports_one_result() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
     let held = id(&backend.require("w1", "secret_write").await);
-    let early = backend.report(&held, proto::OperationResult::Failed).await.expect_err("not yet");
+    let early = backend
+        .report(&held, proto::OperationResult::Failed, "the details")
+        .await
+        .expect_err("not yet");
     assert_eq!(refusal(&early), precondition("NOT_CONSUMED"));
     alice.approve(&held).await;
     backend.require("w1", "secret_write").await;
-    let unspecified =
-        backend.report(&held, proto::OperationResult::Unspecified).await.expect_err("nothing");
+    let unspecified = backend
+        .report(&held, proto::OperationResult::Unspecified, "the details")
+        .await
+        .expect_err("nothing");
     assert_eq!(refusal(&unspecified), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
     for _ in 0..2 {
-        let reported =
-            backend.report(&held, proto::OperationResult::Failed).await.expect("reported");
+        let reported = backend
+            .report(&held, proto::OperationResult::Failed, "the details")
+            .await
+            .expect("reported");
         assert_eq!((reported.result(), reported.version), (proto::OperationResult::Failed, 4));
     }
-    let other =
-        backend.report(&held, proto::OperationResult::Succeeded).await.expect_err("recorded");
+    let other = backend
+        .report(&held, proto::OperationResult::Succeeded, "the details")
+        .await
+        .expect_err("recorded");
     assert_eq!(refusal(&other), precondition("RESULT_RECORDED"));
     assert_eq!(other.get_error_details().error_info().unwrap().metadata["result"], "FAILED");
 
@@ -112,16 +121,22 @@ async fn an_approver_settles_an_unknown_result_once() {
     let held = id(&backend.require("w1", "secret_write").await);
     alice.approve(&held).await;
     backend.require("w1", "secret_write").await;
-    let first = alice.report(&held, proto::OperationResult::Failed).await.expect_err("not hers");
+    let first = alice
+        .report(&held, proto::OperationResult::Failed, "the details")
+        .await
+        .expect_err("not hers");
     assert_eq!(refusal(&first), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
-    backend.report(&held, proto::OperationResult::Unknown).await.expect("reported");
-    let settled = alice.report(&held, proto::OperationResult::Failed).await.expect("settled");
+    backend.report(&held, proto::OperationResult::Unknown, "the details").await.expect("reported");
+    let settled =
+        alice.report(&held, proto::OperationResult::Failed, "the details").await.expect("settled");
     assert_eq!(
         (settled.state(), settled.result()),
         (ApprovalState::Consumed, proto::OperationResult::Failed)
     );
-    let again =
-        backend.report(&held, proto::OperationResult::Succeeded).await.expect_err("settled");
+    let again = backend
+        .report(&held, proto::OperationResult::Succeeded, "the details")
+        .await
+        .expect_err("settled");
     assert_eq!(refusal(&again), precondition("RESULT_RECORDED"));
     let recorded = "SELECT count(*) FROM approval_authority.events
         WHERE type = 'RESULT_REPORTED' AND actor = 'tokens:alice' AND result = 'FAILED'";
@@ -147,7 +162,10 @@ async fn an_idempotency_key_repeats_the_response_until_the_result_is_reported() 
     assert_eq!(refusal(&reused), (Code::Aborted, "IDEMPOTENCY_KEY_REUSED".to_owned()));
     let somebody_else = server.caller("backend-2").await.ask(attempt("w1")).await.expect("held");
     assert_eq!(somebody_else.outcome(), Outcome::Pending, "keys are each principal's own");
-    backend.report(&held, proto::OperationResult::Succeeded).await.expect("reported");
+    backend
+        .report(&held, proto::OperationResult::Succeeded, "the details")
+        .await
+        .expect("reported");
     let spent = backend.ask(attempt("w1")).await.expect_err("over");
     assert_eq!(refusal(&spent), (Code::Aborted, "IDEMPOTENCY_KEY_SPENT".to_owned()));
 }

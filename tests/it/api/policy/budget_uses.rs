@@ -11,6 +11,7 @@ use jiff::SignedDuration;
 use crate::{
     database::Database,
     documents::recipe,
+    fixture::Fixture,
     harness::{id, refusal},
     program::Person,
     samples::orders::{REFUNDS, refund, start, use_budget, uses},
@@ -20,7 +21,7 @@ use crate::{
 
 #[tokio::test]
 async fn use_is_listed_with_its_context_but_never_as_an_approval() {
-    let (_database, server, backend) = start().await;
+    let Fixture { server, backend, .. } = start().await;
     use_budget(&backend, refund("w1", "A-17", 15)).await;
     let held = id(&backend.ask(refund("w1", "A-18", 500)).await.expect("held"));
     let alice = server.caller("alice").await;
@@ -75,7 +76,7 @@ async fn amount_of_a_use_is_listed_as_money() {
 
 #[tokio::test]
 async fn requester_watches_its_own_uses_only() {
-    let (_database, server, backend) = start().await;
+    let Fixture { server, backend, .. } = start().await;
     use_budget(&server.caller("backend-2").await, refund("w1", "theirs", 1)).await;
     use_budget(&backend, refund("w1", "mine", 1)).await;
     let mut stream = backend.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
@@ -90,7 +91,7 @@ async fn requester_watches_its_own_uses_only() {
 
 #[tokio::test]
 async fn policy_compare_reports_uses_that_would_need_approval() {
-    let (_database, server, backend) = start().await;
+    let Fixture { server, backend, .. } = start().await;
     use_budget(&backend, refund("w1", "small", 5)).await;
     use_budget(&backend, refund("w1", "large", 15)).await;
     let file = tempfile::NamedTempFile::new().expect("a file");
@@ -105,7 +106,7 @@ async fn policy_compare_reports_uses_that_would_need_approval() {
 
 #[tokio::test]
 async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts() {
-    let (database, server, backend) = start().await;
+    let Fixture { database, server, backend, .. } = start().await;
     let viewer = server.caller("viewer").await;
     let store = database.owners_store();
     let namespace = Namespace::default_namespace();
@@ -131,7 +132,7 @@ async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts()
 async fn on_behalf_of_selects_exactly_one_users_approvals_and_uses() {
     use approval_client::proto::ApprovalState;
 
-    let (_database, server, backend) = start().await;
+    let Fixture { server, backend, .. } = start().await;
     for user in ["1", "12", ""] {
         for amount in [1, 500] {
             let call = refund("w1", &format!("order-{user}-{amount}"), amount);

@@ -21,7 +21,7 @@ use crate::{
     database::Database,
     documents::recipe,
     fixture::Fixture,
-    harness::{Caller, TestServer, binding, id, is_stopped, refusal, request, until_state},
+    harness::{Caller, TestServer, binding, id, is_stopped, refusal, request},
     issuer::{Key, issuer, key_set},
     poll::eventually,
     program::Person,
@@ -366,8 +366,8 @@ async fn cancelled_approval_and_its_events_lack_the_reason_of_the_stop() {
     let approved = id(&backend.require("w2", "delete_workspace").await);
     alice.approve(&approved).await;
     alice.stop("", "tokens:backend").await.expect("stopped");
-    until_state(&alice, &pending, ApprovalState::Cancelled).await;
-    until_state(&alice, &approved, ApprovalState::Cancelled).await;
+    alice.until_state(&pending, ApprovalState::Cancelled).await;
+    alice.until_state(&approved, ApprovalState::Cancelled).await;
     // The CSV, streams, webhooks and receipts all come from these rows.
     let copies =
         "SELECT count(*) FROM (SELECT a::text AS row FROM approval_authority.approvals AS a

@@ -25,7 +25,7 @@ use uuid::Uuid;
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
     fixture::Fixture,
-    harness::{Caller, id, is_stopped, refusal, request, until_state},
+    harness::{Caller, id, is_stopped, refusal, request},
     poll::eventually,
     server::{Process, ServerBuilder, policy_text},
     service::{Service, call, principal},
@@ -86,8 +86,8 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     is_stopped_after_use(backend.ask(attempt.clone()).await);
     is_stopped(waiting.await.expect("no panic"));
     until_stopped(&backend).await;
-    let unused = until_state(&alice, &approved, ApprovalState::Cancelled).await;
-    let ended = until_state(&alice, &pending, ApprovalState::Cancelled).await;
+    let unused = alice.until_state(&approved, ApprovalState::Cancelled).await;
+    let ended = alice.until_state(&pending, ApprovalState::Cancelled).await;
     for approval in [unused, ended] {
         let closed = (approval.closed_by.as_str(), approval.close_reason.as_str());
         assert_eq!(closed, ("tokens:alice", ""));

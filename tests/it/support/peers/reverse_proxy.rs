@@ -2,10 +2,7 @@
 
 use std::{net::SocketAddr, process::Stdio};
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 use tempfile::TempDir;
 use tokio::{
     io::AsyncWriteExt,
@@ -15,6 +12,7 @@ use tokio::{
 };
 
 use crate::{
+    processes::send_signal,
     program::approvalctl,
     raw_http::{Answer, send},
     server::{log_of, start},
@@ -67,7 +65,6 @@ impl ReverseProxy {
     }
 
     pub fn signal(&self, signal: Signal) {
-        let id = self.child.id().expect("running").cast_signed();
-        kill(Pid::from_raw(id), signal).expect("signalled");
+        send_signal(&self.child, signal);
     }
 }

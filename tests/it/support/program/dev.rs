@@ -16,7 +16,7 @@ use tokio::{
     process::Child,
 };
 
-use crate::{harness::Caller, server::program};
+use crate::{harness::Caller, processes::send_signal, server::program};
 
 /// A running `dev`.
 pub struct Dev {
@@ -88,8 +88,7 @@ impl Dev {
     }
 
     pub async fn signal_and_wait(&mut self, signal: Signal) -> Option<i32> {
-        let pid = self.child.id().expect("running").cast_signed();
-        kill(Pid::from_raw(pid), signal).expect("signalled");
+        send_signal(&self.child, signal);
         self.child.wait().await.expect("exited").code()
     }
 }

@@ -9,13 +9,14 @@ use std::{
 
 use nix::{
     pty::{Winsize, openpty},
-    sys::signal::{Signal, kill},
-    unistd::Pid,
+    sys::signal::Signal,
 };
 use tokio::{
     process::{Child, Command},
     sync::mpsc,
 };
+
+use crate::processes::send_signal;
 
 /// A pseudo-terminal with a command on it.
 pub struct Terminal {
@@ -66,7 +67,7 @@ impl Terminal {
 
     /// Signals only the program, not its process group.
     pub fn signal(&self, signal: Signal) {
-        kill(Pid::from_raw(self.child.id().unwrap().cast_signed()), signal).unwrap();
+        send_signal(&self.child, signal);
     }
 
     pub fn types(&mut self, keys: &str) {

@@ -3,7 +3,10 @@
 use approval_client::proto::{Outcome, RequireApprovalRequest};
 use serde_json::json;
 
-use crate::harness::{Caller, request_with};
+use crate::{
+    harness::{Caller, request_with},
+    requests::for_person,
+};
 
 pub fn refund(workspace: &str, amount: f64) -> RequireApprovalRequest {
     request_with(workspace, "refund", json!({ "amount": amount, "currency": "EUR" }))
@@ -12,10 +15,7 @@ pub fn refund(workspace: &str, amount: f64) -> RequireApprovalRequest {
 /// Uses 190, in ten workspaces and for ten people.
 pub async fn use_190(backend: &Caller) {
     for n in 0..10 {
-        let asked = RequireApprovalRequest {
-            on_behalf_of: format!("user-{n}"),
-            ..refund(&format!("w{n}"), 19.0)
-        };
+        let asked = for_person(&format!("user-{n}"), refund(&format!("w{n}"), 19.0));
         assert_eq!(backend.ask(asked).await.expect("allowed").outcome(), Outcome::NotRequired);
     }
 }

@@ -21,5 +21,5 @@ pub async fn fill(database: &Database, others: usize) {
                 ELSE 'CONSUMED' END AS state) AS t
         CROSS JOIN LATERAL (SELECT time + CASE action WHEN 'run_command' THEN 4 ELSE n % 90 * 40 END * interval '1 second' AS decided) AS d"
     );
-    database.connect().await.batch_execute(&fill).await.expect("filled");
+    database.execute(&fill).await;
 }

@@ -6,9 +6,10 @@ use approval_client::proto::{
 use serde_json::json;
 
 use crate::{
-    database::Database,
-    harness::{Caller, TestServer, request_with},
-    server::{ServerBuilder, policy_text},
+    fixture::Fixture,
+    harness::{Caller, request_with},
+    requests::{for_person, with_reason},
+    server::policy_text,
 };
 
 /// Refunds of up to 20 need no approval, until they add up to 50.
@@ -26,11 +27,13 @@ budget = { name = "refunds", sum = "amount", max_sum = 50, window = "30d" }
 "#;
 
 pub fn refund(workspace: &str, order: &str, amount: u32) -> RequireApprovalRequest {
-    RequireApprovalRequest {
-        on_behalf_of: "sam".to_owned(),
-        reason: "arrived broken".to_owned(),
-        ..request_with(workspace, "refund", json!({ "order": order, "amount": amount }))
-    }
+    for_person(
+        "sam",
+        with_reason(
+            "arrived broken",
+            request_with(workspace, "refund", json!({ "order": order, "amount": amount })),
+        ),
+    )
 }
 
 pub async fn use_budget(backend: &Caller, request: RequireApprovalRequest) {
@@ -47,9 +50,6 @@ pub async fn uses(caller: &Caller) -> Vec<BudgetUse> {
     page.budget_uses
 }
 
-pub async fn start() -> (Database, TestServer, Caller) {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + REFUNDS)).start().await;
-    let backend = server.caller("backend").await;
-    (database, server, backend)
+pub async fn start() -> Fixture {
+    Fixture::with_policy(&(policy_text() + REFUNDS)).await
 }
