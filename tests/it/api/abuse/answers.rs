@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest};
+use approval_client::proto::WatchApprovalsRequest;
 use approval_service::transport::limits::Limits;
 use tonic::{Code, transport::Endpoint};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
@@ -13,34 +13,25 @@ use super::{
         CANCEL, DATA, EMPTY_MESSAGE, END_HEADERS, END_STREAM, HEADERS, INITIAL_WINDOW_SIZE, Peer,
         RST_STREAM, WINDOW_UPDATE, frame, headers,
     },
-    until,
 };
 use crate::{
-    database::Database,
-    harness::{Caller, TestServer, refusal, request},
-    server::{LIMITS, ServerBuilder},
+    harness::{Caller, TestServer, refusal},
+    poll::eventually,
+    requests::large_request,
+    server::LIMITS,
 };
 
 const CALLS_PER_PRINCIPAL: u32 = 3;
 
 /// A server with this write timeout.
-async fn server(unread: Duration) -> (Database, TestServer) {
-    let limits = Limits {
-        calls_per_principal: CALLS_PER_PRINCIPAL as usize,
-        write_timeout: unread,
-        ..LIMITS
-    };
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
-    (database, server)
+async fn server(write_timeout: Duration) -> TestServer {
+    let calls_per_principal = CALLS_PER_PRINCIPAL as usize;
+    super::server(Limits { calls_per_principal, write_timeout, ..LIMITS }).await
 }
 
 /// Creates a request of about 60 KB.
 async fn record(server: &TestServer) {
-    let kind = Some(prost_types::value::Kind::StringValue("x".repeat(60_000)));
-    let fields = [("payload".to_owned(), prost_types::Value { kind })];
-    let context = Some(prost_types::Struct { fields: fields.into_iter().collect() }.into());
-    let large = RequireApprovalRequest { context, ..request("w1", "delete_workspace") };
+    let large = large_request("w1", "delete_workspace", 60_000);
     server.caller("backend").await.ask(large).await.expect("recorded");
 }
 
@@ -66,7 +57,7 @@ async fn peer(server: &TestServer, window: u32) -> Peer {
 /// window, the transport buffers the whole response.
 #[tokio::test]
 async fn unread_response_counts_against_the_call_limit() {
-    let (_database, server) = server(LIMITS.write_timeout).await;
+    let server = server(LIMITS.write_timeout).await;
     record(&server).await;
     let viewer = server.caller("viewer").await;
     for window in [0, 1] {
@@ -76,25 +67,26 @@ async fn unread_response_counts_against_the_call_limit() {
         assert_eq!(refusal(&refused), too_many, "{window}");
         assert_others_are_served(server.address).await;
         drop(peer);
-        until("who has gone holds nothing", async || list(&viewer).await.is_ok()).await;
+        eventually("who has gone holds nothing", async || list(&viewer).await.is_ok()).await;
     }
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn connection_with_unread_responses_is_closed() {
-    let (_database, server) = server(Duration::from_secs(1)).await;
+    let server = server(Duration::from_secs(1)).await;
     record(&server).await;
     let mut peer = peer(&server, 1).await;
     peer.read_to_the_end().await;
-    until("places are free", async || list(&server.caller("viewer").await).await.is_ok()).await;
+    eventually("places are free", async || list(&server.caller("viewer").await).await.is_ok())
+        .await;
 }
 
 /// Behind a load balancer, the streams of different clients share a connection.
 #[tokio::test]
 #[ignore = "slow"]
 async fn stalled_subscriber_is_reset_and_its_connection_stays_open() {
-    let (_database, server) = server(Duration::from_secs(1)).await;
+    let server = server(Duration::from_secs(1)).await;
     let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, 1)]).await;
     peer.call(1, "WatchApprovals", "viewer").await;
     peer.read_to(DATA).await.expect("the beginning of the stream");
@@ -117,7 +109,7 @@ async fn stalled_subscriber_is_reset_and_its_connection_stays_open() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn stream_that_is_read_outlives_the_write_timeout() {
-    let (_database, server) = server(Duration::from_millis(200)).await;
+    let server = server(Duration::from_millis(200)).await;
     let viewer = server.caller("viewer").await;
     let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.expect("a stream");
     stream.message().await.expect("a message").expect("a bookmark");
@@ -130,11 +122,11 @@ async fn stream_that_is_read_outlives_the_write_timeout() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_peer_that_reads_nothing_is_closed() {
-    let (_database, server) = server(Duration::from_secs(1)).await;
+    let server = server(Duration::from_secs(1)).await;
     let mut peer = Peer::new(server.address, &[]).await;
     let pings = super::peer::frame(super::peer::PING, 0, 0, &[0; 8]).repeat(10_000);
     // The server answers each ping until the buffers on both sides are full.
-    until("the connection is closed", async || {
+    eventually("the connection is closed", async || {
         let sent = tokio::time::timeout(Duration::from_secs(1), peer.send(&pings)).await;
         matches!(sent, Ok(Err(_)))
     })
@@ -145,7 +137,7 @@ async fn a_peer_that_reads_nothing_is_closed() {
 /// These calls are unauthenticated, and no valid name is long.
 #[tokio::test]
 async fn unauthenticated_requests_have_a_small_size_limit() {
-    let (_database, server) = server(LIMITS.write_timeout).await;
+    let server = server(LIMITS.write_timeout).await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
     let mut health = HealthClient::new(endpoint.connect().await.expect("connected"));
     let mut check = async |bytes| {
@@ -161,7 +153,7 @@ async fn unauthenticated_requests_have_a_small_size_limit() {
 async fn unauthenticated_calls_are_limited_per_connection() {
     const STREAMS: usize = 16;
     const REFLECTION_CALLS: usize = 32;
-    let (_database, server) = server(LIMITS.write_timeout).await;
+    let server = server(LIMITS.write_timeout).await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
     let mut health = HealthClient::new(endpoint.connect().await.expect("connected"));
     let mut streams = Vec::new();
@@ -199,5 +191,5 @@ async fn unauthenticated_calls_are_limited_per_connection() {
     };
     assert_eq!(answer.flags & END_STREAM, 0, "an error would end the stream at once");
     let again = async || health.clone().watch(HealthCheckRequest::default()).await.is_ok();
-    until("there is room again", again).await;
+    eventually("there is room again", again).await;
 }

@@ -11,20 +11,15 @@ use tonic_types::StatusExt;
 use super::{
     assert_others_are_served,
     peer::{END_STREAM, HEADERS, Peer},
-    until,
+    server,
 };
 use crate::{
     database::Database,
     harness::{Caller, TestServer, id, refusal, request},
     metrics::until_waiting,
+    poll::eventually,
     server::{LIMITS, ServerBuilder},
 };
-
-pub(super) async fn server(limits: Limits) -> (Database, TestServer) {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
-    (database, server)
-}
 
 /// A refusal because of a limit gives the reason and the time for a retry.
 fn assert_has_retry_delay(status: &Status, code: Code) {
@@ -54,19 +49,19 @@ async fn fill_call_slots(server: &TestServer, limit: u32, subject: &str) -> Peer
 async fn per_principal_call_limit_does_not_affect_others() {
     const CALLS_PER_PRINCIPAL: u32 = 8;
     let limits = Limits { calls_per_principal: CALLS_PER_PRINCIPAL as usize, ..LIMITS };
-    let (_database, server) = server(limits).await;
+    let server = server(limits).await;
     let flood = fill_call_slots(&server, CALLS_PER_PRINCIPAL, "backend").await;
     let backend = server.caller("backend").await;
     assert_has_retry_delay(&ask(&backend).await.expect_err("one more"), Code::ResourceExhausted);
     assert_others_are_served(server.address).await;
     drop(flood);
-    until("its share is free", async || ask(&backend).await.is_ok()).await;
+    eventually("its share is free", async || ask(&backend).await.is_ok()).await;
 }
 
 #[tokio::test]
 async fn total_call_limit_applies_across_principals() {
     let limits = Limits { calls: 3, ..LIMITS };
-    let (_database, server) = server(limits).await;
+    let server = server(limits).await;
     let flood = [
         fill_call_slots(&server, 2, "backend").await,
         fill_call_slots(&server, 1, "backend-2").await,
@@ -76,13 +71,13 @@ async fn total_call_limit_applies_across_principals() {
     assert_has_retry_delay(&list().await.expect_err("one more"), Code::Unavailable);
     super::check_health(server.address).await;
     drop(flood);
-    until("places are free", async || list().await.is_ok()).await;
+    eventually("places are free", async || list().await.is_ok()).await;
 }
 
 #[tokio::test]
 async fn call_beyond_the_waiting_quota_is_answered_without_a_wait() {
     let limits = Limits { calls_per_principal: 4, ..LIMITS };
-    let (_database, server) = server(limits).await;
+    let server = server(limits).await;
     let backend = server.caller("backend").await;
     let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
     let waiting = |workspace: &'static str| {
@@ -128,7 +123,8 @@ async fn disconnect_frees_the_slots_of_a_waiting_call() {
 async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
     const CALLS_PER_PRINCIPAL: u32 = 4;
     let limits = Limits { calls_per_principal: CALLS_PER_PRINCIPAL as usize, ..LIMITS };
-    let (database, server) = server(limits).await;
+    let database = Database::new().await;
+    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     let session = database.connect().await;
     let lock = "BEGIN; LOCK TABLE approval_authority.approvals IN ACCESS EXCLUSIVE MODE";
     session.batch_execute(lock).await.expect("locked");
@@ -139,7 +135,7 @@ async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
         AND wait_event_type = 'Lock' AND query LIKE '%/* newest%'";
     // The database serves two lists of one principal at once.
-    until("they wait for the database", async || database.count(waiting).await == 2).await;
+    database.until_count(waiting, 2..=2).await;
     for stream in (1..).step_by(2).take(CALLS_PER_PRINCIPAL as usize) {
         peer.cancel_call(stream).await;
     }
@@ -153,24 +149,24 @@ async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
         Code::ResourceExhausted,
     );
     session.batch_execute("ROLLBACK").await.expect("unlocked");
-    until("their work is done", async || list().await.is_ok()).await;
+    eventually("their work is done", async || list().await.is_ok()).await;
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn call_whose_request_never_arrives_releases_its_slot() {
     let limits = Limits { calls_per_principal: 1, ..LIMITS };
-    let (_database, server) = server(limits).await;
+    let server = server(limits).await;
     let mut peer = fill_call_slots(&server, 1, "backend").await;
     let backend = server.caller("backend").await;
     ask(&backend).await.expect_err("its place is in use");
     peer.read_to(HEADERS).await.expect("an answer, in the end");
-    until("its place is free", async || ask(&backend).await.is_ok()).await;
+    eventually("its place is free", async || ask(&backend).await.is_ok()).await;
 }
 
 #[tokio::test]
 async fn oversized_request_is_refused_with_a_reason() {
-    let (_database, server) = server(LIMITS).await;
+    let server = server(LIMITS).await;
     let backend = server.caller("backend").await;
     let refused = backend
         .ask(RequireApprovalRequest {
@@ -188,7 +184,7 @@ async fn oversized_request_is_refused_with_a_reason() {
 #[tokio::test]
 async fn unauthenticated_callers_use_no_call_slot() {
     let limits = Limits { calls: 1, calls_per_principal: 1, ..LIMITS };
-    let (_database, server) = server(limits).await;
+    let server = server(limits).await;
     let mut peer = Peer::new(server.address, &[]).await;
     for stream in (1..).step_by(2).take(500) {
         peer.begin(stream, "RequireApproval", "nobody-we-know").await;

@@ -15,19 +15,16 @@ use tonic::transport::Endpoint;
 use super::{
     TEST_TIMEOUT, assert_others_are_served, check_health,
     peer::{HEADERS, INITIAL_WINDOW_SIZE, PING, Peer, SETTINGS},
-    until,
 };
 use crate::{
     database::Database,
     harness::{Caller, TestServer, request},
+    poll::eventually,
     server::{LIMITS, ServerBuilder, start, write_deployment},
 };
 
-async fn server(connections: usize) -> (Database, TestServer) {
-    let database = Database::new().await;
-    let limits = Limits { connections, ..LIMITS };
-    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
-    (database, server)
+async fn server(connections: usize) -> TestServer {
+    super::server(Limits { connections, ..LIMITS }).await
 }
 
 fn is_open(socket: &TcpStream) -> bool {
@@ -44,7 +41,7 @@ async fn connect(address: SocketAddr) -> TcpStream {
 #[tokio::test]
 #[ignore = "slow"]
 async fn connections_without_a_complete_request_are_closed() {
-    let (_database, server) = server(100).await;
+    let server = server(100).await;
     let mut sockets = Vec::new();
     for sent in ["", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r", "PR"] {
         let mut socket = connect(server.address).await;
@@ -84,7 +81,7 @@ async fn connections_without_a_ping_response_are_closed() {
 #[tokio::test]
 async fn idle_connections_are_evicted_for_new_ones() {
     const MAX_CONNECTIONS: usize = 10;
-    let (_database, server) = server(MAX_CONNECTIONS).await;
+    let server = server(MAX_CONNECTIONS).await;
     let viewer = server.caller("viewer").await;
     let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.expect("a stream");
     stream.message().await.expect("a message").expect("a bookmark");
@@ -104,7 +101,7 @@ async fn idle_connections_are_evicted_for_new_ones() {
             assert_others_are_served(server.address).await;
         }
     }
-    until("there are no more than there are seats for", async || {
+    eventually("there are no more than there are seats for", async || {
         flood.iter().filter(|socket| is_open(socket)).count() < MAX_CONNECTIONS
     })
     .await;
@@ -117,7 +114,7 @@ async fn idle_connections_are_evicted_for_new_ones() {
 #[tokio::test]
 async fn a_new_connection_is_refused_if_all_others_are_in_use() {
     const MAX_CONNECTIONS: usize = 5;
-    let (_database, server) = server(MAX_CONNECTIONS).await;
+    let server = server(MAX_CONNECTIONS).await;
     let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
     let mut callers = Vec::new();
     // Streams alone cannot fill the server, so these are calls whose responses nobody reads.
@@ -139,7 +136,7 @@ async fn a_new_connection_is_refused_if_all_others_are_in_use() {
     };
     assert!(refused);
     drop(callers.pop());
-    until("there is room again", async || {
+    eventually("there is room again", async || {
         let endpoint = endpoint.clone();
         endpoint.connect().await.is_ok()
             && timeout(TEST_TIMEOUT, probe(&endpoint)).await.is_ok_and(|ok| ok)

@@ -11,16 +11,14 @@ use futures_util::future::join_all;
 use prost::Message;
 use tokio::time::timeout;
 
-use super::{
-    peer::{
-        DATA, END_HEADERS, END_STREAM, HEADERS, INITIAL_WINDOW_SIZE, Peer, approvals, frame,
-        headers, token,
-    },
-    until,
+use super::peer::{
+    DATA, END_HEADERS, END_STREAM, HEADERS, INITIAL_WINDOW_SIZE, Peer, approvals, frame, headers,
+    token,
 };
 use crate::{
     database::Database,
     harness::{id, request},
+    poll::eventually,
     server::{Process, ServerBuilder},
     watch,
 };
@@ -157,7 +155,8 @@ async fn server_with_256_mib_survives_worst_case_callers() {
     let unread =
         UnreadCall { path: &path, subject: None, body: &[], connections: 200, calls: 1_000 };
     peers.push(never_read(&server, unread).await);
-    until("people can work again", async || alice.list(Default::default()).await.is_ok()).await;
+    eventually("people can work again", async || alice.list(Default::default()).await.is_ok())
+        .await;
 
     // Half a megabyte each, and far too long in canonical form.
     let refused =

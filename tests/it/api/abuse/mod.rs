@@ -2,11 +2,16 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use approval_service::transport::limits::Limits;
 use tokio::time::timeout;
 use tonic::transport::Endpoint;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-use crate::{harness::Caller, poll::eventually};
+use crate::{
+    database::Database,
+    harness::Caller,
+    server::{ServerBuilder, TestServer},
+};
 
 mod answers;
 mod calls;
@@ -36,8 +41,6 @@ async fn check_health(address: SocketAddr) {
     HealthClient::new(channel).check(HealthCheckRequest::default()).await.expect("healthy");
 }
 
-/// Waits until a condition is true. Also fails if one check hangs.
-async fn until(what: &str, holds: impl AsyncFnMut() -> bool) {
-    let waited = timeout(TEST_TIMEOUT, eventually(what, holds));
-    waited.await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+async fn server(limits: Limits) -> TestServer {
+    ServerBuilder::new(&Database::new().await.url).limits(limits).start().await
 }

@@ -4,7 +4,7 @@ use approval_client::proto::{WatchApprovalsRequest, WatchApprovalsResponse};
 use approval_service::transport::limits::Limits;
 use tonic::{Status, Streaming};
 
-use super::calls::server;
+use super::server;
 use crate::{
     harness::{Caller, id, refusal},
     server::LIMITS,
@@ -20,7 +20,7 @@ async fn open(caller: &Caller) -> Result<Streaming<WatchApprovalsResponse>, Stat
 #[tokio::test]
 async fn principals_at_their_stream_limit_can_still_ask_and_decide() {
     let limits = Limits { calls: 4, calls_per_principal: 2, streams_per_principal: 5, ..LIMITS };
-    let (_database, server) = server(limits).await;
+    let server = server(limits).await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let mut streams = Vec::new();
@@ -35,7 +35,7 @@ async fn principals_at_their_stream_limit_can_still_ask_and_decide() {
 
 #[tokio::test]
 async fn streams_leave_a_quarter_of_the_connections_free() {
-    let (_database, server) = server(Limits { connections: 8, ..LIMITS }).await;
+    let server = server(Limits { connections: 8, ..LIMITS }).await;
     let mut streams = Vec::new();
     for subject in ["viewer", "alice", "bob", "admin", "backend"] {
         while let Ok(stream) = open(&server.caller(subject).await).await {
@@ -49,7 +49,7 @@ async fn streams_leave_a_quarter_of_the_connections_free() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn streams_leave_room_for_calls_on_their_own_connection() {
-    let (_database, server) = server(LIMITS).await;
+    let server = server(LIMITS).await;
     let backend = server.caller("backend").await;
     let mut streams = Vec::new();
     for _ in 0..1_000 {

@@ -5,8 +5,8 @@ use tokio_postgres::Client;
 
 use crate::{
     database::{Database, connect},
+    fixture::Fixture,
     harness::id,
-    server::ServerBuilder,
 };
 
 /// A thief of the service's password, and three requests of `tokens:backend`: w1 needs two
@@ -18,10 +18,7 @@ struct Thief {
 
 impl Thief {
     async fn new() -> Self {
-        let database = Database::new().await;
-        let server = ServerBuilder::new(&database.url).start().await;
-        let backend = server.caller("backend").await;
-        let alice = server.caller("alice").await;
+        let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
         backend.require("w1", "org_token_mint").await;
         alice.approve(&id(&backend.require("w2", "org_token_mint").await)).await;
         alice.approve(&id(&backend.require("w3", "delete_workspace").await)).await;
@@ -149,7 +146,7 @@ async fn quorum_needs_a_verdict_from_each_required_group() {
     let thief = Thief::new().await;
     let require = r#"SET session_replication_role = replica;
         UPDATE approval_authority.approvals SET approvers_from = '["tokens:finance", "tokens:legal"]'"#;
-    thief.database.connect().await.batch_execute(require).await.unwrap();
+    thief.database.execute(require).await;
     let approved = approval("w1", QUORUM, "now()", "now() + interval '1 minute'");
     let in_groups =
         |groups: &str| approved.replace(r#""reason""#, &format!(r#""groups":[{groups}],"reason""#));

@@ -2,7 +2,7 @@
 //! password has written.
 
 use approval_api::names::Namespace;
-use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
+use approval_client::proto::{ApprovalState, Outcome};
 use approval_core::{
     approval::{CancelCause, transition::Command},
     error::Error,
@@ -15,8 +15,10 @@ use super::forged_changes::{approval, logged_change};
 use crate::{
     database::{Database, connect},
     documents::recipe,
+    fixture::Fixture,
     harness::{TestServer, id, refusal, request},
     program::RESUME_RESTORE,
+    requests::with_key,
     samples::budgets::refund,
     server::{ServerBuilder, policy_text, program, write_deployment},
 };
@@ -34,9 +36,8 @@ struct Site {
 
 impl Site {
     async fn new() -> Self {
-        let database = Database::new().await;
-        let server = ServerBuilder::new(&database.url).start().await;
-        let pending = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+        let Fixture { database, server, backend, .. } = Fixture::new().await;
+        let pending = id(&backend.require("w1", "delete_workspace").await);
         server.drain().await;
         let dir = TempDir::new().unwrap();
         write_deployment(dir.path(), &database.owner_url, "");
@@ -124,7 +125,7 @@ impl Site {
         let server = self.server().await;
         let backend = server.caller("backend").await;
         let alice = server.caller("alice").await;
-        assert_eq!(alice.get(&self.pending).await.unwrap().state(), ApprovalState::Cancelled);
+        assert_eq!(alice.state(&self.pending).await, ApprovalState::Cancelled);
         alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
         assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
         alice.stop("", "").await.unwrap();
@@ -240,8 +241,6 @@ async fn new_history_ends_the_keys_of_uses_that_are_dated_in_the_future() {
         FROM approval_authority.events WHERE type = 'BUDGET_USED'"
     ))
     .await;
-    let with_key =
-        |key: &str, call| RequireApprovalRequest { idempotency_key: key.to_owned(), ..call };
     let of_approval = with_key("approval", request("w2", "delete_workspace"));
     let of_budget = with_key("budget", refund("w3", 1.0));
     assert_eq!(backend.ask(of_approval.clone()).await.unwrap().outcome(), Outcome::Approved);
@@ -263,7 +262,7 @@ async fn new_history_ends_the_key_of_a_use_that_has_lost_its_event() {
     let consumed = site.forge_postdated_use("w2").await;
     let delete = "SET session_replication_role = replica;
         DELETE FROM approval_authority.events WHERE type = 'CONSUMED'";
-    site.database.connect().await.batch_execute(delete).await.unwrap();
+    site.database.execute(delete).await;
     assert_names(&site.begin_history().await, &[consumed]);
     site.assert_works().await;
 }
@@ -293,8 +292,7 @@ async fn postdated_request_ends_no_keys_after_a_new_history() {
     let server = site.server().await;
     stop_and_resume(&server).await;
     let backend = server.caller("backend").await;
-    let idempotency_key = "attempt".to_owned();
-    let call = RequireApprovalRequest { idempotency_key, ..request("w3", "delete_workspace") };
+    let call = with_key("attempt", request("w3", "delete_workspace"));
     server.caller("alice").await.approve(&id(&backend.ask(call.clone()).await.unwrap())).await;
     for _attempt in 0..2 {
         assert_eq!(backend.ask(call.clone()).await.unwrap().outcome(), Outcome::Approved);
@@ -310,7 +308,7 @@ async fn new_history_changes_no_real_use_after_the_clock_has_stepped_back() {
     let backend = server.caller("backend").await;
     server.caller("alice").await.approve(&site.pending).await;
     let calls = [("approval", request("w1", "delete_workspace")), ("budget", refund("w3", 1.0))]
-        .map(|(key, call)| RequireApprovalRequest { idempotency_key: key.to_owned(), ..call });
+        .map(|(key, call)| with_key(key, call));
     for call in &calls {
         backend.ask(call.clone()).await.unwrap();
     }
@@ -393,7 +391,7 @@ async fn approval_that_the_schema_keeps_open_does_not_cost_others_their_events()
                     'time', create_time, 'extra', 1))
         WHERE id = '{forged}'"
     );
-    site.database.connect().await.batch_execute(&approve).await.unwrap();
+    site.database.execute(&approve).await;
     // On one thread, both cancellations are queued before the executor takes the first.
     let executor = Executor::new(site.database.store());
     let namespace = Namespace::default_namespace();

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use approval_client::proto::{
-    ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
-    RevokeApprovalRequest, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
-    watch_approvals_response::Message,
+    ApprovalState, Decision, Outcome, RequireApprovalResponse, WatchApprovalsRequest,
+    WatchApprovalsResponse, WatchStart, watch_approvals_response::Message,
 };
 use approval_service::transport::limits::Limits;
 use serde_json::json;
@@ -16,6 +15,7 @@ use crate::{
     database::Database,
     fixture::Fixture,
     harness::{Caller, binding, id, refusal, request, request_with},
+    requests::with_wait,
     server::{LIMITS, ServerBuilder, policy_text, tokens_text},
 };
 
@@ -106,9 +106,7 @@ async fn a_distrusted_principal_neither_decides_nor_revokes() {
     let refused = alice.decide(&held, Decision::Approve).await.expect_err("distrusted");
     assert_eq!(refusal(&refused), (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
     bob.approve(&held).await;
-    let reason = "it was not me".to_owned();
-    let revoke = RevokeApprovalRequest { approval_id: held, reason, ..Default::default() };
-    let refused = alice.approvals.clone().revoke_approval(revoke).await.expect_err("distrusted");
+    let refused = alice.revoke(&held, "it was not me").await.expect_err("distrusted");
     assert_eq!(refusal(&refused), (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
 }
 
@@ -117,8 +115,7 @@ async fn waiting(
     backend: &Caller,
 ) -> (String, JoinHandle<Result<RequireApprovalResponse, Status>>) {
     let held = id(&backend.require("w1", "delete_workspace").await);
-    let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
-    let call = RequireApprovalRequest { wait, ..request("w1", "delete_workspace") };
+    let call = with_wait(60, request("w1", "delete_workspace"));
     let waiting = backend.clone();
     let call = tokio::spawn(async move { waiting.ask(call).await });
     tokio::task::yield_now().await;
@@ -137,7 +134,7 @@ async fn waiting_call_that_loses_its_permission_is_not_allowed() {
     let ended = tokio::time::timeout(Duration::from_secs(30), call).await.expect("woken");
     let refused = ended.expect("no panic").expect_err("not let through");
     assert_eq!(refusal(&refused), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
-    assert_eq!(alice.get(&held).await.unwrap().state(), ApprovalState::Approved);
+    assert_eq!(alice.state(&held).await, ApprovalState::Approved);
     server.reload(&policy_text(), &tokens_text()).await;
     let through = server.caller("backend").await.require("w1", "delete_workspace").await;
     assert_eq!((through.outcome(), id(&through)), (Outcome::Approved, held));
@@ -191,7 +188,7 @@ async fn waiting_call_is_reevaluated_under_the_new_policy() {
     };
     assert_ne!(anew.id, held);
     assert_eq!(anew.approvals_required, 2);
-    assert_eq!(alice.get(&held).await.unwrap().state(), ApprovalState::Cancelled);
+    assert_eq!(alice.state(&held).await, ApprovalState::Cancelled);
     call.abort();
     other.abort();
 }

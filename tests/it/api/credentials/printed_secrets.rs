@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
-use approval_client::proto::{DeleteWorkspaceRequest, GetPolicyRequest, WatchApprovalsRequest};
+use approval_client::proto::{GetPolicyRequest, WatchApprovalsRequest};
 use approval_engine::auth::tokens;
 use jiff::Timestamp;
 use nix::{
@@ -27,12 +27,12 @@ use crate::{
     api::credentials::database_tls::{self, TlsDatabase},
     certificates::{Authority, Certified},
     collector::Collector,
-    database::Database,
+    fixture::Fixture,
     harness::{Caller, context, id, request},
     issuer::{Key, published},
     metrics::get,
     program::approvalctl,
-    server::{ServerBuilder, policy_text, program, tokens_text},
+    server::{policy_text, program, tokens_text},
 };
 
 /// The name that the service's certificate is for.
@@ -75,7 +75,7 @@ impl Transcript {
 }
 
 /// A deployment with a secret of every kind in it.
-struct Scene {
+struct Deployment {
     dir: TempDir,
     database: TlsDatabase,
     authority: Authority,
@@ -95,7 +95,7 @@ const WRONG_PASSWORD: &str = "another-password-for-tests";
 const COLLECTOR_TOKEN: &str = "collector-token-for-tests";
 const CONTEXT: &str = "what-is-written-for-tests";
 
-impl Scene {
+impl Deployment {
     async fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let database = TlsDatabase::new().await;
@@ -328,38 +328,38 @@ fn http_value(bytes: &[u8]) -> tonic::metadata::MetadataValue<tonic::metadata::A
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn nothing_secret_is_printed_in_a_whole_run() {
-    let mut scene = Scene::new().await;
-    let config = scene.file("approval-authority.toml");
-    scene.run(scene.command(&["migrate", "--config"], &config), true).await;
-    scene.run_invalid_commands().await;
+    let mut deployment = Deployment::new().await;
+    let config = deployment.file("approval-authority.toml");
+    deployment.run(deployment.command(&["migrate", "--config"], &config), true).await;
+    deployment.run_invalid_commands().await;
 
-    let mut server = scene.command(&["serve", "--config"], &config);
+    let mut server = deployment.command(&["serve", "--config"], &config);
     server.env("OTEL_EXPORTER_OTLP_HEADERS", format!("authorization=Bearer%20{COLLECTOR_TOKEN}"));
     let mut server = server.spawn().expect("the program");
-    scene.transcript.follow(server.stdout.take().expect("piped"));
-    scene.transcript.follow(server.stderr.take().expect("piped"));
-    scene.transcript.until("listening on ", 1).await;
+    deployment.transcript.follow(server.stdout.take().expect("piped"));
+    deployment.transcript.follow(server.stderr.take().expect("piped"));
+    deployment.transcript.until("listening on ", 1).await;
     let port = {
-        let transcript = scene.transcript.0.borrow();
+        let transcript = deployment.transcript.0.borrow();
         let (_, after) = transcript.split_once("listening on 127.0.0.1:").expect("an address");
         after.lines().next().and_then(|port| port.trim().parse().ok()).expect("a port")
     };
     let pid = Pid::from_raw(server.id().expect("running").cast_signed());
-    scene.calls(port).await;
-    scene.reloads(pid).await;
-    scene.titles(&server).await;
+    deployment.calls(port).await;
+    deployment.reloads(pid).await;
+    deployment.titles(&server).await;
     let admin = {
-        let transcript = scene.transcript.0.borrow();
+        let transcript = deployment.transcript.0.borrow();
         let (_, after) = transcript.rsplit_once("readiness on http://").expect("an address");
         after.lines().next().and_then(|address| address.trim().parse().ok()).expect("an address")
     };
-    scene.transcript.add(&get(admin, "/metrics").await.1);
+    deployment.transcript.add(&get(admin, "/metrics").await.1);
     kill(pid, Signal::SIGTERM).expect("signalled");
     server.wait().await.expect("exited");
-    scene.transcript.until("drained", 1).await;
-    scene.transcript.add(&String::from_utf8_lossy(&scene.collector.bytes()));
+    deployment.transcript.until("drained", 1).await;
+    deployment.transcript.add(&String::from_utf8_lossy(&deployment.collector.bytes()));
 
-    let transcript = scene.transcript.0.borrow();
+    let transcript = deployment.transcript.0.borrow();
     // The log was at its most detailed level, and has each of these messages.
     for heard in [
         "TRACE",
@@ -377,29 +377,26 @@ async fn nothing_secret_is_printed_in_a_whole_run() {
     ] {
         assert!(transcript.contains(heard), "nothing is said of {heard:?}");
     }
-    for (what, secret) in &scene.secrets {
+    for (what, secret) in &deployment.secrets {
         let lines: Vec<&str> = transcript.lines().filter(|line| line.contains(secret)).collect();
         assert!(lines.is_empty(), "{what} is printed: {lines:#?}");
     }
     println!(
         "{} lines were searched for {} secrets",
         transcript.lines().count(),
-        scene.secrets.len()
+        deployment.secrets.len()
     );
 }
 
 /// The log shows all characters of a name, in their order.
 #[tokio::test]
 async fn names_from_callers_are_escaped_in_the_log() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let admin = process.caller("admin").await;
+    let Fixture { server: mut process, admin, .. } = Fixture::spawn().await;
     let root = "root\u{202e}toor";
     let leaf = "leaf\u{200b}\u{3164}";
     admin.put_workspace(root, "").await.expect("put");
     admin.put_workspace(leaf, root).await.expect("put");
-    let request = DeleteWorkspaceRequest { workspace_id: leaf.to_owned(), ..Default::default() };
-    admin.workspaces.clone().delete_workspace(request).await.expect("deleted");
+    admin.delete_workspace(leaf, false).await.expect("deleted");
     let log = process.logs("workspace deleted").await.join("\n");
     for (name, times) in [("root\\u{202e}toor", 2), ("leaf\\u{200b}\\u{3164}", 2)] {
         assert_eq!(log.matches(name).count(), times, "{log}");

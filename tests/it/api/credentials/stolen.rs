@@ -104,7 +104,7 @@ async fn verdicts_are_counted_again_before_an_approval_is_consumed() {
     server.reload(&(policy_text() + people), &tokens_text()).await;
     let again = backend.require("w1", "org_token_mint").await;
     assert_eq!(outcome_and_is_new(&again, &minted), (Outcome::Pending, true));
-    assert_eq!(backend.get(&minted).await.unwrap().state(), ApprovalState::Revoked);
+    assert_eq!(backend.state(&minted).await, ApprovalState::Revoked);
 }
 
 #[tokio::test]

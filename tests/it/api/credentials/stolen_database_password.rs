@@ -1,6 +1,5 @@
 //! The privileges of the service's login, and their limits for a thief of its password.
 
-use approval_client::proto::StopRequest;
 use approval_core::approval::{Decision, gate::GateOutcome};
 use approval_store::{
     Store,
@@ -157,11 +156,10 @@ SELECT g.grantee::regrole::text, string_agg(g.line, '; ' ORDER BY g.line COLLATE
 ) AS g WHERE g.grantee <> g.owner GROUP BY g.grantee";
 
 async fn one_approved() -> (Database, Client) {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).start().await;
-    let held = server.caller("backend").await.require("w1", "delete_workspace").await;
-    server.caller("alice").await.approve(&id(&held)).await;
-    server.caller("admin").await.put_workspace("w1", "").await.expect("put");
+    let Fixture { database, server, backend, alice, admin, .. } = Fixture::new().await;
+    alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
+    admin.put_workspace("w1", "").await.expect("put");
+    server.drain().await;
     let thief = connect(&database.url).await;
     (database, thief)
 }
@@ -247,10 +245,7 @@ async fn service_password_cannot_approve_without_an_event() {
     for workspace in ["team", "w1"] {
         admin.put_workspace(workspace, "").await.expect("put");
     }
-    let requester = "nobody".to_owned();
-    let reason = "a test".to_owned();
-    let stop = StopRequest { requester, reason, ..Default::default() };
-    alice.approvals.clone().stop(stop).await.expect("stopped");
+    alice.stop("", "nobody").await.expect("stopped");
     let thief = connect(&database.url).await;
     for statement in UNLOGGED_CHANGES {
         for constraints in ["DEFERRED", "IMMEDIATE"] {
@@ -295,7 +290,7 @@ async fn a_login_needs_the_role_and_extra_privileges_are_reported() {
     let owners = database.owners_store().privileges().await.expect("asked");
     assert_eq!(owners, LogPrivileges::Rewrite("authority".to_owned()));
     let create = "CREATE ROLE stranger LOGIN";
-    database.connect().await.batch_execute(create).await.expect("a login");
+    database.execute(create).await;
     let stranger = store(&database.url.replace("user=service", "user=stranger"));
     let status = stranger.schema_status().await.expect("a status");
     assert_eq!(status, SchemaStatus::NotGranted("stranger".to_owned()));
@@ -377,14 +372,14 @@ async fn serve_reports_what_is_wrong_with_its_database_login() {
     as_owner.logs("the database role authority can change events").await;
 
     let create = "CREATE ROLE newcomer LOGIN";
-    database.connect().await.batch_execute(create).await.expect("a login");
+    database.execute(create).await;
     let dir = tempfile::tempdir().expect("a directory");
     write_deployment(dir.path(), &database.url.replace("user=service", "user=newcomer"), "");
     let why = refuses(dir.path()).await;
     assert!(why.contains("GRANT approval_authority_service TO newcomer"), "{why}");
 
     let older = "DELETE FROM approval_authority.schema_compatibility";
-    database.connect().await.batch_execute(older).await.expect("deleted");
+    database.execute(older).await;
     let config = write_deployment(dir.path(), &database.url, "");
     let text = std::fs::read_to_string(&config).expect("text");
     let migrating = text.replace("[database]", "[database]\nmigrate_on_start = true");

@@ -57,7 +57,6 @@ struct TlsServer {
     process: Process,
     authority: Authority,
     clients: Authority,
-    _database: Database,
 }
 
 impl TlsServer {
@@ -69,7 +68,7 @@ impl TlsServer {
         authority.certify(&[SERVER_NAME]).write(dir.path());
         std::fs::write(dir.path().join("clients.pem"), clients.pem()).unwrap();
         let process = Process::of(dir).await;
-        Self { process, authority, clients, _database: database }
+        Self { process, authority, clients }
     }
 
     /// Makes a call, with or without a client certificate and a token.

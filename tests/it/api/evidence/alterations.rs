@@ -1,14 +1,12 @@
 //! Somebody who owns the database alters it. The audit reports every alteration.
 
-use approval_client::proto::StopRequest;
 use approval_evidence::VerifyError;
 use approval_store::evidence::trees::Tree;
 use tokio_postgres::Client;
 
-use super::{Site, one_operation};
+use super::{Site, one_operation, until_checkpoint};
 use crate::{
     documents::recipe,
-    poll::eventually,
     program::refuses,
     samples::{
         budgets::{refund, use_190},
@@ -141,7 +139,7 @@ async fn an_audit_names_the_first_row_that_is_missing_added_or_moved() {
     one_operation(&server, "w2").await;
     let tree = site.until_signed().await;
     drop(server);
-    site.database.connect().await.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
+    site.database.execute(DISABLE_PROTECTIONS).await;
     for (expected, alter) in ROW_ALTERATIONS {
         match site.audit_altered(&tree, alter).await {
             Err(VerifyError::Altered(why)) => assert!(why.contains(expected), "{alter}: {why}"),
@@ -163,7 +161,7 @@ async fn an_audit_names_a_column_that_does_not_belong_in_its_event() {
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
     drop(server);
-    site.database.connect().await.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
+    site.database.execute(DISABLE_PROTECTIONS).await;
     for (revision, column, value) in
         [(1, "consumed_by", "'x'"), (2, "requester", "'x'"), (2, "is_merged_stop", "true")]
     {
@@ -181,7 +179,7 @@ async fn an_audit_names_a_column_that_does_not_belong_in_its_event() {
 async fn reports_each(site: &Site, server: Process, changes: &[&str]) {
     let tree = site.until_signed().await;
     drop(server);
-    site.database.connect().await.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
+    site.database.execute(DISABLE_PROTECTIONS).await;
     for change in changes {
         let alter = format!("UPDATE approval_authority.events SET {change}");
         match site.audit_altered(&tree, &alter).await {
@@ -223,10 +221,7 @@ async fn an_audit_checks_who_moved_a_workspace() {
 async fn an_audit_checks_who_stopped_what() {
     let site = Site::new().await;
     let server = site.server().await;
-    let requester = "sam".to_owned();
-    let reason = "an agent runs wild".to_owned();
-    let stop = StopRequest { requester, reason, ..Default::default() };
-    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    server.caller("alice").await.stop("", "sam").await.expect("stopped");
     reports_each(
         &site,
         server,
@@ -249,16 +244,13 @@ async fn a_log_that_was_emptied_is_noticed() {
     let server = site.server().await;
     one_operation(&server, "w1").await;
     site.until_signed().await;
-    eventually("four events are signed", async || {
-        std::fs::read_to_string(server.file("evidence.checkpoints")).expect("text").contains(" 4 ")
-    })
-    .await;
+    until_checkpoint(&server, " 4 ").await;
     std::fs::copy(server.file("evidence.checkpoints"), site.file("evidence.checkpoints"))
         .expect("copied");
     drop(server);
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(0));
     let empty = "TRUNCATE approval_authority.events, approval_authority.approvals CASCADE";
-    site.database.connect().await.batch_execute(empty).await.expect("emptied");
+    site.database.execute(empty).await;
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(1));
     let why = refuses(site.dir.path()).await;
     assert!(why.contains("the database was restored"), "{why}");
@@ -289,7 +281,7 @@ async fn an_audit_finds_an_approval_that_was_consumed_and_that_nobody_approved()
                 escalate_time = NULL, decide_time = create_time, consume_time = create_time, consumed_by = requested_by,
                 expire_time = create_time + interval '1 minute'"
         );
-        site.database.connect().await.batch_execute(&consume).await.expect("consumed");
+        site.database.execute(&consume).await;
         let _server = site.server().await;
         let tree = site.until_signed().await;
         let found = site.audit(&site.database.store(), &tree).await.expect_err("false events");
@@ -308,8 +300,7 @@ async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
     let next = "SELECT coalesce(extract(hour FROM a.escalate_time - a.create_time), 0)::bigint FROM approval_authority.approvals AS a";
     for (clock, step) in [("0 hours", 1), ("2 hours", 4), ("5 hours", 0)] {
         site.database.move_clock(clock).await;
-        eventually("the approval has escalated", async || site.database.count(next).await == step)
-            .await;
+        site.database.until_count(next, step..=step).await;
         let tree = site.until_signed().await;
         assert!(site.audit(&store, &tree).await.is_ok(), "after {clock}");
     }

@@ -1,6 +1,6 @@
 //! Receipts, erasure and audits of budget uses.
 
-use approval_client::proto::{Outcome, RequireApprovalRequest};
+use approval_client::proto::Outcome;
 use approval_evidence::VerifyError;
 
 use super::{Site, limits::erase};
@@ -8,6 +8,7 @@ use crate::{
     export::rows,
     harness::refusal,
     program::Person,
+    requests::with_key,
     samples::orders::{REFUNDS, refund, use_budget, uses},
     server::policy_text,
 };
@@ -34,8 +35,7 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     let server = site.server_with(&(policy_text() + REFUNDS)).await;
     let backend = server.caller("backend").await;
     let viewer = server.caller("viewer").await;
-    let keyed =
-        RequireApprovalRequest { idempotency_key: "key-1".to_owned(), ..refund("w1", "A-17", 20) };
+    let keyed = with_key("key-1", refund("w1", "A-17", 20));
     use_budget(&backend, keyed.clone()).await;
     let used = uses(&viewer).await.remove(0);
     let tree = site.until_signed().await;

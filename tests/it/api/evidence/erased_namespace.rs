@@ -3,7 +3,7 @@
 use std::process::Output;
 
 use approval_api::names::Namespace;
-use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
+use approval_client::proto::{ApprovalState, Outcome};
 use approval_core::approval::stop::Stop;
 use jiff::SignedDuration;
 
@@ -11,8 +11,9 @@ use super::{Site, one_operation};
 use crate::{
     database::connect,
     harness::{id, refusal, request},
-    poll::{Wait, eventually},
+    poll::eventually,
     program::RESUME_RESTORE,
+    requests::in_namespace,
     samples::orders::{REFUNDS, refund, use_budget, uses},
     server::{Process, policy_text, program},
 };
@@ -115,13 +116,7 @@ impl Site {
 
     async fn assert_every_leaf_verifies(&self) {
         let store = self.database.store();
-        let wait = Wait::until("the log is signed");
-        let tree = loop {
-            match store.trees(Some(&Namespace::default_namespace())).await.unwrap().pop() {
-                Some(tree) if tree.newest > 0 && tree.signed_size() == tree.newest => break tree,
-                _ => wait.pause().await,
-            }
-        };
+        let tree = self.until_signed().await;
         let counts = self.audit(&store, &tree).await.unwrap();
         assert!(counts.erased > 0 && counts.without_leaf + counts.unsigned == 0, "{counts:?}");
     }
@@ -182,7 +177,7 @@ async fn nothing_resumes_an_erased_namespace_or_adds_a_name_to_it() {
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let admin = server.caller("admin").await;
-    assert_eq!(alice.get(&open).await.unwrap().state(), ApprovalState::Cancelled);
+    assert_eq!(alice.state(&open).await, ApprovalState::Cancelled);
 
     let permanent = Stop::PERMANENT_ID.to_string();
     let mut force = site.owner_command(&["force-resume", &permanent, "--reason", "a test"]);
@@ -205,10 +200,7 @@ async fn nothing_resumes_an_erased_namespace_or_adds_a_name_to_it() {
     alice.lift(&denied).await.expect("it changes nothing");
     site.assert_erased(&private).await;
 
-    let other = RequireApprovalRequest {
-        namespace: "globex".to_owned(),
-        ..request("w1", "delete_workspace")
-    };
+    let other = in_namespace("globex", request("w1", "delete_workspace"));
     assert_eq!(backend.ask(other).await.unwrap().outcome(), Outcome::Pending);
 }
 
@@ -272,10 +264,7 @@ async fn restore_skips_an_erasure_only_if_its_data_is_damaged() {
     let site = Site::new().await;
     let server = site.server().await;
     let damaged = one_operation(&server, "w1").await;
-    let intact = RequireApprovalRequest {
-        namespace: "acme".to_owned(),
-        ..request("w1", "delete_workspace")
-    };
+    let intact = in_namespace("acme", request("w1", "delete_workspace"));
     server.caller("backend").await.ask(intact).await.unwrap();
     server.stop().await;
     let backup = site.database.copy().await;
@@ -338,7 +327,7 @@ async fn lifted_denial_that_outlives_its_approval_is_erased() {
     // Retention leaves such a row if the cooldown is longer than the log's maximum age.
     let insert = "INSERT INTO approval_authority.lifted_denials (namespace, denial_hash, approval_id, lifted_by, end_time)
         VALUES ('default', '', gen_random_uuid(), 'tokens:alice', now() + interval '7 days')";
-    site.database.connect().await.batch_execute(insert).await.unwrap();
+    site.database.execute(insert).await;
     site.run_as_owner(&ERASE).await;
     site.assert_erased(&private).await;
 }

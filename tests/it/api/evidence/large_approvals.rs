@@ -33,7 +33,7 @@ async fn large_requests_are_audited_in_chunks() {
     deploy(&cluster, "approvals").await;
     let site = Site::on(Database::of(&cluster, "approvals")).await;
     let database = &site.database;
-    database.connect().await.batch_execute("CREATE EXTENSION pg_stat_statements").await.unwrap();
+    database.execute("CREATE EXTENSION pg_stat_statements").await;
     let server = site.server().await;
     make_large_requests(server.caller("backend").await).await;
 

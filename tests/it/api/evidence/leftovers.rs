@@ -10,7 +10,7 @@ use crate::{
     database::Database,
     fixture::Fixture,
     harness::id,
-    poll::{Wait, eventually},
+    poll::Wait,
     samples::orders::{REFUNDS, refund, use_budget},
     server::{Process, ServerBuilder, policy_text},
 };
@@ -125,10 +125,6 @@ async fn assert_every_table_is_filled(database: &Database, tenant: &str) {
     }
 }
 
-async fn until_none(database: &Database, count: &str) {
-    eventually("no rows are left", async || database.count(count).await == 0).await;
-}
-
 /// Runs retention with a maximum age of one day, at some time from now.
 async fn prune_after(database: &Database, interval: &str) {
     database.move_clock(interval).await;
@@ -173,9 +169,9 @@ async fn erasure_and_retention_leave_only_what_the_docs_list() {
         add_stops(&server, tenant).await;
         add_traffic(database, tenant).await;
     }
-    until_none(database, UNSWEPT).await;
+    database.until_none(UNSWEPT).await;
     site.assert_all_logs_verify().await;
-    database.connect().await.batch_execute("ANALYZE").await.unwrap();
+    database.execute("ANALYZE").await;
     for tenant in ["gone", "quiet"] {
         assert_every_table_is_filled(database, tenant).await;
         assert_eq!(site.texts_of(tenant).await, TEXTS);
@@ -190,11 +186,9 @@ async fn erasure_and_retention_leave_only_what_the_docs_list() {
 
     // The pending request expires, and that is the last event.
     database.move_clock("7 days 1 hour").await;
-    until_none(
-        database,
-        "SELECT count(*) FROM approval_authority.approvals WHERE state = 'PENDING'",
-    )
-    .await;
+    database
+        .until_none("SELECT count(*) FROM approval_authority.approvals WHERE state = 'PENDING'")
+        .await;
     site.assert_all_logs_verify().await;
     server.stop().await;
 
@@ -225,7 +219,7 @@ async fn resumed_stop_keeps_its_names_until_it_is_swept_and_both_events_are_gone
     let stop_id = alice.stop("", "mallory").await.unwrap();
     database.move_clock("5 days").await;
     alice.resume(&stop_id).await.unwrap();
-    until_none(&database, UNSWEPT).await;
+    database.until_none(UNSWEPT).await;
     server.drain().await;
 
     let owner = database.connect().await;

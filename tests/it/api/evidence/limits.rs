@@ -7,7 +7,6 @@ use super::{Site, one_operation};
 use crate::{
     evidence::CONFIG,
     harness::id,
-    poll::eventually,
     server::{ServerBuilder, program, write_deployment},
 };
 
@@ -82,10 +81,7 @@ async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
     site.database.move_clock("100 days").await;
     let new = one_operation(&server, "w2").await;
     let events = "SELECT count(*) FROM approval_authority.events";
-    eventually("retention has deleted the old events", async || {
-        site.database.count(events).await == 4
-    })
-    .await;
+    site.database.until_count(events, 4..=4).await;
     let tree = site.until_signed().await;
     let counts = site.audit(&site.database.store(), &tree).await.expect("verified");
     assert_eq!((counts.verified, counts.deleted), (4, 4));

@@ -12,10 +12,10 @@ mod receipts;
 mod signing;
 mod tables;
 
-use std::{path::PathBuf, process::Output, time::Duration};
+use std::{path::PathBuf, process::Output};
 
 use approval_api::names::Namespace;
-use approval_client::proto::{OperationResult, ReportResultRequest, RequireApprovalRequest};
+use approval_client::proto::{OperationResult, RequireApprovalRequest};
 use approval_evidence::{VerifyError, checkpoint::Checkpoint, counts::Counts, note::PublicKey};
 use approval_store::{Store, evidence::trees::Tree};
 use tempfile::TempDir;
@@ -24,6 +24,7 @@ use crate::{
     database::Database,
     evidence::{CONFIG, new_key},
     harness::{id, request},
+    poll::{eventually, until_some},
     program::approvalctl,
     server::{Process, program, write_deployment},
 };
@@ -85,19 +86,11 @@ impl Site {
     /// Returns the tree once all events of the default log are below a checkpoint.
     async fn until_signed(&self) -> Tree {
         let store = self.database.store();
-        let signed = async {
-            loop {
-                let trees =
-                    store.trees(Some(&Namespace::default_namespace())).await.expect("trees");
-                match trees.into_iter().next() {
-                    Some(tree) if tree.newest > 0 && tree.signed_size() == tree.newest => {
-                        return tree;
-                    }
-                    _ => tokio::time::sleep(Duration::from_millis(50)).await,
-                }
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(30), signed).await.expect("signed in time")
+        until_some("the log is signed", async || {
+            let tree = store.trees(Some(&Namespace::default_namespace())).await.unwrap().pop();
+            tree.filter(|tree| tree.newest > 0 && tree.signed_size() == tree.newest)
+        })
+        .await
     }
 
     /// Audits the log in this process.
@@ -132,9 +125,15 @@ async fn one_operation(server: &Process, workspace: &str) -> String {
     let approval_id = id(&backend.ask(ask.clone()).await.expect("held"));
     alice.approve(&approval_id).await;
     backend.ask(ask).await.expect("approved");
-    let result = OperationResult::Succeeded.into();
-    let report =
-        ReportResultRequest { approval_id: approval_id.clone(), result, ..Default::default() };
-    backend.approvals.clone().report_result(report).await.expect("reported");
+    backend.report(&approval_id, OperationResult::Succeeded, "").await.expect("reported");
     approval_id
+}
+
+/// Waits until the server's file of checkpoints is not empty, and contains a text.
+async fn until_checkpoint(server: &Process, text: &str) {
+    eventually(&format!("a checkpoint with {text:?} is written"), async || {
+        let checkpoints = std::fs::read_to_string(server.file("evidence.checkpoints")).unwrap();
+        !checkpoints.is_empty() && checkpoints.contains(text)
+    })
+    .await;
 }

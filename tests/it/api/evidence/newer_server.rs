@@ -30,7 +30,7 @@ async fn cancel_for_newer_cause(site: &Site) -> (String, String) {
         UPDATE approval_authority.approvals SET cancellation = {NEWER_CAUSE} WHERE state = 'CANCELLED';
         UPDATE approval_authority.events SET cancellation = {NEWER_CAUSE} WHERE state = 'CANCELLED'"
     );
-    site.database.connect().await.batch_execute(&replace).await.unwrap();
+    site.database.execute(&replace).await;
     (cancelled, pending)
 }
 
@@ -42,7 +42,7 @@ async fn unknown_cancellation_cause_is_shown_as_unspecified() {
     let viewer = server.caller("viewer").await;
 
     let read = viewer.get(&cancelled).await.unwrap();
-    let listed = viewer.list(Default::default()).await.unwrap().approvals;
+    let listed = viewer.listed().await;
     let streamed = events(&viewer, from(WatchStart::Oldest), 3).await;
     for approval in [&read, &listed[1], streamed[1].approval().unwrap()] {
         assert_eq!(approval.state(), ApprovalState::Cancelled);
@@ -102,7 +102,7 @@ async fn unknown_state_fails_closed() {
             END LOOP;
         END $$;
         UPDATE approval_authority.approvals SET state = 'SUSPENDED'";
-    site.database.connect().await.batch_execute(suspend).await.unwrap();
+    site.database.execute(suspend).await;
 
     let asked = backend.ask(request("w1", "delete_workspace")).await;
     assert_eq!(asked.unwrap_err().code(), Code::Internal);

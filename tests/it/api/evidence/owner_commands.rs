@@ -4,9 +4,7 @@
 use std::process::Output;
 
 use approval_api::names::{Namespace, Principal, Text};
-use approval_client::proto::{
-    EventType, Outcome, RequireApprovalRequest, WatchStart, watch_approvals_response::Message,
-};
+use approval_client::proto::{EventType, Outcome, WatchStart, watch_approvals_response::Message};
 use approval_store::StoreError;
 use tonic::Code;
 
@@ -16,6 +14,7 @@ use crate::{
     documents::{recipe, section},
     harness::{Caller, is_stopped, refusal, request},
     poll::eventually,
+    requests::{for_person, in_namespace},
     samples::budgets::{refund, use_190},
     server::policy_text,
     watch,
@@ -69,8 +68,7 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let everybody = "alice bob carol admin";
-    let call =
-        RequireApprovalRequest { on_behalf_of: everybody.to_owned(), ..request("w1", "unlisted") };
+    let call = for_person(everybody, request("w1", "unlisted"));
     let stopped = alice.stop("", everybody).await.expect("stopped");
     let other = alice.stop("w2", "").await.expect("stopped");
     for name in everybody.split(' ') {
@@ -133,7 +131,7 @@ async fn new_history_warns_about_lost_stops_and_lists_active_ones() {
 }
 
 async fn call_in(namespace: &str, caller: &Caller, action: &str) -> Result<(), tonic::Status> {
-    let call = RequireApprovalRequest { namespace: namespace.to_owned(), ..request("w1", action) };
+    let call = in_namespace(namespace, request("w1", action));
     caller.ask(call).await.map(drop)
 }
 

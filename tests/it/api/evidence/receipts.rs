@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest, StopRequest};
+use approval_client::proto::{ApprovalState, Outcome};
 use tokio::process::Command;
 
 use super::{Site, one_operation};
@@ -12,6 +12,7 @@ use crate::{
     harness::id,
     poll::eventually,
     program::Person,
+    requests::with_reason,
     samples::{
         budgets::{refund, use_190},
         series::{self, deploy},
@@ -123,13 +124,8 @@ async fn receipt_names_the_stop_and_the_exceeded_budget() {
     let backend = server.caller("backend").await;
     use_190(&backend).await;
     let approval = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
-    let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
-    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
-    eventually("the stop is swept", async || {
-        site.database.count("SELECT count(*) FROM approval_authority.stops WHERE is_swept").await
-            > 0
-    })
-    .await;
+    server.caller("alice").await.stop("", "").await.expect("stopped");
+    site.database.until_swept().await;
     site.until_signed().await;
 
     site.run(&["receipt", &approval, "--output", "r.json"]).await;
@@ -253,13 +249,12 @@ async fn requests_that_a_series_has_overtaken_pass_audits_and_erasure() {
     let mut overtaken = Vec::new();
     for version in [1, 2] {
         overtaken.push(id(&backend.ask(deploy("api", version)).await.unwrap()));
-        let reason = "another reason".to_owned();
-        backend.ask(RequireApprovalRequest { reason, ..deploy("api", version) }).await.unwrap();
+        backend.ask(with_reason("another reason", deploy("api", version))).await.unwrap();
     }
     alice.approve(&overtaken[1]).await;
     series::execute(&backend, &alice, deploy("api", 3)).await;
     assert_eq!(alice.deny(&overtaken[0]).await.additional_reasons, ["another reason"]);
-    assert_eq!(alice.get(&overtaken[1]).await.unwrap().state(), ApprovalState::Revoked);
+    assert_eq!(alice.state(&overtaken[1]).await, ApprovalState::Revoked);
     site.database.move_clock("1 day").await;
     site.verify_receipts_and_audit_erasure(&overtaken).await;
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use approval_api::names::Namespace;
-use approval_client::proto::RequireApprovalRequest;
 use approval_evidence::{checkpoint::Checkpoint, counts::Counts};
 use approval_store::evidence::growth::Growth;
 use futures_util::future::join_all;
@@ -11,7 +10,7 @@ use nix::sys::signal::Signal;
 use tokio_postgres::Client;
 use tonic::Code;
 
-use super::{Site, one_operation};
+use super::{Site, one_operation, until_checkpoint};
 use crate::{
     database::{Database, connect},
     evidence::CONFIG,
@@ -19,6 +18,7 @@ use crate::{
     metrics::until_failing,
     poll::eventually,
     program::{Person, RESUME_RESTORE, refuses},
+    requests::in_namespace,
     server::{Process, program, write_deployment},
 };
 
@@ -118,9 +118,11 @@ async fn changed_logs_are_signed_together() {
     let holder = site.database.connect().await;
     // The first tenant has more events than its share of a batch.
     let tenants = (0..100).chain([0; 50]).enumerate();
-    let calls = tenants.map(|(number, tenant)| RequireApprovalRequest {
-        namespace: format!("tenant-{tenant}"),
-        ..request(&format!("w{number}"), "delete_workspace")
+    let calls = tenants.map(|(number, tenant)| {
+        in_namespace(
+            &format!("tenant-{tenant}"),
+            request(&format!("w{number}"), "delete_workspace"),
+        )
     });
     // However slow the calls are, the signer finds their events all at once.
     holder.batch_execute("BEGIN; LOCK TABLE approval_authority.trees").await.expect("locked");
@@ -129,7 +131,7 @@ async fn changed_logs_are_signed_together() {
     }
     holder.batch_execute("ROLLBACK").await.expect("released");
     let signed = "SELECT coalesce(sum(signed_size), 0)::bigint FROM approval_authority.trees";
-    eventually("all logs are signed", async || site.database.count(signed).await >= 150).await;
+    site.database.until_count(signed, 150..).await;
     let transactions = "SELECT count(DISTINCT xmin::text) FROM approval_authority.trees";
     let transactions = site.database.count(transactions).await;
     assert!(transactions <= 5, "{transactions}");
@@ -154,14 +156,10 @@ async fn a_tree_that_was_altered_is_not_signed() {
     one_operation(&server, "w2").await;
     server.logs("does not match its events").await;
 
-    let other = RequireApprovalRequest {
-        namespace: "acme".to_owned(),
-        ..request("w1", "delete_workspace")
-    };
+    let other = in_namespace("acme", request("w1", "delete_workspace"));
     server.caller("backend").await.ask(other).await.expect("held");
     let signed = "SELECT count(*) FROM approval_authority.trees WHERE namespace = 'acme' AND signed_size > 0";
-    eventually("the other tenant's log is signed", async || site.database.count(signed).await > 0)
-        .await;
+    site.database.until_count(signed, 1..).await;
     let restore = format!("UPDATE {tiles} SET hashes = $1 WHERE namespace = 'default'");
     thief.execute(&restore, &[&row.get::<_, &[u8]>(0)]).await.expect("restored");
     eventually("the audit passes", async || {
@@ -212,10 +210,7 @@ async fn a_restored_database_is_refused_until_it_has_a_new_history() {
     let written = site.run(&["receipt", &approval, "--output", "r.json"]).await;
     assert!(written.status.success(), "{written:?}");
     // Its last round has remembered the checkpoint, which was published before.
-    eventually("eight events are signed", async || {
-        std::fs::read_to_string(server.file("evidence.checkpoints")).expect("text").contains(" 8 ")
-    })
-    .await;
+    until_checkpoint(&server, " 8 ").await;
     keep_checkpoints(&site, &server);
     drop(server);
 
@@ -246,10 +241,7 @@ async fn restored_database_is_refused_with_a_new_key() {
     let backup = site.database.copy().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
-    eventually("a checkpoint is written", async || {
-        !std::fs::read(server.file("evidence.checkpoints")).unwrap().is_empty()
-    })
-    .await;
+    until_checkpoint(&server, "").await;
     keep_checkpoints(&site, &server);
     drop(server);
 
@@ -301,17 +293,9 @@ async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace()
     let mut site = Site::new().await;
     let backup = site.database.copy().await;
     let server = site.server().await;
-    let in_new_tenant = RequireApprovalRequest {
-        namespace: "newer".to_owned(),
-        ..request("w1", "delete_workspace")
-    };
+    let in_new_tenant = in_namespace("newer", request("w1", "delete_workspace"));
     server.caller("backend").await.ask(in_new_tenant).await.expect("held");
-    eventually("the newer namespace has a checkpoint", async || {
-        std::fs::read_to_string(server.file("evidence.checkpoints"))
-            .expect("text")
-            .contains("newer ")
-    })
-    .await;
+    until_checkpoint(&server, "newer ").await;
     keep_checkpoints(&site, &server);
     drop(server);
 
@@ -363,13 +347,10 @@ async fn lost_checkpoint_sets_the_marker_only_while_the_server_runs() {
     writer.stop().await;
     let server = site.server().await;
     let checkpoints = server.file("evidence.checkpoints");
-    eventually("a checkpoint is written", async || {
-        !std::fs::read(&checkpoints).unwrap().is_empty()
-    })
-    .await;
+    until_checkpoint(&server, "").await;
     std::fs::copy(checkpoints, site.file("evidence.checkpoints")).unwrap();
     site.database.replace_by(backup).await;
-    eventually("the loss is marked", async || site.database.count(markers).await > 0).await;
+    site.database.until_count(markers, 1..).await;
     server.stop().await;
 
     let owner = site.database.connect().await;

@@ -1,7 +1,7 @@
 //! The schema's owner alters `stops`, `denials` or `budget_uses`, and the audit reports it.
 
 use approval_api::names::Namespace;
-use approval_client::proto::{LiftDenialRequest, RequireApprovalRequest};
+use approval_client::proto::RequireApprovalRequest;
 use approval_evidence::VerifyError;
 use approval_store::evidence::trees::Tree;
 use jiff::SignedDuration;
@@ -14,12 +14,9 @@ use crate::{
     documents::recipe,
     evidence::CONFIG,
     harness::id,
-    poll::eventually,
     samples::budgets::refund,
     server::{Process, policy_text, program, write_deployment},
 };
-
-const UNSWEPT: &str = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
 
 async fn server(site: &Site) -> Process {
     // Uses outlive the events that retention deletes after a day.
@@ -29,7 +26,7 @@ async fn server(site: &Site) -> Process {
 /// Writes two rows to each table. One stop and one denial are lifted. Returns the other denial.
 async fn fill(site: &Site, server: &Process, name: &str) -> String {
     let backend = server.caller("backend").await;
-    let mut alice = server.caller("alice").await;
+    let alice = server.caller("alice").await;
     for (key, amount) in [(format!("key-{name}"), 0.1), (String::new(), 19.9)] {
         let on_behalf_of = key.clone();
         let asked =
@@ -40,12 +37,10 @@ async fn fill(site: &Site, server: &Process, name: &str) -> String {
         alice.deny(&id(&backend.require(name, "delete_workspace").await)).await.id,
         alice.deny(&id(&backend.require(name, "secret_write").await)).await.id,
     ];
-    let reason = "a mistake".to_owned();
-    let lift = LiftDenialRequest { approval_id: lifted, reason, ..Default::default() };
-    alice.approvals.lift_denial(lift).await.expect("lifted");
+    alice.lift(&lifted).await.expect("lifted");
     alice.stop("", &format!("{name}@example.com")).await.unwrap();
     alice.resume(&alice.stop("elsewhere", "").await.unwrap()).await.unwrap();
-    eventually("the stops are swept", async || site.database.count(UNSWEPT).await == 0).await;
+    site.database.until_swept().await;
     denied
 }
 
@@ -159,7 +154,7 @@ async fn audit_reports_a_sweep_that_was_skipped() {
     drop(server);
     assert!(site.audit(&site.database.store(), &tree).await.is_ok(), "the sweep is in progress");
     let skip = "UPDATE approval_authority.stops SET is_swept = true";
-    site.database.connect().await.batch_execute(skip).await.expect("altered");
+    site.database.execute(skip).await;
     let why = site.audit(&site.database.store(), &tree).await.expect_err("altered").to_string();
     assert!(why.contains(&format!("approval {held} is still open")), "{why}");
 }

@@ -12,20 +12,17 @@ use uuid::Uuid;
 
 use super::denied;
 use crate::{
-    database::Database,
-    harness::{Caller, TestServer, binding, id, refusal, request},
-    server::{ServerBuilder, policy_text, tokens_text},
+    fixture::Fixture,
+    harness::{Caller, binding, id, refusal, request},
+    server::{policy_text, tokens_text},
     watch::event,
 };
 
 const MINE: &str = "workspaces = [\"mine\"]";
 
 /// A server whose policy has extra bindings for the stranger.
-async fn with(bindings: &[String]) -> (Database, TestServer) {
-    let database = Database::new().await;
-    let policy = format!("{}{}", policy_text(), bindings.concat());
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    (database, server)
+async fn with(bindings: &[String]) -> Fixture {
+    Fixture::with_policy(&(policy_text() + &bindings.concat())).await
 }
 
 fn listed(list: &ListApprovalsResponse) -> Vec<&str> {
@@ -54,8 +51,7 @@ async fn events(caller: &Caller, after_cursor: &str, last: &str) -> Vec<(String,
 
 #[tokio::test]
 async fn a_requester_follows_its_own_requests_and_no_others() {
-    let (_, server) = with(&[]).await;
-    let admin = server.caller("admin").await;
+    let Fixture { server, admin, .. } = with(&[]).await;
     for (workspace, parent) in [("above", ""), ("mine", "above")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
@@ -89,9 +85,8 @@ async fn a_requester_follows_its_own_requests_and_no_others() {
 
 #[tokio::test]
 async fn a_page_token_shows_no_hidden_approval() {
-    let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
-    let backend = server.caller("backend").await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { server, backend, viewer, .. } =
+        with(&[binding("viewer", "stranger", MINE)]).await;
     let stranger = server.caller("stranger").await;
     for (workspace, action) in [
         ("mine", "delete_workspace"),
@@ -117,8 +112,7 @@ async fn a_page_token_shows_no_hidden_approval() {
 
 #[tokio::test]
 async fn a_page_token_shows_no_hidden_workspace() {
-    let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
-    let admin = server.caller("admin").await;
+    let Fixture { server, admin, .. } = with(&[binding("viewer", "stranger", MINE)]).await;
     let mut stranger = server.caller("stranger").await;
     for (workspace, parent) in [("above", ""), ("hidden", ""), ("mine", "above"), ("nook", "mine")]
     {
@@ -144,9 +138,8 @@ async fn a_page_token_shows_no_hidden_workspace() {
 
 #[tokio::test]
 async fn a_cursor_shows_no_hidden_event() {
-    let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
-    let backend = server.caller("backend").await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { server, backend, viewer, .. } =
+        with(&[binding("viewer", "stranger", MINE)]).await;
     let cursor = viewer.list(ListApprovalsRequest::default()).await.expect("a list").watch_cursor;
     for workspace in ["hidden", "mine"] {
         backend.require(workspace, "secret_write").await;
@@ -185,8 +178,7 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
         let actions = if role == "approver" { actions } else { "" };
         binding(role, "stranger", &format!("{MINE}{actions}"))
     });
-    let (_, server) = with(&bindings).await;
-    let admin = server.caller("admin").await;
+    let Fixture { server, admin, .. } = with(&bindings).await;
     let stranger = server.caller("stranger").await;
     for workspace in ["hidden", "mine"] {
         admin.put_workspace(workspace, "").await.expect("put");
@@ -258,8 +250,8 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
 #[tokio::test]
 async fn a_role_in_another_namespace_withdraws_and_reports_nothing_here() {
     let everywhere = "workspaces = [\"*\"]";
-    let (_, server) = with(&[binding("requester", "stranger", everywhere)]).await;
-    let mut stranger = server.caller("stranger").await;
+    let Fixture { server, .. } = with(&[binding("requester", "stranger", everywhere)]).await;
+    let stranger = server.caller("stranger").await;
     let consumed = id(&stranger.require("w1", "secret_write").await);
     server.caller("alice").await.approve(&consumed).await;
     assert_eq!(stranger.require("w1", "secret_write").await.outcome(), Outcome::Approved);
@@ -271,12 +263,10 @@ async fn a_role_in_another_namespace_withdraws_and_reports_nothing_here() {
     ];
     server.reload(&format!("{}{}", policy_text(), moved.concat()), &tokens_text()).await;
     let seen = stranger.get(&pending).await.expect("a viewer");
-    let withdraw = WithdrawApprovalRequest { approval_id: pending, ..Default::default() };
-    let refused = stranger.approvals.withdraw_approval(withdraw).await.expect_err("not here");
+    let refused = stranger.withdraw(&pending).await.expect_err("not here");
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    let result = OperationResult::Succeeded.into();
-    let report = ReportResultRequest { approval_id: consumed, result, ..Default::default() };
-    let refused = stranger.approvals.report_result(report).await.expect_err("not here");
+    let refused =
+        stranger.report(&consumed, OperationResult::Succeeded, "").await.expect_err("not here");
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
     assert_eq!(stranger.get(&seen.id).await.expect("a viewer"), seen);
 }
@@ -287,20 +277,16 @@ async fn a_role_in_another_namespace_withdraws_and_reports_nothing_here() {
 async fn only_its_requester_withdraws_a_request() {
     let everywhere = "workspaces = [\"*\"]";
     let bindings = ["requester", "viewer"].map(|role| binding(role, "stranger", everywhere));
-    let (_, server) = with(&bindings).await;
-    let backend = server.caller("backend").await;
-    let mut stranger = server.caller("stranger").await;
+    let Fixture { server, backend, .. } = with(&bindings).await;
+    let stranger = server.caller("stranger").await;
     let consumed = id(&backend.require("w1", "secret_write").await);
     server.caller("alice").await.approve(&consumed).await;
     backend.require("w1", "secret_write").await;
     let pending = backend.require("w1", "secret_write").await.approval.unwrap();
-    let withdraw =
-        WithdrawApprovalRequest { approval_id: pending.id.clone(), ..Default::default() };
-    let refused = stranger.approvals.withdraw_approval(withdraw).await.expect_err("another's");
+    let refused = stranger.withdraw(&pending.id).await.expect_err("another's");
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    let result = OperationResult::Failed.into();
-    let report = ReportResultRequest { approval_id: consumed, result, ..Default::default() };
-    let refused = stranger.approvals.report_result(report).await.expect_err("another's");
+    let refused =
+        stranger.report(&consumed, OperationResult::Failed, "").await.expect_err("another's");
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
     let mut seen = stranger.get(&pending.id).await.unwrap();
     seen.reader_view = None;
@@ -309,9 +295,7 @@ async fn only_its_requester_withdraws_a_request() {
 
 #[tokio::test]
 async fn an_idempotency_key_is_for_its_principal_and_namespace() {
-    let (_, server) = with(&[]).await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = with(&[]).await;
     let mut attempt = request("w1", "secret_write");
     attempt.idempotency_key = "attempt 1".to_owned();
     let held = id(&backend.ask(attempt.clone()).await.expect("held"));
@@ -331,15 +315,13 @@ async fn an_idempotency_key_is_for_its_principal_and_namespace() {
 #[tokio::test]
 async fn nobody_takes_over_a_workspace_without_a_role_for_it() {
     let roles = ["admin", "viewer"].map(|role| binding(role, "stranger", MINE));
-    let (_, server) = with(&roles).await;
-    let admin = server.caller("admin").await;
+    let Fixture { server, backend, admin, .. } = with(&roles).await;
     let stranger = server.caller("stranger").await;
     for (workspace, parent) in [("hidden", ""), ("mine", ""), ("nook", "mine"), ("corner", "mine")]
     {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
     stranger.put_workspace("nook", "corner").await.expect("moved within its subtree");
-    let backend = server.caller("backend").await;
     for workspace in ["hidden", "not in the tree"] {
         let approval = id(&backend.require(workspace, "secret_write").await);
         for (child, parent) in [(workspace, "mine"), (workspace, ""), ("mine", workspace)] {
@@ -355,8 +337,7 @@ async fn nobody_takes_over_a_workspace_without_a_role_for_it() {
 /// undone.
 #[tokio::test]
 async fn permissions_are_checked_again_after_a_workspace_has_moved() {
-    let (database, server) = with(&[binding("admin", "stranger", MINE)]).await;
-    let admin = server.caller("admin").await;
+    let Fixture { database, server, admin, .. } = with(&[binding("admin", "stranger", MINE)]).await;
     let stranger = server.caller("stranger").await;
     for (workspace, parent) in [("hidden", ""), ("mine", ""), ("nook", "mine")] {
         admin.put_workspace(workspace, parent).await.expect("put");
@@ -373,9 +354,7 @@ async fn permissions_are_checked_again_after_a_workspace_has_moved() {
             if !delete {
                 return caller.put_workspace("nook", "mine").await;
             }
-            let workspace_id = "nook".to_owned();
-            let request = DeleteWorkspaceRequest { workspace_id, ..Default::default() };
-            caller.workspaces.clone().delete_workspace(request).await.map(|_| ())
+            caller.delete_workspace("nook", false).await.map(|_| ())
         });
         database.until_a_lock_is_waited_for().await;
         away.commit().await.expect("moved");
@@ -388,13 +367,11 @@ async fn permissions_are_checked_again_after_a_workspace_has_moved() {
 /// Regression: an escalation stayed visible in the old parent after the workspace was moved.
 #[tokio::test]
 async fn a_former_parent_cannot_see_escalated_requests() {
-    let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
-    let admin = server.caller("admin").await;
+    let Fixture { server, backend, admin, .. } = with(&[binding("viewer", "stranger", MINE)]).await;
     let stranger = server.caller("stranger").await;
     for (workspace, parent) in [("mine", ""), ("nook", "mine")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
-    let backend = server.caller("backend").await;
     let approval = id(&backend.require("nook", "secret_write").await);
     backend.require("mine", "secret_write").await;
     let both = ["nook", "nook", "mine"].map(str::to_owned);

@@ -1,6 +1,6 @@
 //! Locked logs cost other tenants neither their connections nor repeated waits.
 
-use approval_client::proto::{PutWorkspaceRequest, RequireApprovalRequest, StopRequest, Workspace};
+use approval_client::proto::{PutWorkspaceRequest, RequireApprovalRequest, Workspace};
 use approval_core::{approval::Decision, error::Error};
 use tokio::task::JoinSet;
 use uuid::Uuid;
@@ -9,8 +9,8 @@ use crate::{
     database::Database,
     fixture::Fixture,
     harness::{is_stopped, request},
-    poll::eventually,
     relay::Relay,
+    requests::in_namespace,
     server::ServerBuilder,
     service::Service,
 };
@@ -19,10 +19,7 @@ const LOCK: &str =
     "BEGIN; SELECT FROM approval_authority.log_locks WHERE namespace LIKE 't%' FOR UPDATE";
 
 fn deletion(tenant: usize, workspace: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest {
-        namespace: format!("t{tenant}"),
-        ..request(workspace, "delete_workspace")
-    }
+    in_namespace(&format!("t{tenant}"), request(workspace, "delete_workspace"))
 }
 
 #[tokio::test]
@@ -35,19 +32,12 @@ async fn few_connections_wait_however_many_logs_are_locked() {
     holder.batch_execute(LOCK).await.unwrap();
     let mut calls = JoinSet::new();
     for tenant in 0..24 {
-        let [backend, mut alice, mut admin] = [&backend, &alice, &admin].map(Clone::clone);
+        let [backend, alice, mut admin] = [&backend, &alice, &admin].map(Clone::clone);
         let namespace = format!("t{tenant}");
         calls.spawn(async move {
             match tenant % 3 {
                 0 => backend.ask(deletion(tenant, "w2")).await.map(drop),
-                1 => {
-                    let stop = StopRequest {
-                        namespace,
-                        reason: "a drill".to_owned(),
-                        ..Default::default()
-                    };
-                    alice.approvals.stop(stop).await.map(drop)
-                }
+                1 => alice.in_namespace(&namespace).stop("", "").await.map(drop),
                 _ => {
                     let workspace =
                         Some(Workspace { namespace, id: "w3".to_owned(), ..Default::default() });
@@ -63,10 +53,7 @@ async fn few_connections_wait_however_many_logs_are_locked() {
     // Longer than the shared batch waits.
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
         AND wait_event_type = 'Lock' AND query_start < now() - interval '500 milliseconds'";
-    eventually("three connections wait for their logs", async || {
-        database.count(waiting).await >= 3
-    })
-    .await;
+    database.until_count(waiting, 3..).await;
     backend.require("w1", "delete_workspace").await;
     alice.stop("", "").await.expect("a neighbour's stop");
     is_stopped(backend.ask(request("w1", "ungated")).await);

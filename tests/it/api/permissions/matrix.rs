@@ -256,8 +256,8 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
 
 /// Makes a call and returns its result.
 pub(super) async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
-    let Caller { mut approvals, mut workspaces, mut reports, mut tool_calls, mut authorization } =
-        actor.caller.clone();
+    let Caller { approvals, workspaces, reports, tool_calls, authorization, .. } =
+        &mut actor.caller.clone();
     let ok = "ok".to_owned();
     let answer: Result<String, Status> = match call {
         "RequireApproval" => actor.caller.ask(operation("here", "now")).await.map(|_| ok),

@@ -246,7 +246,7 @@ async fn nobody_approves_their_own_request() {
         assert_eq!(refusal(&refused), own, "{name}");
         server.caller("bob").await.approve(&asked).await;
     }
-    let state = alice.get(&asked).await.unwrap().state();
+    let state = alice.state(&asked).await;
     assert_eq!(state, proto::ApprovalState::Pending);
 }
 

@@ -14,8 +14,8 @@ use crate::{
     harness::{Caller, binding, id, request},
     metrics::until_waiting,
     notify::{Endpoint, until_followed},
-    poll::eventually,
     receiver::Receiver,
+    requests::in_namespace,
     server::{ServerBuilder, policy_text},
 };
 
@@ -30,19 +30,12 @@ const WRITERS_OF_EACH_KIND: usize = 10;
 /// The commands, the changes of the tree and the stops of a namespace each wait on one connection.
 const MAX_BLOCKED_CONNECTIONS: i64 = 3;
 
-fn in_acme(workspace: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest {
-        namespace: "acme".to_owned(),
-        ..request(workspace, "delete_workspace")
-    }
-}
-
 /// Repeats three kinds of writes in `acme`, which all fail.
 async fn keep_writing(mut platform: Caller, mut approver: Caller, id: String) {
     let namespace = "acme".to_owned();
     let stop =
         StopRequest { namespace: namespace.clone(), reason: id.clone(), ..Default::default() };
-    let call = in_acme(&id);
+    let call = in_namespace("acme", request(&id, "delete_workspace"));
     let put =
         PutWorkspaceRequest { workspace: Some(Workspace { namespace, id, ..Default::default() }) };
     tokio::join!(
@@ -71,11 +64,12 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
     let platform = server.caller("backend-2").await;
     let alice = server.caller("alice").await;
 
-    platform.ask(in_acme("w1")).await.unwrap();
+    platform.ask(in_namespace("acme", request("w1", "delete_workspace"))).await.unwrap();
     assert_eq!(receiver.next().await.status, StatusCode::INTERNAL_SERVER_ERROR);
 
     let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
-    let waiting = RequireApprovalRequest { wait, ..in_acme("w1") };
+    let waiting =
+        RequireApprovalRequest { wait, ..in_namespace("acme", request("w1", "delete_workspace")) };
     let mut stuck = JoinSet::new();
     for _ in 0..MAX_WAITING_CALLS {
         let platform = platform.clone();
@@ -94,10 +88,7 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
     for number in 0..WRITERS_OF_EACH_KIND {
         stuck.spawn(keep_writing(platform.clone(), bob.clone(), format!("new-{number}")));
     }
-    eventually("the writers are blocked", async || {
-        database.waiting_for_locks().await >= MAX_BLOCKED_CONNECTIONS
-    })
-    .await;
+    database.until_waiting_for_locks(MAX_BLOCKED_CONNECTIONS).await;
 
     platform.put_workspace("here", "").await.unwrap();
     let actor = Actor::new(server.address, "backend-2".to_owned()).await;
@@ -129,11 +120,8 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
     assert!(stuck.try_join_next().is_none(), "acme was stuck all the time");
 }
 
-async fn put_root(platform: &mut Caller, namespace: &str) -> bool {
-    let workspace =
-        Workspace { namespace: namespace.to_owned(), id: "root".to_owned(), ..Default::default() };
-    let put = PutWorkspaceRequest { workspace: Some(workspace) };
-    platform.workspaces.put_workspace(put).await.is_ok()
+async fn put_root(platform: &Caller, namespace: &str) -> bool {
+    platform.in_namespace(namespace).put_workspace("root", "").await.is_ok()
 }
 
 #[tokio::test]
@@ -142,24 +130,23 @@ async fn locked_logs_leave_a_turn_for_other_tenants_tree_changes() {
     let everywhere = "namespaces = [\"*\"]\nworkspaces = [\"*\"]";
     let policy = policy_text() + &binding("admin", "backend-2", everywhere);
     let server = ServerBuilder::new(&database.url).policy(&policy).spawn().await;
-    let mut platform = server.caller("backend-2").await;
+    let platform = server.caller("backend-2").await;
     let locked = ["acme", "globex", "initech", "umbrella"];
     for namespace in locked {
-        assert!(put_root(&mut platform, namespace).await);
+        assert!(put_root(&platform, namespace).await);
     }
     let session = database.connect().await;
     let lock = "BEGIN; SELECT FROM approval_authority.log_locks FOR UPDATE";
     session.batch_execute(lock).await.unwrap();
     let mut stuck = JoinSet::new();
     for namespace in locked {
-        let mut platform = platform.clone();
-        stuck.spawn(async move { while !put_root(&mut platform, namespace).await {} });
+        let platform = platform.clone();
+        stuck.spawn(async move { while !put_root(&platform, namespace).await {} });
     }
-    eventually("two changes wait for their logs", async || database.waiting_for_locks().await >= 2)
-        .await;
+    database.until_waiting_for_locks(2).await;
 
     for _ in 0..10 {
-        assert!(put_root(&mut platform, "newcomer").await);
+        assert!(put_root(&platform, "newcomer").await);
         assert!(database.waiting_for_locks().await <= 2);
     }
     assert!(stuck.try_join_next().is_none(), "no tree changes without its log's lock");

@@ -1,9 +1,8 @@
 //! The tree of workspaces.
 
 use approval_client::proto::{
-    self, Decision, DeleteWorkspaceRequest, EventType, ListWorkspacesRequest, PutWorkspaceRequest,
-    WatchApprovalsRequest, WatchStart, Workspace, event::Subject,
-    watch_approvals_response::Message,
+    self, Decision, EventType, ListWorkspacesRequest, PutWorkspaceRequest, WatchApprovalsRequest,
+    WatchStart, Workspace, event::Subject, watch_approvals_response::Message,
 };
 use tonic::Code;
 
@@ -48,7 +47,7 @@ async fn workspaces_are_put_listed_moved_and_deleted() {
 /// An admin moves a workspace below another, so that its approvers can decide, and back again.
 #[tokio::test]
 async fn log_records_who_moved_a_workspace_and_which_role_decided() {
-    let Fixture { database, server, backend, viewer, mut admin, .. } = Fixture::new().await;
+    let Fixture { database, server, backend, viewer, admin, .. } = Fixture::new().await;
     let approver = server.caller("tree-approver").await;
     for (id, parent) in [("tree", ""), ("branch", "tree"), ("w1", "")] {
         admin.put_workspace(id, parent).await.expect("put");
@@ -60,8 +59,7 @@ async fn log_records_who_moved_a_workspace_and_which_role_decided() {
     approver.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
     admin.put_workspace("w1", "").await.expect("moved back");
     admin.put_workspace("w1", "").await.expect("not moved");
-    let delete = DeleteWorkspaceRequest { workspace_id: "w1".to_owned(), ..Default::default() };
-    admin.workspaces.delete_workspace(delete).await.expect("deleted");
+    admin.delete_workspace("w1", false).await.expect("deleted");
 
     let by_role = "SELECT count(*) FROM approval_authority.approvals
         WHERE verdicts -> 0 ->> 'role_workspace' = 'tree'";
@@ -109,7 +107,7 @@ async fn a_cycle_in_the_deepest_tree_is_refused() {
     admin.put_workspace("c0", "").await.expect("put");
     let chain = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
         SELECT 'default', 'c' || n, 'c' || n - 1, '' FROM generate_series(1, 99) AS n";
-    database.connect().await.batch_execute(chain).await.expect("a chain");
+    database.execute(chain).await;
     let refused = admin.put_workspace("c0", "c99").await.expect_err("a cycle");
     assert_eq!(refusal(&refused), (Code::InvalidArgument, "WORKSPACE_CYCLE".to_owned()));
 }

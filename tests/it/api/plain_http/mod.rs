@@ -86,7 +86,7 @@ async fn disconnected_client_consumes_no_approval() {
     holder.rollback().await.expect("released");
     // This queues behind the first call, if that still runs.
     backend.require("w3", "delete_workspace").await;
-    assert_eq!(alice.get(&approved).await.unwrap().state(), ApprovalState::Approved);
+    assert_eq!(alice.state(&approved).await, ApprovalState::Approved);
 }
 
 #[tokio::test]
@@ -139,8 +139,8 @@ async fn only_calls_reach_the_services() {
         let (found, body) = curl(&server, path, arguments).await;
         assert_eq!((found, &body["code"]), (status, &json!(code)), "{path} {arguments:?}: {body}");
     }
-    let pending = alice.list(Default::default()).await.expect("a list");
-    assert_eq!(pending.approvals.len(), 0, "nothing was requested");
+    let pending = alice.listed().await;
+    assert_eq!(pending.len(), 0, "nothing was requested");
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! A product with its own tenants and users, under the policy of `examples/platform`.
 
-use approval_client::proto::{self, Approval, ReaderView, RequireApprovalRequest};
+use approval_client::proto::{self, Approval, ReaderView};
 use approval_engine::auth::{jwks::Keys, jwt::Issuers};
 use serde_json::json;
 use tonic::Status;
@@ -10,6 +10,7 @@ use crate::{
     documents::read,
     harness::{Caller, TestServer, request},
     issuer::{Key, issuer, key_set},
+    requests::{for_person, in_namespace},
     server::ServerBuilder,
 };
 
@@ -75,32 +76,17 @@ impl Platform {
 
     /// A request of Sam's agent.
     async fn ask(&self, namespace: &str, workspace: &str, action: &str) -> Approval {
-        let request = RequireApprovalRequest {
-            namespace: namespace.into(),
-            on_behalf_of: "sam".into(),
-            ..request(workspace, action)
-        };
+        let request = in_namespace(namespace, for_person("sam", request(workspace, action)));
         self.backend.ask(request).await.unwrap().approval.unwrap()
     }
 }
 
 async fn approve(user: &Caller, approval: &Approval) -> Result<Approval, Status> {
-    let request = proto::DecideRequest {
-        namespace: approval.namespace.clone(),
-        approval_id: approval.id.clone(),
-        decision: proto::Decision::Approve.into(),
-        ..Default::default()
-    };
-    Ok(user.approvals.clone().decide(request).await?.into_inner().approval.unwrap())
+    user.in_namespace(&approval.namespace).decide(&approval.id, proto::Decision::Approve).await
 }
 
 /// The title and the reader's view.
 async fn view(user: &Caller, approval: &Approval) -> (String, ReaderView) {
-    let request = proto::GetApprovalRequest {
-        namespace: approval.namespace.clone(),
-        approval_id: approval.id.clone(),
-    };
-    let found =
-        user.approvals.clone().get_approval(request).await.unwrap().into_inner().approval.unwrap();
+    let found = user.in_namespace(&approval.namespace).get(&approval.id).await.unwrap();
     (found.title, found.reader_view.unwrap())
 }

@@ -1,12 +1,13 @@
 //! `GetApproval` and `ListApprovals` say what our own page knows.
 
-use approval_client::proto::{
-    Approval, Eligibility, ListApprovalsRequest, NoticeKind, RequireApprovalRequest,
-};
+use approval_client::proto::{Approval, Eligibility, ListApprovalsRequest, NoticeKind};
 use serde_json::json;
 
 use super::{ACME, GLOBEX, Platform, approve, view};
-use crate::harness::{Caller, binding, request_with};
+use crate::{
+    harness::{Caller, binding, request_with},
+    requests::{for_person, in_namespace},
+};
 
 const REFUNDS: &str = r#"
 [actions.refund]
@@ -18,11 +19,10 @@ budget = { name = "small", max_calls = 1, window = "1h" }
 "#;
 
 async fn refund(backend: &Caller, namespace: &str, user: &str, amount: u32) -> Option<Approval> {
-    let request = RequireApprovalRequest {
-        namespace: namespace.into(),
-        on_behalf_of: user.into(),
-        ..request_with("w1", "refund", json!({ "amount": amount }))
-    };
+    let request = in_namespace(
+        namespace,
+        for_person(user, request_with("w1", "refund", json!({ "amount": amount }))),
+    );
     backend.ask(request).await.unwrap().approval
 }
 

@@ -2,13 +2,10 @@
 
 use std::{net::SocketAddr, path::Path};
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 use tokio::process::{Child, Command};
 
-use crate::{documents::root, program};
+use crate::{documents::root, processes::send_signal, program};
 
 /// The command that starts `examples/NAME`, with a new data directory in `dir`.
 pub fn run_command(name: &str, address: SocketAddr, dir: &Path) -> Command {
@@ -24,7 +21,7 @@ impl Drop for Script {
     /// SIGKILL would leave the script's servers running.
     fn drop(&mut self) {
         let script = &mut self.0;
-        kill(Pid::from_raw(script.id().unwrap().cast_signed()), Signal::SIGTERM).unwrap();
+        send_signal(script, Signal::SIGTERM);
         while script.try_wait().unwrap().is_none() {
             std::thread::sleep(std::time::Duration::from_millis(20));
         }

@@ -21,13 +21,11 @@ async fn each_group_grants_one_pair_of_tenant_and_subtree() {
     ] {
         let held = platform.ask(namespace, workspace, "delete_workspace").await;
         assert_eq!(approve(&lead, &held).await.is_ok(), is_allowed, "{namespace} {workspace}");
-        let stop = proto::StopRequest {
-            namespace: namespace.into(),
-            workspace_id: workspace.into(),
-            reason: "a drill".into(),
-            ..Default::default()
-        };
-        assert_eq!(lead.approvals.stop(stop).await.is_ok(), is_allowed, "{namespace} {workspace}");
+        assert_eq!(
+            lead.in_namespace(namespace).stop(workspace, "").await.is_ok(),
+            is_allowed,
+            "{namespace} {workspace}"
+        );
     }
     let requested = WatchApprovalsRequest {
         namespace: ACME.into(),

@@ -9,22 +9,21 @@ use approval_display::record::context_json;
 use jiff::SignedDuration;
 
 use crate::{
-    database::Database,
     documents::recipe,
     fixture::Fixture,
     harness::{id, refusal},
     program::Person,
+    requests::for_person,
     samples::orders::{REFUNDS, refund, start, use_budget, uses},
-    server::{ServerBuilder, policy_text},
+    server::policy_text,
     watch,
 };
 
 #[tokio::test]
 async fn use_is_listed_with_its_context_but_never_as_an_approval() {
-    let Fixture { server, backend, .. } = start().await;
+    let Fixture { server, backend, alice, .. } = start().await;
     use_budget(&backend, refund("w1", "A-17", 15)).await;
     let held = id(&backend.ask(refund("w1", "A-18", 500)).await.expect("held"));
-    let alice = server.caller("alice").await;
     let policy = alice.approvals.clone().get_policy(GetPolicyRequest {}).await.expect("a policy");
     let [used] = &uses(&alice).await[..] else { panic!("one use") };
     let context = context_json(used.context.as_ref()).expect("a context");
@@ -64,11 +63,7 @@ async fn use_is_listed_with_its_context_but_never_as_an_approval() {
 
 #[tokio::test]
 async fn amount_of_a_use_is_listed_as_money() {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url)
-        .policy(&(policy_text() + &recipe("Budgets")))
-        .start()
-        .await;
+    let Fixture { server, .. } = Fixture::with_policy(&(policy_text() + &recipe("Budgets"))).await;
     use_budget(&server.caller("backend").await, crate::samples::budgets::refund("w1", 14.99)).await;
     let out = Person::of("alice", server.address).runs(&["list"]).await.out;
     assert!(out.contains("amount 14.99 EUR"), "{out}");
@@ -106,8 +101,7 @@ async fn policy_compare_reports_uses_that_would_need_approval() {
 
 #[tokio::test]
 async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts() {
-    let Fixture { database, server, backend, .. } = start().await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { database, backend, viewer, .. } = start().await;
     let store = database.owners_store();
     let namespace = Namespace::default_namespace();
     use_budget(&backend, refund("w1", "A-17", 20)).await;
@@ -132,17 +126,13 @@ async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts()
 async fn on_behalf_of_selects_exactly_one_users_approvals_and_uses() {
     use approval_client::proto::ApprovalState;
 
-    let Fixture { server, backend, .. } = start().await;
+    let Fixture { backend, viewer, .. } = start().await;
     for user in ["1", "12", ""] {
         for amount in [1, 500] {
             let call = refund("w1", &format!("order-{user}-{amount}"), amount);
-            backend
-                .ask(RequireApprovalRequest { on_behalf_of: user.to_owned(), ..call })
-                .await
-                .unwrap();
+            backend.ask(for_person(user, call)).await.unwrap();
         }
     }
-    let viewer = server.caller("viewer").await;
     for workspace_ids in [Vec::new(), vec!["w1".to_owned()]] {
         for states in [Vec::new(), vec![i32::from(ApprovalState::Pending)]] {
             let request = ListApprovalsRequest {

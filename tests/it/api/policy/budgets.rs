@@ -2,8 +2,8 @@
 
 use approval_api::names::Namespace;
 use approval_client::proto::{
-    BudgetExcessCause, Outcome, PrepareApprovalRequest, RequireApprovalRequest, ResumeRequest,
-    StopRequest, WatchStart, event::Subject, watch_approvals_response::Message,
+    BudgetExcessCause, Outcome, PrepareApprovalRequest, RequireApprovalRequest, WatchStart,
+    event::Subject, watch_approvals_response::Message,
 };
 use futures_util::future::join_all;
 use jiff::SignedDuration;
@@ -13,8 +13,10 @@ use tokio::sync::Notify;
 use crate::{
     database::Database,
     documents::recipe,
-    harness::{Caller, TestServer, id, refusal, request_with},
+    fixture::Fixture,
+    harness::{Caller, id, refusal, request_with},
     program::{Person, bare, run},
+    requests::{for_person, in_namespace},
     samples::budgets::{refund, use_190},
     server::{ServerBuilder, policy_text},
     watch,
@@ -37,26 +39,19 @@ pub async fn erase_and_cut(database: &Database, approval: &str, later: &str) {
     assert_eq!(database.count("SELECT count(*) FROM approval_authority.approvals").await, 0);
 }
 
-async fn start(policy: &str) -> (Database, TestServer, Caller) {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(policy).start().await;
-    let backend = server.caller("backend").await;
-    (database, server, backend)
-}
-
 async fn outcome(caller: &Caller, amount: f64) -> Outcome {
     caller.ask(refund("w1", amount)).await.expect("a response").outcome()
 }
 
 #[tokio::test]
 async fn call_over_budget_needs_approval_and_shows_why() {
-    let (_database, server, backend) = start(&policy()).await;
+    let Fixture { server, backend, .. } = Fixture::with_policy(&policy()).await;
     use_190(&backend).await;
     let held = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
     let shown = Person::of("alice", server.address).runs(&["show", &held]).await.out;
     assert!(shown.contains("Over budget: 15 EUR requested, 10 of 200 left."), "{shown}");
     assert_eq!(outcome(&server.caller("backend-2").await, 15.0).await, Outcome::NotRequired);
-    let elsewhere = RequireApprovalRequest { namespace: "acme".to_owned(), ..refund("w1", 15.0) };
+    let elsewhere = in_namespace("acme", refund("w1", 15.0));
     assert_eq!(backend.ask(elsewhere).await.expect("allowed").outcome(), Outcome::NotRequired);
     for amount in [9.7, 0.1, 0.1, 0.1] {
         assert_eq!(outcome(&backend, amount).await, Outcome::NotRequired);
@@ -81,9 +76,8 @@ async fn call_over_budget_needs_approval_and_shows_why() {
 
 #[tokio::test]
 async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
-    let (database, server, backend) =
-        start(&policy().replace("window = \"24h\"", "window = \"5m\"")).await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, backend, alice, .. } =
+        Fixture::with_policy(&policy().replace("window = \"24h\"", "window = \"5m\"")).await;
     use_190(&backend).await;
     let pending = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
     alice.deny(&id(&backend.ask(refund("w1", 16.0)).await.expect("held"))).await;
@@ -104,8 +98,8 @@ async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
 
 #[tokio::test]
 async fn a_key_counts_once_and_asking_counts_nothing() {
-    let (database, server, backend) =
-        start(&policy().replace("max_calls = 50", "max_calls = 1")).await;
+    let Fixture { database, server, backend, alice, .. } =
+        Fixture::with_policy(&policy().replace("max_calls = 50", "max_calls = 1")).await;
     let RequireApprovalRequest { workspace_id, action, context, .. } = refund("w1", 5.0);
     let asking = PrepareApprovalRequest { workspace_id, action, context, ..Default::default() };
     let ask = async || {
@@ -133,23 +127,17 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
     }
     let refused = async |asked| refusal(&backend.ask(asked).await.expect_err("refused")).1;
     assert_eq!(refused(keyed(6.0)).await, "IDEMPOTENCY_KEY_REUSED");
-    assert_eq!(
-        refused(RequireApprovalRequest { on_behalf_of: "sam".to_owned(), ..keyed(5.0) }).await,
-        "IDEMPOTENCY_KEY_REUSED"
-    );
+    assert_eq!(refused(for_person("sam", keyed(5.0))).await, "IDEMPOTENCY_KEY_REUSED");
     database.move_clock("11 minutes").await;
     assert_eq!(refused(keyed(5.0)).await, "IDEMPOTENCY_KEY_SPENT");
 
-    let mut alice = server.caller("alice").await.approvals;
-    let reason = "a test".to_owned();
-    let stop = alice.stop(StopRequest { reason: reason.clone(), ..Default::default() }).await;
-    let stop_id = stop.expect("stopped").into_inner().stop.expect("a stop").id;
+    let stop_id = alice.stop("", "").await.expect("stopped");
     let other = server.caller("backend-2").await.ask(refund("w1", 1.0)).await;
     assert_eq!(refusal(&other.expect_err("it has room, and is stopped")).1, "STOPPED");
-    alice.resume(ResumeRequest { stop_id, reason, ..Default::default() }).await.expect("lifted");
+    alice.resume(&stop_id).await.expect("lifted");
     let in_effect =
         "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL OR NOT is_swept";
-    while database.count(in_effect).await > 0 {}
+    database.until_none(in_effect).await;
     assert_eq!(refused(keyed(5.0)).await, "STOPPED_AFTER_USE");
     assert_eq!(database.count(USES).await, 1);
 }
@@ -166,7 +154,7 @@ async fn cases_share_a_total_by_its_name_and_the_next_case_applies_beyond_it() {
             { when = "context.euros > 10", approvals_required = 1 },
         ]
 "#;
-    let (_database, _server, backend) = start(&(policy() + credits)).await;
+    let Fixture { backend, .. } = Fixture::with_policy(&(policy() + credits)).await;
     use_190(&backend).await;
     for (context, quorum) in [
         (json!({ "euros": -50 }), Some(2)),
@@ -235,8 +223,8 @@ async fn after_a_restore_each_budget_is_used_up_for_one_window() {
 
 #[tokio::test]
 async fn only_retention_deletes_a_use_and_only_after_its_window() {
-    let (database, _server, backend) =
-        start(&policy().replace("window = \"24h\"", "window = \"7d\"")).await;
+    let Fixture { database, backend, .. } =
+        Fixture::with_policy(&policy().replace("window = \"24h\"", "window = \"7d\"")).await;
     use_190(&backend).await;
     let thief = crate::database::connect(&database.url).await;
     thief.batch_execute("DELETE FROM approval_authority.budget_uses").await.expect_err("no right");
@@ -254,8 +242,7 @@ async fn only_retention_deletes_a_use_and_only_after_its_window() {
 
 #[tokio::test]
 async fn explain_and_compare_say_that_they_ignore_the_use_of_a_budget() {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(&policy()).spawn().await;
+    let Fixture { server, .. } = Fixture::spawn_with(|server| server.policy(&policy())).await;
     use_190(&server.caller("backend").await).await;
     let mut explain = bare(&["policy", "explain", "--action", "refund", "--workspace", "w1"]);
     explain.args(["--context", r#"{"amount": 15, "currency": "EUR"}"#, "--config"]);

@@ -6,11 +6,10 @@ use prost_types::{Value, value::Kind};
 use tonic::Code;
 
 use crate::{
-    database::Database,
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
     program::approvalctl,
-    server::{ServerBuilder, policy_text, tokens_text},
+    server::{policy_text, tokens_text},
 };
 
 /// Two people for a refund, of two groups. Milder terms for small ones.
@@ -47,13 +46,8 @@ fn refund_of<const N: usize>(
 
 #[tokio::test]
 async fn first_matching_case_sets_the_terms() {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url)
-        .policy(&format!("{}{REFUND}", policy_text()))
-        .start()
-        .await;
-    let backend = server.caller("backend").await;
-    let admin = server.caller("admin").await;
+    let Fixture { backend, admin, .. } =
+        Fixture::with_policy(&format!("{}{REFUND}", policy_text())).await;
     admin.put_workspace("prod", "").await.expect("a workspace");
     admin.put_workspace("shop", "prod").await.expect("a workspace");
     admin.put_workspace("test", "").await.expect("a workspace");
@@ -110,11 +104,9 @@ async fn small_refund_with_undeclared_fields_is_held() {
 
 #[tokio::test]
 async fn one_person_of_each_group_must_approve() {
-    let database = Database::new().await;
     let rule = "\n[actions.pay]\napprovals_required = 2\napprovers_from = [\"tokens:approvers\"]\n";
-    let server =
-        ServerBuilder::new(&database.url).policy(&format!("{}{rule}", policy_text())).start().await;
-    let backend = server.caller("backend").await;
+    let Fixture { server, backend, .. } =
+        Fixture::with_policy(&format!("{}{rule}", policy_text())).await;
     let asked = id(&backend.require("tree", "pay").await);
     // All approvers of the tests are in the group, except this one.
     let other = server.caller("tree-approver").await;
@@ -126,9 +118,7 @@ async fn one_person_of_each_group_must_approve() {
 
 #[tokio::test]
 async fn another_policy_is_compared_with_past_requests() {
-    let database = Database::new().await;
-    let process = ServerBuilder::new(&database.url).spawn().await;
-    let backend = process.caller("backend").await;
+    let Fixture { server: process, backend, .. } = Fixture::spawn().await;
     backend.require("w1", "delete_workspace").await;
     backend.require("w2", "org_token_mint").await;
     let dir = tempfile::tempdir().expect("a directory");
@@ -157,14 +147,13 @@ async fn another_policy_is_compared_with_past_requests() {
 /// Dana has a credential in each group. Erin is in security.
 #[tokio::test]
 async fn an_approver_counts_for_every_group_that_they_have_shown() {
-    let database = Database::new().await;
     let token = |subject: &str, group: &str| {
         tokens::entry(subject, &format!("{subject}-in-{group}-for-tests"), &["approvers", group])
             .expect("a subject")
     };
     let tokens = [tokens_text(), token("dana", "finance"), token("dana", "security")];
     let tokens = tokens.join("\n") + "\n" + &token("erin", "security");
-    let server = ServerBuilder::new(&database.url).tokens(&tokens).start().await;
+    let Fixture { server, .. } = Fixture::start_with(|server| server.tokens(&tokens)).await;
     let groups = "\n[actions.refund]\napprovals_required = 2\n\
         approvers_from = [\"tokens:finance\", \"tokens:security\"]\n";
     server.reload(&(policy_text() + groups), &tokens).await;

@@ -9,7 +9,6 @@ use approval_core::{
 };
 
 use crate::{
-    database::Database,
     fixture::Fixture,
     harness::{BINDINGS, Caller, id, refusal},
     server::{ACTIONS, ServerBuilder},
@@ -48,7 +47,7 @@ async fn approvals_expire_while_nobody_calls() {
     let [first] = &events(&alice, of_type(EventType::Expired), 1).await[..] else { panic!("one") };
     assert_eq!((&approval(first).id, approval(first).version), (&approved, 3));
     assert_eq!(first.actor, "");
-    assert_eq!(alice.get(&pending).await.unwrap().state(), ApprovalState::Pending);
+    assert_eq!(alice.state(&pending).await, ApprovalState::Pending);
 
     database.move_clock("24 hours").await;
     let lapsed = events(&alice, of_type(EventType::Expired), 2).await;
@@ -63,12 +62,9 @@ async fn approvals_expire_while_nobody_calls() {
 /// the machine may be busy.
 #[tokio::test]
 async fn an_approval_expires_within_two_seconds_of_its_deadline() {
-    let database = Database::new().await;
     let hasty = ACTIONS.replace("pending_ttl = \"24h\"", "pending_ttl = \"1s\"");
-    let server =
-        ServerBuilder::new(&database.url).policy(&format!("{hasty}{BINDINGS}")).start().await;
-    let backend = server.caller("backend").await;
-    let viewer = server.caller("viewer").await;
+    let Fixture { database, backend, viewer, .. } =
+        Fixture::with_policy(&format!("{hasty}{BINDINGS}")).await;
     for number in 1..=3 {
         backend.require(&format!("w{number}"), "delete_workspace").await;
         events(&viewer, of_type(EventType::Expired), number).await;

@@ -4,11 +4,11 @@ use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
 use futures_util::future::join_all;
 
 use crate::{
-    database::Database,
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
     program::Person,
-    server::{ServerBuilder, policy_text, tokens_text},
+    requests::{with_key, with_wait},
+    server::{policy_text, tokens_text},
 };
 
 const REFUSAL: &str = r#"
@@ -28,7 +28,7 @@ async fn outcome(caller: &Caller, call: RequireApprovalRequest) -> String {
 async fn new_refusal_overrides_approvals_and_replays() {
     let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     let delete = |workspace| request(workspace, "delete_workspace");
-    let attempt = RequireApprovalRequest { idempotency_key: "attempt".to_owned(), ..delete("w1") };
+    let attempt = with_key("attempt", delete("w1"));
     alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
     assert_eq!(outcome(&backend, attempt.clone()).await, "OUTCOME_APPROVED");
     let unused = id(&backend.require("w2", "delete_workspace").await);
@@ -45,8 +45,7 @@ async fn new_refusal_overrides_approvals_and_replays() {
     let events = "SELECT count(*) FROM approval_authority.events";
     let before = database.count(events).await;
     let named = RequireApprovalRequest { approval_id: unused.clone(), ..delete("w2") };
-    let wait = Some(prost_types::Duration { seconds: 20, nanos: 0 });
-    let waiting = RequireApprovalRequest { wait, ..delete("w3") };
+    let waiting = with_wait(20, delete("w3"));
     for call in [delete("w2"), named, delete("w3"), waiting, delete("w4")] {
         let status = backend.ask(call).await.expect_err("refused");
         assert_eq!(refusal(&status).1, "REFUSED_BY_POLICY");
@@ -54,18 +53,16 @@ async fn new_refusal_overrides_approvals_and_replays() {
     }
     assert_eq!(outcome(&backend, attempt).await, "REFUSED_AFTER_USE");
     assert_eq!(database.count(events).await, before);
-    assert_eq!(alice.get(&unused).await.unwrap().state(), ApprovalState::Approved);
+    assert_eq!(alice.state(&unused).await, ApprovalState::Approved);
     assert_eq!(backend.require("sandbox", "delete_workspace").await.outcome(), Outcome::Pending);
 }
 
 #[tokio::test]
 async fn max_pending_counts_each_listed_action_and_all_unlisted_ones_together() {
-    let database = Database::new().await;
     let policy = policy_text()
         .replace("max_pending = 100", "max_pending = 2")
         .replace("unlisted_actions = \"allow\"", "unlisted_actions = \"gate\"");
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let backend = server.caller("backend").await;
+    let Fixture { backend, .. } = Fixture::with_policy(&policy).await;
     let actions = ["secret_write", "a", "secret_write", "b", "secret_write", "c"];
     // One by one, the database counts. Together, the batch does.
     for (workspace, batch_size) in [("w1", 1), ("w2", actions.len())] {

@@ -18,6 +18,7 @@ use tonic::Code;
 
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::{Caller, id, outcome_and_state, refusal},
     metrics::numbers,
     poll::Wait,
@@ -82,12 +83,10 @@ impl Process {
 
 #[tokio::test]
 async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { server: mut process, backend, .. } = Fixture::spawn().await;
     let newcomer = process.caller("newcomer").await;
     let refused = newcomer.ask(crate::harness::request("w1", "secret_write")).await;
     assert_eq!(refused.expect_err("unknown").code(), Code::Unauthenticated);
-    let backend = process.caller("backend").await;
     assert_eq!(active_digest(&backend).await, digest(&policy_text()));
 
     let new = policy_with("\"tokens:backend-2\"", "\"tokens:newcomer\"");
@@ -106,10 +105,7 @@ async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
 
 #[tokio::test]
 async fn request_keeps_its_terms_under_a_milder_policy() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let backend = process.caller("backend").await;
-    let alice = process.caller("alice").await;
+    let Fixture { server: mut process, backend, alice, .. } = Fixture::spawn().await;
     let before = backend.require("w1", "secret_write").await.approval.unwrap();
     assert_eq!((before.approvals_required, &before.policy_digest), (1, &digest(&policy_text())));
 
@@ -133,13 +129,8 @@ async fn request_keeps_its_terms_under_a_milder_policy() {
 
 #[tokio::test]
 async fn approvers_need_their_role_when_they_decide() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let backend = process.caller("backend").await;
-    let alice = process.caller("alice").await;
-    let bob = process.caller("bob").await;
+    let Fixture { server: mut process, backend, alice, bob, viewer, .. } = Fixture::spawn().await;
     let carol = process.caller("carol").await;
-    let viewer = process.caller("viewer").await;
     let held = backend.require("w1", "secret_write").await;
     // Each of them could see it, and decide.
     for approver in [&alice, &bob, &carol] {
@@ -175,9 +166,7 @@ async fn approvers_need_their_role_when_they_decide() {
 
 #[tokio::test]
 async fn an_invalid_file_changes_nothing() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let backend = process.caller("backend").await;
+    let Fixture { server: mut process, backend, .. } = Fixture::spawn().await;
     let newcomer = process.caller("newcomer").await;
     let admin = process.admin().await;
     let series = "approval_authority_failing{component=\"policy_reload\"}";
@@ -244,8 +233,7 @@ fn make_pipe(file: &Path) {
 
 #[tokio::test]
 async fn a_signal_during_a_reload_starts_another_one() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { server: mut process, .. } = Fixture::spawn().await;
     let [first, second] = ["6h", "7h"].map(|ttl| policy_with("\"24h\"", &format!("{ttl:?}")));
     let tokens = process.file("tokens.toml");
     make_pipe(&tokens);
@@ -299,10 +287,8 @@ async fn a_signal_does_not_end_a_server_that_waits_for_its_database() {
 
 #[tokio::test]
 async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { database, server: mut process, backend, .. } = Fixture::spawn().await;
     let admin = process.admin().await.to_string();
-    let backend = process.caller("backend").await;
     let reload = async |config: &Path| {
         let mut command = program();
         command.env("APPROVAL_AUTHORITY_ADMIN__LISTEN", &admin);

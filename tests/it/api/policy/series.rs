@@ -1,8 +1,8 @@
 //! Series, with the example of the docs: a request is stale once another operation has run.
 
 use approval_client::proto::{
-    Approval, ApprovalState, BudgetExcessCause, OperationResult, Outcome, ReportResultRequest,
-    RequireApprovalRequest, WatchStart, WithdrawApprovalRequest, watch_approvals_response::Message,
+    Approval, ApprovalState, BudgetExcessCause, OperationResult, Outcome, RequireApprovalRequest,
+    WatchStart, watch_approvals_response::Message,
 };
 use futures_util::future::join_all;
 
@@ -30,7 +30,7 @@ allow = true
 budget = { name = "deploys", max_calls = 200, window = "1h" }
 "#;
 
-struct Scene {
+struct Series {
     server: TestServer,
     backend: Caller,
     alice: Caller,
@@ -38,7 +38,7 @@ struct Scene {
     database: Database,
 }
 
-impl Scene {
+impl Series {
     /// `more` continues the table of the recipe.
     async fn with(more: &str) -> Self {
         Self::on(Database::new().await, more).await
@@ -76,11 +76,6 @@ impl Scene {
         assert_eq!(answer.outcome(), outcome, "{version}: {answer:?}");
     }
 
-    async fn withdraw(&self, id: &str) {
-        let request = WithdrawApprovalRequest { approval_id: id.to_owned(), ..Default::default() };
-        self.backend.approvals.clone().withdraw_approval(request).await.expect("withdrawn");
-    }
-
     async fn assert_refused_as_stale(&self, shown: &Approval) {
         let status = approve_as_shown(&self.bob, shown).await.expect_err("stale");
         assert_eq!(refusal(&status).1, "APPROVAL_STALE");
@@ -89,147 +84,145 @@ impl Scene {
 
 #[tokio::test]
 async fn run_makes_all_other_open_requests_of_its_series_stale() {
-    let scene = Scene::with("").await;
-    let Scene { backend, alice, .. } = &scene;
-    let other_backend = scene.server.caller("backend-2").await;
+    let series = Series::with("").await;
+    let Series { backend, alice, .. } = &series;
+    let other_backend = series.server.caller("backend-2").await;
     let approved = held(&other_backend, deploy("api", 40)).await;
     alice.approve(&approved).await;
-    let earlier = scene.request(41).await.id;
+    let earlier = series.request(41).await.id;
     let elsewhere = RequireApprovalRequest { workspace_id: "test".to_owned(), ..deploy("api", 41) };
     let unaffected = [
         held(backend, elsewhere).await,
         held(backend, deploy("web", 41)).await,
         held(&other_backend, deploy("api", 42)).await,
     ];
-    scene.request(42).await;
-    let later = scene.request(43).await.id;
+    series.request(42).await;
+    let later = series.request(43).await.id;
 
-    let ran = scene.run(42).await;
-    let revoked = scene.get(&approved).await;
+    let ran = series.run(42).await;
+    let revoked = series.get(&approved).await;
     assert_eq!(revoked.state(), ApprovalState::Revoked);
     assert!(revoked.close_reason.contains("ask again"), "{revoked:?}");
     for id in [earlier, later] {
-        let stale = scene.get(&id).await;
+        let stale = series.get(&id).await;
         assert_eq!((stale.state(), stale.stale_time()), (ApprovalState::Pending, ran.consume_time));
         assert_eq!(stale.last_run().expect("a run").approval_id, ran.id);
     }
     for id in unaffected {
-        assert_eq!(scene.get(&id).await.version, 1);
+        assert_eq!(series.get(&id).await.version, 1);
     }
     for (version, is_stale) in [(40, true), (42, false), (44, false)] {
-        assert_eq!(scene.request(version).await.stale_time().is_some(), is_stale, "{version}");
+        assert_eq!(series.request(version).await.stale_time().is_some(), is_stale, "{version}");
     }
     // After a rollback that somebody wants, the operation starts afresh.
-    scene.run(41).await;
-    assert_eq!(scene.request(41).await.stale_time(), None);
+    series.run(41).await;
+    assert_eq!(series.request(41).await.stale_time(), None);
     let unnamed = backend.ask(request("prod", "deploy")).await.expect_err("no service");
     assert_eq!(refusal(&unnamed).1, "FIELD_INVALID");
 }
 
 #[tokio::test]
 async fn run_on_an_approval_voids_every_verdict() {
-    let scene = Scene::with(TWO_APPROVERS).await;
-    let old = scene.request(41).await.id;
+    let series = Series::with(TWO_APPROVERS).await;
+    let old = series.request(41).await.id;
     for version in [42, 43] {
-        assert_eq!(review_and_approve(&scene.alice, &old).await.verdicts.len(), 1);
-        scene.run(version).await;
-        assert_eq!(scene.get(&old).await.verdicts, []);
+        assert_eq!(review_and_approve(&series.alice, &old).await.verdicts.len(), 1);
+        series.run(version).await;
+        assert_eq!(series.get(&old).await.verdicts, []);
     }
-    assert_eq!(review_and_approve(&scene.bob, &old).await.state(), ApprovalState::Pending);
-    assert_eq!(review_and_approve(&scene.alice, &old).await.state(), ApprovalState::Approved);
-    scene.run(44).await;
-    assert_eq!(scene.get(&old).await.state(), ApprovalState::Revoked);
+    assert_eq!(review_and_approve(&series.bob, &old).await.state(), ApprovalState::Pending);
+    assert_eq!(review_and_approve(&series.alice, &old).await.state(), ApprovalState::Approved);
+    series.run(44).await;
+    assert_eq!(series.get(&old).await.state(), ApprovalState::Revoked);
 }
 
 #[tokio::test]
 async fn run_on_a_budget_voids_only_verdicts_from_before_the_request_was_stale() {
-    let scene = Scene::with(&[TWO_APPROVERS, BUDGET].concat()).await;
-    let pending = scene.request(41).await.id;
-    let approved = scene.request(42).await.id;
+    let series = Series::with(&[TWO_APPROVERS, BUDGET].concat()).await;
+    let pending = series.request(41).await.id;
+    let approved = series.request(42).await.id;
     for (approver, id) in
-        [(&scene.alice, &pending), (&scene.alice, &approved), (&scene.bob, &approved)]
+        [(&series.alice, &pending), (&series.alice, &approved), (&series.bob, &approved)]
     {
         approver.approve(id).await;
     }
-    scene.expect(100, Outcome::NotRequired).await;
-    assert_eq!(scene.get(&approved).await.state(), ApprovalState::Revoked);
-    let shown = scene.get(&pending).await;
+    series.expect(100, Outcome::NotRequired).await;
+    assert_eq!(series.get(&approved).await.state(), ApprovalState::Revoked);
+    let shown = series.get(&pending).await;
     assert!(shown.verdicts.is_empty() && shown.stale_time().is_some(), "{shown:?}");
-    for (approver, version) in [(&scene.alice, 101), (&scene.bob, 102)] {
+    for (approver, version) in [(&series.alice, 101), (&series.bob, 102)] {
         approve_as_shown(approver, &shown).await.expect("only a budget was used since");
-        scene.expect(version, Outcome::NotRequired).await;
+        series.expect(version, Outcome::NotRequired).await;
     }
-    scene.expect(41, Outcome::Approved).await;
+    series.expect(41, Outcome::Approved).await;
 }
 
 #[tokio::test]
 async fn stale_request_is_approved_only_by_naming_a_current_run() {
-    let scene = Scene::with(BUDGET).await;
-    scene.run(40).await;
-    let without_warning = scene.request(41).await;
-    scene.expect(100, Outcome::NotRequired).await;
-    scene.assert_refused_as_stale(&without_warning).await;
-    let mut shown = scene.get(&without_warning.id).await;
-    scene.assert_refused_as_stale(&Approval { series: None, ..shown.clone() }).await;
-    scene.run(42).await;
-    scene.assert_refused_as_stale(&shown).await;
-    let series = shown.series.as_mut().expect("a series");
-    series.last_run.as_mut().expect("a run").id.insert(0, '9');
-    scene.assert_refused_as_stale(&shown).await;
-    review_and_approve(&scene.bob, &shown.id).await;
+    let series = Series::with(BUDGET).await;
+    series.run(40).await;
+    let without_warning = series.request(41).await;
+    series.expect(100, Outcome::NotRequired).await;
+    series.assert_refused_as_stale(&without_warning).await;
+    let mut shown = series.get(&without_warning.id).await;
+    series.assert_refused_as_stale(&Approval { series: None, ..shown.clone() }).await;
+    series.run(42).await;
+    series.assert_refused_as_stale(&shown).await;
+    let status = shown.series.as_mut().expect("a series");
+    status.last_run.as_mut().expect("a run").id.insert(0, '9');
+    series.assert_refused_as_stale(&shown).await;
+    review_and_approve(&series.bob, &shown.id).await;
 
-    let denied = scene.request(43).await.id;
-    scene.expect(41, Outcome::Approved).await;
-    assert_eq!(scene.bob.deny(&denied).await.state(), ApprovalState::Denied);
+    let denied = series.request(43).await.id;
+    series.expect(41, Outcome::Approved).await;
+    assert_eq!(series.bob.deny(&denied).await.state(), ApprovalState::Denied);
 }
 
 #[tokio::test]
 async fn new_request_continues_one_that_closed_within_a_day() {
-    let scene = Scene::with("").await;
-    let expired = scene.request(40).await;
-    let withdrawn = scene.request(41).await;
-    let forgotten = scene.request(39).await;
-    scene.withdraw(&forgotten.id).await;
-    scene.database.move_clock("2 hours").await;
-    scene.withdraw(&withdrawn.id).await;
-    scene.database.move_clock("25 hours").await;
-    scene.run(42).await;
+    let series = Series::with("").await;
+    let expired = series.request(40).await;
+    let withdrawn = series.request(41).await;
+    let forgotten = series.request(39).await;
+    series.backend.withdraw(&forgotten.id).await.expect("withdrawn");
+    series.database.move_clock("2 hours").await;
+    series.backend.withdraw(&withdrawn.id).await.expect("withdrawn");
+    series.database.move_clock("25 hours").await;
+    series.run(42).await;
     for (version, first) in [(39, None), (40, expired.create_time), (41, withdrawn.create_time)] {
-        let again = scene.request(version).await;
-        let series = again.series.expect("a series");
-        assert_eq!(series.first_request_time, first, "{version}");
-        assert_eq!(series.stale_time.is_some(), first.is_some(), "{version}");
+        let again = series.request(version).await;
+        let status = again.series.expect("a series");
+        assert_eq!(status.first_request_time, first, "{version}");
+        assert_eq!(status.stale_time.is_some(), first.is_some(), "{version}");
     }
 }
 
 #[tokio::test]
 async fn no_budget_allows_a_stale_operation_even_after_erase() {
-    let scene = Scene::with(&BUDGET.replace("max_calls = 200", "max_calls = 1")).await;
-    scene.expect(100, Outcome::NotRequired).await;
-    let over_budget = scene.request(101).await.id;
-    scene.run(42).await;
-    scene.withdraw(&over_budget).await;
+    let series = Series::with(&BUDGET.replace("max_calls = 200", "max_calls = 1")).await;
+    series.expect(100, Outcome::NotRequired).await;
+    let over_budget = series.request(101).await.id;
+    series.run(42).await;
+    series.backend.withdraw(&over_budget).await.expect("withdrawn");
     let namespace = approval_api::names::Namespace::default_namespace();
     let id = over_budget.parse();
-    let erased = scene.database.owners_store().erase(&namespace, id.expect("an id")).await;
+    let erased = series.database.owners_store().erase(&namespace, id.expect("an id")).await;
     assert_eq!(erased.expect("an answer"), Ok(()));
-    scene.database.move_clock("2 hours").await;
-    let excess = scene.request(101).await.budget_excess.expect("a reason");
+    series.database.move_clock("2 hours").await;
+    let excess = series.request(101).await.budget_excess.expect("a reason");
     assert_eq!(excess.cause(), BudgetExcessCause::Stale);
-    scene.expect(102, Outcome::NotRequired).await;
+    series.expect(102, Outcome::NotRequired).await;
 }
 
 #[tokio::test]
 async fn every_request_shows_the_last_run_and_its_result_to_approvers() {
-    let scene = Scene::with("").await;
-    let stale = scene.request(41).await.id;
-    let approval_id = scene.run(42).await.id;
-    let slow_build = scene.request(7).await.id;
-    let result = OperationResult::Failed.into();
-    let report = ReportResultRequest { approval_id, result, ..Default::default() };
-    scene.backend.approvals.clone().report_result(report).await.expect("reported");
+    let series = Series::with("").await;
+    let stale = series.request(41).await.id;
+    let approval_id = series.run(42).await.id;
+    let slow_build = series.request(7).await.id;
+    series.backend.report(&approval_id, OperationResult::Failed, "").await.expect("reported");
 
-    let bob = Person::of("bob", scene.server.address);
+    let bob = Person::of("bob", series.server.address);
     for (id, parts) in [
         (&stale, [WARNING, "after this was requested. It failed."]),
         (&slow_build, ["Last run for this service: Deploy api v42 to prod, at ", "It failed."]),
@@ -240,8 +233,8 @@ async fn every_request_shows_the_last_run_and_its_result_to_approvers() {
             assert!(parts.iter().all(|part| out.contains(part)), "{out}");
         }
     }
-    assert_eq!(scene.backend.get(&stale).await.expect("its own").last_run(), None);
-    for (subscriber, sees_it) in [(&scene.alice, true), (&scene.backend, false)] {
+    assert_eq!(series.backend.get(&stale).await.expect("its own").last_run(), None);
+    for (subscriber, sees_it) in [(&series.alice, true), (&series.backend, false)] {
         let mut stream =
             subscriber.watch(watch::from(WatchStart::Pending)).await.expect("a stream");
         let first = watch::next(&mut stream).await.message;
@@ -252,54 +245,54 @@ async fn every_request_shows_the_last_run_and_its_result_to_approvers() {
 
 #[tokio::test]
 async fn last_run_survives_erase_and_retention_without_its_title() {
-    let scene = Scene::with("").await;
-    let ran = scene.run(42).await;
-    erase_and_cut(&scene.database, &ran.id, "3 days").await;
-    let run = scene.request(7).await.last_run().cloned().expect("a run");
+    let series = Series::with("").await;
+    let ran = series.run(42).await;
+    erase_and_cut(&series.database, &ran.id, "3 days").await;
+    let run = series.request(7).await.last_run().cloned().expect("a run");
     assert_eq!((run.time, &*run.title), (ran.consume_time, ""));
 }
 
 #[tokio::test]
 async fn request_warns_of_a_restore_until_its_series_runs_again() {
-    let scene = Scene::with("").await;
-    scene.run(40).await;
-    assert_eq!(scene.request(39).await.restore_time(), None);
-    let restored = scene.database.restore_dump().await;
+    let series = Series::with("").await;
+    series.run(40).await;
+    assert_eq!(series.request(39).await.restore_time(), None);
+    let restored = series.database.restore_dump().await;
     let owner = restored.owners_store();
     owner.begin_new_history().await.expect("no server").end().await.expect("ended");
     owner.release_budgets().await.expect("released");
 
-    let scene = Scene::on(restored, "").await;
-    let bob = Person::of("bob", scene.server.address);
+    let series = Series::on(restored, "").await;
+    let bob = Person::of("bob", series.server.address);
     let shown = async |id: &str| {
         bob.runs(&["show", id]).await.out.split_whitespace().collect::<Vec<_>>().join(" ")
     };
-    let out = shown(&scene.request(41).await.id).await;
+    let out = shown(&series.request(41).await.id).await;
     assert!(out.contains("A backup was restored since the last known run"), "{out}");
-    let mut stream = scene.alice.watch(watch::from(WatchStart::Pending)).await.expect("a stream");
+    let mut stream = series.alice.watch(watch::from(WatchStart::Pending)).await.expect("a stream");
     let first = watch::next(&mut stream).await.message;
     let Some(Message::PendingApproval(first)) = first else { panic!("{first:?}") };
     assert!(first.restore_time().is_some());
 
-    scene.run(41).await;
-    assert_eq!(scene.request(43).await.restore_time(), None);
+    series.run(41).await;
+    assert_eq!(series.request(43).await.restore_time(), None);
     // All runs of another series may have come after the backup.
-    let out = shown(&held(&scene.backend, deploy("web", 1)).await).await;
+    let out = shown(&held(&series.backend, deploy("web", 1)).await).await;
     assert!(out.contains("A backup was restored at"), "{out}");
-    let outside = held(&scene.backend, request("w1", "delete_workspace")).await;
-    assert_eq!(scene.get(&outside).await.series, None);
+    let outside = held(&series.backend, request("w1", "delete_workspace")).await;
+    assert_eq!(series.get(&outside).await.series, None);
 }
 
 #[tokio::test]
 async fn prompt_from_before_the_warning_cannot_approve() {
-    let scene = Scene::with("").await;
-    let older = scene.request(41).await;
-    let bob = Person::of("bob", scene.server.address);
+    let series = Series::with("").await;
+    let older = series.request(41).await;
+    let bob = Person::of("bob", series.server.address);
     for (is_outdated, exit) in [(true, 6), (false, 0)] {
         let mut terminal = bob.types(&["approve", &older.id]);
         terminal.shows("[y/N]").await;
         if is_outdated {
-            scene.run(42).await;
+            series.run(42).await;
             let by_hash = ["approve", &older.id, "--request-hash", &older.request_hash];
             assert_eq!(bob.runs(&by_hash).await.code, Some(6));
         }
@@ -312,14 +305,14 @@ async fn prompt_from_before_the_warning_cannot_approve() {
 #[tokio::test]
 async fn hotfix_revokes_an_approved_deploy_of_the_shared_series() {
     let emergency = recipe("Emergency deployments").replace("confirm = ", "# confirm = ");
-    let scene = Scene::with(&emergency).await;
-    let old = scene.request(41).await.id;
-    scene.alice.approve(&old).await;
+    let series = Series::with(&emergency).await;
+    let old = series.request(41).await.id;
+    series.alice.approve(&old).await;
     let hotfix =
         RequireApprovalRequest { action: "emergency_deploy".to_owned(), ..deploy("api", 42) };
-    execute(&scene.backend, &scene.alice, hotfix).await;
-    assert_eq!(scene.get(&old).await.state(), ApprovalState::Revoked);
-    let again = scene.request(41).await;
+    execute(&series.backend, &series.alice, hotfix).await;
+    assert_eq!(series.get(&old).await.state(), ApprovalState::Revoked);
+    let again = series.request(41).await;
     assert!(again.stale_time().is_some());
     assert!(again.last_run().expect("a run").title.contains("without a second person"));
 }
@@ -342,17 +335,17 @@ fn actions_of_one_series_need_the_same_series_key() {
 
 #[tokio::test]
 async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_later_run() {
-    let scene = Scene::with("").await;
+    let series = Series::with("").await;
     let with_series = policy_text() + &recipe(HEADING);
-    scene.server.reload(&with_series.replace("series_key = ", "# "), &tokens_text()).await;
-    let old = scene.request(41).await.id;
-    scene.alice.approve(&old).await;
-    scene.server.reload(&with_series, &tokens_text()).await;
-    scene.run(42).await;
+    series.server.reload(&with_series.replace("series_key = ", "# "), &tokens_text()).await;
+    let old = series.request(41).await.id;
+    series.alice.approve(&old).await;
+    series.server.reload(&with_series, &tokens_text()).await;
+    series.run(42).await;
     let named = RequireApprovalRequest { approval_id: old.clone(), ..deploy("api", 41) };
-    assert_eq!(refusal(&scene.backend.ask(named).await.expect_err("revoked")).1, "NOT_APPROVED");
-    assert!(scene.request(41).await.stale_time().is_some());
-    assert_eq!(scene.get(&old).await.state(), ApprovalState::Revoked);
+    assert_eq!(refusal(&series.backend.ask(named).await.expect_err("revoked")).1, "NOT_APPROVED");
+    assert!(series.request(41).await.stale_time().is_some());
+    assert_eq!(series.get(&old).await.state(), ApprovalState::Revoked);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -360,10 +353,10 @@ async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_late
 async fn simultaneous_calls_of_one_series_all_get_an_answer_and_one_approval_runs() {
     const CALLS: usize = 128;
     let more = format!("max_pending = 1000\n{}", BUDGET.replace(">= 100", ">= 1000"));
-    let scene = Scene::with(&more).await;
+    let series = Series::with(&more).await;
     let policy = policy_text() + &recipe(HEADING) + &more;
-    let other = ServerBuilder::new(&scene.database.url).policy(&policy).start().await;
-    let backends = [scene.backend.clone(), other.caller("backend").await];
+    let other = ServerBuilder::new(&series.database.url).policy(&policy).start().await;
+    let backends = [series.backend.clone(), other.caller("backend").await];
     let count = async |version: fn(usize) -> usize, outcome| {
         let calls = (0..CALLS).map(|n| backends[n % 2].ask(deploy("api", version(n))));
         let answers = join_all(calls).await.into_iter().map(|answer| answer.expect("an answer"));
@@ -372,7 +365,7 @@ async fn simultaneous_calls_of_one_series_all_get_an_answer_and_one_approval_run
     let requests = count(|n| n, Outcome::Pending).await;
     assert_eq!(requests.len(), CALLS);
     for request in &requests {
-        scene.alice.approve(&id(request)).await;
+        series.alice.approve(&id(request)).await;
     }
     assert_eq!(count(|n| n, Outcome::Approved).await.len(), 1);
     assert_eq!(count(|_| 1000, Outcome::NotRequired).await.len(), CALLS);

@@ -1,10 +1,11 @@
 //! Requesters and readers learn when the policy names too few approvers for a workspace.
 
-use approval_client::proto::{NoticeKind, RequireApprovalRequest};
+use approval_client::proto::NoticeKind;
 
 use crate::{
     fixture::Fixture,
     harness::{binding, id, request},
+    requests::for_person,
 };
 
 #[tokio::test]
@@ -29,8 +30,7 @@ async fn approvers_are_counted_along_the_path() {
         ("uncovered", "sam", nobody),
         ("w2", "alice", ""),
     ] {
-        let call =
-            RequireApprovalRequest { on_behalf_of: person.into(), ..request(workspace, "deploy") };
+        let call = for_person(person, request(workspace, "deploy"));
         let held = backend.ask(call).await.unwrap();
         assert_eq!(held.blocked_reason, expected, "{workspace} for {person}");
         let notices = admin.get(&id(&held)).await.unwrap().reader_view.unwrap().notices;

@@ -15,6 +15,7 @@ use tonic::Code;
 
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::{Caller, id, outcome_and_state, refusal, request},
     issuer::{JwksServer, Key, issuer, key_set, published},
     metrics::until_failing,
@@ -61,6 +62,12 @@ fn claims(issuer: &str, subject: &str, groups: &[&str]) -> Value {
     claims_for(issuer, subject, groups, 3600)
 }
 
+/// A server that fetches the keys of the issuer `corp`.
+async fn serve(keys: &JwksServer) -> Process {
+    let config = table("corp", &keys.url);
+    Fixture::spawn_with(|server| server.policy(&policy()).config(&config)).await.server
+}
+
 /// Makes a request with this token.
 async fn asks(process: &Process, token: &str) -> Result<Outcome, Code> {
     let caller = Caller::with_token(process.address, token).await;
@@ -76,10 +83,9 @@ async fn equal_names_from_different_sources_are_different_principals() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("partner.json");
     std::fs::write(&file, published(&[of_partner.jwk("k")])).unwrap();
-    let database = Database::new().await;
     let issuers = table("corp", &keys.url) + &table("partner", file.to_str().expect("text"));
-    let process =
-        ServerBuilder::new(&database.url).policy(&policy()).config(&issuers).spawn().await;
+    let Fixture { server: process, .. } =
+        Fixture::spawn_with(|server| server.policy(&policy()).config(&issuers)).await;
     let caller = async |key: &Key, claims: Value| {
         Caller::with_token(process.address, &key.token("k", &claims)).await
     };
@@ -120,12 +126,7 @@ async fn the_reason_for_a_refused_token_is_logged_and_not_sent() {
     let key = Key::ec();
     let other = Key::ec();
     let keys = JwksServer::new(&[key.jwk("k")]).await;
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url)
-        .policy(&policy())
-        .config(&table("corp", &keys.url))
-        .spawn()
-        .await;
+    let mut process = serve(&keys).await;
     let good = claims("corp", "alice", &[]);
     let unknown = Caller::with_token(process.address, "a token that nobody knows").await;
     let unknown = unknown.ask(request("w1", "secret_write")).await.expect_err("refused");
@@ -157,12 +158,7 @@ async fn a_new_key_is_fetched_once_and_unknown_ids_cause_no_more_fetches() {
     let old = Key::ec();
     let new = Key::ed();
     let keys = JwksServer::new(&[old.jwk("old")]).await;
-    let database = Database::new().await;
-    let process = ServerBuilder::new(&database.url)
-        .policy(&policy())
-        .config(&table("corp", &keys.url))
-        .spawn()
-        .await;
+    let process = serve(&keys).await;
     let good = claims("corp", "alice", &[]);
     assert_eq!(asks(&process, &old.token("old", &good)).await, Ok(Outcome::Pending));
     assert_eq!(keys.fetches(), 1, "at the start");
@@ -269,13 +265,8 @@ async fn a_server_starts_without_its_issuer() {
 #[tokio::test]
 async fn issuer_without_keys_is_logged_until_it_has_one() {
     const COMPONENT: &str = "fetching the keys of the issuer corp";
-    let database = Database::new().await;
     let keys = JwksServer::new(&[]).await;
-    let mut process = ServerBuilder::new(&database.url)
-        .policy(&policy())
-        .config(&table("corp", &keys.url))
-        .spawn()
-        .await;
+    let mut process = serve(&keys).await;
     until_failing(process.admin().await, "jwks").await;
     process.logs(&format!("{COMPONENT} is failing")).await;
     keys.publish(&[Key::ec().jwk("k")]);
@@ -362,10 +353,9 @@ async fn a_claim_identifies_the_person_behind_a_principal() {
 async fn a_stream_ends_when_its_issuer_is_removed() {
     let key = Key::ec();
     let keys = Keys::Static(Arc::new(key_set(&[key.jwk("k")])));
-    let database = Database::new().await;
     let issuers: Issuers = [issuer("corp", keys)].into_iter().collect();
-    let server =
-        ServerBuilder::new(&database.url).policy(&policy()).issuers(issuers.clone()).start().await;
+    let Fixture { server, .. } =
+        Fixture::start_with(|server| server.policy(&policy()).issuers(issuers.clone())).await;
     let token = key.token("k", &claims("corp", "bob", &["org-admins"]));
     let bob = Caller::with_token(server.address, &token).await;
     let mut stream = bob.watch(WatchApprovalsRequest::default()).await.expect("a stream");
@@ -382,12 +372,7 @@ async fn a_withdrawn_key_ends_its_streams_and_calls_after_a_sighup() {
     let stolen = Key::ec();
     let new = Key::ed();
     let keys = JwksServer::new(&[stolen.jwk("stolen")]).await;
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url)
-        .policy(&policy())
-        .config(&table("corp", &keys.url))
-        .spawn()
-        .await;
+    let mut process = serve(&keys).await;
     let token = stolen.token("stolen", &claims("corp", "thief", &["org-admins"]));
     let thief = Caller::with_token(process.address, &token).await;
     let mut stream = thief.watch(WatchApprovalsRequest::default()).await.expect("a stream");
@@ -438,10 +423,9 @@ async fn a_file_of_keys_is_reloaded_with_the_policy() {
     let file = dir.path().join("corp.json");
     let write = |keys: &[Value]| std::fs::write(&file, published(keys)).unwrap();
     write(&[old.jwk("old")]);
-    let database = Database::new().await;
     let table = table("corp", file.to_str().expect("text"));
-    let mut process =
-        ServerBuilder::new(&database.url).policy(&policy()).config(&table).spawn().await;
+    let Fixture { server: mut process, .. } =
+        Fixture::spawn_with(|server| server.policy(&policy()).config(&table)).await;
     let good = claims("corp", "alice", &[]);
     let old_token = old.token("old", &good);
     let new_token = new.token("new", &good);

@@ -10,7 +10,7 @@ use super::script::{Script, run_command};
 use crate::{
     browser::{Browser, DESKTOP},
     documents::{root, section},
-    poll::Wait,
+    poll::until_some,
     port::free_port,
     tool::{listening, tool},
 };
@@ -101,14 +101,11 @@ impl Example {
 
     /// Waits until a job has ended, and returns what its agent reads.
     async fn finished_job(&self, login: &str, id: &str) -> Value {
-        let wait = Wait::until("the job has finished");
-        loop {
+        until_some("the job has finished", async || {
             let job = self.agent(login, &format!("GET /jobs/{id}"), json!({})).await;
-            if job["status"] != "queued" {
-                return job;
-            }
-            wait.pause().await;
-        }
+            (job["status"] != "queued").then_some(job)
+        })
+        .await
     }
 
     async fn sign_in(&self, login: &str) -> Browser {
