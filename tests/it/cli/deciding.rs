@@ -14,7 +14,7 @@ use crate::{
 const PROMPT: &str = "requested by tokens:backend? [y/N] ";
 
 async fn state(server: &TestServer, id: &str) -> ApprovalState {
-    server.caller("viewer").await.get(id).await.unwrap().state()
+    server.caller("viewer").await.state(id).await
 }
 
 #[tokio::test]

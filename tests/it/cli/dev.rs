@@ -3,16 +3,14 @@
 use std::{os::unix::fs::PermissionsExt, path::Path, process::Stdio};
 
 use approval_client::proto::{GetPolicyRequest, Outcome};
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::{
     database::connect,
     harness::id,
     poll::{Wait, eventually},
+    processes::send_signal,
     program::{Dev, bare, run},
     server::program,
 };
@@ -111,8 +109,7 @@ async fn dev_reads_its_policy_again_after_a_sighup() {
     let file = dev.dir.join("policy.toml");
     let policy = std::fs::read_to_string(&file).expect("a policy");
     std::fs::write(&file, format!("{policy}\n[actions.deploy]\n")).unwrap();
-    kill(Pid::from_raw(dev.child.id().expect("running").cast_signed()), Signal::SIGHUP)
-        .expect("signalled");
+    send_signal(&dev.child, Signal::SIGHUP);
     eventually("the policy is reloaded", async || digest().await != before).await;
 }
 
@@ -210,7 +207,7 @@ async fn banner_in(dir: &Path) -> String {
         let line = lines.next_line().await.expect("output");
         banner += &(line.unwrap_or_else(|| panic!("{banner}")) + "\n");
     }
-    kill(Pid::from_raw(child.id().expect("running").cast_signed()), Signal::SIGINT).expect("sent");
+    send_signal(&child, Signal::SIGINT);
     child.wait().await.expect("exited");
     banner
 }

@@ -91,8 +91,8 @@ async fn a_script_continues_only_with_an_approval() {
     let ask = ["require", "w1", "delete_workspace", "--context", &context, "--reason", "why not"];
     let held = backend.runs(&ask).await;
     assert_eq!(held.code, Some(3), "{held:?}");
-    let listed = alice.list(Default::default()).await.expect("a list");
-    let approval = &listed.approvals[0];
+    let listed = alice.listed().await;
+    let approval = &listed[0];
     assert!(held.out.starts_with(&format!("held: {}  ", approval.id)), "{held:?}");
     alice.approve(&approval.id).await;
 

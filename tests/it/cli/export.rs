@@ -3,7 +3,6 @@
 use approval_api::names::Namespace;
 use approval_client::proto::{
     BudgetUses, DecideRequest, Decision, LiftDenialRequest, ListApprovalsRequest, OperationResult,
-    ReportResultRequest, RequireApprovalRequest,
 };
 use approval_display::record::HistoryRecord;
 use jiff::{SignedDuration, Timestamp};
@@ -16,6 +15,7 @@ use crate::{
     fixture::Fixture,
     harness::{Caller, id, refusal},
     program::{Person, Terminal},
+    requests::{for_person, with_reason},
     samples::orders::{refund, start, use_budget},
 };
 
@@ -25,7 +25,7 @@ async fn set_clock(database: &Database, time: &str) {
         "CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz
         LANGUAGE sql VOLATILE AS $$ SELECT timestamptz '{time}Z' $$"
     );
-    database.connect().await.batch_execute(&clock).await.expect("another clock");
+    database.execute(&clock).await;
 }
 
 async fn hold(backend: &Caller, workspace: &str, order: &str) -> String {
@@ -34,8 +34,7 @@ async fn hold(backend: &Caller, workspace: &str, order: &str) -> String {
 
 #[tokio::test]
 async fn row_says_what_ran_and_who_allowed_it() {
-    let Fixture { database, server, backend, .. } = start().await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, backend, alice, .. } = start().await;
     set_clock(&database, "2100-03-01 09:00:00").await;
     let approval_id = hold(&backend, "w1", "A-1").await;
     set_clock(&database, "2100-03-01 09:01:00").await;
@@ -49,19 +48,15 @@ async fn row_says_what_ran_and_who_allowed_it() {
     let approval = approval.into_inner().approval.expect("an approval");
     set_clock(&database, "2100-03-01 09:02:00").await;
     backend.ask(refund("w1", "A-1", 500)).await.expect("consumed");
-    let result = OperationResult::Failed.into();
-    let detail = "the card has expired".to_owned();
-    let report = ReportResultRequest { approval_id, result, detail, ..Default::default() };
-    backend.approvals.clone().report_result(report).await.expect("reported");
+    backend
+        .report(&approval_id, OperationResult::Failed, "the card has expired")
+        .await
+        .expect("reported");
     let approval_id = alice.deny(&hold(&backend, "w1", "A-2").await).await.id;
     set_clock(&database, "2100-03-01 09:03:00").await;
     let lift = LiftDenialRequest { approval_id, reason: "a slip".to_owned(), ..Default::default() };
     server.caller("bob").await.approvals.clone().lift_denial(lift).await.expect("lifted");
-    let formulas = RequireApprovalRequest {
-        on_behalf_of: "@sam".to_owned(),
-        reason: "=1+1\n=2+2".to_owned(),
-        ..refund("+w", "A-3", 15)
-    };
+    let formulas = for_person("@sam", with_reason("=1+1\n=2+2", refund("+w", "A-3", 15)));
     use_budget(&backend, formulas).await;
 
     let export = Person::of("viewer", server.address).runs(&["list", "--output", "csv"]).await;
@@ -105,8 +100,7 @@ async fn row_says_what_ran_and_who_allowed_it() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
-    let Fixture { database, server, backend, .. } = start().await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, backend, alice, .. } = start().await;
     server.caller("admin").await.put_workspace("tree", "").await.expect("a root");
     let run = async |workspace, order| backend.ask(refund(workspace, order, 500)).await;
     // Each step has a millisecond of its own, so the order of the ids is known.

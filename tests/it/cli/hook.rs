@@ -8,13 +8,13 @@ use tokio::process::Command;
 
 use super::short;
 use crate::{
-    database::Database,
     documents::read,
+    fixture::Fixture,
     harness::{Caller, binding},
     hook::{HELD_MESSAGE, TEAM_RULES, actions, call, hook, tool_call},
     poll::Wait,
     program::{CommandOutput, Dev, Person, bare, run},
-    server::{ServerBuilder, TestServer, policy_text},
+    server::policy_text,
     snapshot::assert_snapshot,
 };
 
@@ -33,25 +33,22 @@ pub(super) fn refusal(ran: &CommandOutput) -> &str {
     reason
 }
 
-pub(super) async fn server() -> (Database, TestServer) {
-    let database = Database::new().await;
+pub(super) async fn server() -> Fixture {
     let policy = format!("{}\n{}", policy_text(), actions());
-    let server = ServerBuilder::new(&database.url).policy(&policy).inbox().start().await;
-    (database, server)
+    Fixture::start_with(|server| server.policy(&policy).inbox()).await
 }
 
 #[tokio::test]
 async fn a_command_runs_only_with_an_approval_and_once() {
-    let (_database, server) = server().await;
+    let Fixture { server, alice, .. } = server().await;
     let agent = Person::of("backend", server.address);
-    let alice = server.caller("alice").await;
     let ask = async |id: &str, wait: &str| {
         let mut command = agent.command(&["hook", "--workspace", "prod", "--wait", wait]);
         command.env("USER", "somebody-else");
         hook(command, &call("terraform destroy", id)).await
     };
     let pending = async || {
-        let listed = alice.list(Default::default()).await.expect("a list").approvals;
+        let listed = alice.listed().await;
         listed.into_iter().next().expect("an approval")
     };
     let held = ask("t1", "0s").await;
@@ -101,15 +98,13 @@ async fn a_command_runs_only_with_an_approval_and_once() {
 struct Session {
     agent: Person,
     alice: Caller,
-    _server: (Database, TestServer),
 }
 
 impl Session {
     async fn start() -> Self {
-        let (database, server) = server().await;
+        let Fixture { server, alice, .. } = server().await;
         let agent = Person::of("backend", server.address);
-        let alice = server.caller("alice").await;
-        Self { agent, alice, _server: (database, server) }
+        Self { agent, alice }
     }
 
     /// Whether the hook allows the call. Panics unless it is either allowed or held.
@@ -126,7 +121,7 @@ impl Session {
     /// Requests and approves the call. Returns the context that the approver saw.
     async fn approve(&self, call: impl ToString) -> Value {
         assert!(!self.allows(call).await);
-        let newest = self.alice.list(Default::default()).await.expect("a list").approvals.remove(0);
+        let newest = self.alice.newest().await;
         self.alice.approve(&newest.id).await;
         let context = context(&newest.context.expect("a context")).expect("a valid context");
         serde_json::from_str(context.as_str()).expect("JSON")
@@ -239,8 +234,7 @@ async fn tool_option_selects_other_tools_but_no_shell_commands() {
         let ran = hook(session.agent.command(&arguments), &call).await;
         assert_eq!(ran.code, Some(if action.is_some() { 2 } else { 0 }), "{tool}: {ran:?}");
         let Some(action) = action else { continue };
-        let newest =
-            session.alice.list(Default::default()).await.expect("a list").approvals.remove(0);
+        let newest = session.alice.newest().await;
         assert_eq!((newest.action.as_str(), newest.on_behalf_of.as_str()), (action, "sam"));
         assert!(newest.title.contains(if tool == "Bash" { command } else { tool }), "{newest:?}");
     }
@@ -314,8 +308,8 @@ async fn guides_hook_works_with_dev_and_its_token_cannot_approve() {
     let held = ask("t1").await;
     assert_eq!(held.code, Some(2), "{held:?}");
     let alice = dev.caller("alice").await;
-    let listed = alice.list(Default::default()).await.expect("a list");
-    let id = &listed.approvals[0].id;
+    let listed = alice.listed().await;
+    let id = &listed[0].id;
     let agent = dev.caller("coding-agent").await;
     let own = agent.decide(id, Decision::Approve).await;
     assert_eq!(own.expect_err("refused").code(), tonic::Code::PermissionDenied);
@@ -348,7 +342,7 @@ async fn hook_test_explains_a_command_offline() {
 
 #[tokio::test]
 async fn model_reads_the_reason_of_a_refusal() {
-    let (database, server) = server().await;
+    let Fixture { database, server, .. } = server().await;
     let never = "[[actions.run_command.refuse]]\nwhen = \"true\"\nreason = \"use the pipeline\"\n";
     let policy = format!("{}\n{}{never}", policy_text(), actions());
     server.reload(&policy, &crate::server::tokens_text()).await;
@@ -363,13 +357,11 @@ async fn model_reads_the_reason_of_a_refusal() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn hook_reports_the_progress_and_names_the_workspaces_of_its_token() {
-    let database = Database::new().await;
     let policy = policy_text()
         + "\n[actions.run_command]\napprovals_required = 2\n"
         + &binding("requester", "stranger", "workspaces = [\"team\"]");
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, alice, .. } = Fixture::with_policy(&policy).await;
     let agent = Person::of("stranger", server.address);
-    let alice = server.caller("alice").await;
     let ask = async |workspace: &str, line: &str, wait: Duration| {
         let wait = format!("{}s", wait.as_secs());
         let command = agent.command(&["hook", "--workspace", workspace, "--wait", &wait]);
@@ -381,7 +373,7 @@ async fn hook_reports_the_progress_and_names_the_workspaces_of_its_token() {
     let approve_new_request = async || {
         let wait = Wait::until("a new request arrives");
         loop {
-            let approvals = alice.list(Default::default()).await.expect("a list").approvals;
+            let approvals = alice.listed().await;
             match approvals.iter().find(|approval| approval.verdicts.is_empty()) {
                 Some(approval) => {
                     alice.approve(&approval.id).await;

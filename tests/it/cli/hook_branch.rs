@@ -9,10 +9,10 @@ use tokio::process::Command;
 
 use super::hook::{refusal, server};
 use crate::{
-    database::Database,
+    fixture::Fixture,
     harness::Caller,
     hook::{HELD_MESSAGE, actions, hook, tool_call},
-    poll::Wait,
+    poll::until_some,
     program::{CommandOutput, Person, run},
     server::{TestServer, policy_text, tokens_text},
 };
@@ -20,28 +20,28 @@ use crate::{
 const PUSH: &str = "git push --force";
 
 /// An agent in a repository that is on the branch `feature`.
-struct Scene {
+struct Checkout {
     repository: TempDir,
     agent: Person,
     alice: Caller,
     server: TestServer,
-    _database: Database,
 }
 
-impl Scene {
+impl Checkout {
     async fn new() -> Self {
-        let (database, server) = server().await;
-        let scene = Self {
+        let Fixture { server, alice, .. } = server().await;
+        let checkout = Self {
             repository: tempfile::tempdir().unwrap(),
             agent: Person::of("backend", server.address),
-            alice: server.caller("alice").await,
+            alice,
             server,
-            _database: database,
         };
-        scene.git("init --initial-branch main").await;
-        scene.git("-c user.name=Sam -c user.email=sam@example.com commit --allow-empty -m a").await;
-        scene.git("switch --create feature").await;
-        scene
+        checkout.git("init --initial-branch main").await;
+        checkout
+            .git("-c user.name=Sam -c user.email=sam@example.com commit --allow-empty -m a")
+            .await;
+        checkout.git("switch --create feature").await;
+        checkout
     }
 
     async fn git(&self, arguments: &str) {
@@ -65,29 +65,23 @@ impl Scene {
 
     /// Waits if there is no request yet.
     async fn newest(&self) -> Approval {
-        let wait = Wait::until("a request arrives");
-        loop {
-            match self.alice.list(Default::default()).await.unwrap().approvals.into_iter().next() {
-                Some(approval) => return approval,
-                None => wait.pause().await,
-            }
-        }
+        until_some("a request arrives", async || self.alice.listed().await.into_iter().next()).await
     }
 }
 
 #[tokio::test]
 #[ignore = "needs Git"]
 async fn approval_works_only_on_its_branch() {
-    let scene = Scene::new().await;
-    scene.push("0s").await;
-    let request = scene.newest().await;
+    let checkout = Checkout::new().await;
+    checkout.push("0s").await;
+    let request = checkout.newest().await;
     assert!(!request.reason.contains("feature"), "{request:?}");
-    scene.alice.approve(&request.id).await;
+    checkout.alice.approve(&request.id).await;
 
-    scene.git("switch main").await;
-    assert!(refusal(&scene.push("0s").await).starts_with(HELD_MESSAGE));
-    scene.git("switch feature").await;
-    assert_eq!(scene.push("0s").await.code, Some(0));
+    checkout.git("switch main").await;
+    assert!(refusal(&checkout.push("0s").await).starts_with(HELD_MESSAGE));
+    checkout.git("switch feature").await;
+    assert_eq!(checkout.push("0s").await.code, Some(0));
 }
 
 #[tokio::test]
@@ -97,24 +91,24 @@ async fn checkout_during_the_wait_refuses_the_call_and_consumes_nothing() {
         (Decision::Approve, "the Git branch changed", ApprovalState::Approved),
         (Decision::Deny, "Denied. Do not repeat it", ApprovalState::Denied),
     ] {
-        let scene = Scene::new().await;
+        let checkout = Checkout::new().await;
         let switch_and_decide = async {
-            let request = scene.newest().await;
-            scene.git("switch main").await;
-            scene.alice.decide(&request.id, decision).await.unwrap();
+            let request = checkout.newest().await;
+            checkout.git("switch main").await;
+            checkout.alice.decide(&request.id, decision).await.unwrap();
         };
-        let (ran, ()) = tokio::join!(scene.push("2h"), switch_and_decide);
+        let (ran, ()) = tokio::join!(checkout.push("2h"), switch_and_decide);
         assert!(refusal(&ran).contains(message), "{ran:?}");
-        assert_eq!(scene.newest().await.state(), state);
+        assert_eq!(checkout.newest().await.state(), state);
     }
 }
 
 #[tokio::test]
 #[ignore = "needs Git"]
 async fn line_with_the_word_git_has_the_branch_of_its_starting_directory() {
-    let scene = Scene::new().await;
-    let root = scene.repository.path();
-    scene.git("worktree add -b fix worktree").await;
+    let checkout = Checkout::new().await;
+    let root = checkout.repository.path();
+    checkout.git("worktree add -b fix worktree").await;
     fs::create_dir(root.join("worktree/src")).unwrap();
     symlink("worktree/src", root.join("link")).unwrap();
     fs::create_dir_all(root.join("unreadable/.git")).unwrap();
@@ -126,20 +120,20 @@ async fn line_with_the_word_git_has_the_branch_of_its_starting_directory() {
         (PUSH, "link", Some("fix")),
         (PUSH, "/", None),
     ] {
-        let held = scene.ask(json!({ "command": command, "workdir": directory }), "0s").await;
+        let held = checkout.ask(json!({ "command": command, "workdir": directory }), "0s").await;
         assert!(refusal(&held).starts_with(HELD_MESSAGE), "{held:?}");
-        let sent = context(&scene.newest().await.context.unwrap()).unwrap();
+        let sent = context(&checkout.newest().await.context.unwrap()).unwrap();
         let sent: Value = sent.as_str().parse().unwrap();
         assert_eq!(sent["starting_branch"].as_str(), expected, "{command} in {directory}");
     }
-    let refused = scene.ask(json!({ "command": PUSH, "workdir": "unreadable" }), "0s").await;
+    let refused = checkout.ask(json!({ "command": PUSH, "workdir": "unreadable" }), "0s").await;
     assert!(refusal(&refused).contains("cannot read the Git branch"), "{refused:?}");
 }
 
 #[tokio::test]
 #[ignore = "needs Git"]
 async fn case_allows_a_git_command_only_if_it_lists_the_branch() {
-    let scene = Scene::new().await;
+    let checkout = Checkout::new().await;
     for (fields, code) in [("'cwd', 'tool'", 2), ("'cwd', 'tool', 'starting_branch'", 0)] {
         let case = format!(
             r#"[[actions.run_command.cases]]
@@ -148,7 +142,7 @@ async fn case_allows_a_git_command_only_if_it_lists_the_branch() {
             extra_fields = [{fields}]"#
         );
         let policy = [policy_text(), actions(), case].join("\n") + "\n";
-        scene.server.reload(&policy, &tokens_text()).await;
-        assert_eq!(scene.push("0s").await.code, Some(code), "{fields}");
+        checkout.server.reload(&policy, &tokens_text()).await;
+        assert_eq!(checkout.push("0s").await.code, Some(code), "{fields}");
     }
 }

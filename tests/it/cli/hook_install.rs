@@ -12,11 +12,11 @@ use tokio::process::Command;
 
 use super::hook::{refusal, server};
 use crate::{
-    database::Database,
+    fixture::Fixture,
     harness::binding,
     hook::{HELD_MESSAGE, actions, call, hook},
     program::{CommandOutput, Person, Token, bare, run},
-    server::{ServerBuilder, policy_text},
+    server::policy_text,
 };
 
 const CLAUDE_FILE: &str = ".claude/settings.json";
@@ -82,7 +82,7 @@ impl Home {
 #[tokio::test]
 #[ignore = "slow"]
 async fn install_is_repeatable_and_uninstall_restores_the_file() {
-    let (_database, server) = server().await;
+    let Fixture { server, .. } = server().await;
     let home = Home::new();
     let person = Person::of("backend", server.address);
     for (agent, file, original, timeout) in [
@@ -124,13 +124,13 @@ async fn install_is_repeatable_and_uninstall_restores_the_file() {
         }
     }
     assert_eq!(home.read(".codex/config.toml"), "", "only the user can trust a hook");
-    let listed = server.caller("alice").await.list(Default::default()).await.expect("a list");
-    assert_eq!(listed.approvals, [], "the checks request nothing");
+    let listed = server.caller("alice").await.listed().await;
+    assert_eq!(listed, [], "the checks request nothing");
 }
 
 #[tokio::test]
 async fn installed_command_works_from_any_directory_and_keeps_its_options() {
-    let (_database, server) = server().await;
+    let Fixture { server, .. } = server().await;
     let home = Home::new();
     let token = home.write("agent's token", "backend-token-for-tests");
     fs::set_permissions(token, Permissions::from_mode(0o600)).expect("private");
@@ -155,13 +155,13 @@ async fn installed_command_works_from_any_directory_and_keeps_its_options() {
     for command in ["make", "git push -f"] {
         assert!(refusal(&ask(command).await).starts_with(HELD_MESSAGE));
     }
-    let listed = server.caller("alice").await.list(Default::default()).await.expect("a list");
-    assert_eq!(listed.approvals[0].on_behalf_of, "Sam Lee");
+    let listed = server.caller("alice").await.listed().await;
+    assert_eq!(listed[0].on_behalf_of, "Sam Lee");
 }
 
 #[tokio::test]
 async fn install_keeps_links_modes_and_neighbouring_hooks() {
-    let (_database, server) = server().await;
+    let Fixture { server, .. } = server().await;
     let home = Home::new();
     let person = Person::of("backend", server.address);
     let handler = |command: &str| json!({ "type": "command", "command": command });
@@ -181,7 +181,7 @@ async fn install_keeps_links_modes_and_neighbouring_hooks() {
 
 #[tokio::test]
 async fn unusable_settings_file_stays_untouched() {
-    let (_database, server) = server().await;
+    let Fixture { server, .. } = server().await;
     let home = Home::new();
     let person = Person::of("backend", server.address);
     let gemini = ".gemini/settings.json";
@@ -209,11 +209,10 @@ async fn unusable_settings_file_stays_untouched() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn install_checks_the_server_the_token_and_the_policy_first() {
-    let database = Database::new().await;
     let run_command = actions().split("[actions.use_tool]").next().expect("a part").to_owned();
     let roles = binding("requester", "alice", "workspaces = [\"prod\"]");
     let policy = format!("{}\n{run_command}\n{roles}", policy_text());
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     let home = Home::new();
     let agent = Person::of("backend", server.address);
     let offline = Person::of("backend", ([127, 0, 0, 1], 1).into());
@@ -243,7 +242,7 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
 
 #[tokio::test]
 async fn install_replaces_every_entry_of_another_copy() {
-    let (_database, server) = server().await;
+    let Fixture { server, .. } = server().await;
     let home = Home::new();
     let person = Person::of("backend", server.address);
     home.install(&person, &["claude"]).await;
@@ -262,7 +261,7 @@ async fn install_replaces_every_entry_of_another_copy() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn status_finds_what_keeps_a_hook_from_working() {
-    let (_database, server) = server().await;
+    let Fixture { server, .. } = server().await;
     let home = Home::new();
     let person = Person::of("backend", server.address);
     let status = async || home.run(bare(&["hook", "status"])).await;

@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, process::Stdio};
 
-use approval_client::proto::{self, Approval, ApprovalState, WithdrawApprovalRequest};
+use approval_client::proto::{self, Approval, ApprovalState};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -10,9 +10,10 @@ use tokio::process::Command;
 use super::hook::{refusal, server};
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::Caller,
     hook::{HELD_MESSAGE, actions, hook, stdin, tool_call},
-    poll::{Wait, eventually},
+    poll::{eventually, until_some},
     program::{CommandOutput, Person, bare},
     server::{ServerBuilder, TestServer, policy_text},
 };
@@ -46,9 +47,8 @@ fn is_silent(ran: &CommandOutput) -> bool {
 
 impl Session {
     async fn start() -> Self {
-        let (database, server) = server().await;
+        let Fixture { database, server, alice, .. } = server().await;
         let agent = Person::of("backend", server.address);
-        let alice = server.caller("alice").await;
         Self { agent, alice, state: tempfile::tempdir().expect("a directory"), server, database }
     }
 
@@ -68,7 +68,7 @@ impl Session {
     }
 
     async fn approvals(&self) -> Vec<Approval> {
-        self.alice.list(Default::default()).await.expect("a list").approvals
+        self.alice.listed().await
     }
 
     /// Returns the id of the call's pending request.
@@ -78,13 +78,7 @@ impl Session {
     }
 
     async fn until_requested(&self) -> String {
-        let wait = Wait::until("a request arrives");
-        loop {
-            match self.approvals().await.pop() {
-                Some(approval) => return approval.id,
-                None => wait.pause().await,
-            }
-        }
+        until_some("a request arrives", async || self.approvals().await.pop()).await.id
     }
 
     /// Waits until hooks have recorded that they wait: `waiter` for `hook wake`, and `waiting-` for
@@ -103,14 +97,8 @@ impl Session {
         .await;
     }
 
-    async fn state(&self, id: &str) -> ApprovalState {
-        self.alice.get(id).await.expect("the approval").state()
-    }
-
     async fn withdraw(&self, id: &str) {
-        let request = WithdrawApprovalRequest { approval_id: id.to_owned(), ..Default::default() };
-        let mut approvals = self.server.caller("backend").await.approvals;
-        approvals.withdraw_approval(request).await.expect("withdrawn");
+        self.server.caller("backend").await.withdraw(id).await.expect("withdrawn");
     }
 }
 
@@ -135,7 +123,7 @@ async fn wake_announces_an_approval_once_and_consumes_nothing() {
     assert!(woken.err.contains("the hook will check the call again"), "{woken:?}");
     assert!(woken.err.contains(r#"{"command":"terraform destroy","cwd":"/srv""#), "{woken:?}");
     assert!(is_silent(&session.wake("claude", "1h").await));
-    assert_eq!(session.state(&id).await, ApprovalState::Approved);
+    assert_eq!(session.alice.state(&id).await, ApprovalState::Approved);
     assert_eq!(session.approvals().await.len(), 1);
 }
 
@@ -150,7 +138,7 @@ async fn later_wake_replaces_the_waiting_one() {
         session.hold(&shell("two")).await;
     });
     assert!(is_silent(&replaced), "{replaced:?}");
-    assert_eq!(session.state(&id).await, ApprovalState::Pending);
+    assert_eq!(session.alice.state(&id).await, ApprovalState::Pending);
 }
 
 #[tokio::test]
@@ -197,7 +185,7 @@ async fn only_codex_wake_takes_over_from_a_waiting_call() {
         tokio::join!(session.wake("codex", "1h"), approve).0
     });
     assert!(refusal(&gated).starts_with(HELD_MESSAGE) && woken.out.contains(REPEAT), "{woken:?}");
-    assert_eq!(session.state(&id).await, ApprovalState::Approved);
+    assert_eq!(session.alice.state(&id).await, ApprovalState::Approved);
     assert!(is_silent(&session.wake("codex", "1h").await));
 }
 
@@ -309,7 +297,7 @@ async fn waiting_call_consumes_nothing_after_its_agent_has_gone() {
     drop(waiting.stdout.take());
     session.alice.approve(&id).await;
     assert_eq!(waiting.wait().await.expect("ended").code(), Some(2));
-    assert_eq!(session.state(&id).await, ApprovalState::Approved);
+    assert_eq!(session.alice.state(&id).await, ApprovalState::Approved);
 }
 
 #[tokio::test]
@@ -408,12 +396,10 @@ async fn secrets_stay_on_the_laptop_and_each_needs_its_own_approval() {
 
 #[tokio::test]
 async fn agent_prompt_is_skipped_only_for_a_consumed_approval() {
-    let database = Database::new().await;
     let case = "[[actions.run_command.cases]]\nwhen = 'context.command == \"dropdb test\"'\nallow = true\nextra_fields = [\"tool\", \"cwd\"]";
     let policy = format!("{}\n{}\n{case}\n", policy_text(), actions());
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, alice, .. } = Fixture::with_policy(&policy).await;
     let agent = Person::of("backend", server.address);
-    let alice = server.caller("alice").await;
     let gate = async |command: &str| {
         let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--skip-agent-prompt"];
         hook(agent.command(&arguments), &shell(command).to_string()).await
@@ -421,7 +407,7 @@ async fn agent_prompt_is_skipped_only_for_a_consumed_approval() {
     assert!(is_silent(&gate("ls").await), "no rule selects it");
     assert!(is_silent(&gate("dropdb test").await), "the policy allows it");
     refusal(&gate("dropdb shop").await);
-    alice.approve(&alice.list(Default::default()).await.expect("a list").approvals[0].id).await;
+    alice.approve(&alice.listed().await[0].id).await;
     let output: Value = serde_json::from_str(&gate("dropdb shop").await.out).expect("JSON");
     assert_eq!(output["hookSpecificOutput"]["permissionDecision"], "allow");
     refusal(&gate("dropdb shop").await);

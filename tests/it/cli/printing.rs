@@ -5,11 +5,10 @@ use tokio::task::JoinSet;
 
 use super::{asked, pending, short};
 use crate::{
-    database::Database,
     fixture::Fixture,
     harness::{TestServer, context, request},
     program::{Person, Terminal, run},
-    server::{ServerBuilder, policy_text},
+    server::policy_text,
     snapshot::assert_snapshot,
 };
 
@@ -171,9 +170,8 @@ async fn only_terminals_get_colours() {
 #[tokio::test]
 async fn high_severity_request_is_listed_first_and_labelled() {
     const HIGH_SEVERITY_LINE: &str = "[HIGH SEVERITY] Drop database in prod";
-    let database = Database::new().await;
     let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     pending(&server, "w1").await;
     asked(&server, request("prod", "drop_database")).await;
     let alice = Person::of("alice", server.address);

@@ -5,10 +5,11 @@ use std::{collections::BTreeSet, net::SocketAddr};
 use approval_client::proto::{self, ErrorReason, RequireApprovalRequest, WatchStart};
 
 use crate::{
-    database::Database,
+    fixture::Fixture,
     harness::request,
     program::Person,
-    server::{ServerBuilder, policy_text},
+    requests::{for_person, with_key},
+    server::policy_text,
     watch,
 };
 
@@ -62,7 +63,6 @@ impl Runner {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_error_reason_has_its_exit_code() {
     use ErrorReason as Reason;
-    let database = Database::new().await;
     let policy = policy_text()
         .replace("max_pending = 100", "max_pending = 1")
         .replace(
@@ -72,9 +72,8 @@ async fn each_error_reason_has_its_exit_code() {
         .replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"")
         + "[[actions.delete_workspace.refuse]]\nwhen = \"workspace == 'prod'\"\nreason = \"never\"\n";
     let limits = "[limits]\nstreams_per_principal = 8\n";
-    let server = ServerBuilder::new(&database.url).policy(&policy).config(limits).spawn().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, backend, alice, .. } =
+        Fixture::spawn_with(|server| server.policy(&policy).config(limits)).await;
     let ask = async |request: RequireApprovalRequest| {
         let answer = backend.ask(request).await.expect("an answer");
         answer.approval.expect("an approval")
@@ -82,10 +81,7 @@ async fn each_error_reason_has_its_exit_code() {
     let mut runs = Runner { server: server.address, met: BTreeSet::new() };
 
     let one = ask(request("w1", "delete_workspace")).await;
-    let in_a_name = RequireApprovalRequest {
-        on_behalf_of: "alice".to_owned(),
-        ..request("w2", "delete_workspace")
-    };
+    let in_a_name = for_person("alice", request("w2", "delete_workspace"));
     let own = ask(in_a_name).await;
     let confirmed = ask(request("w4", "deprovision_workspace")).await;
     let nobody = "0198c0de-0000-7000-8000-000000000000";
@@ -118,10 +114,7 @@ async fn each_error_reason_has_its_exit_code() {
     .await;
 
     alice.approve(&one.id).await;
-    let attempt = RequireApprovalRequest {
-        idempotency_key: "attempt".to_owned(),
-        ..request("w1", "delete_workspace")
-    };
+    let attempt = with_key("attempt", request("w1", "delete_workspace"));
     ask(attempt).await;
     let reused = ["require", "w3", "delete_workspace", "--idempotency-key", "attempt"];
     runs.run_cases(&[
@@ -129,12 +122,7 @@ async fn each_error_reason_has_its_exit_code() {
         (Reason::IdempotencyKeyReused, 2, "backend", &reused, "used for another operation"),
     ])
     .await;
-    let report = proto::ReportResultRequest {
-        approval_id: one.id.clone(),
-        result: proto::OperationResult::Succeeded.into(),
-        ..Default::default()
-    };
-    backend.approvals.clone().report_result(report).await.expect("reported");
+    backend.report(&one.id, proto::OperationResult::Succeeded, "").await.expect("reported");
     let spent = ["require", "w1", "delete_workspace", "--idempotency-key", "attempt"];
     runs.run_cases(&[
         (Reason::IdempotencyKeySpent, 6, "backend", &spent, "key is spent"),

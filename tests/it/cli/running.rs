@@ -8,8 +8,7 @@ use std::{
 };
 
 use approval_client::proto::{
-    Approval, ApprovalState, DecideRequest, Decision, ListApprovalsRequest, OperationResult,
-    context::context,
+    ApprovalState, DecideRequest, Decision, ListApprovalsRequest, OperationResult, context::context,
 };
 use nix::sys::signal::Signal;
 use serde_json::json;
@@ -18,7 +17,6 @@ use tokio::process::Command;
 use crate::{
     fake::{Fake, LOST, approved_response},
     fixture::Fixture,
-    harness::Caller,
     program::{self, Person, Terminal, Token, bare, isolated, run, run_with},
     server::policy_text,
 };
@@ -54,10 +52,6 @@ async fn assert_exit(server: SocketAddr, options: &[&str], code: i32) -> String 
     ran.err
 }
 
-async fn newest(viewer: &Caller) -> Approval {
-    viewer.list(Default::default()).await.unwrap().approvals.remove(0)
-}
-
 #[tokio::test]
 async fn approval_runs_the_exact_arguments_once() {
     let Fixture { server, alice, .. } = Fixture::new().await;
@@ -70,7 +64,7 @@ async fn approval_runs_the_exact_arguments_once() {
     };
 
     check(&argv, 3, "").await;
-    let request = newest(&alice).await;
+    let request = alice.newest().await;
     let sent = context(request.context.as_ref().unwrap()).unwrap();
     assert_eq!(sent.as_str(), format!(r#"{{"argv":{},"build":7}}"#, json!(argv)));
     assert_eq!((request.reason.as_str(), request.on_behalf_of.as_str()), ("unused", "sam"));
@@ -81,7 +75,7 @@ async fn approval_runs_the_exact_arguments_once() {
     assert_eq!(alice.get(&request.id).await.unwrap().result(), OperationResult::Succeeded);
 
     check(&argv, 3, "").await;
-    alice.deny(&newest(&alice).await.id).await;
+    alice.deny(&alice.newest().await.id).await;
     check(&argv, 5, "").await;
 }
 
@@ -100,9 +94,9 @@ async fn exit_code_and_result_say_how_the_command_ended() {
     ] {
         let mut job = Terminal::start(job(server.address, WAITING, &argv));
         job.shows("waiting: ").await;
-        alice.approve(&newest(&alice).await.id).await;
+        alice.approve(&alice.newest().await.id).await;
         let (code, screen) = job.ends().await;
-        assert_eq!((code, newest(&alice).await.result()), (Some(expected), result), "{screen}");
+        assert_eq!((code, alice.newest().await.result()), (Some(expected), result), "{screen}");
         assert!(screen.contains(message), "{screen}");
     }
 }
@@ -226,7 +220,7 @@ async fn signal_during_the_wait_leaves_the_request_open() {
     job.signal(Signal::SIGTERM);
     let (code, screen) = job.ends().await;
     assert!(code == Some(1) && screen.contains("did not run"), "{code:?}: {screen}");
-    assert_eq!(newest(&alice).await.state(), ApprovalState::Pending);
+    assert_eq!(alice.newest().await.state(), ApprovalState::Pending);
 }
 
 #[tokio::test]
@@ -278,12 +272,12 @@ async fn ctrl_c_ends_the_calling_script_unless_the_command_succeeds() {
         let argv = ["sh", "-c", &format!("trap '{trap}' INT; {IDLE}")];
         let mut job = Terminal::start(job_under(SCRIPT, server.address, WAITING, &argv));
         job.shows("waiting: ").await;
-        alice.approve(&newest(&alice).await.id).await;
+        alice.approve(&alice.newest().await.id).await;
         job.shows("ready\r\n").await;
         job.types("\x03");
         let (_, screen) = job.ends().await;
         assert_eq!(screen.contains("next step"), continues, "{trap}: {screen}");
-        assert_eq!(newest(&alice).await.result(), result, "{trap}: {screen}");
+        assert_eq!(alice.newest().await.result(), result, "{trap}: {screen}");
     }
 }
 

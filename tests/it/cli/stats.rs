@@ -16,7 +16,6 @@ use crate::{
     documents::recipe,
     fixture::Fixture,
     harness::{Caller, id},
-    poll::eventually,
     program::Person,
     samples::{budgets::refund, history::fill},
     server::{ServerBuilder, policy_text},
@@ -144,9 +143,7 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
                 approver.resume(resume).await.expect("resumed");
                 // The sweep runs in the background. If the clock jumped to the next day first, the
                 // request would expire instead of being cancelled.
-                let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
-                eventually("the stops are swept", async || database.count(unswept).await == 0)
-                    .await;
+                database.until_swept().await;
             }
             5 => {
                 let revoke = RevokeApprovalRequest { approval_id, reason, ..Default::default() };
@@ -216,8 +213,7 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     database.move_clock("10 minutes").await;
     let unsettled = "SELECT count(*) FROM approval_authority.approvals
         WHERE state IN ('PENDING', 'APPROVED') AND expire_time <= approval_authority.clock()";
-    eventually("the due approvals have expired", async || database.count(unsettled).await == 0)
-        .await;
+    database.until_none(unsettled).await;
 
     let day = |days: i64| {
         (Timestamp::now() + SignedDuration::from_hours(24 * days)).strftime("%F").to_string()

@@ -7,17 +7,12 @@ use crate::{
     database::Database,
     fake::{Fake, approved_response},
     fixture::Fixture,
-    harness::Caller,
     port::unused_address,
     program::Person,
     server::ServerBuilder,
 };
 
 const ASK: [&str; 5] = ["require", "w1", "delete_workspace", "--wait", "30m"];
-
-async fn newest_id(viewer: &Caller) -> String {
-    viewer.list(Default::default()).await.expect("a list").approvals.remove(0).id
-}
 
 #[tokio::test]
 async fn long_wait_ends_with_its_own_request() {
@@ -26,7 +21,7 @@ async fn long_wait_ends_with_its_own_request() {
 
     let mut job = backend.types(&ASK);
     job.shows("waiting: ").await;
-    let id = newest_id(&alice).await;
+    let id = alice.newest().await.id;
     let withdrawn = backend.runs(&["withdraw", &id, "--reason", "cancelled"]).await;
     assert_eq!(withdrawn.code, Some(0), "{withdrawn:?}");
     let (code, screen) = job.ends().await;
@@ -39,7 +34,7 @@ async fn long_wait_ends_with_its_own_request() {
     for job in &mut jobs {
         job.shows("waiting: ").await;
     }
-    alice.approve(&newest_id(&alice).await).await;
+    alice.approve(&alice.newest().await.id).await;
     let [one, other] = jobs;
     let mut codes = [one.ends().await.0, other.ends().await.0];
     codes.sort();
@@ -71,10 +66,10 @@ async fn long_wait_survives_outages_before_and_after_its_request() {
 
     let server = serve().await;
     let alice = server.caller("alice").await;
-    alice.approve(&newest_id(&alice).await).await;
+    alice.approve(&alice.newest().await.id).await;
     let (code, screen) = job.ends().await;
     assert_eq!(code, Some(0), "{screen}");
-    let all = alice.list(Default::default()).await.expect("a list").approvals;
+    let all = alice.listed().await;
     assert_eq!(all.iter().map(|one| one.state()).collect::<Vec<_>>(), [ApprovalState::Consumed]);
 }
 

@@ -9,11 +9,11 @@ use tokio::{
 };
 
 use crate::{
-    database::Database,
     fixture::Fixture,
     harness::id,
     port::unused_address,
     program::{Person, Terminal},
+    requests::with_reason,
     server::{ServerBuilder, log_of, until},
 };
 
@@ -54,10 +54,8 @@ impl Watcher {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
-    let database = Database::new().await;
-    let mut server = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { database, mut server, backend, .. } = Fixture::spawn().await;
     let address = server.address;
-    let backend = server.caller("backend").await;
     let before = id(&backend.require("w1", "delete_workspace").await);
     let viewer = Person::of("viewer", address);
     let mut text = Watcher::start(&viewer, &[]);
@@ -100,12 +98,11 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
 
 #[tokio::test]
 async fn a_watch_has_colours_escapes_text_and_resumes_after_a_cursor() {
-    let Fixture { server, .. } = Fixture::new().await;
-    let backend = server.caller("backend").await;
-    let hostile = approval_client::proto::RequireApprovalRequest {
-        reason: "\u{1b}[2J\u{202e}\n".to_owned(),
-        ..crate::harness::request("w1\u{200d}", "delete_workspace")
-    };
+    let Fixture { server, backend, .. } = Fixture::new().await;
+    let hostile = with_reason(
+        "\u{1b}[2J\u{202e}\n",
+        crate::harness::request("w1\u{200d}", "delete_workspace"),
+    );
     let one = id(&backend.ask(hostile).await.expect("an answer"));
     let viewer = Person::of("viewer", server.address);
     let mut terminal = Terminal::start(viewer.command(&["watch", "--from", "oldest"]));
@@ -138,9 +135,8 @@ async fn a_watch_waits_for_a_server_that_is_not_up_yet() {
     let mut watch = Watcher::start(&viewer, &["--output", "json"]);
     let mut log_lines = log_of(&mut watch.child);
     until(&mut log_lines, "retrying").await;
-    let database = Database::new().await;
     let listen = address.to_string();
-    let _server =
-        ServerBuilder::new(&database.url).settings(&[("SERVER__LISTEN", &listen)]).spawn().await;
+    let Fixture { server: _server, .. } =
+        Fixture::spawn_with(|server| server.settings(&[("SERVER__LISTEN", &listen)])).await;
     until(&mut log_lines, "connected").await;
 }

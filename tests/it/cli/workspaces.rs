@@ -35,7 +35,7 @@ async fn put_keeps_omitted_fields() {
         assert!(succeeds(&admin, put).await.starts_with("added: "));
     }
     let request = pending(&server, "w1").await;
-    let state = async || viewer.get(&request.id).await.expect("an approval").state();
+    let state = async || viewer.state(&request.id).await;
 
     assert_eq!(succeeds(&admin, "put w1").await, "unchanged: w1 (Old) under a\n");
     assert_eq!(succeeds(&admin, "put w1 --name New").await, "renamed: w1 (New) under a\n");
@@ -58,7 +58,7 @@ async fn put_and_list_read_every_page() {
     succeeds(&admin, "put team").await;
     let fill = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
         SELECT 'default', 'w' || n, 'team', 'Name' FROM generate_series(1000, 1999) AS n";
-    database.connect().await.batch_execute(fill).await.expect("filled");
+    database.execute(fill).await;
 
     assert_eq!(succeeds(&admin, "put w1999").await, "unchanged: w1999 (Name) under team\n");
     let listed: Value = succeeds(&admin, "list --output json").await.parse().expect("JSON");
