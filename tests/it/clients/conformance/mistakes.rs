@@ -136,7 +136,7 @@ async fn no_command_prints_or_stores_a_token_in_place_of_a_path() {
 #[tokio::test]
 async fn error_names_what_is_wrong_with_the_operation() {
     let Mistakes { operation: defaults, operations, .. } = mistakes();
-    let (_database, server) = strict_server().await;
+    let Fixture { server, .. } = strict_server().await;
     let real = gate_of("stranger", &[server.address], |gate| gate).await;
     let fake = FakeGate::default().gate();
     // The compiler rejects the other cases.

@@ -11,9 +11,10 @@ use crate::{
     certificates::Authority,
     database::Database,
     documents::read,
+    fixture::Fixture,
     harness::binding,
     program::Token,
-    server::{ServerBuilder, TestServer, policy_text},
+    server::{ServerBuilder, policy_text},
 };
 
 mod endpoints;
@@ -44,19 +45,17 @@ workspace_id = "arguments:/workspace"
 "#;
 
 /// A server whose policy refuses unlisted actions, and lets `stranger` request in `acme` only.
-async fn strict_server() -> (Database, TestServer) {
-    let database = Database::new().await;
+async fn strict_server() -> Fixture {
     let policy =
         policy_text().replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"");
     let scope = "namespaces = [\"acme\"]\nworkspaces = [\"*\"]";
     let policy = policy + &binding("requester", "stranger", scope);
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    (database, server)
+    Fixture::with_policy(&policy).await
 }
 
 /// Runs `clients/LANGUAGE/test`, with the servers that `clients/conformance/README.md` describes.
 async fn run(language: &str) {
-    let (database, endpoints, (_strict_database, strict)) =
+    let (database, endpoints, Fixture { server: strict, .. }) =
         tokio::join!(Database::new(), Endpoints::open(), strict_server());
     let server = ServerBuilder::new(&database.url)
         .policy(&format!("{}{ACTIONS}", policy_text()))

@@ -180,6 +180,6 @@ async fn readme_example_runs_unmodified() {
         deletions.get()
     };
     assert_eq!(run().await, 0);
-    alice.approve(&alice.list(Default::default()).await.expect("a list").approvals[0].id).await;
+    alice.approve(&alice.listed().await[0].id).await;
     assert_eq!((run().await, run().await), (1, 1));
 }

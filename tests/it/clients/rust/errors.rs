@@ -9,6 +9,7 @@ use super::{call_error, gate, operation, pending};
 use crate::{
     database::Database,
     fake::{Fake, approved_response},
+    fixture::Fixture,
     gate::gate_of,
     server::{LIMITS, ServerBuilder, policy_text},
 };
@@ -20,11 +21,10 @@ async fn error_of(server: SocketAddr, subject: &str, asked: Operation) -> Error 
 
 #[tokio::test]
 async fn refused_operations_are_held_with_their_reason() {
-    let database = Database::new().await;
     let policy =
         policy_text().replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"");
     let policy = policy.replace("max_pending = 100", "max_pending = 1");
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     pending(gate(server.address).await.require(operation("w1")).await);
     for (subject, asked, reason) in [
         ("stranger", operation("w1"), "ROLE_MISSING"),

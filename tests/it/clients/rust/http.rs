@@ -25,11 +25,9 @@ use tower::{Layer, Service, service_fn};
 
 use super::gate;
 use crate::{
-    database::Database,
     fake::{Fake, approved_response},
     fixture::Fixture,
     harness::Caller,
-    server::ServerBuilder,
     watch, workspace_server,
 };
 
@@ -79,12 +77,9 @@ async fn reported(viewer: &Caller, id: &str) -> proto::OperationResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn the_example_deletes_a_workspace_after_an_approval() {
-    let database = Database::new().await;
-    let mut server = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { mut server, alice, viewer, .. } = Fixture::spawn().await;
     let app = workspace_server::app(gate(server.address).await, ["w1", "w2", "a b"]);
     let url = serve(app).await;
-    let alice = server.caller("alice").await;
-    let viewer = server.caller("viewer").await;
 
     let (status, body) = delete(&format!("{url}/workspaces/w1")).await;
     assert_eq!(status, StatusCode::ACCEPTED);
@@ -258,9 +253,7 @@ async fn authority_is_not_asked_after_an_outer_layer_has_responded() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_result_is_reported() {
-    let Fixture { server, .. } = Fixture::new().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let by_body = async move |body: String| match body.as_str() {
         "fail" => StatusCode::CONFLICT,
         "break" => StatusCode::BAD_GATEWAY,

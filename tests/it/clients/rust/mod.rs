@@ -152,10 +152,8 @@ async fn a_call_without_a_response_is_repeated_and_consumes_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn an_operation_is_held_if_its_server_is_killed_and_the_next_server_takes_over() {
-    let database = Database::new().await;
-    let mut server = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { database, mut server, alice, .. } = Fixture::spawn().await;
     let address = server.address;
-    let alice = server.caller("alice").await;
     let waits =
         |gate: Builder| gate.wait(Duration::from_millis(2_900)).deadline(Duration::from_secs(3));
     let gate = gate_of("backend", &[address], waits).await;

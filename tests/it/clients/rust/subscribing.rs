@@ -11,7 +11,6 @@ use approval_client::{
 use tokio::time::timeout;
 
 use crate::{
-    database::Database,
     fixture::Fixture,
     gate::{gate_of, to},
     harness::id,
@@ -46,8 +45,7 @@ async fn event(subscription: &mut Subscription) -> (proto::Event, String) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscription_survives_a_server_shutdown() {
-    let database = Database::new().await;
-    let mut server = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { database, mut server, .. } = Fixture::spawn().await;
     let address = server.address;
     let pending = id(&server.caller("backend").await.require("w0", "delete_workspace").await);
     let gate = viewer(address).await;
