@@ -10,7 +10,7 @@ use crate::{
     database::Database,
     fixture::Fixture,
     harness::{Caller, context, id, outcome_and_state, refusal, request, request_with},
-    poll::eventually,
+    requests::{for_person, with_reason, with_wait},
     server::{ServerBuilder, policy_text, tokens_text},
     watch::events,
 };
@@ -18,7 +18,7 @@ use crate::{
 const EVENTS: &str = "SELECT count(*) FROM approval_authority.events";
 
 fn on_behalf_of(name: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest { on_behalf_of: name.to_owned(), ..request("w1", "delete_workspace") }
+    for_person(name, request("w1", "delete_workspace"))
 }
 
 #[tokio::test]
@@ -87,11 +87,7 @@ async fn a_denial_holds_for_all_requesters_during_the_cooldown() {
     alice.deny(&denied).await;
     let so_far = database.count(EVENTS).await;
     for (caller, in_the_name_of) in [(&backend, ""), (&backend, "mallory"), (&other, "")] {
-        let on_behalf_of = in_the_name_of.to_owned();
-        let again = approval_client::proto::RequireApprovalRequest {
-            on_behalf_of,
-            ..request("w1", "delete_workspace")
-        };
+        let again = for_person(in_the_name_of, request("w1", "delete_workspace"));
         let refused = caller.ask(again).await.expect("an answer of the gate's");
         assert_eq!(
             (outcome_and_state(&refused), id(&refused)),
@@ -132,7 +128,7 @@ async fn a_denial_revokes_unused_approvals_for_the_same_operation() {
     let denied = id(&backend.ask(on_behalf_of("u2")).await.expect("pending"));
     bob.deny(&denied).await;
 
-    let state = async |id: &String| alice.get(id).await.expect("it is there").state();
+    let state = async |id: &String| alice.state(id).await;
     assert_eq!(state(&approved).await, ApprovalState::Revoked);
     assert_eq!(state(&by_another).await, ApprovalState::Revoked);
     assert_eq!(state(&elsewhere).await, ApprovalState::Approved);
@@ -221,13 +217,9 @@ async fn requester_reads_the_reason_of_a_denial_that_allows_a_retry() {
     assert!(refused.message().contains("allow_retry"), "{refused:?}");
 
     // A call that waits gets the denial. Its new reason shows when it has joined.
-    let waiting = RequireApprovalRequest {
-        reason: "still needed".to_owned(),
-        wait: Some(prost_types::Duration { seconds: 50, nanos: 0 }),
-        ..request("w1", "delete_workspace")
-    };
+    let waiting = with_reason("still needed", with_wait(50, request("w1", "delete_workspace")));
     let (answer, ()) = tokio::join!(backend.ask(waiting), async {
-        eventually("the second call is recorded", async || database.count(EVENTS).await >= 2).await;
+        database.until_count(EVENTS, 2..).await;
         alice.approvals.decide(deny_and_allow_retry(&first)).await.expect("denied");
     });
     let answer = answer.expect("an answer");

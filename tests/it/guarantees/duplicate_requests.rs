@@ -11,11 +11,12 @@ use crate::{
     harness::{id, refusal, request},
     poll::eventually,
     program::Person,
+    requests::for_person,
     server::{policy_text, tokens_text},
 };
 
 fn asked_by(person: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest { on_behalf_of: person.to_owned(), ..request("w1", "delete_workspace") }
+    for_person(person, request("w1", "delete_workspace"))
 }
 
 #[tokio::test]
@@ -24,10 +25,7 @@ async fn denial_cancels_a_pending_duplicate_whose_callers_get_that_denial() {
     let sams = id(&backend.ask(asked_by("sam")).await.unwrap());
     let wait = Some(prost_types::Duration { seconds: 50, nanos: 0 });
     let deny = async {
-        eventually("the duplicate is pending", async || {
-            alice.list(Default::default()).await.unwrap().approvals.len() >= 2
-        })
-        .await;
+        eventually("the duplicate is pending", async || alice.listed().await.len() >= 2).await;
         alice.deny(&sams).await;
     };
     let waited =
@@ -36,7 +34,7 @@ async fn denial_cancels_a_pending_duplicate_whose_callers_get_that_denial() {
             .unwrap();
     assert_eq!((waited.outcome(), &id(&waited)), (Outcome::Denied, &sams));
 
-    let duplicate = alice.list(Default::default()).await.unwrap().approvals.remove(0);
+    let duplicate = alice.newest().await;
     let cancellation = duplicate.cancellation.unwrap();
     assert_eq!((cancellation.cause(), &cancellation.denial_id), (CancellationCause::Denial, &sams));
     assert!(duplicate.verdicts.is_empty());
@@ -71,7 +69,7 @@ async fn stopped_duplicate_keeps_the_stop_as_its_cause() {
     let sams = id(&backend.ask(asked_by("sam")).await.unwrap());
     let kims = id(&backend.ask(asked_by("kim")).await.unwrap());
     let no_sweep = "ALTER TABLE approval_authority.stops ALTER is_swept SET DEFAULT true";
-    database.connect().await.batch_execute(no_sweep).await.unwrap();
+    database.execute(no_sweep).await;
     let stop_id = alice.stop("w1", "kim").await.unwrap();
     alice.deny(&sams).await;
     assert_eq!(alice.get(&kims).await.unwrap().cancellation.unwrap().stop_id, stop_id);
@@ -89,7 +87,7 @@ async fn denial_without_a_cooldown_leaves_a_duplicate_pending() {
         ..Default::default()
     };
     alice.approvals.decide(denial).await.unwrap();
-    assert_eq!(alice.get(&duplicate).await.unwrap().state(), ApprovalState::Pending);
+    assert_eq!(alice.state(&duplicate).await, ApprovalState::Pending);
 }
 
 #[tokio::test]

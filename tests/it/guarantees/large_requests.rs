@@ -135,7 +135,7 @@ async fn related_requests_count_towards_the_limit_unless_a_command_is_alone() {
         FROM approval_authority.approvals, generate_series(1, 1100) AS n WHERE id = '{}'",
         first.id()
     );
-    service.database.connect().await.batch_execute(&duplicates).await.unwrap();
+    service.database.execute(&duplicates).await;
     let named = vec![first.key(), (Namespace::default_namespace(), small)];
     let two = Subjects { named, denied: vec![first.key()], ..subjects() };
     let read = service.store.lock_and_read(&two, LockMode::Wait).await;

@@ -1,12 +1,13 @@
 //! Lifting a denial never lets one person overrule another for their own request.
 
 use approval_api::names::Namespace;
-use approval_client::proto::{ApprovalState, Decision, Eligibility, RequireApprovalRequest};
+use approval_client::proto::{ApprovalState, Decision, Eligibility};
 use approval_store::erase::NotErased;
 
 use crate::{
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
+    requests::for_person,
     server::policy_text,
 };
 
@@ -15,7 +16,7 @@ const WIPE: &str =
     "[actions.wipe]\nself_approval = true\ndeny_cooldown = '3d'\npending_ttl = '9d'\n";
 
 async fn ask_for(backend: &Caller, person: &str) -> String {
-    let call = RequireApprovalRequest { on_behalf_of: person.to_owned(), ..request("w1", "wipe") };
+    let call = for_person(person, request("w1", "wipe"));
     id(&backend.ask(call).await.unwrap())
 }
 

@@ -1,19 +1,19 @@
 //! No self-approval: nobody approves their own request, and nobody counts as two people.
 
-use approval_client::proto::{ApprovalState, Decision, RequireApprovalRequest};
+use approval_client::proto::{ApprovalState, Decision};
 use tonic::Code;
 
 use crate::{
     fixture::Fixture,
     harness::{id, refusal, request},
+    requests::for_person,
     server::{policy_text, tokens_text},
 };
 
 #[tokio::test]
 async fn the_person_a_request_names_can_deny_it_and_not_approve_it() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
-    let on_behalf_of = "A. Smith <alice@corp.example>".to_owned();
-    let named = RequireApprovalRequest { on_behalf_of, ..request("w1", "delete_workspace") };
+    let named = for_person("A. Smith <alice@corp.example>", request("w1", "delete_workspace"));
     let named = id(&backend.ask(named).await.expect("pending"));
     let refused = alice.decide(&named, Decision::Approve).await.expect_err("her own");
     assert_eq!(refusal(&refused), (Code::PermissionDenied, "SELF_APPROVAL".to_owned()));

@@ -2,23 +2,18 @@
 
 use approval_client::proto::{
     ApprovalState, CancellationCause, Decision, Eligibility, NoticeKind, Outcome,
-    RequireApprovalRequest,
 };
 
 use crate::{
-    database::Database,
     fixture::Fixture,
     harness::{TestServer, id, refusal, request},
     program::Person,
-    server::{ServerBuilder, policy_text, tokens_text},
+    requests::naming,
+    server::{policy_text, tokens_text},
 };
 
 async fn set_rule(server: &TestServer, rule: &str) {
     server.reload(&format!("{}[actions.wipe]\n{rule}\n", policy_text()), &tokens_text()).await;
-}
-
-fn naming(workspace: &str, id: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest { approval_id: id.to_owned(), ..request(workspace, "wipe") }
 }
 
 #[tokio::test]
@@ -28,11 +23,8 @@ async fn weaker_approval_is_neither_consumed_nor_joined_nor_approved() {
         "self_approval = true\napprovers_from = ['tokens:approvers']",
         "self_approval = false",
     ] {
-        let database = Database::new().await;
-        let server = ServerBuilder::new(&database.url).start().await;
+        let Fixture { server, backend, alice, .. } = Fixture::new().await;
         set_rule(&server, "self_approval = true").await;
-        let backend = server.caller("backend").await;
-        let alice = server.caller("alice").await;
         let pending = id(&backend.require("w1", "wipe").await);
         let approved = alice.approve(&id(&backend.require("w2", "wipe").await)).await.id;
         let named = alice.approve(&id(&backend.require("w3", "wipe").await)).await.id;
@@ -53,9 +45,9 @@ async fn weaker_approval_is_neither_consumed_nor_joined_nor_approved() {
             assert_eq!(cancellation.cause(), CancellationCause::StricterPolicy);
             alice.approve(&id(&again)).await;
         }
-        let failed = backend.ask(naming("w3", &named)).await.unwrap_err();
+        let failed = backend.ask(naming(&named, request("w3", "wipe"))).await.unwrap_err();
         assert!(failed.message().ends_with("the policy became stricter"), "{failed:?}");
-        assert_eq!(alice.list(Default::default()).await.unwrap().approvals.len(), 6);
+        assert_eq!(alice.listed().await.len(), 6);
     }
 }
 
@@ -87,7 +79,10 @@ async fn call_that_needs_no_approval_cancels_nothing() {
     set_rule(&server, &format!("approvals_required = 2\n{case}")).await;
     assert_eq!(backend.require("w1", "wipe").await.outcome(), Outcome::NotRequired);
     alice.approve(&held).await;
-    assert_eq!(backend.ask(naming("w1", &held)).await.unwrap().outcome(), Outcome::Approved);
+    assert_eq!(
+        backend.ask(naming(&held, request("w1", "wipe"))).await.unwrap().outcome(),
+        Outcome::Approved
+    );
 }
 
 #[tokio::test]

@@ -18,7 +18,6 @@ use super::*;
 use crate::{
     database,
     fixture::Fixture,
-    poll::eventually,
     relay::{CommitAction, Relay},
     rng::seeded_rng,
     service::principal,
@@ -70,8 +69,8 @@ async fn import_shares_bounded_transactions() {
 
 #[tokio::test]
 async fn stop_overtakes_the_backlog_which_holds_one_connection() {
-    let scene = Scene::new().await;
-    let Scene { admin, alice, database, .. } = &scene;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, alice, database, .. } = &tenant;
     let owner = database.connect().await;
     owner.batch_execute(&format!("BEGIN; {LOCK_LOG}")).await.unwrap();
     let ids: Vec<String> = (0..40).map(|n| format!("new{n}")).collect();
@@ -79,13 +78,10 @@ async fn stop_overtakes_the_backlog_which_holds_one_connection() {
         database.until_a_lock_is_waited_for().await;
         let puts = join_all(ids.iter().map(|id| admin.put_workspace(id, "tree")));
         let unlock = async {
-            eventually("two calls wait for the log", async || {
-                database.waiting_for_locks().await >= 2
-            })
-            .await;
+            database.until_waiting_for_locks(2).await;
             let mut elsewhere = request("w1", DELETE);
             elsewhere.namespace = "acme".to_owned();
-            scene.backend.ask(elsewhere).await.unwrap();
+            tenant.backend.ask(elsewhere).await.unwrap();
             assert_eq!(database.waiting_for_locks().await, 2, "the first change and the stop");
             owner.batch_execute("COMMIT").await.unwrap();
         };
@@ -100,30 +96,30 @@ async fn stop_overtakes_the_backlog_which_holds_one_connection() {
 
 #[tokio::test]
 async fn queued_change_of_a_removed_admin_has_no_effect() {
-    let scene = Scene::new().await;
-    let carol = scene.server.caller("carol").await;
-    let owner = scene.database.connect().await;
+    let tenant = Tenant::new().await;
+    let carol = tenant.server.caller("carol").await;
+    let owner = tenant.database.connect().await;
     owner.batch_execute(&format!("BEGIN; {LOCK_LOG}")).await.unwrap();
     let reload = async {
-        scene.database.until_a_lock_is_waited_for().await;
-        scene.server.reload(&policy_text(), &crate::server::tokens_text()).await;
+        tenant.database.until_a_lock_is_waited_for().await;
+        tenant.server.reload(&policy_text(), &crate::server::tokens_text()).await;
         owner.batch_execute("COMMIT").await.unwrap();
     };
     let (removed, kept, ()) = tokio::join!(
         carol.put_workspace("w1", "other"),
-        scene.admin.put_workspace("new", "other"),
+        tenant.admin.put_workspace("new", "other"),
         reload
     );
     assert_reason(removed, "ROLE_MISSING");
     kept.unwrap();
-    assert_eq!(transactions(&scene.database, "WORKSPACE_MOVED").await, 0);
+    assert_eq!(transactions(&tenant.database, "WORKSPACE_MOVED").await, 0);
 }
 
 #[tokio::test]
 async fn change_that_the_database_refuses_fails_no_other() {
     let database = Database::new().await;
     let refuse = "ALTER TABLE approval_authority.workspaces ADD CHECK (id <> 'bad')";
-    database.connect().await.batch_execute(refuse).await.unwrap();
+    database.execute(refuse).await;
     let changes = vec![put("a", ""), put("bad", "a"), put("b", "a")];
     let results = submit_all(&Executor::new(database.store()), changes).await;
     assert!(matches!(results[..], [Ok(_), Err(_), Ok(_)]), "{results:?}");
@@ -170,10 +166,7 @@ async fn change_queues_for_its_log_beside_two_slow_imports() {
         SELECT FROM approval_authority.log_locks WHERE namespace = 'busy' FOR UPDATE";
     owner.batch_execute(locks).await.unwrap();
     let until_waiting = async |count| {
-        eventually("the changes wait for their logs", async || {
-            database.waiting_for_locks().await >= count
-        })
-        .await;
+        database.until_waiting_for_locks(count).await;
     };
     let (acme, globex, busy, ()) = tokio::join!(
         submit_in("acme", put("w1", "root")),

@@ -5,18 +5,16 @@ use crate::program::Person;
 
 #[tokio::test]
 async fn approver_of_a_subtree_keeps_the_history_of_a_deleted_workspace() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, lead, .. } = &scene;
-    let approval_id = scene.approved("w1", DELETE).await;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, lead, .. } = &tenant;
+    let approval_id = tenant.approved("w1", DELETE).await;
     assert_eq!(backend.require("w1", DELETE).await.outcome(), Outcome::Approved);
     admin.delete_workspace("w1", false).await.unwrap();
     admin.delete_workspace("w1", false).await.expect("a retry succeeds");
 
     lead.get(&approval_id).await.unwrap();
-    assert_eq!(lead.list(Default::default()).await.unwrap().approvals.len(), 1);
-    let result = proto::OperationResult::Succeeded.into();
-    let report = proto::ReportResultRequest { approval_id, result, ..Default::default() };
-    backend.approvals.clone().report_result(report).await.unwrap();
+    assert_eq!(lead.listed().await.len(), 1);
+    backend.report(&approval_id, proto::OperationResult::Succeeded, "").await.unwrap();
     let mut stream = lead.watch(watch::from(WatchStart::Oldest)).await.unwrap();
     for expected in [
         EventType::WorkspaceCreated,
@@ -42,7 +40,7 @@ async fn approver_of_a_subtree_keeps_the_history_of_a_deleted_workspace() {
 
 #[tokio::test]
 async fn deleted_workspace_takes_no_requests_budget_uses_or_children() {
-    let Scene { admin, backend, server, .. } = Scene::new().await;
+    let Tenant { admin, backend, server, .. } = Tenant::new().await;
     for workspace in ["w1", "never-registered"] {
         admin.delete_workspace(workspace, false).await.unwrap();
         for action in [DELETE, "refund"] {
@@ -56,18 +54,18 @@ async fn deleted_workspace_takes_no_requests_budget_uses_or_children() {
 
 #[tokio::test]
 async fn revived_workspace_keeps_its_denials_but_no_approval_or_key() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, lead, .. } = &scene;
-    let unused = scene.approved("w1", "deploy").await;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, lead, .. } = &tenant;
+    let unused = tenant.approved("w1", "deploy").await;
     lead.deny(&id(&backend.require("w1", "secret_write").await)).await;
-    scene.approved("w1", DELETE).await;
-    let attempts = [DELETE, "refund"].map(with_key);
+    tenant.approved("w1", DELETE).await;
+    let attempts = [DELETE, "refund"].map(keyed_call);
     for attempt in &attempts {
         backend.ask(attempt.clone()).await.unwrap();
     }
 
     admin.delete_workspace("w1", false).await.unwrap();
-    assert_eq!(scene.cause(&unused).await, Some(CancellationCause::WorkspaceDeleted));
+    assert_eq!(tenant.cause(&unused).await, Some(CancellationCause::WorkspaceDeleted));
     for attempt in &attempts {
         assert!(backend.ask(attempt.clone()).await.unwrap().replayed);
     }
@@ -79,13 +77,13 @@ async fn revived_workspace_keeps_its_denials_but_no_approval_or_key() {
         assert_reason(backend.ask(attempt.clone()).await, "IDEMPOTENCY_KEY_SPENT");
     }
     admin.delete_workspace("w1", false).await.unwrap();
-    assert_reason(backend.ask(with_key(DELETE)).await, "IDEMPOTENCY_KEY_SPENT");
+    assert_reason(backend.ask(keyed_call(DELETE)).await, "IDEMPOTENCY_KEY_SPENT");
 }
 
 #[tokio::test]
 async fn subtree_is_deleted_only_with_force() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, .. } = &scene;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, .. } = &tenant;
     assert_reason(admin.delete_workspace("tree", false).await, "WORKSPACE_HAS_CHILDREN");
 
     // More than the store cancels in one chunk.
@@ -100,8 +98,8 @@ async fn subtree_is_deleted_only_with_force() {
     let outside = id(&backend.require("other", DELETE).await);
     admin.delete_workspace("tree", true).await.unwrap();
     let cancelled = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'CANCELLED'";
-    assert_eq!(scene.database.count(cancelled).await, 140);
-    assert_eq!(scene.cause(&outside).await, None);
+    assert_eq!(tenant.database.count(cancelled).await, 140);
+    assert_eq!(tenant.cause(&outside).await, None);
 
     admin.put_workspace("tree", "root").await.unwrap();
     assert_reason(backend.ask(request("w1", DELETE)).await, "WORKSPACE_DELETED");
@@ -110,8 +108,8 @@ async fn subtree_is_deleted_only_with_force() {
 
 #[tokio::test]
 async fn retention_removes_a_tombstone_once_nothing_refers_to_it() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, lead, database, .. } = &scene;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, lead, database, .. } = &tenant;
     let tombstones_after = async |days: &str| {
         database.move_clock(days).await;
         let store = database.store();
@@ -120,14 +118,12 @@ async fn retention_removes_a_tombstone_once_nothing_refers_to_it() {
         while store.prune_workspaces().await.unwrap() > 0 {}
         database.count("SELECT count(*) FROM approval_authority.workspaces WHERE is_deleted").await
     };
-    let approval_id = scene.approved("w1", DELETE).await;
+    let approval_id = tenant.approved("w1", DELETE).await;
     backend.require("w1", DELETE).await;
     admin.delete_workspace("root", true).await.unwrap();
     assert_eq!(tombstones_after("50 days").await, 4);
 
-    let result = proto::OperationResult::Succeeded.into();
-    let report = proto::ReportResultRequest { approval_id, result, ..Default::default() };
-    backend.approvals.clone().report_result(report).await.unwrap();
+    backend.report(&approval_id, proto::OperationResult::Succeeded, "").await.unwrap();
     assert_eq!(tombstones_after("100 days").await, 3, "the report keeps w1 and its ancestors");
     let stop_id = lead.stop("tree", "").await.unwrap();
     assert_eq!(tombstones_after("200 days").await, 2, "the stop keeps tree and its parent");

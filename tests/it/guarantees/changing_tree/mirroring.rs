@@ -1,42 +1,28 @@
 //! The backend has already changed its own tree, so the server refuses as few changes as possible.
 
 use super::*;
-use crate::poll::eventually;
-
-/// Returns the name as it was stored.
-async fn put_named(caller: &Caller, id: &str, parent: &str, name: &str) -> String {
-    let workspace = Some(proto::Workspace {
-        id: id.to_owned(),
-        parent_id: parent.to_owned(),
-        display_name: name.to_owned(),
-        ..Default::default()
-    });
-    let put =
-        caller.workspaces.clone().put_workspace(proto::PutWorkspaceRequest { workspace }).await;
-    put.unwrap().into_inner().workspace.unwrap().display_name
-}
+use crate::requests::for_person;
 
 #[tokio::test]
 async fn stop_refuses_no_deletion_and_keeps_the_tombstone() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, alice, .. } = &scene;
-    let second = scene.approved("w1", DELETE).await;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, alice, .. } = &tenant;
+    let second = tenant.approved("w1", DELETE).await;
     alice.stop("tree", "agent-7").await.unwrap();
     admin.delete_workspace("w1", false).await.unwrap();
-    assert_eq!(scene.cause(&second).await, Some(CancellationCause::WorkspaceDeleted));
+    assert_eq!(tenant.cause(&second).await, Some(CancellationCause::WorkspaceDeleted));
 
     admin.put_workspace("w1", "other").await.unwrap();
-    let by_agent =
-        RequireApprovalRequest { on_behalf_of: "agent-7".into(), ..request("w1", DELETE) };
+    let by_agent = for_person("agent-7", request("w1", DELETE));
     assert_reason(backend.ask(by_agent).await, "STOPPED");
     admin.delete_workspace("root", true).await.expect("a stopped descendant is deleted too");
 }
 
 #[tokio::test]
 async fn revival_under_another_parent_is_a_move_and_a_creation() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, alice, .. } = &scene;
-    backend.ask(with_key("refund")).await.unwrap();
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, alice, .. } = &tenant;
+    backend.ask(keyed_call("refund")).await.unwrap();
     admin.delete_workspace("tree", true).await.unwrap();
     let mut stream = new_events(alice).await;
 
@@ -45,28 +31,28 @@ async fn revival_under_another_parent_is_a_move_and_a_creation() {
         assert_eq!(next_event(&mut stream).await.r#type(), expected);
     }
     assert_eq!(backend.require("w1", DELETE).await.outcome(), Outcome::Pending);
-    assert_reason(backend.ask(with_key("refund")).await, "IDEMPOTENCY_KEY_SPENT");
+    assert_reason(backend.ask(keyed_call("refund")).await, "IDEMPOTENCY_KEY_SPENT");
 }
 
 #[tokio::test]
 async fn name_is_cleaned_and_shortened() {
-    let scene = Scene::new().await;
+    let tenant = Tenant::new().await;
     for (name, stored) in [
         ("a\tb\0c".to_owned(), "a b c".to_owned()),
         ("é".repeat(200), "é".repeat(200)),
         ("é".repeat(201), "é".repeat(199) + "…"),
     ] {
-        assert_eq!(put_named(&scene.admin, "new", "tree", &name).await, stored);
+        assert_eq!(tenant.admin.put_named("new", "tree", &name).await, stored);
     }
 }
 
 #[tokio::test]
 async fn move_needs_both_parents_and_a_root_needs_all_workspaces() {
-    let scene = Scene::new().await;
-    let bob = scene.server.caller("bob").await;
-    let carol = scene.server.caller("carol").await;
-    assert_eq!(put_named(&bob, "w1", "tree", "Payments").await, "Payments");
-    assert_eq!(put_named(&carol, "root", "", "Acme").await, "Acme");
+    let tenant = Tenant::new().await;
+    let bob = tenant.server.caller("bob").await;
+    let carol = tenant.server.caller("carol").await;
+    assert_eq!(bob.put_named("w1", "tree", "Payments").await, "Payments");
+    assert_eq!(carol.put_named("root", "", "Acme").await, "Acme");
     for (id, parent) in [("w1", ""), ("w1", "other"), ("new", "")] {
         assert_reason(bob.put_workspace(id, parent).await, "ROLE_MISSING");
         bob.delete_workspace(id, false).await.unwrap();
@@ -79,8 +65,8 @@ async fn move_needs_both_parents_and_a_root_needs_all_workspaces() {
 
 #[tokio::test]
 async fn early_request_escalates_when_its_workspace_is_registered() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, alice, lead, .. } = &scene;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, alice, lead, .. } = &tenant;
     let pending = id(&backend.require("new", DELETE).await);
     alice.approve(&id(&backend.require("new", "secret_write").await)).await;
     let mut stream = new_events(lead).await;
@@ -97,10 +83,10 @@ async fn early_request_escalates_when_its_workspace_is_registered() {
 
 #[tokio::test]
 async fn move_keeps_keys_valid_unless_a_stop_has_ended_them() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, alice, database, .. } = &scene;
-    scene.approved("w1", DELETE).await;
-    let attempts = [DELETE, "refund"].map(with_key);
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, alice, database, .. } = &tenant;
+    tenant.approved("w1", DELETE).await;
+    let attempts = [DELETE, "refund"].map(keyed_call);
     for attempt in &attempts {
         backend.ask(attempt.clone()).await.unwrap();
     }
@@ -112,7 +98,7 @@ async fn move_keeps_keys_valid_unless_a_stop_has_ended_them() {
     alice.resume(&alice.stop("other", "").await.unwrap()).await.unwrap();
     let over =
         "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NOT NULL AND is_swept";
-    eventually("the resumed stop is swept", async || database.count(over).await > 0).await;
+    database.until_count(over, 1..).await;
     for moved in ["tree", "w1"] {
         admin.put_workspace(moved, "root").await.unwrap();
         for attempt in &attempts {

@@ -7,8 +7,10 @@ use tonic::Status;
 
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::{Caller, TestServer, binding, id, refusal, request},
-    server::{ServerBuilder, policy_text},
+    requests::with_key,
+    server::policy_text,
     watch,
 };
 
@@ -52,7 +54,7 @@ budget = { name = "refunds", max_calls = 100, window = "1h" }
 
 /// root > tree > w1, and root > other. Carol is an admin of `root`, and Bob of `w1`, `other` and
 /// the unregistered `new`.
-struct Scene {
+struct Tenant {
     database: Database,
     server: TestServer,
     admin: Caller,
@@ -63,28 +65,21 @@ struct Scene {
     alice: Caller,
 }
 
-impl Scene {
+impl Tenant {
     async fn new() -> Self {
-        let database = Database::new().await;
         let policy = policy_text()
             + ACTIONS
             + &binding("viewer", "stranger", "workspaces = ['other']")
             + &binding("admin", "bob", "workspaces = ['w1', 'other', 'new']")
             + &binding("admin", "carol", "workspaces = ['root']")
             + &binding("requester", "acme-only", "workspaces = ['tree']");
-        let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-        let admin = server.caller("admin").await;
+        let Fixture { database, server, backend, alice, admin, .. } =
+            Fixture::with_policy(&policy).await;
         for (id, parent) in [("root", ""), ("tree", "root"), ("w1", "tree"), ("other", "root")] {
             admin.put_workspace(id, parent).await.unwrap();
         }
-        Self {
-            backend: server.caller("backend").await,
-            lead: server.caller("tree-approver").await,
-            alice: server.caller("alice").await,
-            admin,
-            server,
-            database,
-        }
+        let lead = server.caller("tree-approver").await;
+        Self { database, server, admin, backend, lead, alice }
     }
 
     async fn approved(&self, workspace: &str, action: &str) -> String {
@@ -94,10 +89,6 @@ impl Scene {
     async fn cause(&self, id: &str) -> Option<CancellationCause> {
         Some(self.alice.get(id).await.unwrap().cancellation?.cause())
     }
-}
-
-fn with_key(action: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest { idempotency_key: action.to_owned(), ..request("w1", action) }
 }
 
 /// A stream of the events from now on.
@@ -121,4 +112,9 @@ async fn next_event(stream: &mut tonic::Streaming<proto::WatchApprovalsResponse>
             return event;
         }
     }
+}
+
+/// A call in w1, with its action as the key.
+fn keyed_call(action: &str) -> RequireApprovalRequest {
+    with_key(action, request("w1", action))
 }

@@ -6,11 +6,11 @@ use crate::{
 
 #[tokio::test]
 async fn move_cancels_the_subtree_but_registering_and_renaming_cancel_nothing() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, .. } = &scene;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, .. } = &tenant;
     let early = id(&backend.require("leaf", DELETE).await);
     admin.put_workspace("leaf", "w1").await.unwrap();
-    let approval_id = scene.approved("leaf", "deploy").await;
+    let approval_id = tenant.approved("leaf", "deploy").await;
     let workspace = proto::Workspace {
         id: "w1".to_owned(),
         parent_id: "tree".to_owned(),
@@ -23,10 +23,10 @@ async fn move_cancels_the_subtree_but_registering_and_renaming_cancel_nothing() 
         .put_workspace(proto::PutWorkspaceRequest { workspace: Some(workspace) })
         .await
         .unwrap();
-    assert_eq!(scene.cause(&early).await, None);
+    assert_eq!(tenant.cause(&early).await, None);
 
     admin.put_workspace("w1", "other").await.unwrap();
-    assert_eq!(scene.cause(&early).await, Some(CancellationCause::WorkspaceMoved));
+    assert_eq!(tenant.cause(&early).await, Some(CancellationCause::WorkspaceMoved));
     let named = RequireApprovalRequest { approval_id, ..request("leaf", "deploy") };
     let refused = backend.ask(named).await.unwrap_err();
     assert!(refused.message().contains("its workspace was moved"), "{refused:?}");
@@ -40,13 +40,13 @@ async fn ask_during_a_move(
     subject: &str,
     action: &str,
 ) -> Result<proto::RequireApprovalResponse, Status> {
-    let scene = Scene::new().await;
-    let caller = scene.server.caller(subject).await;
-    let owner = scene.database.connect().await;
+    let tenant = Tenant::new().await;
+    let caller = tenant.server.caller(subject).await;
+    let owner = tenant.database.connect().await;
     let moving = "UPDATE approval_authority.workspaces SET parent_id = 'other' WHERE id = 'w1'";
     owner.batch_execute(&format!("BEGIN; {LOCK_LOG}; {moving}")).await.unwrap();
     let commit = async {
-        scene.database.until_a_lock_is_waited_for().await;
+        tenant.database.until_a_lock_is_waited_for().await;
         owner.batch_execute("COMMIT").await.unwrap();
     };
     tokio::join!(caller.ask(request("w1", action)), commit).0
@@ -65,38 +65,38 @@ async fn requester_of_the_old_subtree_uses_no_budget_during_a_move() {
 
 #[tokio::test]
 async fn move_waits_for_a_locked_approval_without_holding_the_log() {
-    let scene = Scene::new().await;
-    let approval = scene.approved("w1", DELETE).await;
-    let batch = scene.database.connect().await;
+    let tenant = Tenant::new().await;
+    let approval = tenant.approved("w1", DELETE).await;
+    let batch = tenant.database.connect().await;
     batch
         .batch_execute("BEGIN; SELECT id FROM approval_authority.approvals FOR UPDATE")
         .await
         .unwrap();
     let finish_batch = async {
-        scene.database.until_a_lock_is_waited_for().await;
+        tenant.database.until_a_lock_is_waited_for().await;
         batch.batch_execute(&format!("{LOCK_LOG} NOWAIT; COMMIT")).await.unwrap();
     };
-    tokio::join!(scene.admin.put_workspace("w1", "other"), finish_batch).0.unwrap();
-    assert_eq!(scene.cause(&approval).await, Some(CancellationCause::WorkspaceMoved));
+    tokio::join!(tenant.admin.put_workspace("w1", "other"), finish_batch).0.unwrap();
+    assert_eq!(tenant.cause(&approval).await, Some(CancellationCause::WorkspaceMoved));
 }
 
 #[tokio::test]
 async fn both_sides_learn_of_a_move_without_a_hidden_parent() {
-    let scene = Scene::new().await;
-    let new_side = scene.server.caller("stranger").await;
-    let mut stream = scene.lead.watch(Default::default()).await.unwrap();
+    let tenant = Tenant::new().await;
+    let new_side = tenant.server.caller("stranger").await;
+    let mut stream = tenant.lead.watch(Default::default()).await.unwrap();
     let cursor = watch::next(&mut stream).await.cursor;
     // Both read the log only after w1 has left them both.
-    scene.admin.put_workspace("w1", "other").await.unwrap();
-    scene.admin.put_workspace("w1", "root").await.unwrap();
-    scene.admin.put_workspace("last", "tree").await.unwrap();
+    tenant.admin.put_workspace("w1", "other").await.unwrap();
+    tenant.admin.put_workspace("w1", "root").await.unwrap();
+    tenant.admin.put_workspace("last", "tree").await.unwrap();
 
     let guess = vec!["other".to_owned(), "last".to_owned()];
     for (caller, workspace_ids, expected) in [
-        (&scene.lead, vec![], &[("w1", ""), ("last", "tree")][..]),
+        (&tenant.lead, vec![], &[("w1", ""), ("last", "tree")][..]),
         (&new_side, vec![], &[("w1", "other"), ("w1", "")]),
         // A filter must not confirm a guess of the new parent.
-        (&scene.lead, guess, &[("last", "tree")]),
+        (&tenant.lead, guess, &[("last", "tree")]),
     ] {
         let request = proto::WatchApprovalsRequest {
             workspace_ids,
@@ -115,23 +115,23 @@ async fn both_sides_learn_of_a_move_without_a_hidden_parent() {
 
 #[tokio::test]
 async fn webhook_of_a_subtree_catches_up_after_a_deletion_and_a_move() {
-    let scene = Scene::new().await;
-    scene.admin.put_workspace("w2", "tree").await.unwrap();
+    let tenant = Tenant::new().await;
+    tenant.admin.put_workspace("w2", "tree").await.unwrap();
     let mut receiver = Receiver::new().await;
     let url = format!("http://{}/events", receiver.address);
     let endpoint = Endpoint::new("team", "webhook", &url, "events = ['*']\nworkspaces = ['tree']");
-    let sender = endpoint.server(&scene.database.url).await;
-    until_followed(&scene.database, "team").await;
+    let sender = endpoint.server(&tenant.database.url).await;
+    until_followed(&tenant.database, "team").await;
     sender.stop().await;
 
-    scene.approved("w1", DELETE).await;
-    scene.backend.require("w1", DELETE).await;
-    scene.admin.delete_workspace("w1", false).await.unwrap();
+    tenant.approved("w1", DELETE).await;
+    tenant.backend.require("w1", DELETE).await;
+    tenant.admin.delete_workspace("w1", false).await.unwrap();
     // Its events move with it, even the escalation to `tree`.
-    scene.backend.require("w2", DELETE).await;
-    scene.admin.put_workspace("w2", "other").await.unwrap();
+    tenant.backend.require("w2", DELETE).await;
+    tenant.admin.put_workspace("w2", "other").await.unwrap();
 
-    let _sender = endpoint.server(&scene.database.url).await;
+    let _sender = endpoint.server(&tenant.database.url).await;
     for expected in
         ["REQUESTED", "ESCALATED", "APPROVED", "CONSUMED", "WORKSPACE_DELETED", "WORKSPACE_MOVED"]
     {
@@ -143,7 +143,7 @@ async fn webhook_of_a_subtree_catches_up_after_a_deletion_and_a_move() {
 
 #[tokio::test]
 async fn tree_has_at_most_100_levels() {
-    let Scene { admin, backend, database, server: _server, .. } = Scene::new().await;
+    let Tenant { admin, backend, database, server: _server, .. } = Tenant::new().await;
     let owner = database.connect().await;
     let add_levels = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
         SELECT 'default', n::text, nullif(n - 1, 0)::text, '' FROM generate_series($1::int, $2::int) AS n";

@@ -14,9 +14,9 @@ async fn path(store: &Store, workspace: &str) -> Result<Vec<String>, StoreError>
 }
 
 /// Stops the server, and makes each later read of the tree evaluate `condition` once.
-async fn on_each_read(scene: Scene, condition: &str) -> (Database, Client) {
-    scene.server.drain().await;
-    let owner = scene.database.connect().await;
+async fn on_each_read(tenant: Tenant, condition: &str) -> (Database, Client) {
+    tenant.server.drain().await;
+    let owner = tenant.database.connect().await;
     let replace = format!(
         "CREATE SEQUENCE reads;
         ALTER TABLE approval_authority.workspaces RENAME TO real_workspaces;
@@ -26,13 +26,13 @@ async fn on_each_read(scene: Scene, condition: &str) -> (Database, Client) {
         SET session_replication_role = replica"
     );
     owner.batch_execute(&replace).await.unwrap();
-    (scene.database, owner)
+    (tenant.database, owner)
 }
 
 /// On one thread, all of them wait before the first read begins.
 #[tokio::test]
 async fn calls_share_one_read_and_a_corrupt_tree_fails_only_its_own() {
-    let (database, owner) = on_each_read(Scene::new().await, "nextval('reads') > 0").await;
+    let (database, owner) = on_each_read(Tenant::new().await, "nextval('reads') > 0").await;
     let cycle = "UPDATE approval_authority.real_workspaces
         SET parent_id = CASE id WHEN 'tree' THEN 'w1' ELSE 'tree' END WHERE id IN ('tree', 'w1')";
     owner.batch_execute(cycle).await.unwrap();
@@ -51,7 +51,7 @@ async fn calls_share_one_read_and_a_corrupt_tree_fails_only_its_own() {
 async fn later_call_neither_joins_nor_waits_for_a_slow_read() {
     let first_waits =
         "CASE nextval('reads') WHEN 1 THEN pg_advisory_xact_lock(1)::text = '' ELSE true END";
-    let (database, owner) = on_each_read(Scene::new().await, first_waits).await;
+    let (database, owner) = on_each_read(Tenant::new().await, first_waits).await;
     owner.batch_execute("SELECT pg_advisory_lock(1)").await.unwrap();
     let store = database.store();
     let after_a_move = async {
@@ -68,7 +68,7 @@ async fn later_call_neither_joins_nor_waits_for_a_slow_read() {
 
 #[tokio::test]
 async fn failed_read_fails_all_its_calls() {
-    let (database, _) = on_each_read(Scene::new().await, "1 / (nextval('reads') - 1) >= 0").await;
+    let (database, _) = on_each_read(Tenant::new().await, "1 / (nextval('reads') - 1) >= 0").await;
     let store = database.store();
     let (known, unknown) = tokio::join!(path(&store, "w1"), path(&store, "unknown"));
     assert!(known.is_err() && unknown.is_err(), "{known:?} {unknown:?}");

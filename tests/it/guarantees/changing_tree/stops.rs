@@ -16,13 +16,9 @@ use approval_store::batch::LockMode;
 use super::*;
 use crate::{
     database::connect,
-    poll::eventually,
+    requests::for_person,
     service::{call, principal},
 };
-
-fn request_for(person: &str, workspace: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest { on_behalf_of: person.to_owned(), ..request(workspace, DELETE) }
-}
 
 async fn stops_of(caller: &Caller, workspace: &str) -> Vec<proto::Stop> {
     caller.stops().await.into_iter().filter(|stop| stop.workspace_id == workspace).collect()
@@ -30,25 +26,25 @@ async fn stops_of(caller: &Caller, workspace: &str) -> Vec<proto::Stop> {
 
 #[tokio::test]
 async fn stop_does_not_let_the_old_lead_keep_a_workspace() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, lead, .. } = &scene;
-    backend.ask(with_key("refund")).await.unwrap();
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, lead, .. } = &tenant;
+    backend.ask(keyed_call("refund")).await.unwrap();
     lead.stop("tree", "nobody").await.unwrap();
     admin.put_workspace("w1", "other").await.unwrap();
 
     let held = id(&backend.require("w1", DELETE).await);
     lead.decide(&held, proto::Decision::Approve).await.expect_err("w1 has other approvers");
-    assert!(backend.ask(with_key("refund")).await.unwrap().replayed);
+    assert!(backend.ask(keyed_call("refund")).await.unwrap().replayed);
 }
 
 #[tokio::test]
 async fn moved_workspace_gets_its_own_stops_which_are_resumed_separately() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, lead, alice, .. } = &scene;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, lead, alice, .. } = &tenant;
     admin.put_workspace("child", "w1").await.unwrap();
     let original = lead.stop("tree", "sam").await.unwrap();
     lead.stop("tree", "kim").await.unwrap();
-    let new_reader = scene.server.caller("stranger").await;
+    let new_reader = tenant.server.caller("stranger").await;
     let mut stream = new_events(&new_reader).await;
     admin.put_workspace("w1", "other").await.unwrap();
     for expected in [EventType::WorkspaceMoved, EventType::Stopped, EventType::Stopped] {
@@ -64,20 +60,20 @@ async fn moved_workspace_gets_its_own_stops_which_are_resumed_separately() {
     assert_eq!(sams.stopped_by, "tokens:admin");
     assert_eq!(sams.reason, format!("the workspace was moved out of stop {original}"));
     let with_aliases = "SELECT count(*) FROM approval_authority.stops WHERE aliases = '{sam,sam@}'";
-    assert_eq!(scene.database.count(with_aliases).await, 2);
+    assert_eq!(tenant.database.count(with_aliases).await, 2);
 
     lead.resume(&original).await.unwrap();
     assert_reason(lead.resume(&sams.id).await, "ROLE_MISSING");
-    assert_reason(backend.ask(request_for("sam", "child")).await, "STOPPED");
+    assert_reason(backend.ask(for_person("sam", request("child", DELETE))).await, "STOPPED");
     alice.resume(&sams.id).await.unwrap();
-    backend.ask(request_for("sam", "child")).await.unwrap();
-    assert_reason(backend.ask(request_for("kim", "child")).await, "STOPPED");
+    backend.ask(for_person("sam", request("child", DELETE))).await.unwrap();
+    assert_reason(backend.ask(for_person("kim", request("child", DELETE))).await, "STOPPED");
 }
 
 #[tokio::test]
 async fn stopped_approver_cannot_resume_a_merged_stop() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, lead, alice, .. } = &scene;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, lead, alice, .. } = &tenant;
     admin.put_workspace("child", "w1").await.unwrap();
     let original = lead.stop("tree", "alice").await.unwrap();
     for number in 0..10 {
@@ -90,18 +86,18 @@ async fn stopped_approver_cannot_resume_a_merged_stop() {
         alice.resume(&own).await.unwrap();
         let merged = stops_of(alice, moved).await.pop().expect("a merged stop");
         assert_reason(alice.resume(&merged.id).await, "OWN_STOP");
-        assert_reason(backend.ask(request_for("alice", moved)).await, "STOPPED");
+        assert_reason(backend.ask(for_person("alice", request(moved, DELETE))).await, "STOPPED");
     }
     lead.resume(&original).await.unwrap();
     alice.resume(&stops_of(alice, "w1").await[0].id).await.unwrap();
-    backend.ask(request_for("alice", "w1")).await.unwrap();
+    backend.ask(for_person("alice", request("w1", DELETE))).await.unwrap();
 }
 
 /// A move that carries nothing, because the workspace has a merged stop, relies on that one.
 #[tokio::test]
 async fn approver_who_is_stopped_while_their_resume_waits_cannot_end_a_merged_stop() {
-    let scene = Scene::new().await;
-    let Scene { admin, lead, alice, database, .. } = &scene;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, lead, alice, database, .. } = &tenant;
     for number in 0..11 {
         lead.stop("tree", &format!("agent-{number}")).await.unwrap();
     }
@@ -120,15 +116,15 @@ async fn approver_who_is_stopped_while_their_resume_waits_cannot_end_a_merged_st
 
 #[tokio::test]
 async fn move_sees_the_stops_that_its_own_transaction_has_carried() {
-    let scene = Scene::new().await;
-    scene.admin.put_workspace("child", "w1").await.unwrap();
-    scene.lead.stop("tree", "").await.unwrap();
+    let tenant = Tenant::new().await;
+    tenant.admin.put_workspace("child", "w1").await.unwrap();
+    tenant.lead.stop("tree", "").await.unwrap();
     let changes = ["w1", "child"].map(|name| Change {
         id: WorkspaceId::parse(name).unwrap(),
         kind: ChangeKind::Put { parent_id: None, display_name: String::new(), tags: None },
         actor: principal("admin"),
     });
-    let store = scene.database.store();
+    let store = tenant.database.store();
     let namespace = Namespace::default_namespace();
     let mut tx =
         store.begin_tree_changes(&namespace, &changes.each_ref(), LockMode::Wait).await.unwrap();
@@ -137,16 +133,16 @@ async fn move_sees_the_stops_that_its_own_transaction_has_carried() {
         tx.apply(&change.id, plan, &People::default()).await.unwrap();
     }
     tx.commit().await.unwrap();
-    assert_eq!(stops_of(&scene.alice, "child").await.len(), 1);
+    assert_eq!(stops_of(&tenant.alice, "child").await.len(), 1);
 }
 
 #[tokio::test]
 async fn ungated_call_stays_stopped_before_its_server_polls_the_carried_stop() {
-    let scene = Scene::new().await;
-    scene.lead.stop("tree", "").await.unwrap();
-    let cache = Stops::new(&scene.database.store(), Duration::MAX);
+    let tenant = Tenant::new().await;
+    tenant.lead.stop("tree", "").await.unwrap();
+    let cache = Stops::new(&tenant.database.store(), Duration::MAX);
     cache.read().await.unwrap();
-    scene.admin.put_workspace("w1", "other").await.unwrap();
+    tenant.admin.put_workspace("w1", "other").await.unwrap();
 
     let call = call();
     let requester = Actor { principal: principal("backend"), alias: None };
@@ -157,9 +153,9 @@ async fn ungated_call_stays_stopped_before_its_server_polls_the_carried_stop() {
 
 #[tokio::test]
 async fn database_refuses_to_change_a_stop_with_an_earlier_event() {
-    let scene = Scene::new().await;
-    scene.lead.resume(&scene.lead.stop("tree", "").await.unwrap()).await.unwrap();
-    let thief = connect(&scene.database.url).await;
+    let tenant = Tenant::new().await;
+    tenant.lead.resume(&tenant.lead.stop("tree", "").await.unwrap()).await.unwrap();
+    let thief = connect(&tenant.database.url).await;
     for time in ["NULL", "stop_time"] {
         let update = format!("UPDATE approval_authority.stops SET resume_time = {time}");
         let refused = thief.batch_execute(&update).await.unwrap_err();
@@ -169,21 +165,20 @@ async fn database_refuses_to_change_a_stop_with_an_earlier_event() {
 
 #[tokio::test]
 async fn registering_under_a_stop_cancels_what_it_covers() {
-    let scene = Scene::new().await;
-    let Scene { admin, backend, alice, database, .. } = &scene;
+    let tenant = Tenant::new().await;
+    let Tenant { admin, backend, alice, database, .. } = &tenant;
     let approved = async |call| alice.approve(&id(&backend.ask(call).await.unwrap())).await.id;
-    let older = approved(request_for("sam", "new")).await;
-    let unrelated = approved(request_for("kim", "new")).await;
+    let older = approved(for_person("sam", request("new", DELETE))).await;
+    let unrelated = approved(for_person("kim", request("new", DELETE))).await;
     alice.resume(&alice.stop("tree", "kim").await.unwrap()).await.unwrap();
     let stop_id = alice.stop("root", "sam").await.unwrap();
-    let newer = approved(request_for("sam@example.com", "new")).await;
-    let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
-    eventually("the stops are swept", async || database.count(unswept).await == 0).await;
+    let newer = approved(for_person("sam@example.com", request("new", DELETE))).await;
+    database.until_swept().await;
 
     admin.put_workspace("new", "tree").await.unwrap();
     alice.resume(&stop_id).await.unwrap();
     for covered in [older, newer] {
-        assert_eq!(scene.cause(&covered).await, Some(CancellationCause::Stop));
+        assert_eq!(tenant.cause(&covered).await, Some(CancellationCause::Stop));
     }
-    assert_eq!(scene.cause(&unrelated).await, None);
+    assert_eq!(tenant.cause(&unrelated).await, None);
 }

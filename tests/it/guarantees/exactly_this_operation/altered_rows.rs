@@ -9,8 +9,10 @@ use tonic::{Code, Status};
 
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::{id, refusal, request_with},
-    server::{Process, ServerBuilder},
+    requests::{for_person, with_key},
+    server::Process,
 };
 
 const EVENTS: &str = "SELECT count(*) FROM approval_authority.events";
@@ -37,11 +39,9 @@ async fn assert_internal(server: &mut Process, status: &Status, id: &str) {
 
 #[tokio::test]
 async fn approval_for_another_context_or_person_is_not_consumed() {
-    let for_sam = RequireApprovalRequest { on_behalf_of: "sam".to_owned(), ..delete("sandbox") };
+    let for_sam = for_person("sam", delete("sandbox"));
     for unapproved in [delete("production"), for_sam] {
-        let database = Database::new().await;
-        let mut server = ServerBuilder::new(&database.url).spawn().await;
-        let backend = server.caller("backend").await;
+        let Fixture { database, mut server, backend, .. } = Fixture::spawn().await;
         let approved = id(&backend.ask(delete("sandbox")).await.unwrap());
         server.caller("alice").await.approve(&approved).await;
         let pending = id(&backend.ask(unapproved.clone()).await.unwrap());
@@ -55,17 +55,14 @@ async fn approval_for_another_context_or_person_is_not_consumed() {
         let (refused, beside) = tokio::join!(backend.ask(unapproved), backend.ask(delete("test")));
         assert_internal(&mut server, &refused.unwrap_err(), &approved).await;
         assert_eq!(beside.unwrap().outcome(), Outcome::Pending);
-        assert_eq!(backend.get(&approved).await.unwrap().state(), ApprovalState::Approved);
+        assert_eq!(backend.state(&approved).await, ApprovalState::Approved);
         assert_eq!(database.count(EVENTS).await, 4);
     }
 }
 
 #[tokio::test]
 async fn request_whose_context_was_altered_can_only_be_denied() {
-    let database = Database::new().await;
-    let mut server = ServerBuilder::new(&database.url).spawn().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, mut server, backend, alice, .. } = Fixture::spawn().await;
     let held = id(&backend.ask(delete("production")).await.unwrap());
     alter(&database, TO_SANDBOX).await;
 
@@ -83,11 +80,8 @@ async fn request_whose_context_was_altered_can_only_be_denied() {
 
 #[tokio::test]
 async fn key_is_not_replayed_for_an_approval_with_another_context() {
-    let database = Database::new().await;
-    let mut server = ServerBuilder::new(&database.url).spawn().await;
-    let backend = server.caller("backend").await;
-    let attempt =
-        RequireApprovalRequest { idempotency_key: "attempt-1".to_owned(), ..delete("production") };
+    let Fixture { database, mut server, backend, .. } = Fixture::spawn().await;
+    let attempt = with_key("attempt-1", delete("production"));
     let held = id(&backend.ask(attempt.clone()).await.unwrap());
     server.caller("alice").await.approve(&held).await;
     assert_eq!(backend.ask(attempt.clone()).await.unwrap().outcome(), Outcome::Approved);

@@ -14,10 +14,7 @@ use approval_engine::auth::commit_permissions::CommitPermissions;
 use futures_util::future::join_all;
 use uuid::Uuid;
 
-use crate::{
-    poll::eventually,
-    service::{Service, call, principal},
-};
+use crate::service::{Service, call, principal};
 
 const NAMESPACES: usize = 40;
 
@@ -182,8 +179,7 @@ async fn calls_get_their_own_answers_beside_a_locked_log_and_a_locked_approval()
     };
     let unlock = async {
         let used = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'CONSUMED'";
-        eventually("four approvals are used", async || service.database.count(used).await >= 4)
-            .await;
+        service.database.until_count(used, 4..).await;
         let batches = "SELECT count(DISTINCT batch_id) FROM approval_authority.events WHERE type = 'CONSUMED'";
         assert_eq!(service.database.count(batches).await, 1);
         holder.batch_execute("ROLLBACK").await.unwrap();

@@ -15,11 +15,7 @@ use tonic::{
 use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 
-use crate::{
-    database::Database,
-    harness::binding,
-    server::{ServerBuilder, policy_text},
-};
+use crate::{fixture::Fixture, harness::binding, server::policy_text};
 
 /// A request with this namespace. `None` if it can have none.
 fn about(namespace: &str, message: MessageDescriptor) -> Option<DynamicMessage> {
@@ -69,12 +65,11 @@ fn namespace_violation(result: Result<(), Status>) -> Option<String> {
 
 #[tokio::test]
 async fn a_call_whose_metadata_names_another_namespace_is_refused() {
-    let database = Database::new().await;
     let everywhere = "namespaces = [\"*\"]\nworkspaces = [\"*\"]";
     let roles = ["requester", "viewer", "admin"].map(|role| binding(role, "stranger", everywhere));
     let approver = binding("approver", "stranger", &format!("{everywhere}\nactions = [\"*\"]"));
     let policy = format!("{}{}{approver}", policy_text(), roles.concat());
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address));
     let channel = endpoint.expect("an address").connect().await.expect("connected");
 
@@ -130,11 +125,9 @@ async fn a_call_whose_metadata_names_another_namespace_is_refused() {
 /// The route of a request names the namespace.
 #[tokio::test]
 async fn a_proxy_that_names_another_namespace_is_refused() {
-    let database = Database::new().await;
     let route = "\n[[backends.api.routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\nnamespace = \"acme\"\n";
     let policy = policy_text() + route;
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let mut backend = server.caller("backend").await;
+    let Fixture { mut backend, .. } = Fixture::with_policy(&policy).await;
     for (named, refused) in [("acme", false), ("globex", true)] {
         let method = "DELETE".to_owned();
         let path = "/w1".to_owned();

@@ -341,7 +341,7 @@ async fn gone(wait: Option<i64>) {
     holder.rollback().await.expect("released");
     // This queues behind the first call, if that still runs.
     backend.require("w3", "delete_workspace").await;
-    assert_eq!(alice.get(&approved).await.unwrap().state(), ApprovalState::Approved);
+    assert_eq!(alice.state(&approved).await, ApprovalState::Approved);
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
 }
 

@@ -34,10 +34,9 @@ async fn check(proxy: Caller) -> i32 {
 /// Its cached stops are stale when it resumes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
-    let database = Database::new().await;
     let route = "\n[[backends.api.routes]]\nrequest = \"GET /{rest...}\"\nallow = true\n";
     let proxy = "[proxy]\non_behalf_of = \"nobody\"\n";
-    let here = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { database, server: here, .. } = Fixture::spawn().await;
     let there = ServerBuilder::new(&database.url)
         .policy(&(policy_text() + route))
         .config(proxy)

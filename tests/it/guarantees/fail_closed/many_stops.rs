@@ -17,7 +17,7 @@ const INSERT_720_STOPS: &str = "SET session_replication_role = replica;
 async fn stops_beyond_the_size_of_one_response_can_be_listed_and_resumed() {
     let Fixture { database, server, mut alice, .. } = Fixture::new().await;
     let newest = alice.stop("tree", "").await.unwrap();
-    database.connect().await.batch_execute(INSERT_720_STOPS).await.unwrap();
+    database.execute(INSERT_720_STOPS).await;
 
     let mut request = ListStopsRequest { page_size: i32::MAX, ..Default::default() };
     let mut ids = Vec::new();

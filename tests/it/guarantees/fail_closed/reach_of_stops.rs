@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_client::proto::{
-    ApprovalState, LiftDenialRequest, Outcome, RequireApprovalRequest, StopRequest, StopResponse,
-    WatchStart, event::Subject, watch_approvals_response::Message,
+    ApprovalState, Outcome, StopRequest, StopResponse, WatchStart, event::Subject,
+    watch_approvals_response::Message,
 };
 use approval_engine::auth::{
     jwks::Keys,
@@ -16,7 +16,6 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-use super::stops::until_stopped;
 use crate::{
     database::Database,
     documents::recipe,
@@ -25,6 +24,7 @@ use crate::{
     issuer::{Key, issuer, key_set},
     poll::eventually,
     program::Person,
+    requests::{for_person, in_namespace},
     samples::budgets::refund,
     server::{ServerBuilder, policy_text, tokens_text},
     watch,
@@ -71,8 +71,7 @@ impl Corp {
 }
 
 async fn ask(caller: &Caller, action: &str, on_behalf_of: &str) -> Result<(), Status> {
-    let on_behalf_of = on_behalf_of.to_owned();
-    caller.ask(RequireApprovalRequest { on_behalf_of, ..request("w1", action) }).await.map(drop)
+    caller.ask(for_person(on_behalf_of, request("w1", action))).await.map(drop)
 }
 
 #[tokio::test]
@@ -121,11 +120,11 @@ async fn a_stop_of_an_address_reaches_each_subject_that_has_used_it() {
     let address = Some("sam@corp.example");
     ask(&corp.agent(&here, "7", address).await, "unlisted", "").await.expect("allowed");
     let stored = "SELECT count(*) FROM approval_authority.used_aliases WHERE principal = 'corp:7'";
-    eventually("the alias is stored", async || database.count(stored).await > 0).await;
+    database.until_count(stored, 1..).await;
     alice.stop("", "sam@corp.example").await.expect("stopped");
     let silent = corp.agent(&there, "7", None).await;
     is_stopped(ask(&silent, "delete_workspace", "").await);
-    until_stopped(&silent).await;
+    silent.until_refused().await;
     // This one uses the address for the first time.
     is_stopped(ask(&corp.agent(&here, "8", address).await, "delete_workspace", "").await);
     is_stopped(ask(&corp.agent(&there, "8", None).await, "delete_workspace", "").await);
@@ -195,14 +194,9 @@ async fn stop_blocks_only_principals_that_its_name_can_match() {
 
 #[tokio::test]
 async fn stop_recognises_requesters_that_have_only_used_budgets() {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url)
-        .policy(&(policy_text() + &recipe("Budgets")))
-        .start()
-        .await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
-    let call = RequireApprovalRequest { on_behalf_of: "agent-7".to_owned(), ..refund("shop", 5.0) };
+    let Fixture { backend, alice, .. } =
+        Fixture::with_policy(&(policy_text() + &recipe("Budgets"))).await;
+    let call = for_person("agent-7", refund("shop", 5.0));
     assert_eq!(backend.ask(call).await.expect("allowed").outcome(), Outcome::NotRequired);
     for (workspace, requester, is_known) in [
         ("", "agent-7", true),
@@ -222,10 +216,7 @@ async fn warning_does_not_reveal_the_addresses_of_another_namespace() {
     let database = Database::new().await;
     let in_acme = CORP_BINDINGS.replace("workspaces =", "namespaces = [\"acme\"]\nworkspaces =");
     let server = corp.server(&database, &in_acme).await;
-    let call = RequireApprovalRequest {
-        namespace: "acme".to_owned(),
-        ..request("w1", "delete_workspace")
-    };
+    let call = in_namespace("acme", request("w1", "delete_workspace"));
     corp.agent(&server, "7", Some("sam@corp.example")).await.ask(call).await.unwrap();
     let alice = server.caller("alice").await;
     let unknown = reach(&alice, "", "kim@corp.example").await.warning;
@@ -281,8 +272,7 @@ async fn stop_response_lists_the_affected_requesters() {
             let id = reached.stop.expect("the stop").id;
             assert_eq!(*first.get_or_insert(id.clone()), id, "the same stop");
         }
-        let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
-        eventually("the stops are swept", async || database.count(unswept).await == 0).await;
+        database.until_swept().await;
     }
     assert_eq!(alice.stops().await.len(), 6);
 }
@@ -390,19 +380,13 @@ async fn lifting_needs_the_same_login_as_a_decision() {
     });
     let bob = corp.caller(&server, "bob", login).await;
     let login_required = (Code::PermissionDenied, "LOGIN_REQUIRED".to_owned());
-    let lift = async |caller: &Caller, approval_id: &str| {
-        let approval_id = approval_id.to_owned();
-        let reason = "a mistake".to_owned();
-        let request = LiftDenialRequest { approval_id, reason, ..Default::default() };
-        caller.approvals.clone().lift_denial(request).await.map(drop)
-    };
     let denied = id(&backend.require("w1", "wipe").await);
     bob.deny(&denied).await;
-    assert_eq!(refusal(&lift(&alice, &denied).await.expect_err("no login")), login_required);
-    lift(&bob, &denied).await.expect("lifted");
+    assert_eq!(refusal(&alice.lift(&denied).await.expect_err("no login")), login_required);
+    bob.lift(&denied).await.expect("lifted");
     let usual = id(&backend.require("w1", "delete_workspace").await);
     alice.deny(&usual).await;
-    lift(&alice, &usual).await.expect("this action needs none");
+    alice.lift(&usual).await.expect("this action needs none");
 
     let stopped = alice.stop("", "").await.expect("to stop needs none");
     let refused = alice.resume(&stopped).await.expect_err("no login");

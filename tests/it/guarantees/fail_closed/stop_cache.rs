@@ -24,17 +24,12 @@ async fn read(cache: &Stops) -> Vec<Arc<Stop>> {
     cache.active().await.unwrap().of(&Namespace::default_namespace()).to_vec()
 }
 
-async fn until_swept(database: &Database) {
-    let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
-    eventually("the stops are swept", async || database.count(unswept).await == 0).await;
-}
-
 #[tokio::test]
 async fn only_the_stop_that_an_alias_changes_is_read_again() {
     let Fixture { database, alice, .. } = Fixture::new().await;
     alice.stop("", "kim@corp.example").await.unwrap();
     alice.stop("", "sam@corp.example").await.unwrap();
-    until_swept(&database).await;
+    database.until_swept().await;
     let cache = cache_of(&database);
     let before = read(&cache).await;
 
@@ -45,7 +40,7 @@ async fn only_the_stop_that_an_alias_changes_is_read_again() {
     assert_eq!(after[1].users, [sam.principal]);
 
     let forget = "DELETE FROM approval_authority.used_aliases";
-    database.connect().await.batch_execute(forget).await.unwrap();
+    database.execute(forget).await;
     assert_eq!(read(&cache).await, before);
 }
 
@@ -71,7 +66,7 @@ async fn cache_starts_over_when_the_database_has_lost_changes() {
     for (database, workspace) in [(&database, "lost"), (&other_history, "kept")] {
         let server = ServerBuilder::new(&database.url).spawn().await;
         server.caller("alice").await.stop(workspace, "").await.unwrap();
-        until_swept(database).await;
+        database.until_swept().await;
         server.stop().await;
     }
     let cache = cache_of(&database);
@@ -88,10 +83,10 @@ async fn cache_misses_no_stop_whose_change_was_pruned() {
     alice.stop("w1", "").await.unwrap();
     assert_eq!(read(&cache).await.len(), 1);
     alice.stop("w2", "").await.unwrap();
-    until_swept(&database).await;
+    database.until_swept().await;
     let skip_ahead = "INSERT INTO approval_authority.stop_changes (number, namespace, stop_id)
         SELECT 11000, namespace, id FROM approval_authority.stops WHERE workspace_id = 'w1'";
-    database.connect().await.batch_execute(skip_ahead).await.unwrap();
+    database.execute(skip_ahead).await;
     alice.stop("w3", "").await.unwrap();
     let oldest = "SELECT min(number) FROM approval_authority.stop_changes";
     assert_eq!(database.count(oldest).await, 11_000);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use approval_api::names::{Namespace, Text, WorkspaceId};
 use approval_client::proto::{
-    self, ApprovalState, EventType, Outcome, RequireApprovalRequest, StopRequest, WatchStart,
-    event::Subject, watch_approvals_response::Message,
+    self, ApprovalState, EventType, Outcome, StopRequest, WatchStart, event::Subject,
+    watch_approvals_response::Message,
 };
 use approval_core::{
     approval::{
@@ -23,11 +23,11 @@ use tonic::{Code, Status};
 use uuid::Uuid;
 
 use crate::{
-    database::{Database, cluster_dir, deploy, installation},
+    database::{cluster_dir, deploy, installation},
     fixture::Fixture,
     harness::{Caller, id, is_stopped, refusal, request},
-    poll::eventually,
-    server::{Process, ServerBuilder, policy_text},
+    requests::{for_person, with_key, with_wait},
+    server::{ServerBuilder, policy_text},
     service::{Service, call, principal},
     watch,
 };
@@ -35,14 +35,6 @@ use crate::{
 fn is_stopped_after_use<T: std::fmt::Debug>(answer: Result<T, Status>) {
     let refused = answer.expect_err("stopped");
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED_AFTER_USE".to_owned()));
-}
-
-/// Other servers follow the stops in memory.
-pub async fn until_stopped(backend: &Caller) {
-    eventually("the server has seen the stop", async || {
-        backend.ask(request("w1", "unlisted")).await.is_err()
-    })
-    .await;
 }
 
 async fn until_allowed(backend: &Caller, workspace: &str) -> proto::RequireApprovalResponse {
@@ -56,25 +48,17 @@ async fn until_allowed(backend: &Caller, workspace: &str) -> proto::RequireAppro
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stop_holds_on_every_server_and_through_a_crash() {
-    let database = Database::new().await;
-    let mut here = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { database, server: mut here, alice, .. } = Fixture::spawn().await;
     let there = ServerBuilder::new(&database.url).spawn().await;
-    let alice = here.caller("alice").await;
     let backend = there.caller("backend").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
-    let attempt = RequireApprovalRequest {
-        idempotency_key: "attempt".to_owned(),
-        ..request("w2", "delete_workspace")
-    };
+    let attempt = with_key("attempt", request("w2", "delete_workspace"));
     let used = id(&backend.ask(attempt.clone()).await.expect("held"));
     alice.approve(&used).await;
     assert_eq!(backend.ask(attempt.clone()).await.unwrap().outcome(), Outcome::Approved);
     let pending = id(&backend.require("w3", "delete_workspace").await);
-    let waiting = RequireApprovalRequest {
-        wait: Some(prost_types::Duration { seconds: 60, nanos: 0 }),
-        ..request("w3", "delete_workspace")
-    };
+    let waiting = with_wait(60, request("w3", "delete_workspace"));
     let waiting = tokio::spawn({
         let backend = backend.clone();
         async move { backend.ask(waiting).await }
@@ -85,7 +69,7 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     is_stopped(backend.ask(request("w1", "delete_workspace")).await);
     is_stopped_after_use(backend.ask(attempt.clone()).await);
     is_stopped(waiting.await.expect("no panic"));
-    until_stopped(&backend).await;
+    backend.until_refused().await;
     let unused = alice.until_state(&approved, ApprovalState::Cancelled).await;
     let ended = alice.until_state(&pending, ApprovalState::Cancelled).await;
     for approval in [unused, ended] {
@@ -109,10 +93,9 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     is_stopped_after_use(backend.ask(attempt.clone()).await);
     let in_effect =
         "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL OR NOT is_swept";
-    eventually("the stop is resumed and swept", async || database.count(in_effect).await == 0)
-        .await;
+    database.until_none(in_effect).await;
     is_stopped_after_use(backend.ask(attempt.clone()).await);
-    let anew = RequireApprovalRequest { idempotency_key: "anew".to_owned(), ..attempt };
+    let anew = with_key("anew", attempt);
     assert_eq!(backend.ask(anew).await.expect("held").outcome(), Outcome::Pending);
     let count_events =
         async || database.count("SELECT count(*) FROM approval_authority.events").await;
@@ -124,7 +107,8 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     assert_eq!(refusal(&unknown), (Code::NotFound, "STOP_NOT_FOUND".to_owned()));
 
     // The log records who did what.
-    let mut stream = alice_of(&there).await.watch(watch::from(WatchStart::Oldest)).await.unwrap();
+    let mut stream =
+        there.caller("alice").await.watch(watch::from(WatchStart::Oldest)).await.unwrap();
     let mut received = Vec::new();
     while received.len() < 2 {
         if let Some(Message::Event(event)) = watch::next(&mut stream).await.message
@@ -137,10 +121,6 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     let events =
         events.map(|(resumed, who, why)| (resumed, format!("tokens:{who}"), why.to_owned()));
     assert_eq!(received, events);
-}
-
-async fn alice_of(server: &Process) -> Caller {
-    server.caller("alice").await
 }
 
 /// There is no server here that would revoke them.
@@ -197,8 +177,7 @@ async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
     // A subtree, for a name that is mentioned.
     let stopped = alice.stop("branch", "sam").await.expect("stopped");
     let ask = async |workspace: &str, action: &str, on_behalf_of: &str| {
-        let on_behalf_of = on_behalf_of.to_owned();
-        backend.ask(RequireApprovalRequest { on_behalf_of, ..request(workspace, action) }).await
+        backend.ask(for_person(on_behalf_of, request(workspace, action))).await
     };
     for action in ["delete_workspace", "unlisted"] {
         is_stopped(ask("leaf", action, "agent 7 of Sam").await);
@@ -226,7 +205,6 @@ async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
 /// An ungated request behind a proxy names no workspace.
 #[tokio::test]
 async fn a_stop_of_everything_reaches_ungated_requests_behind_a_proxy() {
-    let database = Database::new().await;
     let routes = "
         [[backends.api.routes]]
         request = \"GET /{rest...}\"
@@ -235,9 +213,7 @@ async fn a_stop_of_everything_reaches_ungated_requests_behind_a_proxy() {
         request = \"DELETE /{workspace_id}\"
         action = \"delete_workspace\"\n";
     let policy = policy_text() + routes;
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = Fixture::with_policy(&policy).await;
     let ask = async |method: &str| {
         let method = method.to_owned();
         let path = "/w1".to_owned();

@@ -6,7 +6,7 @@ use approval_client::proto::{
 };
 use tonic::Streaming;
 
-use crate::{fixture::Fixture, poll::eventually, watch};
+use crate::{fixture::Fixture, watch};
 
 fn summary(stop: &proto::Stop) -> String {
     format!("{}: {}", stop.workspace_id, stop.reason)
@@ -86,10 +86,7 @@ async fn resume_that_waited_behind_a_move_needs_a_role_in_the_new_place() {
         lead.resume(&stop_id).await
     };
     let release = async {
-        eventually("the move and the resume wait", async || {
-            database.waiting_for_locks().await >= 2
-        })
-        .await;
+        database.until_waiting_for_locks(2).await;
         drop(holder);
     };
     let (moved, resumed, ()) = tokio::join!(admin.put_workspace("w1", "prod"), resume, release);

@@ -9,6 +9,7 @@ use approval_store::{Store, log::confirmed::ConfirmedEvent};
 use super::*;
 use crate::{
     database::{connect, store},
+    fixture::Fixture,
     guarantees::nothing_is_lost::failover::CANCEL,
     poll::Wait,
     server::ServerBuilder,
@@ -49,7 +50,7 @@ async fn erasure_and_retention_are_no_loss() {
     database.owners_store().erase(&Namespace::default_namespace(), id).await.unwrap().unwrap();
     assert_no_alarm(&service.store, database).await;
     let prune = "SELECT approval_authority.prune_log('default', 86400000, 1000)";
-    database.connect().await.batch_execute(prune).await.unwrap();
+    database.execute(prune).await;
     assert_eq!(database.count("SELECT count(*) FROM approval_authority.events").await, 0);
     assert_no_alarm(&service.store, database).await;
     assert_no_alarm(&other, database).await;
@@ -152,9 +153,7 @@ async fn poll_with_an_older_snapshot_expects_no_newer_commit() {
 
 #[tokio::test]
 async fn cursor_from_a_longer_log_is_no_loss() {
-    let database = Database::new().await;
-    let longer = ServerBuilder::new(&database.url).start().await;
-    let backend = longer.caller("backend").await;
+    let Fixture { database, server: longer, backend, .. } = Fixture::new().await;
     backend.require("w1", "delete_workspace").await;
     let shorter = database.copy().await;
     until_answered(&backend, "w2").await;

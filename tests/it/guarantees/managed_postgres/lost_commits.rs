@@ -9,6 +9,7 @@ use tokio_postgres::error::SqlState;
 use super::*;
 use crate::{
     database::connect,
+    fixture::Fixture,
     harness::id,
     metrics::numbers,
     poll::{Wait, eventually},
@@ -82,7 +83,7 @@ async fn idle_server_notices_a_lost_stop_even_if_it_cannot_set_the_marker() {
     let backup = database.copy().await;
     let privilege = "INSERT (id) ON approval_authority.new_history";
     let revoke = format!("REVOKE {privilege} FROM approval_authority_service");
-    backup.connect().await.batch_execute(&revoke).await.unwrap();
+    backup.execute(&revoke).await;
     let server = ServerBuilder::new(&database.url).start().await;
     let backend = server.caller("backend").await;
     server.caller("alice").await.stop("", "").await.unwrap();
@@ -94,8 +95,8 @@ async fn idle_server_notices_a_lost_stop_even_if_it_cannot_set_the_marker() {
     assert_eq!(database.count(MARKERS).await, 0);
 
     let grant = format!("GRANT {privilege} TO approval_authority_service");
-    database.connect().await.batch_execute(&grant).await.unwrap();
-    eventually("the loss is marked", async || database.count(MARKERS).await > 0).await;
+    database.execute(&grant).await;
+    database.until_count(MARKERS, 1..).await;
 }
 
 #[tokio::test]
@@ -135,8 +136,7 @@ async fn doubtful_commit_counts_only_if_it_succeeded() {
 
 #[tokio::test]
 async fn server_that_only_answered_a_retry_notices_the_loss_of_the_use() {
-    let database = Database::new().await;
-    let first = ServerBuilder::new(&database.url).start().await;
+    let Fixture { database, server: first, .. } = Fixture::new().await;
     let held = first.caller("backend").await.require("w1", "delete_workspace").await;
     first.caller("alice").await.approve(&id(&held)).await;
     first.drain().await;

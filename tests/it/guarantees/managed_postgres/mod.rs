@@ -8,7 +8,7 @@ use crate::{
     database::Database,
     guarantees::nothing_is_lost::failover::Pair,
     harness::{Caller, request},
-    poll::{Wait, eventually},
+    poll::{eventually, until_some},
     relay::Relay,
 };
 
@@ -43,11 +43,6 @@ async fn until_refused(backend: &Caller) {
 
 /// Repeats a gated call until it has an outcome.
 async fn until_answered(backend: &Caller, workspace: &str) -> RequireApprovalResponse {
-    let wait = Wait::until("the gate answers");
-    loop {
-        match backend.ask(request(workspace, "delete_workspace")).await {
-            Ok(response) => return response,
-            Err(_) => wait.pause().await,
-        }
-    }
+    let ask = async || backend.ask(request(workspace, "delete_workspace")).await.ok();
+    until_some("the gate answers", ask).await
 }

@@ -60,7 +60,7 @@ async fn lagging_standby_behind_a_pooler_is_no_loss() {
     let standby = database_of(&pair.standby);
     let former = Database::new().await;
     pair.until_replicated().await;
-    standby.connect().await.batch_execute("SELECT pg_wal_replay_pause()").await.unwrap();
+    standby.execute("SELECT pg_wal_replay_pause()").await;
     eventually("the standby has paused", async || {
         standby.count("SELECT count(*) WHERE pg_get_wal_replay_pause_state() = 'paused'").await > 0
     })

@@ -1,7 +1,6 @@
 //! The synchronous standby is down.
 
 use approval_api::names::Alias;
-use approval_client::proto::RequireApprovalRequest;
 use approval_core::approval::people::Actor;
 use futures_util::future::join_all;
 
@@ -10,6 +9,7 @@ use crate::{
     harness::{id, refusal},
     poll::Wait,
     processes::FrozenCluster,
+    requests::in_namespace,
     server::ServerBuilder,
     service::principal,
 };
@@ -28,10 +28,7 @@ async fn stuck_commits_do_not_pile_up() {
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let pending = id(&backend.require("w1", "delete_workspace").await);
-    let of_tenant = |number| RequireApprovalRequest {
-        namespace: format!("t{number}"),
-        ..request("w1", "delete_workspace")
-    };
+    let of_tenant = |number| in_namespace(&format!("t{number}"), request("w1", "delete_workspace"));
 
     let frozen = FrozenCluster::of(&pair.standby);
     backend.ask(of_tenant(0)).await.expect_err("its COMMIT times out");

@@ -4,9 +4,8 @@ use approval_store::StoreError;
 
 use super::*;
 use crate::{
-    guarantees::fail_closed::stops::until_stopped,
     harness::refusal,
-    poll::{Wait, eventually},
+    poll::{eventually, until_some},
     server::ServerBuilder,
 };
 
@@ -36,7 +35,7 @@ async fn quiet_server_follows_the_primary_with_all_its_sessions() {
     let other = ServerBuilder::new(&new.url).spawn().await;
     other.caller("alice").await.stop("", "").await.unwrap();
     other.stop().await;
-    until_stopped(&backend).await;
+    backend.until_refused().await;
     let server_locks =
         "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ShareLock'";
     eventually("all sessions have moved", async || {
@@ -56,13 +55,8 @@ async fn cached_stops_go_stale_while_the_only_database_is_read_only() {
     let server = server.spawn().await;
     let backend = server.caller("backend").await;
     make_read_only(&database_of(&pair.primary)).await;
-    let wait = Wait::until("the cached stops are stale");
-    let refused = loop {
-        match ungated(&backend).await {
-            Ok(_) => wait.pause().await,
-            Err(refused) => break refused,
-        }
-    };
+    let refused =
+        until_some("the cached stops are stale", async || ungated(&backend).await.err()).await;
     assert_eq!(refusal(&refused).1, "STORE_UNAVAILABLE");
     let connected = database_of(&pair.primary).store().schema_status().await;
     assert!(connected.unwrap_err().to_string().contains("the database is read-only"));

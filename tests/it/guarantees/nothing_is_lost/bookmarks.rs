@@ -12,7 +12,7 @@ use tonic::Streaming;
 
 use super::check::{self, EventCoverage, check_log, check_stream};
 use crate::{
-    database::Database,
+    fixture::Fixture,
     harness::Caller,
     rng::seeded_rng,
     server::ServerBuilder,
@@ -58,13 +58,11 @@ async fn up_to_the_event(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark() {
-    let database = Database::new().await;
-    let one = ServerBuilder::new(&database.url).start().await;
+    let Fixture { database, viewer, .. } = Fixture::new().await;
     let two = ServerBuilder::new(&database.url).start().await;
     let (quiet, mut quiets) = watch::channel(false);
     let (stop, stopped) = watch::channel(false);
     let writing = tokio::spawn(write_other_events(two.caller("backend").await, stopped));
-    let viewer = one.caller("viewer").await;
     let mut watchers = Vec::new();
     for number in 0..STREAMS {
         let mut request = from(WatchStart::Unspecified);

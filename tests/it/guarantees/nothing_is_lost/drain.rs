@@ -8,12 +8,11 @@ use tonic::Code;
 use super::{
     check::{EventCoverage, check_stream, entries},
     read_to_the_end,
-    unread::large,
 };
 use crate::{
-    database::Database,
+    fixture::Fixture,
     harness::{Caller, id, refusal},
-    server::ServerBuilder,
+    requests::large_request,
     watch::{from, next},
 };
 
@@ -23,14 +22,13 @@ const STREAMS: usize = 100;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn every_stream_ends_after_its_last_event_while_one_is_not_read() {
-    let database = Database::new().await;
     let settings = [("SERVER__DRAIN_GRACE", "5m"), ("LIMITS__CALLS_PER_PRINCIPAL", "2000")];
-    let mut process = ServerBuilder::new(&database.url).settings(&settings).spawn().await;
-    let backend = process.caller("backend").await;
+    let Fixture { server: mut process, backend, .. } =
+        Fixture::spawn_with(|server| server.settings(&settings)).await;
 
     // One subscriber never reads, although the server has more for it than its windows hold.
     let acme = |number: usize| {
-        let mut ask = large(&format!("w{number}"), 60_000);
+        let mut ask = large_request(&format!("w{number}"), "secret_write", 60_000);
         ask.namespace = "acme".to_owned();
         backend.ask(ask)
     };

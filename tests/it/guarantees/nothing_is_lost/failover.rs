@@ -336,7 +336,7 @@ async fn subscribers_get_only_events_that_survive_a_failover() {
     let admin = connect(&pair.primary.url("postgres")).await;
     let approve = call_in_doubt(server.address, "alice", verdict("default", &held));
     assert_eq!(cancelling(&admin, approve).await.0, "OUTCOME_UNKNOWN");
-    assert_eq!(alice.get(&held).await.unwrap().state(), ApprovalState::Approved);
+    assert_eq!(alice.state(&held).await, ApprovalState::Approved);
     let confirms = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     until_positive(&admin, confirms).await;
     assert!(stream.message().now_or_never().is_none(), "the standby does not have it");
@@ -346,7 +346,7 @@ async fn subscribers_get_only_events_that_survive_a_failover() {
     drop(frozen_standby);
     let server = ServerBuilder::new(&service_url(&promoted, "approvals")).start().await;
     let alice = server.caller("alice").await;
-    assert_eq!(alice.get(&held).await.unwrap().state(), ApprovalState::Pending);
+    assert_eq!(alice.state(&held).await, ApprovalState::Pending);
     let mut stream = alice.watch(after(&last.cursor)).await.expect("the cursor holds");
     alice.deny(&held).await;
     while revision(&next(&mut stream).await) < 2 {}

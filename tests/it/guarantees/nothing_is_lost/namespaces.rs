@@ -43,7 +43,7 @@ async fn a_hundred_namespaces_are_polled_with_one_statement() {
         INSERT INTO approval_authority.log_locks (namespace)
             SELECT l.namespace FROM approval_authority.logs AS l"
     );
-    database.connect().await.batch_execute(&fill).await.expect("filled");
+    database.execute(&fill).await;
     let process = ServerBuilder::new(&database.url).spawn().await;
     let viewer = process.caller("viewer").await;
     let namespace =

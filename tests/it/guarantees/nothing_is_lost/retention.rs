@@ -14,7 +14,6 @@ use crate::{
     database::Database,
     fixture::Fixture,
     harness::{Caller, id, refusal},
-    poll::eventually,
     server::{RETENTION, ServerBuilder},
     service::{Service, call},
 };
@@ -174,10 +173,7 @@ async fn server_prunes_old_events_and_their_cursors_expire() {
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
     let end = bookmark(&alice, "", WatchStart::Unspecified).await.expect("a place").cursor;
     database.move_clock("91 days").await;
-    eventually("retention has deleted the approvals", async || {
-        database.count(APPROVALS).await == 0
-    })
-    .await;
+    database.until_none(APPROVALS).await;
     let expired = bookmark(&alice, &begin, WatchStart::Unspecified).await.expect_err("gone");
     assert_eq!(refusal(&expired), (Code::OutOfRange, "CURSOR_EXPIRED".to_owned()));
     let floor = bookmark(&alice, "", WatchStart::Oldest).await.expect("what is left").cursor;
@@ -204,7 +200,7 @@ async fn long_log_does_not_keep_others_from_being_pruned() {
         SELECT a.namespace, n, 'REVIEWED', 'w1', a.id, n, 'PENDING', '[]', a.create_time, a.create_time, gen_random_uuid()
         FROM approval_authority.approvals AS a
         CROSS JOIN LATERAL generate_series(1, CASE a.namespace WHEN 'large' THEN 50001 ELSE 1 END) AS n";
-    database.connect().await.batch_execute(fill).await.expect("filled");
+    database.execute(fill).await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let mut cut = Vec::new();
     while cut.len() < 3 {

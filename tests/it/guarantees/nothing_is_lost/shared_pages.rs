@@ -6,11 +6,13 @@ use approval_client::proto::{
 };
 use tonic::Streaming;
 
-use super::{read_up_to, unread::large};
+use super::read_up_to;
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::id,
     relay::Relay,
+    requests::large_request,
     server::{Process, ServerBuilder},
     watch::{events, from},
 };
@@ -37,15 +39,12 @@ impl Replica {
 
 #[tokio::test]
 async fn cached_events_move_with_their_workspace() {
-    let database = Database::new().await;
-    let writer = ServerBuilder::new(&database.url).start().await;
-    let admin = writer.caller("admin").await;
+    let Fixture { database, backend, admin, .. } = Fixture::new().await;
     for (id, parent) in
         [("tree", ""), ("other", ""), ("team", "tree"), ("leaves", "team"), ("joins", "other")]
     {
         admin.put_workspace(id, parent).await.unwrap();
     }
-    let backend = writer.caller("backend").await;
     for workspace in ["leaves", "joins", "tree"] {
         backend.require(workspace, "secret_write").await;
     }
@@ -63,12 +62,10 @@ async fn cached_events_move_with_their_workspace() {
 
 #[tokio::test]
 async fn erased_context_is_not_served_from_the_cache() {
-    let database = Database::new().await;
-    let writer = ServerBuilder::new(&database.url).start().await;
-    let backend = writer.caller("backend").await;
-    let approval = id(&backend.ask(large("w1", 10)).await.unwrap());
+    let Fixture { database, server: writer, backend, .. } = Fixture::new().await;
+    let approval = id(&backend.ask(large_request("w1", "secret_write", 10)).await.unwrap());
     writer.caller("alice").await.approve(&approval).await;
-    backend.ask(large("w1", 10)).await.unwrap();
+    backend.ask(large_request("w1", "secret_write", 10)).await.unwrap();
     let replica = Replica::caching(&database, 3).await;
     let viewer = replica.server.caller("viewer").await;
     let history = async || {

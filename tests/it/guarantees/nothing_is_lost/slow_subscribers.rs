@@ -3,8 +3,7 @@
 use std::time::{Duration, Instant};
 
 use approval_client::proto::{
-    ApprovalState, EventType, RequireApprovalRequest, WatchApprovalsRequest, WatchStart,
-    watch_approvals_response::Message,
+    ApprovalState, EventType, WatchApprovalsRequest, WatchStart, watch_approvals_response::Message,
 };
 use approval_service::transport::limits::Limits;
 use futures_util::future::try_join_all;
@@ -13,21 +12,11 @@ use tonic::Code;
 use crate::{
     database::Database,
     fixture::Fixture,
-    harness::{Caller, id, refusal, request},
+    harness::{Caller, id, refusal},
+    requests::large_request,
     server::{LIMITS, ServerBuilder},
+    watch::from,
 };
-
-fn from(start: WatchStart) -> WatchApprovalsRequest {
-    WatchApprovalsRequest { start: start.into(), ..Default::default() }
-}
-
-/// A request of about 60 KB.
-fn large(workspace: &str) -> RequireApprovalRequest {
-    let kind = Some(prost_types::value::Kind::StringValue("x".repeat(60_000)));
-    let fields = [("payload".to_owned(), prost_types::Value { kind })];
-    let context = Some(prost_types::Struct { fields: fields.into_iter().collect() }.into());
-    RequireApprovalRequest { context, ..request(workspace, "delete_workspace") }
-}
 
 /// Reads until the stream ends: the revisions, the last cursor, and why it ended.
 async fn read_to_the_end(
@@ -63,7 +52,9 @@ async fn stalled_subscriber_is_disconnected_and_can_resume() {
     let backend = writing.caller("backend").await;
     // Not all at once: a busy machine could not answer in time.
     for first in (0..EVENTS).step_by(20) {
-        let asked = (first..first + 20).map(|number| backend.ask(large(&format!("w{number}"))));
+        let asked = (first..first + 20).map(|number| {
+            backend.ask(large_request(&format!("w{number}"), "delete_workspace", 60_000))
+        });
         try_join_all(asked).await.expect("recorded");
     }
     let viewer = server.caller("viewer").await;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use approval_client::proto::{
     Approval, ApprovalState, EventType, ListApprovalsRequest, WatchApprovalsResponse, WatchStart,
-    WithdrawApprovalRequest, watch_approvals_response::Message,
+    watch_approvals_response::Message,
 };
 use fastrand::Rng;
 use futures_util::future::join_all;
@@ -160,8 +160,7 @@ async fn write(backend: Caller, alice: Caller, mut rng: Rng, done: watch::Sender
                 drop(alice.decide(&asked, deny).await);
             }
             2 => {
-                let withdraw = WithdrawApprovalRequest { approval_id: asked, ..Default::default() };
-                drop(backend.approvals.clone().withdraw_approval(withdraw).await);
+                drop(backend.withdraw(&asked).await);
             }
             _ => {}
         }

@@ -13,11 +13,12 @@ use super::{
     read_up_to,
 };
 use crate::{
-    database::Database,
+    fixture::Fixture,
     harness::{Caller, refusal, request},
     poll::Wait,
+    requests::large_request,
     rng::seeded_rng,
-    server::{Process, ServerBuilder},
+    server::Process,
     watch::{after, from},
 };
 
@@ -39,19 +40,14 @@ const PER_CLIENT_KIB: i64 = 512;
 /// The memory for all other work, such as the tail of the log and other calls.
 const OTHER_KIB: i64 = 64 * 1024;
 
-/// A request of about this size.
-pub fn large(workspace: &str, bytes: usize) -> RequireApprovalRequest {
-    let kind = Some(prost_types::value::Kind::StringValue("x".repeat(bytes)));
-    let fields = [("payload".to_owned(), prost_types::Value { kind })];
-    let context = Some(prost_types::Struct { fields: fields.into_iter().collect() }.into());
-    RequireApprovalRequest { context, ..request(workspace, "secret_write") }
-}
-
 async fn write(backend: &Caller, events: std::ops::Range<usize>) {
     let numbers: Vec<usize> = events.collect();
     let writers = numbers.chunks(numbers.len() / WRITERS).map(|numbers| async move {
         for number in numbers {
-            backend.ask(large(&format!("w{number}"), CONTEXT_BYTES)).await.expect("held");
+            backend
+                .ask(large_request(&format!("w{number}"), "secret_write", CONTEXT_BYTES))
+                .await
+                .expect("held");
         }
     });
     join_all(writers).await;
@@ -88,9 +84,7 @@ async fn read_and_resume(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
-    let database = Database::new().await;
-    let process = ServerBuilder::new(&database.url).spawn().await;
-    let backend = process.caller("backend").await;
+    let Fixture { database, server: process, backend, alice, .. } = Fixture::spawn().await;
     write(&backend, 0..EVENTS_BEFORE).await;
     let head = i64::try_from(EVENTS_BEFORE + EVENTS_AFTER).expect("fits");
     let [before, _] = memory(&process);
@@ -102,7 +96,6 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
     });
     let mut unread = join_all(opened).await;
     let [opened, _] = memory(&process);
-    let alice = process.caller("alice").await;
     let stream = alice.watch(from(WatchStart::Oldest)).await.expect("a stream");
     let address = process.address;
     let reading = tokio::spawn(async move {
@@ -147,12 +140,10 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
 async fn unread_messages_are_not_expanded_in_memory() {
     const PENDING: usize = 40;
     const STREAMS: usize = 12;
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { server, backend, .. } = Fixture::spawn().await;
     let value = |kind| prost_types::Value { kind: Some(kind) };
     let list = |values| value(Kind::ListValue(prost_types::ListValue { values }));
     let lists = list(vec![list(vec![value(Kind::NumberValue(0.0))]); 13_000]);
-    let backend = server.caller("backend").await;
     for number in 0..PENDING {
         let fields = [("a".to_owned(), lists.clone())].into();
         let context = Some(prost_types::Struct { fields }.into());

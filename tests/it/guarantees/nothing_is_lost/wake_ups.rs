@@ -28,7 +28,7 @@ const COUNT_LISTENERS: &str = "SELECT count(*) FROM pg_stat_activity
     WHERE datname = current_database() AND (query LIKE 'LISTEN%' OR query LIKE 'SELECT /* ping()%')";
 
 /// A server that listens through a proxy, and another one that writes.
-struct Scene {
+struct Servers {
     database: Database,
     proxy: Relay,
     watched: Process,
@@ -37,7 +37,7 @@ struct Scene {
     history: Vec<WatchApprovalsResponse>,
 }
 
-impl Scene {
+impl Servers {
     async fn new() -> Self {
         let database = Database::new().await;
         let proxy = Relay::to_database(&database.url).await;
@@ -89,11 +89,11 @@ impl Scene {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn events_arrive_when_the_listening_connection_is_blackholed() {
-    let mut scene = Scene::new().await;
-    scene.until_listening(2).await;
-    scene.write_and_watch("wake-ups arrive").await;
-    scene.proxy.swallow();
-    scene.write_and_watch("everything is swallowed").await;
+    let mut servers = Servers::new().await;
+    servers.until_listening(2).await;
+    servers.write_and_watch("wake-ups arrive").await;
+    servers.proxy.swallow();
+    servers.write_and_watch("everything is swallowed").await;
 }
 
 /// The connection works but delivers no notifications. A server that starts in this state prints
@@ -101,22 +101,22 @@ async fn events_arrive_when_the_listening_connection_is_blackholed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn events_arrive_when_the_session_does_not_listen() {
-    let mut scene = Scene::new().await;
-    scene.until_listening(2).await;
-    scene.proxy.unlisten();
-    scene.end_listening().await;
+    let mut servers = Servers::new().await;
+    servers.until_listening(2).await;
+    servers.proxy.unlisten();
+    servers.end_listening().await;
     // Only the session of the other server. The proxy replaces LISTEN of this one.
-    scene.until_listening(1).await;
-    scene.write_and_watch("UNLISTEN behind its back").await;
+    servers.until_listening(1).await;
+    servers.write_and_watch("UNLISTEN behind its back").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_terminated_listening_connection_is_replaced() {
-    let mut scene = Scene::new().await;
-    scene.until_listening(2).await;
-    scene.end_listening().await;
-    scene.write_and_watch("terminated").await;
-    scene.until_listening(2).await;
-    assert!(scene.watched.child.id().is_some());
-    scene.write_and_watch("listening again").await;
+    let mut servers = Servers::new().await;
+    servers.until_listening(2).await;
+    servers.end_listening().await;
+    servers.write_and_watch("terminated").await;
+    servers.until_listening(2).await;
+    assert!(servers.watched.child.id().is_some());
+    servers.write_and_watch("listening again").await;
 }

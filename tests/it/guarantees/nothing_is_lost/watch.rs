@@ -2,8 +2,7 @@
 
 use approval_api::names::Namespace;
 use approval_client::proto::{
-    self, EventType, RequireApprovalRequest, WatchApprovalsRequest, WatchStart,
-    watch_approvals_response::Message,
+    self, EventType, WatchApprovalsRequest, WatchStart, watch_approvals_response::Message,
 };
 use approval_engine::feed::{Feed, Topic};
 use tonic::Code;
@@ -12,6 +11,7 @@ use crate::{
     database::Database,
     fixture::Fixture,
     harness::{id, refusal, request},
+    requests::in_namespace,
     server::ServerBuilder,
     watch::{after, events, from, next, revision},
 };
@@ -47,8 +47,7 @@ async fn reading_an_unused_namespace_writes_nothing() {
     assert_eq!(database.count("SELECT count(*) FROM approval_authority.logs").await, 0);
 
     for (revision_, workspace) in [(1, "w1"), (2, "w2")] {
-        let namespace = "made-up".to_owned();
-        let ask = RequireApprovalRequest { namespace, ..request(workspace, "delete_workspace") };
+        let ask = in_namespace("made-up", request(workspace, "delete_workspace"));
         backend.ask(ask).await.expect("held");
         for stream in &mut streams {
             let event = next(stream).await;

@@ -1,14 +1,14 @@
 //! Another session has locked an approval, as `erase` does. It must never look absent, and nobody
 //! may wait for it while holding the log.
 
-use approval_client::proto::{ApprovalState, Decision, Outcome, RequireApprovalRequest};
+use approval_client::proto::{ApprovalState, Decision, Outcome};
 use tokio_postgres::Client;
 
 use crate::{
     database::Database,
     fixture::Fixture,
     harness::{id, refusal, request},
-    poll::eventually,
+    requests::{for_person, with_key},
 };
 
 const DELETE: &str = "delete_workspace";
@@ -24,7 +24,7 @@ async fn lock(database: &Database, id: &str) -> Client {
 async fn until_waiting_for_a_row(database: &Database, count: i64) {
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
         AND wait_event_type = 'Lock' AND query LIKE '%wait_for_approval%'";
-    eventually("the calls wait for the row", async || database.count(waiting).await >= count).await;
+    database.until_count(waiting, count..).await;
 }
 
 /// Runs a call that must wait for an approval, and then unlocks that.
@@ -73,8 +73,7 @@ async fn stop_commits_while_a_verdict_and_a_move_wait_for_a_locked_approval() {
 #[tokio::test]
 async fn locked_approval_is_never_taken_for_an_absent_one() {
     let Fixture { database, backend, alice, .. } = Fixture::new().await;
-    let attempt =
-        RequireApprovalRequest { idempotency_key: "attempt-1".to_owned(), ..request("w1", DELETE) };
+    let attempt = with_key("attempt-1", request("w1", DELETE));
     let held = id(&backend.ask(attempt.clone()).await.unwrap());
     once_unlocked(&database, &held, alice.approve(&held)).await;
     let used = once_unlocked(&database, &held, backend.ask(attempt.clone())).await.unwrap();
@@ -82,15 +81,14 @@ async fn locked_approval_is_never_taken_for_an_absent_one() {
     assert!(once_unlocked(&database, &held, backend.ask(attempt)).await.unwrap().replayed);
 
     // A denial has to revoke the approval of another requester.
-    let for_sam =
-        RequireApprovalRequest { on_behalf_of: "sam".to_owned(), ..request("w2", DELETE) };
+    let for_sam = for_person("sam", request("w2", DELETE));
     let duplicate = alice.approve(&id(&backend.ask(for_sam.clone()).await.unwrap())).await.id;
     let denied = id(&backend.require("w2", DELETE).await);
     once_unlocked(&database, &duplicate, alice.deny(&denied)).await;
-    assert!(alice.get(&duplicate).await.unwrap().state() == ApprovalState::Revoked);
+    assert!(alice.state(&duplicate).await == ApprovalState::Revoked);
 
     // This is the first call for Kim, so it goes into a batch, which cannot lock the denial.
     let _holder = lock(&database, &denied).await;
-    let for_kim = RequireApprovalRequest { on_behalf_of: "kim".to_owned(), ..for_sam };
+    let for_kim = for_person("kim", for_sam);
     assert_eq!(backend.ask(for_kim).await.unwrap().outcome(), Outcome::Denied);
 }

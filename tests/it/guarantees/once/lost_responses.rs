@@ -11,18 +11,19 @@ use crate::{
     database::Database,
     harness::{Caller, id, outcome_and_state, refusal, request},
     relay::{CommitAction, Relay},
+    requests::with_key,
     server::{Process, ServerBuilder, policy_text},
 };
 
 /// A server behind a proxy, and another beside it on the same database.
-struct Scene {
+struct Servers {
     database: Database,
     behind: Process,
     beside: Process,
     proxy: Relay,
 }
 
-impl Scene {
+impl Servers {
     async fn new() -> Self {
         let database = Database::new().await;
         let proxy = Relay::to_database(&database.url).await;
@@ -51,44 +52,42 @@ impl Scene {
     }
 }
 
-/// A request with an idempotency key.
-fn attempt(workspace: &str) -> RequireApprovalRequest {
-    let mut ask = request(workspace, "secret_write");
-    ask.idempotency_key = format!("attempt on {workspace}");
-    ask
-}
-
 fn assert_let_through(answer: &RequireApprovalResponse, approval: &str, replayed: bool) {
     assert_eq!(outcome_and_state(answer), (Outcome::Approved, ApprovalState::Consumed));
     assert_eq!((id(answer).as_str(), answer.replayed), (approval, replayed));
 }
 
+/// A call with an idempotency key.
+fn attempt(workspace: &str) -> RequireApprovalRequest {
+    with_key(&format!("attempt on {workspace}"), request(workspace, "secret_write"))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repeated_call_gets_the_response_that_a_killed_server_did_not_send() {
-    let mut scene = Scene::new().await;
-    let approved = scene.approved("w1").await;
-    scene.proxy.next(&[CommitAction::AnswerHeld]);
-    let backend = scene.behind.caller("backend").await;
+    let mut servers = Servers::new().await;
+    let approved = servers.approved("w1").await;
+    servers.proxy.next(&[CommitAction::AnswerHeld]);
+    let backend = servers.behind.caller("backend").await;
     let unanswered = tokio::spawn(async move { backend.ask(attempt("w1")).await });
-    scene.proxy.until_disrupted(1).await;
-    assert_eq!(scene.times("CONSUMED", &approved).await, 1, "committed, and nobody was told");
-    scene.behind.child.kill().await.expect("killed");
+    servers.proxy.until_disrupted(1).await;
+    assert_eq!(servers.times("CONSUMED", &approved).await, 1, "committed, and nobody was told");
+    servers.behind.child.kill().await.expect("killed");
     unanswered.await.expect("no panic").expect_err("the server is gone");
 
-    let backend = scene.beside.caller("backend").await;
+    let backend = servers.beside.caller("backend").await;
     for _ in 0..2 {
         let again = backend.ask(attempt("w1")).await.expect("the answer that was lost");
         assert_let_through(&again, &approved, true);
     }
-    assert_eq!(scene.times("CONSUMED", &approved).await, 1);
+    assert_eq!(servers.times("CONSUMED", &approved).await, 1);
     let without_the_key = backend.require("w1", "secret_write").await;
     assert_eq!(without_the_key.outcome(), Outcome::Pending, "another attempt asks anew");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_executor_finds_out_whether_a_commit_succeeded() {
-    let scene = Scene::new().await;
-    let backend = scene.behind.caller("backend").await;
+    let servers = Servers::new().await;
+    let backend = servers.behind.caller("backend").await;
     // The server waits 9 s for the first response, and 100 ms before each further attempt.
     let late = [&[CommitAction::AnswerHeld][..], &[CommitAction::AnswerLost; 15]].concat();
     let cases: [(&str, &[CommitAction]); 4] = [
@@ -102,13 +101,13 @@ async fn the_executor_finds_out_whether_a_commit_succeeded() {
     ];
     let mut disrupted = 0;
     for (case, fates) in cases {
-        let approved = scene.approved(case).await;
-        scene.proxy.next(fates);
+        let approved = servers.approved(case).await;
+        servers.proxy.next(fates);
         let through = backend.ask(attempt(case)).await.expect(case);
         assert_let_through(&through, &approved, false);
         disrupted += fates.len();
-        assert_eq!(scene.proxy.disrupted(), disrupted, "{case}");
-        assert_eq!(scene.times("CONSUMED", &approved).await, 1, "{case}");
+        assert_eq!(servers.proxy.disrupted(), disrupted, "{case}");
+        assert_eq!(servers.times("CONSUMED", &approved).await, 1, "{case}");
         let again = backend.ask(attempt(case)).await.expect(case);
         assert_let_through(&again, &approved, true);
     }
@@ -116,15 +115,15 @@ async fn the_executor_finds_out_whether_a_commit_succeeded() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_call_returns_an_error_and_changes_nothing() {
-    let scene = Scene::new().await;
-    let approved = scene.approved("w1").await;
-    let backend = scene.behind.caller("backend").await;
+    let servers = Servers::new().await;
+    let approved = servers.approved("w1").await;
+    let backend = servers.behind.caller("backend").await;
     // With the second COMMIT the executor finds out whether the first succeeded.
-    scene.proxy.next(&[CommitAction::Lost, CommitAction::Passed, CommitAction::Lost]);
+    servers.proxy.next(&[CommitAction::Lost, CommitAction::Passed, CommitAction::Lost]);
     let refused = backend.ask(attempt("w1")).await.expect_err("lost twice");
     assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
     assert!(refused.message().contains("this attempt changed nothing"), "{refused:?}");
-    assert_eq!(scene.times("CONSUMED", &approved).await, 0);
+    assert_eq!(servers.times("CONSUMED", &approved).await, 0);
     let through = backend.ask(attempt("w1")).await.expect("let through");
     assert_let_through(&through, &approved, false);
 }
@@ -132,12 +131,12 @@ async fn failed_call_returns_an_error_and_changes_nothing() {
 /// A repeated response adds no event, so the executor cannot find out whether its COMMIT succeeded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repeated_response_is_not_sent_without_a_confirmed_commit() {
-    let scene = Scene::new().await;
-    let approved = scene.approved("w1").await;
-    let backend = scene.behind.caller("backend").await;
+    let servers = Servers::new().await;
+    let approved = servers.approved("w1").await;
+    let backend = servers.behind.caller("backend").await;
     assert_let_through(&backend.ask(attempt("w1")).await.expect("first"), &approved, false);
     for fate in [CommitAction::Lost, CommitAction::AnswerLost] {
-        scene.proxy.next(&[fate]);
+        servers.proxy.next(&[fate]);
         let refused = backend.ask(attempt("w1")).await.expect_err("not confirmed");
         assert_eq!(refusal(&refused), (Code::Unavailable, "OUTCOME_UNKNOWN".to_owned()));
     }
@@ -146,25 +145,25 @@ async fn a_repeated_response_is_not_sent_without_a_confirmed_commit() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_verdict_counts_once_if_its_response_is_lost() {
-    let scene = Scene::new().await;
-    let held = id(&scene.beside.caller("backend").await.require("w1", "org_token_mint").await);
-    let alice = scene.behind.caller("alice").await;
-    scene.proxy.next(&[CommitAction::AnswerLost]);
+    let servers = Servers::new().await;
+    let held = id(&servers.beside.caller("backend").await.require("w1", "org_token_mint").await);
+    let alice = servers.behind.caller("alice").await;
+    servers.proxy.next(&[CommitAction::AnswerLost]);
     let reviewed = alice.decide(&held, Decision::Approve).await.expect("found out");
     assert_eq!((reviewed.state(), reviewed.version), (ApprovalState::Pending, 2));
-    assert_eq!((scene.proxy.disrupted(), scene.times("REVIEWED", &held).await), (1, 1));
+    assert_eq!((servers.proxy.disrupted(), servers.times("REVIEWED", &held).await), (1, 1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idempotency_key_is_valid_for_ten_minutes() {
-    let scene = Scene::new().await;
-    let approved = scene.approved("w1").await;
-    let backend = scene.behind.caller("backend").await;
+    let servers = Servers::new().await;
+    let approved = servers.approved("w1").await;
+    let backend = servers.behind.caller("backend").await;
     assert_let_through(&backend.ask(attempt("w1")).await.expect("first"), &approved, false);
-    scene.database.move_clock("9 minutes 50 seconds").await;
+    servers.database.move_clock("9 minutes 50 seconds").await;
     assert_let_through(&backend.ask(attempt("w1")).await.expect("in time"), &approved, true);
-    scene.database.move_clock("10 minutes").await;
-    for process in [&scene.behind, &scene.beside] {
+    servers.database.move_clock("10 minutes").await;
+    for process in [&servers.behind, &servers.beside] {
         let spent = process.caller("backend").await.ask(attempt("w1")).await.expect_err("over");
         assert_eq!(refusal(&spent), (Code::Aborted, "IDEMPOTENCY_KEY_SPENT".to_owned()));
     }

@@ -2,7 +2,6 @@
 
 use approval_client::proto::{
     Approval, ApprovalState, Outcome, PrepareApprovalRequest, RequireApprovalRequest,
-    WithdrawApprovalRequest,
 };
 use tonic::{Code, Status};
 
@@ -66,8 +65,8 @@ async fn an_agent_that_pauses_asks_once_and_executes_once() {
         let twice = resume_with(&backend, "w1", &asked.id).await;
         assert_eq!(twice, refused(Code::FailedPrecondition, "NOT_APPROVED"));
     }
-    let all = viewer.list(Default::default()).await.expect("a list");
-    assert_eq!(all.approvals.len(), 1, "nobody was asked again");
+    let all = viewer.listed().await;
+    assert_eq!(all.len(), 1, "nobody was asked again");
 }
 
 #[tokio::test]
@@ -84,8 +83,8 @@ async fn ask_only_call_reports_a_denial() {
 async fn asking_about_an_ungated_operation_records_nothing() {
     let Fixture { backend, viewer, .. } = Fixture::new().await;
     assert_eq!(ask(&backend, "w1", "unlisted").await, None);
-    let all = viewer.list(Default::default()).await.expect("a list");
-    assert_eq!(all.approvals, []);
+    let all = viewer.listed().await;
+    assert_eq!(all, []);
     let later = backend.require("w1", "delete_workspace").await;
     assert_eq!(outcome_and_state(&later), (Outcome::Pending, ApprovalState::Pending));
 }
@@ -154,8 +153,7 @@ async fn call_waiting_for_a_named_approval_reports_its_withdrawal() {
         !backend.get(&asked).await.unwrap().additional_reasons.is_empty()
     })
     .await;
-    let withdraw = WithdrawApprovalRequest { approval_id: asked, ..Default::default() };
-    backend.approvals.clone().withdraw_approval(withdraw).await.expect("withdrawn");
+    backend.withdraw(&asked).await.expect("withdrawn");
     let ended = waiting.await.expect("no panic").expect_err("nothing to use");
     assert_eq!(refusal(&ended), (Code::FailedPrecondition, "NOT_APPROVED".to_owned()));
 }

@@ -93,7 +93,7 @@ async fn only_one_of_two_concurrent_verdicts_counts() {
             alice.decide(&asked, Decision::Approve),
             bob.decide(&asked, Decision::Deny)
         );
-        let settled = backend.get(&asked).await.unwrap().state();
+        let settled = backend.state(&asked).await;
         match (&yes, &no) {
             (Ok(first), Err(late)) => {
                 assert_eq!(first.state(), settled);

@@ -16,6 +16,7 @@ use crate::{
     harness::{Caller, id, refusal, request},
     poll::eventually,
     program::{Person, RESUME_RESTORE, refuses},
+    requests::with_key,
     server::{ServerBuilder, program, run_as_owner, write_deployment},
 };
 
@@ -75,7 +76,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     let asked = backend.require("w1", "delete_workspace").await;
     assert_eq!(asked.outcome(), Outcome::Pending, "people are asked anew");
     assert_ne!(id(&asked), approved);
-    let state = async |id: &str| alice.get(id).await.unwrap().state();
+    let state = async |id: &str| alice.state(id).await;
     assert_eq!(state(&approved).await, ApprovalState::Cancelled);
     assert_eq!(state(&pending).await, ApprovalState::Cancelled);
     let shown = Person::of("alice", server.address).runs(&["show", &pending]).await;
@@ -117,10 +118,7 @@ async fn denial_cannot_be_lifted_until_the_restore_is_complete() {
 #[tokio::test]
 async fn no_idempotency_key_survives_a_restore_despite_narrower_stops() {
     let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
-    let attempt = RequireApprovalRequest {
-        idempotency_key: "attempt-1".to_owned(),
-        ..request("w1", "delete_workspace")
-    };
+    let attempt = with_key("attempt-1", request("w1", "delete_workspace"));
     alice.approve(&id(&backend.ask(attempt.clone()).await.unwrap())).await;
     assert_eq!(backend.ask(attempt.clone()).await.unwrap().outcome(), Outcome::Approved);
     alice.stop("w2", "").await.unwrap();

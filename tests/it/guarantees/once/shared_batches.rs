@@ -10,21 +10,7 @@ use approval_core::approval::{
 };
 use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 
-use crate::service::{Service, call, principal};
-
-fn verdict(decision: Decision) -> Command {
-    Command::Decide {
-        approver: Actor { principal: principal("bob"), alias: None },
-        decision,
-        reason: Text::empty(),
-        request_hash: None,
-        last_run: None,
-        allow_retry: false,
-        groups: Vec::new(),
-        signature: None,
-        passkeys: Vec::new(),
-    }
-}
+use crate::service::{Service, call, principal, verdict};
 
 /// Each command, with the state in which it leaves a pending request.
 fn commands() -> [(Command, State); 8] {
@@ -33,8 +19,8 @@ fn commands() -> [(Command, State); 8] {
     let approver = Actor { principal: principal("bob"), alias: None };
     let result = OperationResult::Succeeded;
     [
-        (verdict(Decision::Approve), State::Approved),
-        (verdict(Decision::Deny), State::Denied),
+        (verdict(principal("bob"), Decision::Approve), State::Approved),
+        (verdict(principal("bob"), Decision::Deny), State::Denied),
         (Command::Withdraw { requester: requester.clone(), reason: reason() }, State::Withdrawn),
         (Command::Revoke { approver: principal("bob"), reason: reason() }, State::Pending),
         (Command::LiftDenial { approver, reason: reason(), passkeys: Vec::new() }, State::Pending),
@@ -64,7 +50,7 @@ async fn call_shares_a_batch_with_each_command_on_its_approval() {
             executor.command(&namespace, approval.id(), command, CommitPermissions::unchecked())
         };
         if before == State::Approved {
-            run(verdict(Decision::Approve)).await.unwrap().or_fail().unwrap();
+            run(verdict(principal("bob"), Decision::Approve)).await.unwrap().or_fail().unwrap();
         }
         let head = service.store.log(&namespace).await.unwrap().head;
 
@@ -96,7 +82,8 @@ async fn two_commands_on_one_approval_never_share_a_batch() {
     let run =
         |command| service.executor.command(&namespace, id, command, CommitPermissions::unchecked());
     let revoke = Command::Revoke { approver: principal("bob"), reason: Text::empty() };
-    let (approved, revoked) = tokio::join!(biased; run(verdict(Decision::Approve)), run(revoke));
+    let (approved, revoked) =
+        tokio::join!(biased; run(verdict(principal("bob"), Decision::Approve)), run(revoke));
     assert!(approved.is_ok() && revoked.is_ok(), "{approved:?} {revoked:?}");
     let batches = "SELECT count(DISTINCT batch_id) FROM approval_authority.events";
     assert_eq!(service.database.count(batches).await, 3);

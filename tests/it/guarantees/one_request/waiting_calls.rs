@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use approval_client::proto::{
     ApprovalState, Outcome, RequireApprovalRequest, RequireApprovalResponse,
-    WithdrawApprovalRequest,
 };
 use approval_service::server::Drained;
 use futures_util::future::join_all;
@@ -12,10 +11,8 @@ use tokio::task::JoinHandle;
 use tonic::{Code, Request, Status};
 
 use crate::{
-    database::Database,
     fixture::Fixture,
     harness::{Caller, id, outcome_and_state, request},
-    poll::eventually,
     server::ServerBuilder,
 };
 
@@ -130,19 +127,13 @@ async fn a_withdrawal_ends_the_wait_and_creates_no_new_request() {
     let Fixture { database, server, backend, .. } = Fixture::new().await;
     let asked = "SELECT count(*) FROM approval_authority.approvals";
     let call = call(&backend, waiting("w1", LONG_WAIT));
-    eventually("the call is recorded", async || database.count(asked).await > 0).await;
+    database.until_count(asked, 1..).await;
     let held = id(&backend.require("w1", "delete_workspace").await);
     let others = id(&server.caller("backend-2").await.require("w1", "delete_workspace").await);
-    let withdraw = async |subject: &str, approval_id: &str| {
-        let approval_id = approval_id.to_owned();
-        let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
-        let caller = server.caller(subject).await;
-        caller.approvals.clone().withdraw_approval(withdraw).await.expect("withdrawn");
-    };
     // Another requester's request must not wake the call. If it asked again now, it could miss its
     // own withdrawal.
-    withdraw("backend-2", &others).await;
-    withdraw("backend", &held).await;
+    server.caller("backend-2").await.withdraw(&others).await.expect("withdrawn");
+    backend.withdraw(&held).await.expect("withdrawn");
     let answer = answer(call).await;
     assert_eq!((answer.outcome(), id(&answer)), (Outcome::Pending, held));
     assert_eq!(database.count(asked).await, 2);
@@ -178,7 +169,7 @@ async fn a_draining_server_ends_waiting_calls() {
     let calls: Vec<Call> =
         (0..50).map(|number| call(&backend, waiting(&format!("w{number}"), LONG_WAIT))).collect();
     let asked = "SELECT count(*) FROM approval_authority.approvals";
-    eventually("all calls are recorded", async || database.count(asked).await >= 50).await;
+    database.until_count(asked, 50..).await;
     assert_eq!(server.drain().await, Drained::Completely);
     for call in calls {
         assert_eq!(answer(call).await.outcome(), Outcome::Pending);
@@ -194,13 +185,12 @@ async fn thousands_of_waiting_calls_do_not_use_the_database() {
     const OPERATIONS: usize = 50;
     // A connection takes 1,024 streams.
     const CALLERS: usize = 12;
-    let database = Database::new().await;
     // In one namespace, each of the two principals may wait with an eighth of these calls.
     let settings = ["CONNECTIONS", "CALLS", "CALLS_PER_PRINCIPAL"]
         .map(|limit| (format!("LIMITS__{limit}"), "16000"));
     let settings = settings.each_ref().map(|(key, value)| (key.as_str(), *value));
-    let server = ServerBuilder::new(&database.url).settings(&settings).spawn().await;
-    let alice = server.caller("alice").await;
+    let Fixture { database, server, alice, .. } =
+        Fixture::spawn_with(|server| server.settings(&settings)).await;
     let callers: Vec<Caller> =
         join_all((0..CALLERS).map(|number| server.caller(["backend", "backend-2"][number % 2])))
             .await;
