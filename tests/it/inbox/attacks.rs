@@ -38,7 +38,7 @@ async fn cross_origin_form_changes_nothing() {
     let sent = "const [answer] = await Promise.all([page.waitForResponse(/decide/), page.getByRole('button').click()]); \
         return [answer.status(), (await answer.request().allHeaders()).cookie?.includes('session=')]";
     assert_eq!(browser.run(sent).await, serde_json::json!([403, true]));
-    assert_eq!(site.backend.get(&id).await.expect("there").state(), ApprovalState::Pending);
+    assert_eq!(site.backend.state(&id).await, ApprovalState::Pending);
 }
 
 /// How many ports a process listens on, from the kernel's table of sockets (proc(5)).

@@ -11,13 +11,11 @@ use crate::{
     browser::{Browser, PHONE},
     harness::{id, request, request_with},
     program::Person,
+    requests::for_person,
 };
 
 fn for_sam(workspace: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest {
-        on_behalf_of: "sam".to_owned(),
-        ..request(workspace, "delete_workspace")
-    }
+    for_person("sam", request(workspace, "delete_workspace"))
 }
 
 #[tokio::test]
@@ -97,7 +95,7 @@ async fn search_finds_titles_and_parameters_but_no_hidden_values() {
 async fn approver_asks_for_a_change_to_their_own_request() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy("\n[actions.run]\nself_approval = true\n").await;
-    let asked = RequireApprovalRequest { on_behalf_of: "alice".to_owned(), ..request("w1", "run") };
+    let asked = for_person("alice", request("w1", "run"));
     let first = id(&site.ask(asked.clone()).await);
     site.log_in(&mut phone, "alice", &format!("/approvals/{first}")).await;
     phone.start_denial("").await;
@@ -164,7 +162,7 @@ async fn group_says_how_many_you_approved_and_the_requester_sees_the_progress() 
     let mut pages = Vec::new();
     for role in ["reader", "writer", "admin"] {
         let grant = request_with("w1", "grant", json!({ "role": role }));
-        let asked = RequireApprovalRequest { on_behalf_of: "sam".to_owned(), ..grant };
+        let asked = for_person("sam", grant);
         let approval = site.ask(asked).await.approval.expect("held");
         pages.push((format!("/approvals/{}", approval.id), approval));
     }

@@ -1,7 +1,7 @@
 //! What the page, the terminal and messages say about the past: earlier requests, and erasure.
 
 use approval_api::names::Namespace;
-use approval_client::proto::{OperationResult, ReportResultRequest};
+use approval_client::proto::OperationResult;
 use serde_json::json;
 
 use super::{
@@ -51,15 +51,10 @@ async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
         site.process.caller("bob").await.approve(&approval_id).await;
         check(&chat.next().await.json().to_string(), &["Approved: Pay in w1"], &[]);
         site.ask(pay.clone()).await;
-        let result = OperationResult::Failed.into();
-        let detail = "the bank is closed".to_owned();
-        let report = ReportResultRequest {
-            approval_id: approval_id.clone(),
-            result,
-            detail,
-            ..Default::default()
-        };
-        site.backend.approvals.clone().report_result(report).await.expect("reported");
+        site.backend
+            .report(&approval_id, OperationResult::Failed, "the bank is closed")
+            .await
+            .expect("reported");
 
         let again = id(&site.ask(pay).await);
         let [page, terminal] = views(&site, &again).await;

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
     harness::{id, request, request_with},
+    requests::{for_person, with_reason},
 };
 
 const ACTIONS: &str = r#"
@@ -34,9 +35,7 @@ fields = { key = "string" }
 const GROUP: &str = "Delete workspace 183 requests from cleanup-agent";
 
 async fn ask(site: &Site, agent: &str, reason: &str, asked: RequireApprovalRequest) -> String {
-    let on_behalf_of = agent.to_owned();
-    let reason = reason.to_owned();
-    id(&site.ask(RequireApprovalRequest { on_behalf_of, reason, ..asked }).await)
+    id(&site.ask(for_person(agent, with_reason(reason, asked))).await)
 }
 
 async fn clean_up(site: &Site, workspace: &str) -> String {
@@ -191,7 +190,7 @@ async fn group_is_decided_in_one_step_without_javascript() {
     let Some(mut phone) = Browser::with(PHONE, settings).await else { return };
     let site = Site::with_policy(ACTIONS).await;
     let odd = fill(&site).await;
-    let state = async |id: &str| site.backend.get(id).await.expect("there").state();
+    let state = async |id: &str| site.backend.state(id).await;
     site.log_in(&mut phone, "alice", "/").await;
     phone.press("link", GROUP).await;
     phone.press("link", "Select all 182").await;

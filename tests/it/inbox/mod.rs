@@ -26,10 +26,11 @@ use approval_client::proto::{RequireApprovalRequest, RequireApprovalResponse};
 use crate::{
     browser::Browser,
     database::Database,
-    harness::{Caller, id, request},
+    fixture::Fixture,
+    harness::{Caller, id},
     port::unused_host,
     provider::{Provider, SECRET},
-    server::{Process, ServerBuilder, policy_text},
+    server::{Process, policy_text},
 };
 
 /// Makes the approvers of the provider approvers of the service.
@@ -58,16 +59,12 @@ impl Site {
     async fn with(more: &str, config: &str) -> Self {
         let address = unused_host();
         let provider = Provider::start().await;
-        let database = Database::new().await;
         let hosts = "link_hosts = [\"git.example.com\"]";
         let policy = format!("{hosts}\n{}{APPROVERS}{more}", policy_text());
-        let process = ServerBuilder::new(&database.url)
-            .policy(&policy)
-            .config(&(provider.config(address) + config))
-            .spawn()
-            .await;
+        let config = provider.config(address) + config;
+        let Fixture { database, server: process, backend, .. } =
+            Fixture::spawn_with(|server| server.policy(&policy).config(&config)).await;
         process.write("client-secret", &format!("{SECRET}\n"));
-        let backend = process.caller("backend").await;
         Self { address, process, provider, backend, database }
     }
 
@@ -91,9 +88,4 @@ impl Site {
         browser.see("Account").await;
         browser.run("await page.waitForLoadState()").await;
     }
-}
-
-/// A request with a reason.
-fn request_with_reason(workspace: &str, action: &str, reason: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest { reason: reason.to_owned(), ..request(workspace, action) }
 }

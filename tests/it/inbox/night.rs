@@ -1,19 +1,19 @@
 //! A bad night: 196 requests, long parameters, several scripts, and two stops.
 
 use approval_api::digest::Context;
-use approval_client::proto::{ApprovalState, RequireApprovalRequest, StopRequest, context::object};
+use approval_client::proto::{ApprovalState, RequireApprovalRequest, context::object};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::{
     Site,
     reading::{Reader, check},
-    request_with_reason,
 };
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
     harness::{id, request},
     poll::eventually,
+    requests::{for_person, in_namespace, with_reason},
 };
 
 const ACTIONS: &str = r#"
@@ -83,8 +83,7 @@ async fn bad_night(site: &Site) -> Vec<String> {
     };
     let refund = |workspace, amount| {
         let context = json!({ "amount": amount, "currency": "EUR" });
-        let on_behalf_of = "support-agent".to_owned();
-        RequireApprovalRequest { on_behalf_of, ..with(workspace, "refund", &context) }
+        for_person("support-agent", with(workspace, "refund", &context))
     };
     let cleanup = async |number: u32| {
         let context = json!({ "id": number, "force": number == 70 });
@@ -94,27 +93,25 @@ async fn bad_night(site: &Site) -> Vec<String> {
         ask(RequireApprovalRequest { on_behalf_of, ..asked }).await
     };
     join_all((0..187).map(cleanup)).await;
-    let persian = RequireApprovalRequest {
-        on_behalf_of: "دستیار ۷".to_owned(),
-        ..request_with_reason(
-            "پروژه-۱۲",
-            "secret_write",
+    let persian = for_person(
+        "دستیار ۷",
+        with_reason(
             "کلید قدیمی لو رفته است؛ باید همین امشب عوض شود (key-7).",
-        )
-    };
-    let arabic = request_with_reason(
-        "مشروع 3",
-        "delete_workspace",
-        "لم يعد أحد يستخدمه منذ مايو.\nراجع TICKET-88.",
+            request("پروژه-۱۲", "secret_write"),
+        ),
     );
-    let japanese = request_with_reason("決済", "org_token_mint", "夜間バッチの鍵を更新します。");
+    let arabic = with_reason(
+        "لم يعد أحد يستخدمه منذ مايو.\nراجع TICKET-88.",
+        request("مشروع 3", "delete_workspace"),
+    );
+    let japanese = with_reason("夜間バッチの鍵を更新します。", request("決済", "org_token_mint"));
     let mut pages = Vec::new();
     for asked in [
         with("prod", "apply_plan", &plan()),
         with("prod", "migrate", &migration()),
         refund("shop-1", 1_900),
         refund("shop-2", 20),
-        request_with_reason("prod", "drop_database", "The agent says that nobody needs it."),
+        with_reason("The agent says that nobody needs it.", request("prod", "drop_database")),
         persian,
         arabic,
         japanese,
@@ -124,13 +121,7 @@ async fn bad_night(site: &Site) -> Vec<String> {
     }
     let alice = site.process.caller("alice").await;
     for (workspace_id, requester) in [("legacy", ""), ("", "infra-bot")] {
-        let stop = StopRequest {
-            workspace_id: workspace_id.to_owned(),
-            requester: requester.to_owned(),
-            reason: "it deletes what it should not".to_owned(),
-            ..Default::default()
-        };
-        alice.approvals.clone().stop(stop).await.expect("stopped");
+        alice.stop(workspace_id, requester).await.expect("stopped");
     }
     pages
 }
@@ -227,8 +218,8 @@ async fn request_page_shows_the_summary_before_the_details() {
     ];
     check(&alice.read(&several.replace("/approvals/", "")).await, &titles, &[]);
     check(&alice.read("/stop").await, &["Requester", "Reason for resuming"], &[]);
-    let namespace = "an-organisation-with-a-long-name".to_owned();
-    site.ask(RequireApprovalRequest { namespace, ..request("w1", "delete_workspace") }).await;
+    site.ask(in_namespace("an-organisation-with-a-long-name", request("w1", "delete_workspace")))
+        .await;
     check(
         &alice.read("/").await,
         &["Pending in other namespaces", "with-a-long-name", "High severity"],
@@ -315,10 +306,7 @@ async fn two_workspaces_never_look_the_same() {
 async fn stop_targets_the_requester_shown_in_the_form() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
-    let for_bot = RequireApprovalRequest {
-        on_behalf_of: "infra-bot".to_owned(),
-        ..request("w1", "delete_workspace")
-    };
+    let for_bot = for_person("infra-bot", request("w1", "delete_workspace"));
     let own = id(&site.ask(for_bot.clone()).await);
     let other = site.request("w2", "delete_workspace").await;
     site.log_in(&mut phone, "alice", "/stop").await;
@@ -331,7 +319,7 @@ async fn stop_targets_the_requester_shown_in_the_form() {
     phone.see("No other stops are active").await;
     check(&phone.text().await, &["Stop something else"], &["Reason for stopping"]);
     site.backend.ask(for_bot).await.expect_err("stopped");
-    let state = async |id: &str| site.backend.get(id).await.expect("there").state();
+    let state = async |id: &str| site.backend.state(id).await;
     eventually("the stop has cancelled the request", async || {
         state(&own).await != ApprovalState::Pending
     })

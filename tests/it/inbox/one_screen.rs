@@ -12,6 +12,7 @@ use crate::{
     browser::Browser,
     harness::{id, request, request_with},
     program::Person,
+    requests::{for_person, with_reason},
     samples::series::execute,
 };
 
@@ -39,11 +40,7 @@ max_pending = 100
 
 fn run(command: &str, owner: &str) -> RequireApprovalRequest {
     let context = json!({ "command": command, "cwd": "/home/sam/shop", "tool": "Bash" });
-    RequireApprovalRequest {
-        on_behalf_of: owner.to_owned(),
-        reason: "Remove the old release".to_owned(),
-        ..request_with("w1", "run", context)
-    }
+    for_person(owner, with_reason("Remove the old release", request_with("w1", "run", context)))
 }
 
 fn refund() -> RequireApprovalRequest {

@@ -2,16 +2,16 @@
 
 use approval_api::names::{Namespace, Principal, Text};
 use approval_client::proto::{
-    ApprovalState, Decision, OperationResult, Outcome, ReportResultRequest, RequireApprovalRequest,
+    ApprovalState, Decision, OperationResult, Outcome, RequireApprovalRequest,
 };
 use serde_json::json;
 
-use super::{Site, request_with_reason};
+use super::Site;
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
     evidence::new_key,
     harness::{context, id, request},
-    poll::eventually,
+    requests::with_reason,
 };
 
 #[tokio::test]
@@ -22,7 +22,7 @@ async fn an_approver_decides_on_a_phone() {
     let asked = RequireApprovalRequest {
         context: Some(context(&[("replicas", 3.0)])),
         on_behalf_of: "agent-7".to_owned(),
-        ..request_with_reason("w1", "delete_workspace", "Nobody has used it since May.")
+        ..with_reason("Nobody has used it since May.", request("w1", "delete_workspace"))
     };
     let approval = id(&site.ask(asked.clone()).await);
     site.log_in(&mut phone, "alice", &format!("/approvals/{approval}")).await;
@@ -85,7 +85,7 @@ async fn several_are_decided_at_once_and_each_has_its_own_result() {
     browser.check().await;
     let mut states = Vec::new();
     for id in &ids {
-        states.push(site.backend.get(id).await.expect("the approval").state());
+        states.push(site.backend.state(id).await);
     }
     assert_eq!(states, [ApprovalState::Approved, ApprovalState::Denied, ApprovalState::Approved]);
 }
@@ -116,7 +116,7 @@ async fn open_page_updates_live() {
     assert_eq!(browser.run(buttons).await, json!(0), "the outcome replaces the buttons");
     // An open page does not keep its session alive.
     let idle = "UPDATE approval_authority.sessions SET use_time = use_time - interval '31 minutes'";
-    site.database.connect().await.batch_execute(idle).await.expect("idle");
+    site.database.execute(idle).await;
     site.request("w3", "delete_workspace").await;
     browser.see("Your session has expired").await;
 }
@@ -161,7 +161,7 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
         .run("for (const box of await page.getByRole('checkbox').all()) await box.check()")
         .await;
     let end = "DELETE FROM approval_authority.sessions";
-    site.database.connect().await.batch_execute(end).await.expect("ended");
+    site.database.execute(end).await;
     browser.press("button", "Review together").await;
     browser.press("link", "Log in as alice").await;
     browser.see("Review 2 requests").await;
@@ -229,12 +229,7 @@ async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
     site.process.caller("bob").await.approve(&approval).await;
     let used = site.backend.require("w1", "delete_workspace").await;
     assert_eq!(used.outcome(), Outcome::Approved);
-    let report = ReportResultRequest {
-        approval_id: approval.clone(),
-        result: OperationResult::Unknown.into(),
-        ..Default::default()
-    };
-    site.backend.approvals.clone().report_result(report).await.expect("reported");
+    site.backend.report(&approval, OperationResult::Unknown, "").await.expect("reported");
     browser.open(&site.url(&format!("/approvals/{approval}"))).await;
     // Two clicks within a second would count as one.
     browser
@@ -343,10 +338,7 @@ async fn page_offers_no_resume_during_a_restore() {
     let reason = Text::parse("restored").unwrap();
     let store = site.database.owners_store();
     store.stop_namespaces(&[Namespace::default_namespace()], &owner, &reason).await.unwrap();
-    eventually("the server has seen the stop", async || {
-        site.backend.ask(request("w1", "unlisted")).await.is_err()
-    })
-    .await;
+    site.backend.until_refused().await;
     site.log_in(&mut phone, "alice", "/stop").await;
     phone.see("once the operator has completed the restore").await;
     assert!(!phone.text().await.contains("Reason for resuming"));

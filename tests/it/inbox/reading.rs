@@ -11,9 +11,9 @@ use crate::{
     evidence::new_key,
     harness::{context, id, request, request_with},
     notify::{Endpoint, until_followed},
-    poll::eventually,
     program::Person,
     receiver::Receiver,
+    requests::{for_person, in_namespace},
     server::ACTIONS,
 };
 
@@ -191,10 +191,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
     let only_acme = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\", \"corp:alice\"]\nnamespaces = [\"acme\"]\n\
         workspaces = [\"*\"]\nactions = [\"*\"]\n";
     let site = Site::with_policy(only_acme).await;
-    let elsewhere = RequireApprovalRequest {
-        namespace: "acme".to_owned(),
-        ..request("w1", "delete_workspace")
-    };
+    let elsewhere = in_namespace("acme", request("w1", "delete_workspace"));
     site.ask(elsewhere).await;
     let mut chosen = form_urlencoded::Serializer::new("decision=approve".to_owned());
     let mut ids = Vec::new();
@@ -223,7 +220,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
     let show = "ALTER TABLE approval_authority.workspaces RENAME COLUMN hidden TO display_name";
     database.batch_execute(show).await.unwrap();
     for id in &ids {
-        assert_eq!(site.backend.get(id).await.expect("there").state(), ApprovalState::Approved);
+        assert_eq!(site.backend.state(id).await, ApprovalState::Approved);
     }
     let hide = "ALTER TABLE approval_authority.approvals RENAME TO hidden";
     database.batch_execute(hide).await.expect("hidden");
@@ -255,8 +252,7 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     site.database.move_clock("2 hours").await;
     let escalated =
         "SELECT count(*) FROM approval_authority.approvals AS a WHERE a.escalated_to = 'org'";
-    eventually("the request has escalated", async || site.database.count(escalated).await > 0)
-        .await;
+    site.database.until_count(escalated, 1..).await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     bob.deny(&held).await;
     check(&alice.read(&page).await, &link, &[]);
@@ -282,7 +278,7 @@ async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
     let page = format!("/approvals/{}", site.request("w1", "delete_workspace").await);
     admin.put_workspace("w1", "org").await.expect("moved");
     let signed = "SELECT count(*) FROM approval_authority.trees WHERE signed_size = 6";
-    eventually("the events are signed", async || site.database.count(signed).await > 0).await;
+    site.database.until_count(signed, 1..).await;
     let carol = Reader::new(&site, "carol", &[]).await;
     let receipt = || carol.client.get(site.url(&format!("{page}/receipt")));
     check(&carol.read(&page).await, &["Download the receipt"], &[]);
@@ -334,10 +330,7 @@ async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
         ..request("w1", "delete_workspace")
     };
     let again = format!("/approvals/{}", id(&site.ask(again).await));
-    let own = RequireApprovalRequest {
-        on_behalf_of: "alice".to_owned(),
-        ..request("w3", "delete_workspace")
-    };
+    let own = for_person("alice", request("w3", "delete_workspace"));
     site.ask(own).await;
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
@@ -399,10 +392,7 @@ actions = ["*"]
     site.process.logs("reloaded the policy").await;
     until_followed(&site.database, "team").await;
 
-    let for_bob = RequireApprovalRequest {
-        on_behalf_of: "bob@corp.example".to_owned(),
-        ..request("w1", "org_token_mint")
-    };
+    let for_bob = for_person("bob@corp.example", request("w1", "org_token_mint"));
     let answer = site.ask(for_bob).await;
     let why = "2 must approve, but the policy names only 1 person who can";
     assert_eq!((answer.outcome(), answer.blocked_reason.as_str()), (Outcome::Pending, why));

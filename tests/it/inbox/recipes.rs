@@ -1,17 +1,16 @@
 //! The recipes of `docs/guides/deployments.md`, as an approver meets them on a phone.
 
-use approval_client::proto::{
-    Decision, OperationResult, Outcome, ReportResultRequest, RequireApprovalRequest,
-};
+use approval_client::proto::{Decision, OperationResult, Outcome, RequireApprovalRequest};
 use serde_json::json;
 
-use super::{Site, request_with_reason};
+use super::Site;
 use crate::{
     browser::{Browser, PHONE},
     documents::recipe,
-    harness::{id, refusal},
+    harness::{id, refusal, request},
     notify::{Endpoint, until_followed},
     receiver::Receiver,
+    requests::with_reason,
     samples::{
         budgets::{refund, use_190},
         series::{HEADING, WARNING, deploy, execute},
@@ -83,9 +82,7 @@ async fn message_about_a_fresh_request_says_that_the_last_run_failed() {
     let (site, mut chat, _endpoint) = with_chat(&recipe(HEADING), "REQUESTED").await;
     let alice = site.process.caller("alice").await;
     let approval_id = execute(&site.backend, &alice, deploy("api", 42)).await;
-    let result = OperationResult::Failed.into();
-    let report = ReportResultRequest { approval_id, result, ..Default::default() };
-    site.backend.approvals.clone().report_result(report).await.expect("reported");
+    site.backend.report(&approval_id, OperationResult::Failed, "").await.expect("reported");
     site.ask(deploy("api", 7)).await;
     let message = loop {
         let message = chat.next().await.json().to_string();
@@ -105,7 +102,7 @@ async fn break_glass_approval_is_visible_to_everybody() {
     let asked = |reason| RequireApprovalRequest {
         on_behalf_of: "alice".to_owned(),
         context: deploy("api", 42).context,
-        ..request_with_reason("prod", "emergency_deploy", reason)
+        ..with_reason(reason, request("prod", "emergency_deploy"))
     };
     assert_eq!(
         refusal(&site.backend.ask(asked("")).await.expect_err("no reason")).1,

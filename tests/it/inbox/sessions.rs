@@ -7,13 +7,14 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use tonic::Code;
 
-use super::{APPROVERS, Site, request_with_reason};
+use super::{APPROVERS, Site};
 use crate::{
     browser::{Browser, PHONE},
     harness::{Caller, context, id, refusal, request},
     issuer::encoded,
     metrics::until_failing,
     program::Dev,
+    requests::{for_person, with_reason},
     server::policy_text,
 };
 
@@ -65,7 +66,7 @@ async fn on_behalf_of_person_sees_only_the_state() {
         let asked = RequireApprovalRequest {
             on_behalf_of,
             context,
-            ..request_with_reason(workspace, "wipe", "secret")
+            ..with_reason("secret", request(workspace, "wipe"))
         };
         id(&site.ask(asked).await)
     };
@@ -142,7 +143,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
     browser.open(&site.url(&format!("/approvals/{second}"))).await;
     browser.see("Sign in again to decide").await;
     // A denial needs a login, too.
-    let own = RequireApprovalRequest { on_behalf_of: "alice".to_owned(), ..request("w5", "wipe") };
+    let own = for_person("alice", request("w5", "wipe"));
     let own = id(&site.ask(own).await);
     browser.open(&site.url(&format!("/approvals/{own}"))).await;
     browser.press("link", "Sign in again to deny").await;
@@ -150,7 +151,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
     browser.start_denial("a mistake").await;
     browser.press("button", "Deny").await;
     browser.see("Denied by alice").await;
-    assert_eq!(site.backend.get(&second).await.expect("there").state(), ApprovalState::Pending);
+    assert_eq!(site.backend.state(&second).await, ApprovalState::Pending);
 }
 
 #[tokio::test]

@@ -1,29 +1,22 @@
 //! Workspaces whose ids are UUIDs, and which people know by their names.
 
-use approval_client::proto::{PutWorkspaceRequest, Workspace};
 use serde_json::json;
 
 use super::{
     Site,
     reading::{Reader, check},
-    request_with_reason,
 };
 use crate::{
     browser::{Browser, PHONE},
-    harness::{id, request_with},
+    harness::{id, request, request_with},
+    requests::with_reason,
 };
 
 const PAYMENTS: &str = "0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a4";
 const SEARCH: &str = "0193b6f2-7c1f-7a02-8c3b-91d47be06f13";
 
 async fn name(site: &Site, id: &str, display_name: &str) {
-    let workspace = Workspace {
-        id: id.to_owned(),
-        display_name: display_name.to_owned(),
-        ..Default::default()
-    };
-    let request = PutWorkspaceRequest { workspace: Some(workspace) };
-    site.process.caller("admin").await.workspaces.put_workspace(request).await.expect("named");
+    site.process.caller("admin").await.put_named(id, "", display_name).await;
 }
 
 /// Whether each request is selected on a group's page.
@@ -118,7 +111,7 @@ async fn heading_with_a_uuid_takes_two_lines_of_a_phone() {
     let site = Site::new().await;
     name(&site, PAYMENTS, "Payments").await;
     let reason = "Its services have moved to the new cluster.";
-    let held = id(&site.ask(request_with_reason(PAYMENTS, "delete_workspace", reason)).await);
+    let held = id(&site.ask(with_reason(reason, request(PAYMENTS, "delete_workspace"))).await);
     site.log_in(&mut phone, "alice", &format!("/approvals/{held}")).await;
     phone.see("…5c21d8a4 (Payments)").await;
     phone.picture("uuid-390").await;

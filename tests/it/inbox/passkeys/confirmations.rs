@@ -1,6 +1,6 @@
 //! `confirm = "login"`: each decision needs a signature of its own.
 
-use approval_client::proto::{ApprovalState, StopRequest};
+use approval_client::proto::ApprovalState;
 use reqwest::StatusCode;
 use serde_json::json;
 
@@ -42,8 +42,7 @@ async fn one_tap_confirms_and_decides() {
     phone.press("button", "Approve all 2").await;
     phone.see("2 of 2 decisions recorded").await;
 
-    let stop = StopRequest { reason: "a test".to_owned(), ..Default::default() };
-    site.process.caller("alice").await.approvals.clone().stop(stop).await.expect("stopped");
+    site.process.caller("alice").await.stop("", "").await.expect("stopped");
     phone.open_until(&site.url("/stop"), "Reason for resuming").await;
     phone.run("await page.getByLabel('Reason for resuming').fill('all is well')").await;
     phone.press("button", "Resume").await;

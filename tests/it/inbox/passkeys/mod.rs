@@ -122,7 +122,7 @@ impl Site {
     }
 
     async fn state(&self, id: &str) -> ApprovalState {
-        self.backend.get(id).await.expect("an approval").state()
+        self.backend.state(id).await
     }
 
     /// The form that decides an approval.

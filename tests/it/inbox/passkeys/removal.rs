@@ -1,7 +1,7 @@
 //! A thief has decided with a stolen passkey, and the key is removed.
 
 use approval_api::names::{Principal, Text};
-use approval_client::proto::{ApprovalState, Outcome, StopRequest};
+use approval_client::proto::{ApprovalState, Outcome};
 use approval_core::error::Error;
 use reqwest::StatusCode;
 use sha2::{Digest, Sha256};
@@ -27,7 +27,7 @@ impl Site {
             "INSERT INTO approval_authority.sessions (key_hash, principal, groups, may_approve, passkey, use_time)
             VALUES (sha256('{id}'), '{principal}', '[]', true, '{id}', now())"
         );
-        self.database.connect().await.batch_execute(&insert).await.expect("a session");
+        self.database.execute(&insert).await;
         (id, format!("session={id}"))
     }
 
@@ -54,9 +54,7 @@ async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
         assert_eq!(reply.status, StatusCode::SEE_OTHER, "{}", reply.text);
     };
 
-    let stop = StopRequest { reason: "a test".to_owned(), ..Default::default() };
-    let stop = site.process.caller("alice").await.approvals.clone().stop(stop).await;
-    let stop = stop.expect("stopped").into_inner().stop.expect("a stop").id;
+    let stop = site.process.caller("alice").await.stop("", "").await.expect("stopped");
     confirm("/resume", vec![("stop", stop.clone()), ("reason", "fine".to_owned())]).await;
     let lifted = site.request("w1", "delete_workspace").await;
     site.decide(&noor, &lifted, "deny").await;
@@ -150,8 +148,7 @@ async fn removed_key_is_checked_under_the_logs_lock() {
     site.decide(&noor, &pending, "approve").await;
     assert_eq!(site.state(&pending).await, ApprovalState::Pending);
 
-    let stop = StopRequest { reason: "a test".to_owned(), ..Default::default() };
-    site.process.caller("alice").await.approvals.clone().stop(stop).await.expect("stopped");
+    site.process.caller("alice").await.stop("", "").await.expect("stopped");
     let store = site.database.store();
     let stop = store.active_stops().await.expect("stops").remove(0);
     let resumed = store.resume(&stop, &stop.stopped_by, &[key], Text::empty()).await;

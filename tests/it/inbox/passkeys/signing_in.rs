@@ -52,7 +52,7 @@ async fn challenge_works_once_on_any_server_and_for_one_origin() {
     let other = site.second_server().await;
     // Without a counter, only the challenge can stop a replay.
     let no_counter = "UPDATE approval_authority.passkeys SET credential = jsonb_set(credential, '{cred,counter}', '0')";
-    site.database.connect().await.batch_execute(no_counter).await.expect("changed");
+    site.database.execute(no_counter).await;
     set_counter(&mut phone, -1).await;
 
     let signed = signed_login(&other, &mut phone).await;
