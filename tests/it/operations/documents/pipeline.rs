@@ -9,11 +9,11 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use crate::{
-    database::Database,
     documents::{recipe, section},
+    fixture::Fixture,
     harness::Caller,
     program::{self, CommandOutput, Person, Terminal, run},
-    server::{ServerBuilder, TestServer, policy_text},
+    server::{TestServer, policy_text},
     tool::tool,
 };
 
@@ -32,7 +32,6 @@ struct Pipeline {
     search_path: String,
     alice: Caller,
     server: TestServer,
-    _database: Database,
 }
 
 impl Pipeline {
@@ -41,13 +40,10 @@ impl Pipeline {
             .map(|name| Path::new(&tool(name)).parent().unwrap().display().to_string());
         let inherited = env::var("PATH").unwrap();
         let search_path = format!("{}:{tofu}:{jq}:{inherited}", program::directory().display());
-        let database = Database::new().await;
         let policy = [policy_text(), recipe(HEADING), recipe(LONG_HEADING)].concat();
-        let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-        let alice = server.caller("alice").await;
+        let Fixture { server, alice, .. } = Fixture::with_policy(&policy).await;
         let dir = tempfile::tempdir().unwrap();
-        let pipeline =
-            Self { dir, script: script(HEADING), search_path, alice, server, _database: database };
+        let pipeline = Self { dir, script: script(HEADING), search_path, alice, server };
         pipeline.configure(configuration);
         pipeline
     }
@@ -89,7 +85,7 @@ impl Pipeline {
 
     /// The newest comes first.
     async fn requests(&self) -> Vec<Approval> {
-        self.alice.list(Default::default()).await.unwrap().approvals
+        self.alice.listed().await
     }
 
     async fn newest(&self) -> Approval {

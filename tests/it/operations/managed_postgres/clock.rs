@@ -19,14 +19,14 @@ async fn closed_approval() -> Service {
         CREATE TABLE public.skew AS SELECT interval '0' AS ahead;
         CREATE FUNCTION pg_catalog.clock_timestamp() RETURNS timestamptz LANGUAGE sql
             SECURITY DEFINER AS 'SELECT real_clock() + ahead FROM public.skew'";
-    service.database.connect().await.batch_execute(replace_clock).await.unwrap();
+    service.database.execute(replace_clock).await;
     service
 }
 
 /// Unlike [`Database::move_clock`], which stands for time that passes everywhere.
 async fn skew_clock(database: &Database, ahead: &str) {
     let update = format!("UPDATE public.skew SET ahead = '{ahead}'");
-    database.connect().await.batch_execute(&update).await.unwrap();
+    database.execute(&update).await;
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ async fn every_table_has_a_primary_key_and_no_generated_column() {
 async fn published_database_can_be_resumed_and_restored() {
     for setup in [PUBLISH.to_owned(), format!("{PUBLISH}; {IDENTIFY_BY_ALL_COLUMNS}")] {
         let database = Database::new().await;
-        database.connect().await.batch_execute(&setup).await.unwrap();
+        database.execute(&setup).await;
         let server = ServerBuilder::new(&database.url).start().await;
         let alice = server.caller("alice").await;
         alice.resume(&alice.stop("w1", "").await.unwrap()).await.expect(&setup);

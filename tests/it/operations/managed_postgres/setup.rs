@@ -36,7 +36,7 @@ async fn transaction_timeout_makes_the_database_unavailable() {
             PERFORM pg_sleep(60);
         END $$;
         CREATE TRIGGER time_out BEFORE INSERT ON approval_authority.logs EXECUTE FUNCTION time_out()";
-    database.connect().await.batch_execute(time_out).await.unwrap();
+    database.execute(time_out).await;
     let failed = backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
     assert_eq!(refusal(&failed), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
     assert_eq!(failed.message(), "the database is unavailable; this attempt changed nothing");
@@ -45,7 +45,7 @@ async fn transaction_timeout_makes_the_database_unavailable() {
 /// Creates a login with the database's name, because all tests share the roles. Returns its URL.
 async fn new_login(database: &Database, attributes: &str) -> String {
     let create = format!("CREATE ROLE {} LOGIN {attributes}", database.name);
-    database.connect().await.batch_execute(&create).await.unwrap();
+    database.execute(&create).await;
     format!("{} user={}", database.url, database.name)
 }
 
@@ -55,7 +55,7 @@ async fn owner_of_only_the_schema_can_migrate_back_up_and_restore() {
         let database = Database::empty().await;
         let owner_url = new_login(&database, "").await;
         let create = format!("CREATE SCHEMA approval_authority AUTHORIZATION {}", database.name);
-        database.connect().await.batch_execute(&create).await.unwrap();
+        database.execute(&create).await;
         Database { owner_url, ..database }
     };
     let dir = tempfile::tempdir().unwrap();

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use approval_client::proto::{PutWorkspaceRequest, RevokeApprovalRequest, Workspace};
 use approval_display::short_id;
 use serde_json::json;
 
 use super::Receiver;
 use crate::{
-    database::Database,
+    fixture::Fixture,
     harness::{Caller, id, request_with},
     notify::{Endpoint, SHORT_DELAYS, until_followed},
-    server::{ServerBuilder, TestServer, policy_text},
+    server::policy_text,
 };
 
 const ACTIONS: &str = "
@@ -27,34 +26,27 @@ struct Chat {
     receiver: Receiver,
     backend: Caller,
     alice: Caller,
-    server: TestServer,
+    bob: Caller,
+    admin: Caller,
     _endpoint: Endpoint,
-    _database: Database,
 }
 
 impl Chat {
     async fn new() -> Self {
-        let database = Database::new().await;
         let receiver = Receiver::new().await;
         let url = format!("http://{}/x", receiver.address);
         let endpoint = Endpoint::new("chat", "slack", &url, "events = ['REQUESTED']");
-        let server = ServerBuilder::new(&database.url).policy(&(policy_text() + ACTIONS));
-        let server = server.notify(&endpoint.config, SHORT_DELAYS).start().await;
+        let policy = policy_text() + ACTIONS;
+        let Fixture { database, backend, alice, bob, admin, .. } = Fixture::start_with(|server| {
+            server.policy(&policy).notify(&endpoint.config, SHORT_DELAYS)
+        })
+        .await;
         until_followed(&database, "chat").await;
-        let backend = server.caller("backend").await;
-        let alice = server.caller("alice").await;
-        Self { receiver, backend, alice, server, _endpoint: endpoint, _database: database }
+        Self { receiver, backend, alice, bob, admin, _endpoint: endpoint }
     }
 
     async fn next_text(&mut self) -> String {
         self.receiver.next().await.json()["text"].as_str().expect("a text").to_owned()
-    }
-
-    async fn rename(&self, id: &str, name: &str) {
-        let workspace =
-            Workspace { id: id.to_owned(), display_name: name.to_owned(), ..Default::default() };
-        let request = PutWorkspaceRequest { workspace: Some(workspace) };
-        self.server.caller("admin").await.workspaces.put_workspace(request).await.expect("named");
     }
 
     /// Requests the deletion of a workspace. Returns its id and the chat's next message.
@@ -84,7 +76,7 @@ async fn delayed_message_has_the_current_count_of_approvals() {
     chat.request("w1").await;
     let launch = id(&chat.backend.require("w2", "launch").await);
     chat.alice.approve(&launch).await;
-    chat.server.caller("bob").await.approve(&launch).await;
+    chat.bob.approve(&launch).await;
     chat.backend.require("w3", "drop_database").await;
     let text = chat.next_text().await;
     assert!(text.contains("2 of 3 approvals"), "{text}");
@@ -113,9 +105,7 @@ async fn waiting_follow_up_is_sent_with_the_next_request() {
     assert!(text.starts_with("`Approval needed") && !text.contains("Approved"), "{text}");
 
     chat.alice.approve(&fourth).await;
-    let reason = "a mistake".to_owned();
-    let revoke = RevokeApprovalRequest { approval_id: fourth, reason, ..Default::default() };
-    chat.alice.approvals.revoke_approval(revoke).await.expect("revoked");
+    chat.alice.revoke(&fourth, "a mistake").await.expect("revoked");
     let (_, text) = chat.request("w4").await;
     assert!(text.ends_with(" Revoked: Delete workspace w3`"), "{text}");
 }
@@ -139,7 +129,7 @@ async fn titles_have_the_name_of_a_workspace_with_a_uuid() {
     let workspace = "0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a4";
     let title = "Delete workspace …5c21d8a4 (Payments)";
     let mut chat = Chat::new().await;
-    chat.rename(workspace, "Payments").await;
+    chat.admin.put_named(workspace, "", "Payments").await;
     let (held, text) = chat.request(workspace).await;
     assert!(text.starts_with(&format!("`Approval needed: {title}`")), "{text}");
     chat.alice.approve(&held).await;

@@ -8,9 +8,10 @@ use tokio::process::Command;
 use super::{Receiver, check_signature};
 use crate::{
     database::Database,
+    fixture::Fixture,
     notify::{Endpoint, KEYS, until_followed},
     program::refuses,
-    server::{Process, ServerBuilder, program, write_deployment},
+    server::{Process, program, write_deployment},
 };
 
 async fn run(mut command: Command) -> Result<String, String> {
@@ -52,12 +53,9 @@ async fn a_test_message_shows_whether_an_endpoint_works() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_replay_sends_events_again_with_the_same_ids() {
-    let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
-    let server = endpoint.server(&database.url).await;
-    until_followed(&database, "audit").await;
-    let backend = server.caller("backend").await;
+    let Fixture { server, backend, .. } = endpoint.spawn().await;
     let mut ids = Vec::new();
     for workspace in ["w1", "w2", "w3"] {
         backend.require(workspace, "delete_workspace").await;
@@ -98,13 +96,11 @@ async fn renamed_endpoint_is_reported_with_the_replay_that_delivers_its_backlog(
 
 #[tokio::test]
 async fn replay_refuses_another_namespace_and_counts_the_events_that_it_skips() {
-    let database = Database::new().await;
     let acme = Endpoint::new("acme", "webhook", "http://127.0.0.1:1/", "namespaces = ['acme']");
     let down = Endpoint::new("down", "webhook", "http://127.0.0.1:1/", "");
-    let server =
-        ServerBuilder::new(&database.url).config(&acme.config).config(&down.config).spawn().await;
+    let Fixture { database, server, backend, .. } =
+        Fixture::spawn_with(|server| server.config(&acme.config).config(&down.config)).await;
     until_followed(&database, "down").await;
-    let backend = server.caller("backend").await;
     for workspace in ["w1", "w2", "w3"] {
         backend.require(workspace, "delete_workspace").await;
     }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use approval_client::proto::{ResumeRequest, StopRequest};
+use approval_client::proto::StopRequest;
 use axum::http::{StatusCode, header};
 
 use super::{INBOX, Receiver};
 use crate::{
-    database::Database,
+    fixture::Fixture,
     harness::{id, request},
     metrics::get,
     notify::{Endpoint, until_followed},
@@ -24,14 +24,11 @@ async fn metric(server: std::net::SocketAddr, series: &str) -> i64 {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_refused_event_is_sent_again_before_all_others() {
-    let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let mut elsewhere = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
-    let mut server = endpoint.server(&database.url).await;
+    let Fixture { mut server, backend, .. } = endpoint.spawn().await;
     let admin = server.admin().await;
-    until_followed(&database, "audit").await;
-    let backend = server.caller("backend").await;
     let other = format!("http://{}/", elsewhere.address);
     receiver.answers_once(StatusCode::TEMPORARY_REDIRECT, (header::LOCATION, &other));
     receiver.answers_once(StatusCode::TOO_MANY_REQUESTS, (header::RETRY_AFTER, "4"));
@@ -58,12 +55,10 @@ async fn a_refused_event_is_sent_again_before_all_others() {
 /// ntfy takes 4,095 bytes of text.
 #[tokio::test]
 async fn long_reason_is_truncated_for_ntfy() {
-    let database = Database::new().await;
     let mut phone = Receiver::new().await;
     phone.refuses_messages_of(4_096);
     let url = format!("http://{}/on-call", phone.address);
-    let server = Endpoint::new("phone", "ntfy", &url, "").quick_server(&database.url).await;
-    until_followed(&database, "phone").await;
+    let Fixture { server, .. } = Endpoint::new("phone", "ntfy", &url, "").start().await;
     let mut asked = request("w1", "delete_workspace");
     asked.reason = vec!["拆".repeat(112); 12].join("\n");
     server.caller("backend").await.ask(asked).await.expect("held");
@@ -77,25 +72,22 @@ async fn long_reason_is_truncated_for_ntfy() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn refused_message_does_not_block_the_next() {
-    let database = Database::new().await;
     let mut phone = Receiver::new().await;
     phone.refuses_messages_of(200);
     let url = format!("http://{}/on-call", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "");
     let config = [INBOX, &endpoint.config].concat();
-    let mut server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    let Fixture { database, mut server, mut alice, .. } =
+        Fixture::spawn_with(|server| server.config(&config)).await;
     until_followed(&database, "phone").await;
     let admin = server.admin().await;
-    let mut alice = server.caller("alice").await;
     let mut stop = StopRequest { reason: "an agent runs wild ".repeat(20), ..Default::default() };
     let stopped = alice.approvals.stop(stop.clone()).await.expect("stopped").into_inner();
     let message = phone.next_taken().await.json();
     assert_eq!(message["message"], "Operations are stopped");
     assert_eq!(message["click"], "https://approvals.example.com/stop");
     server.logs("a message was rejected, so it was resent without user-supplied text").await;
-    let stop_id = stopped.stop.expect("the stop").id;
-    let resume = ResumeRequest { stop_id, reason: "off".to_owned(), ..Default::default() };
-    alice.approvals.resume(resume).await.expect("resumed");
+    alice.resume(&stopped.stop.expect("the stop").id).await.expect("resumed");
     assert_eq!(phone.next_taken().await.json()["title"], "Resumed: everything");
 
     phone.refuses_messages_of(10);
@@ -114,13 +106,9 @@ async fn refused_message_does_not_block_the_next() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
-    let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
-    let mut server = endpoint.server(&database.url).await;
-    until_followed(&database, "chat").await;
-    let backend = server.caller("backend").await;
-    let mut alice = server.caller("alice").await;
+    let Fixture { mut server, backend, alice, .. } = endpoint.spawn().await;
     let notified = id(&backend.require("w1", "delete_workspace").await);
     chat.next().await;
     chat.hangs_once();
@@ -130,8 +118,7 @@ async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
     let decision = next().await;
     assert!(decision.starts_with("\"`Denied: Delete workspace w1`"), "{decision}");
 
-    let stop = StopRequest { reason: "an agent runs wild".to_owned(), ..Default::default() };
-    alice.approvals.stop(stop).await.expect("stopped");
+    alice.stop("", "").await.expect("stopped");
     assert!(next().await.contains("Stopped: everything"));
     let failed = "approval_authority_notify_attempts_total{endpoint=\"chat\",outcome=\"failed\"}";
     assert_eq!(metric(server.admin().await, failed).await, 0, "the first attempt still hangs");
@@ -141,11 +128,9 @@ async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn replay_ends_the_wait_after_status_410() {
-    let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
-    let mut server = endpoint.server(&database.url).await;
-    until_followed(&database, "audit").await;
+    let Fixture { mut server, .. } = endpoint.spawn().await;
     receiver.answers(StatusCode::GONE, None);
     server.caller("backend").await.require("w1", "delete_workspace").await;
     receiver.next().await;
@@ -160,11 +145,9 @@ async fn replay_ends_the_wait_after_status_410() {
 /// Cuts the log while nobody delivers, as retention does if a receiver was down for too long.
 #[tokio::test]
 async fn endpoint_resumes_at_the_oldest_event_and_reports_the_gap() {
-    let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
-    let server = endpoint.server(&database.url).await;
-    until_followed(&database, "audit").await;
+    let Fixture { database, server, .. } = endpoint.spawn().await;
     server.stop().await;
     let without = ServerBuilder::new(&database.url).spawn().await;
     let backend = without.caller("backend").await;

@@ -48,7 +48,6 @@ impl MailServer {
 struct Site {
     mail: MailServer,
     server: Process,
-    _database: Database,
     _dir: TempDir,
     _endpoint: Endpoint,
 }
@@ -71,7 +70,7 @@ impl Site {
             .spawn()
             .await;
         until_followed(&database, "mail").await;
-        Self { mail, server, _database: database, _dir: dir, _endpoint: endpoint }
+        Self { mail, server, _dir: dir, _endpoint: endpoint }
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use approval_client::proto::{StopRequest, WithdrawApprovalRequest};
 use approval_notify::Delays;
 use axum::http::{StatusCode, header::RETRY_AFTER};
 use futures_util::future::join_all;
@@ -14,6 +13,7 @@ use super::Receiver;
 use crate::{
     database::Database,
     documents::read,
+    fixture::Fixture,
     harness::{id, request, request_with},
     notify::{Endpoint, SHORT_DELAYS, until_followed},
     program::Dev,
@@ -25,7 +25,6 @@ use crate::{
 /// escalation. Channels of ancestors are notified of escalations to them, which remind the team.
 #[tokio::test]
 async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
-    let database = Database::new().await;
     let mut team = Receiver::new().await;
     let mut above = Receiver::new().await;
     let url = |receiver: &Receiver| format!("http://{}/services/T0/B0/x", receiver.address);
@@ -38,9 +37,8 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let of_program = Endpoint::new("audit", "webhook", &url(&program), for_program);
     let config = [of_team.config.as_str(), &of_org.config, &of_program.config].concat();
     let delays = Delays { message_interval: Duration::from_millis(200), ..SHORT_DELAYS };
-    let server = ServerBuilder::new(&database.url).inbox().notify(&config, delays).start().await;
-    let admin = server.caller("admin").await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, server, backend, admin, .. } =
+        Fixture::start_with(|server| server.inbox().notify(&config, delays)).await;
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
@@ -62,9 +60,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     assert_eq!(message["blocks"], json!([{"type": "section", "text": section}]));
     // The cursor advances once an event is delivered or skipped.
     let passed = "SELECT revision FROM approval_authority.endpoint_cursors WHERE endpoint = 'org'";
-    while database.count(passed).await < 2 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    database.until_count(passed, 2..).await;
     assert!(above.received().is_empty(), "it was brought to the team");
     // The registrations come first, unless the endpoint's cursor was created after them.
     let mut event = program.next().await.json();
@@ -140,19 +136,13 @@ async fn message_says_what_a_command_does_without_its_text() {
 
 #[tokio::test]
 async fn burst_is_one_message_without_decided_requests() {
-    let database = Database::new().await;
     let mut phone = Receiver::new().await;
     // A token is sent as a password without a user name.
     let url = format!("http://:tk_abc@{}/ntfy/on-call_1", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "");
-    let server = ServerBuilder::new(&database.url)
-        .inbox()
-        .notify(&endpoint.config, SHORT_DELAYS)
-        .start()
-        .await;
+    let Fixture { database, backend, alice, .. } =
+        Fixture::start_with(|server| server.inbox().notify(&endpoint.config, SHORT_DELAYS)).await;
     until_followed(&database, "phone").await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
     // With `Retry-After`, the message keeps its text however often it fails.
     phone.answers(StatusCode::BAD_GATEWAY, Some((RETRY_AFTER, "0")));
     let requests = (0..60).map(|number| {
@@ -203,7 +193,7 @@ async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_afte
         .start()
         .await;
     until_followed(&database, "phone").await;
-    let mut backend = server.caller("backend").await;
+    let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let mut next_title = async || phone.next().await.json()["title"].to_string();
     let first = id(&backend.require("w1", "delete_workspace").await);
@@ -220,8 +210,7 @@ async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_afte
     assert!(title.contains("prod"), "{title}");
 
     for approval_id in [second, severe] {
-        let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
-        backend.approvals.withdraw_approval(withdraw).await.expect("withdrawn");
+        backend.withdraw(&approval_id).await.expect("withdrawn");
     }
     backend.require("w3", "delete_workspace").await;
     // Only the next severe request releases it.
@@ -234,7 +223,6 @@ async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_afte
 
 #[tokio::test]
 async fn high_severity_request_has_the_highest_priority() {
-    let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "");
@@ -242,11 +230,8 @@ async fn high_severity_request_has_the_highest_priority() {
     let mut chat = Receiver::new().await;
     let of_chat = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
     let config = format!("{}{}", endpoint.config, of_chat.config);
-    let server = ServerBuilder::new(&database.url)
-        .policy(&policy)
-        .notify(&config, SHORT_DELAYS)
-        .start()
-        .await;
+    let Fixture { database, server, .. } =
+        Fixture::start_with(|server| server.policy(&policy).notify(&config, SHORT_DELAYS)).await;
     until_followed(&database, "chat").await;
     until_followed(&database, "phone").await;
     server.caller("backend").await.require("prod", "drop_database").await;
@@ -282,14 +267,10 @@ async fn dev_sends_ntfy_notifications() {
 /// Without an inbox page, the message says how to look at the approval in a terminal.
 #[tokio::test]
 async fn people_can_be_notified_of_decisions() {
-    let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "events = [\"DENIED\"]");
-    let server = endpoint.quick_server(&database.url).await;
-    until_followed(&database, "phone").await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend, alice, .. } = endpoint.start().await;
     let id = id(&backend.require("w1", "delete_workspace").await);
     alice.deny(&id).await;
     assert_snapshot!("ntfy_denial", format!("{:#}", phone.next().await.json()));
@@ -299,47 +280,28 @@ async fn people_can_be_notified_of_decisions() {
 /// time.
 #[tokio::test]
 async fn stop_is_notified_immediately() {
-    let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);
     // Regardless of its event filter.
     let endpoint = Endpoint::new("phone", "ntfy", &url, "events = [\"REQUESTED\"]");
-    let server = ServerBuilder::new(&database.url)
-        .inbox()
-        .notify(&endpoint.config, SHORT_DELAYS)
-        .start()
-        .await;
+    let Fixture { database, backend, alice, .. } =
+        Fixture::start_with(|server| server.inbox().notify(&endpoint.config, SHORT_DELAYS)).await;
     until_followed(&database, "phone").await;
-    let backend = server.caller("backend").await;
-    let mut alice = server.caller("alice").await;
     backend.require("w1", "delete_workspace").await;
     assert_eq!(phone.next().await.json()["title"], "Approval needed: Delete workspace w1");
     backend.require("w2", "delete_workspace").await;
-    let stop = StopRequest {
-        workspace_id: "w3".to_owned(),
-        requester: "sam".to_owned(),
-        reason: "an agent runs wild".to_owned(),
-        ..Default::default()
-    };
-    alice.approvals.stop(stop).await.expect("stopped");
+    alice.stop("w3", "sam").await.expect("stopped");
     assert_snapshot!("ntfy_stop", format!("{:#}", phone.next().await.json()));
 }
 
 #[tokio::test]
 async fn endpoint_for_some_workspaces_does_not_learn_why_a_requester_was_stopped() {
-    let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "workspaces = [\"w2\"]");
-    let server = ServerBuilder::new(&database.url)
-        .inbox()
-        .notify(&endpoint.config, SHORT_DELAYS)
-        .start()
-        .await;
+    let Fixture { database, server, .. } =
+        Fixture::start_with(|server| server.inbox().notify(&endpoint.config, SHORT_DELAYS)).await;
     until_followed(&database, "phone").await;
-    let requester = "sam".to_owned();
-    let reason = "a drill in w1".to_owned();
-    let stop = StopRequest { requester, reason, ..Default::default() };
-    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    server.caller("alice").await.stop("", "sam").await.expect("stopped");
     assert_eq!(phone.next().await.json()["message"], "By: tokens:alice");
 }

@@ -8,10 +8,10 @@ use tokio::{
 };
 
 use crate::{
-    database::Database,
+    fixture::Fixture,
     notify::{Endpoint, until_followed},
     port::unused_host,
-    server::{ServerBuilder, policy_text},
+    server::policy_text,
     tool::{listening, optional_tool},
 };
 
@@ -29,9 +29,8 @@ async fn a_strict_postfix_delivers_the_mail() {
     let people = "from = 'approvals@example.com'\nto = ['gone@example.com', 'alice@example.com']";
     let endpoint = Endpoint::new("mail", "email", &format!("smtp://{address}"), people);
     let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
-    let database = Database::new().await;
-    let server =
-        ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config).spawn().await;
+    let Fixture { database, server, .. } =
+        Fixture::spawn_with(|server| server.policy(&policy).config(&endpoint.config)).await;
     until_followed(&database, "mail").await;
     server.caller("backend").await.require("決済", "drop_database").await;
 

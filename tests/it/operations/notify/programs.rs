@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use approval_client::proto::{
-    DeleteWorkspaceRequest, EventType, RequireApprovalRequest, ResumeRequest, StopRequest,
-    WatchApprovalsRequest, WatchStart, watch_approvals_response::Message,
+    EventType, RequireApprovalRequest, StopRequest, WatchApprovalsRequest, WatchStart,
+    watch_approvals_response::Message,
 };
 use axum::http::StatusCode;
 use futures_util::future::join_all;
@@ -15,6 +15,7 @@ use crate::{
     database::Database,
     documents::recipe,
     export::rows,
+    fixture::Fixture,
     harness::{Caller, id, request},
     notify::{Endpoint, KEYS, until_followed},
     program::Person,
@@ -35,13 +36,9 @@ fn types(received: &[Received]) -> Vec<String> {
 
 #[tokio::test]
 async fn webhook_gets_every_event_once_and_in_order() {
-    let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
-    let server = endpoint.server(&database.url).await;
-    let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
-    until_followed(&database, "audit").await;
+    let Fixture { server: _server, backend, alice, .. } = endpoint.spawn().await;
     through(&backend, &alice, "w1").await;
     through(&backend, &alice, "w2").await;
 
@@ -78,11 +75,9 @@ async fn webhook_gets_every_event_once_and_in_order() {
 
 #[tokio::test]
 async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop() {
-    let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
-    let server = ServerBuilder::new(&database.url).config(&endpoint.config).spawn().await;
-    until_followed(&database, "audit").await;
+    let Fixture { server, .. } = endpoint.spawn().await;
     server.caller("backend").await.require("w1", "delete_workspace").await;
     let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
     let stopped = server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
@@ -104,7 +99,6 @@ async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop()
 
 #[tokio::test]
 async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
-    let database = Database::new().await;
     let mut all = Receiver::new().await;
     let mut some = Receiver::new().await;
     let headers = tempfile::NamedTempFile::new().expect("a file");
@@ -115,26 +109,19 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     let config =
         format!("{}headers_file = {:?}\n{}", audit.config, headers.path(), filtered.config);
     let policy = policy_text() + &recipe("Budgets");
-    let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
+    let Fixture { database, server, backend, alice, admin, .. } =
+        Fixture::spawn_with(|server| server.policy(&policy).config(&config)).await;
     until_followed(&database, "audit").await;
     until_followed(&database, "some").await;
-    let backend = server.caller("backend").await;
-    let mut alice = server.caller("alice").await;
-    let mut admin = server.caller("admin").await;
     for workspace in ["w1", "w2"] {
         backend.ask(refund(workspace, 5.0)).await.expect("allowed");
     }
     for (workspace, parent) in [("team", ""), ("w9", "team")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
-    let delete = DeleteWorkspaceRequest { workspace_id: "w9".to_owned(), ..Default::default() };
-    admin.workspaces.delete_workspace(delete).await.expect("deleted");
-    let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
-    let stop = alice.approvals.stop(stop).await.expect("stopped").into_inner().stop;
-    let stop_id = stop.expect("the stop").id;
-    let reason = "over".to_owned();
-    let resume = ResumeRequest { stop_id, reason, ..Default::default() };
-    alice.approvals.resume(resume).await.expect("resumed");
+    admin.delete_workspace("w9", false).await.expect("deleted");
+    let stop_id = alice.stop("", "").await.expect("stopped");
+    alice.resume(&stop_id).await.expect("resumed");
 
     let expected = [
         "BUDGET_USED",
@@ -200,10 +187,9 @@ async fn only_a_webhook_for_all_workspaces_learns_why_a_requester_was_stopped() 
 
 #[tokio::test]
 async fn new_endpoint_starts_now_and_a_new_namespace_at_its_first_event() {
-    let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
-    let before = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { database, server: before, .. } = Fixture::spawn().await;
     before.caller("backend").await.require("before", "delete_workspace").await;
     before.stop().await;
 
@@ -237,11 +223,9 @@ async fn new_endpoint_starts_now_and_a_new_namespace_at_its_first_event() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn next_server_resumes_delivery_where_the_last_one_stopped() {
-    let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
-    let first = endpoint.server(&database.url).await;
-    until_followed(&database, "audit").await;
+    let Fixture { database, server: first, .. } = endpoint.spawn().await;
     let second = endpoint.server(&database.url).await;
     let backend = second.caller("backend").await;
     backend.require("w1", "delete_workspace").await;

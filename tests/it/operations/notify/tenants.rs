@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use approval_api::names::{Namespace, Principal, Text};
-use approval_client::proto::{RequireApprovalRequest, StopRequest, WithdrawApprovalRequest};
+use approval_client::proto::StopRequest;
 use approval_notify::Delays;
 use axum::http::{StatusCode, header::RETRY_AFTER};
 use serde_json::json;
@@ -11,17 +11,13 @@ use serde_json::json;
 use super::Receiver;
 use crate::{
     database::Database,
-    harness::{Caller, id, request, request_with},
+    fixture::Fixture,
+    harness::{id, request, request_with},
     notify::{Endpoint, SHORT_DELAYS, until_followed},
     poll::eventually,
+    requests::{for_person, in_namespace},
     server::ServerBuilder,
 };
-
-async fn require(backend: &Caller, namespace: &str, workspace: &str) {
-    let namespace = namespace.to_owned();
-    let call = RequireApprovalRequest { namespace, ..request(workspace, "delete_workspace") };
-    backend.ask(call).await.expect("held");
-}
 
 async fn next_workspace(receiver: &mut Receiver) -> serde_json::Value {
     receiver.next_taken().await.json()["approval"]["workspaceId"].clone()
@@ -47,21 +43,18 @@ fn chat_endpoint(chat: &Receiver, more: &str) -> Endpoint {
 #[tokio::test]
 #[ignore = "slow"]
 async fn rejected_event_blocks_only_its_own_namespace() {
-    let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     receiver.rejects_text(Some(("rejected", StatusCode::INTERNAL_SERVER_ERROR)));
     let endpoint = Endpoint::audit(&receiver);
-    let mut server = endpoint.server(&database.url).await;
-    until_followed(&database, "audit").await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, mut server, backend, .. } = endpoint.spawn().await;
     for workspace in ["first", "rejected", "third"] {
-        require(&backend, "acme", workspace).await;
+        backend.in_namespace("acme").require(workspace, "delete_workspace").await;
     }
     assert_eq!(next_workspace(&mut receiver).await, "first");
-    require(&backend, "other", "unrelated").await;
+    backend.in_namespace("other").require("unrelated", "delete_workspace").await;
     assert_eq!(next_workspace(&mut receiver).await, "unrelated");
     server.logs("namespace acme is stuck at revision 2").await;
-    require(&backend, "other", "rejected").await;
+    backend.in_namespace("other").require("rejected", "delete_workspace").await;
     server.logs("namespace other is stuck at revision 2").await;
     server.stop().await;
     assert_eq!(saved_cursor(&database, "acme").await, 1);
@@ -75,16 +68,13 @@ async fn rejected_event_blocks_only_its_own_namespace() {
 
 #[tokio::test]
 async fn hanging_request_blocks_only_its_own_namespace() {
-    let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     receiver.hangs_once();
-    let server = Endpoint::audit(&receiver).quick_server(&database.url).await;
-    until_followed(&database, "audit").await;
-    let backend = server.caller("backend").await;
-    require(&backend, "acme", "hanging").await;
+    let Fixture { database, backend, .. } = Endpoint::audit(&receiver).start().await;
+    backend.in_namespace("acme").require("hanging", "delete_workspace").await;
     receiver.next().await;
     receiver.rejects_text(Some(("hanging", StatusCode::INTERNAL_SERVER_ERROR)));
-    require(&backend, "other", "unrelated").await;
+    backend.in_namespace("other").require("unrelated", "delete_workspace").await;
     assert_eq!(receiver.next().await.json()["namespace"], "other");
     eventually("the other namespace's event is delivered", async || {
         saved_cursor(&database, "other").await > 0
@@ -95,19 +85,23 @@ async fn hanging_request_blocks_only_its_own_namespace() {
 
 #[tokio::test]
 async fn new_webhook_gets_the_events_from_before_it_has_cursors() {
-    let database = Database::new().await;
-    let without = ServerBuilder::new(&database.url).start().await;
-    require(&without.caller("backend").await, "acme", "before").await;
+    let Fixture { database, server: without, .. } = Fixture::new().await;
+    without
+        .caller("backend")
+        .await
+        .in_namespace("acme")
+        .require("before", "delete_workspace")
+        .await;
     without.drain().await;
     let holder = database.connect().await;
     holder.batch_execute("BEGIN; LOCK approval_authority.endpoint_cursors").await.unwrap();
     let mut receiver = Receiver::new().await;
     let server = Endpoint::audit(&receiver).quick_server(&database.url).await;
     let backend = server.caller("backend").await;
-    require(&backend, "acme", "during").await;
+    backend.in_namespace("acme").require("during", "delete_workspace").await;
     holder.batch_execute("ROLLBACK").await.unwrap();
     until_followed(&database, "audit").await;
-    require(&backend, "acme", "after").await;
+    backend.in_namespace("acme").require("after", "delete_workspace").await;
     for workspace in ["during", "after"] {
         assert_eq!(next_workspace(&mut receiver).await, workspace);
     }
@@ -115,7 +109,6 @@ async fn new_webhook_gets_the_events_from_before_it_has_cursors() {
 
 #[tokio::test]
 async fn retry_omits_erased_data() {
-    let database = Database::new().await;
     let mut receivers = [Receiver::new().await, Receiver::new().await];
     for receiver in &receivers {
         receiver.rejects_text(Some(("samantha", StatusCode::SERVICE_UNAVAILABLE)));
@@ -123,14 +116,12 @@ async fn retry_omits_erased_data() {
     let webhook = Endpoint::audit(&receivers[0]);
     let chat = chat_endpoint(&receivers[1], "events = [\"WITHDRAWN\"]");
     let config = format!("{}{}", webhook.config, chat.config);
-    let server = ServerBuilder::new(&database.url).notify(&config, SHORT_DELAYS).start().await;
-    let mut backend = server.caller("backend").await;
-    let on_behalf_of = "samantha".to_owned();
-    let call = RequireApprovalRequest { on_behalf_of, ..request("w1", "delete_workspace") };
+    let Fixture { database, backend, .. } =
+        Fixture::start_with(|server| server.notify(&config, SHORT_DELAYS)).await;
+    let call = for_person("samantha", request("w1", "delete_workspace"));
     let approval_id = id(&backend.ask(call).await.expect("held"));
     let uuid: uuid::Uuid = approval_id.parse().unwrap();
-    let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
-    backend.approvals.withdraw_approval(withdraw).await.expect("withdrawn");
+    backend.withdraw(&approval_id).await.expect("withdrawn");
     for receiver in &mut receivers {
         assert_eq!(receiver.next().await.status, StatusCode::SERVICE_UNAVAILABLE);
     }
@@ -145,13 +136,12 @@ async fn retry_omits_erased_data() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn queued_follow_up_omits_erased_data() {
-    let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = chat_endpoint(&chat, "");
     let delays = Delays { message_interval: Duration::from_secs(10), ..SHORT_DELAYS };
-    let server = ServerBuilder::new(&database.url).notify(&endpoint.config, delays).start().await;
+    let Fixture { database, server, backend, .. } =
+        Fixture::start_with(|server| server.notify(&endpoint.config, delays)).await;
     until_followed(&database, "chat").await;
-    let mut backend = server.caller("backend").await;
     let denied = id(&backend.require("w1", "delete_workspace").await);
     chat.next().await;
     server.caller("alice").await.deny(&denied).await;
@@ -160,8 +150,7 @@ async fn queued_follow_up_omits_erased_data() {
     let approval_id = id(&backend.require("w2", "delete_workspace").await);
     chat.next().await;
     let uuid: uuid::Uuid = approval_id.parse().unwrap();
-    let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
-    backend.approvals.withdraw_approval(withdraw).await.expect("withdrawn");
+    backend.withdraw(&approval_id).await.expect("withdrawn");
     let head = database.count("SELECT max(revision) FROM approval_authority.events").await;
     eventually("the events are delivered", async || {
         saved_cursor(&database, "default").await >= head
@@ -175,22 +164,14 @@ async fn queued_follow_up_omits_erased_data() {
 
 #[tokio::test]
 async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
-    let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = chat_endpoint(&chat, "");
-    let server = endpoint.quick_server(&database.url).await;
-    until_followed(&database, "chat").await;
+    let Fixture { database, server, .. } = endpoint.start().await;
     server.drain().await;
     let without = ServerBuilder::new(&database.url).start().await;
-    let mut alice = without.caller("alice").await;
+    let alice = without.caller("alice").await;
     for (number, namespace) in ["acme", "acme", "acme", "other"].into_iter().enumerate() {
-        let stop = StopRequest {
-            namespace: namespace.to_owned(),
-            requester: format!("agent{number}"),
-            reason: "a drill".to_owned(),
-            ..Default::default()
-        };
-        alice.approvals.stop(stop).await.expect("stopped");
+        alice.in_namespace(namespace).stop("", &format!("agent{number}")).await.expect("stopped");
     }
     chat.rejects_text(Some(("agent1", StatusCode::FORBIDDEN)));
     let _server = endpoint.quick_server(&database.url).await;
@@ -202,11 +183,9 @@ async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
 
 #[tokio::test]
 async fn stops_of_a_restore_share_one_message() {
-    let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = chat_endpoint(&chat, "");
-    let server = endpoint.quick_server(&database.url).await;
-    until_followed(&database, "chat").await;
+    let Fixture { database, server, .. } = endpoint.start().await;
     server.drain().await;
     let tenants: Vec<_> = (100..400).map(|n| Namespace::parse(format!("t{n}")).unwrap()).collect();
     let owner = Principal::parse("database:owner").unwrap();
@@ -230,24 +209,21 @@ async fn stops_of_a_restore_share_one_message() {
 
 #[tokio::test]
 async fn backlog_of_stops_shares_a_rate_limit_with_the_requests_of_others() {
-    let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = chat_endpoint(&chat, "");
-    let server = endpoint.quick_server(&database.url).await;
-    until_followed(&database, "chat").await;
+    let Fixture { database, server, .. } = endpoint.start().await;
     server.drain().await;
     let without = ServerBuilder::new(&database.url).start().await;
-    let mut alice = without.caller("alice").await;
+    let alice = without.caller("alice").await;
     for number in 0..3 {
-        let stop = StopRequest {
-            namespace: "acme".to_owned(),
-            requester: format!("agent{number}"),
-            reason: "a drill".to_owned(),
-            ..Default::default()
-        };
-        alice.approvals.stop(stop).await.expect("stopped");
+        alice.in_namespace("acme").stop("", &format!("agent{number}")).await.expect("stopped");
     }
-    require(&without.caller("backend").await, "other", "unrelated").await;
+    without
+        .caller("backend")
+        .await
+        .in_namespace("other")
+        .require("unrelated", "delete_workspace")
+        .await;
     // The message about the request becomes due during the first delay.
     chat.answers_once(StatusCode::TOO_MANY_REQUESTS, (RETRY_AFTER, "1"));
     for status in [StatusCode::OK, StatusCode::TOO_MANY_REQUESTS].repeat(2) {
@@ -262,14 +238,11 @@ async fn backlog_of_stops_shares_a_rate_limit_with_the_requests_of_others() {
 
 #[tokio::test]
 async fn stop_is_read_again_before_a_retry() {
-    let database = Database::new().await;
     let mut chat = Receiver::new().await;
-    chat.rejects_text(Some(("samantha", StatusCode::SERVICE_UNAVAILABLE)));
+    chat.rejects_text(Some(("runs wild", StatusCode::SERVICE_UNAVAILABLE)));
     let endpoint = chat_endpoint(&chat, "");
-    let server = endpoint.quick_server(&database.url).await;
-    until_followed(&database, "chat").await;
-    let stop = StopRequest { reason: "samantha has left".to_owned(), ..Default::default() };
-    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    let Fixture { database, server, .. } = endpoint.start().await;
+    server.caller("alice").await.stop("", "").await.expect("stopped");
     assert_eq!(chat.next().await.status, StatusCode::SERVICE_UNAVAILABLE);
     let erase = "WITH erased AS (UPDATE approval_authority.events SET note = 'erased' RETURNING 1)
         SELECT count(*) FROM erased";
@@ -280,27 +253,23 @@ async fn stop_is_read_again_before_a_retry() {
 
 #[tokio::test]
 async fn chat_that_rejects_the_name_of_a_namespace_gets_the_requests_of_others() {
-    let database = Database::new().await;
     let mut chat = Receiver::new().await;
     chat.rejects_text(Some(("acme", StatusCode::FORBIDDEN)));
     let endpoint = chat_endpoint(&chat, "");
-    let server = ServerBuilder::new(&database.url)
-        .inbox()
-        .notify(&endpoint.config, SHORT_DELAYS)
-        .start()
-        .await;
+    let Fixture { database, server, .. } =
+        Fixture::start_with(|server| server.inbox().notify(&endpoint.config, SHORT_DELAYS)).await;
     until_followed(&database, "chat").await;
-    let stop = StopRequest {
-        namespace: "acme".to_owned(),
-        reason: "a drill".to_owned(),
-        ..Default::default()
-    };
-    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    server.caller("alice").await.in_namespace("acme").stop("", "").await.expect("stopped");
     for expected in [StatusCode::FORBIDDEN, StatusCode::FORBIDDEN, StatusCode::OK] {
         let received = chat.next().await;
         assert_eq!(received.status, expected, "{}", received.json());
     }
-    require(&server.caller("backend").await, "other", "unrelated").await;
+    server
+        .caller("backend")
+        .await
+        .in_namespace("other")
+        .require("unrelated", "delete_workspace")
+        .await;
     let body = next_body(&mut chat).await;
     assert!(body.contains("unrelated"), "{body}");
 }
@@ -316,15 +285,20 @@ async fn wait_after_410_or_retry_after_outlasts_a_restart_but_not_an_hour() {
         receiver.answers_once(status, (RETRY_AFTER, "3000"));
         let endpoint = Endpoint::audit(&receiver);
         let server = endpoint.quick_server(&database.url).await;
-        require(&server.caller("backend").await, "acme", "stuck").await;
+        server
+            .caller("backend")
+            .await
+            .in_namespace("acme")
+            .require("stuck", "delete_workspace")
+            .await;
         receiver.next().await;
         server.drain().await;
 
         let server = endpoint.quick_server(&database.url).await;
         let backend = server.caller("backend").await;
-        require(&backend, "acme", "later").await;
+        backend.in_namespace("acme").require("later", "delete_workspace").await;
         for workspace in ["first", "second"] {
-            require(&backend, "other", workspace).await;
+            backend.in_namespace("other").require(workspace, "delete_workspace").await;
             assert_eq!(next_workspace(&mut receiver).await, workspace);
         }
         database.move_clock(clock).await;
@@ -342,26 +316,24 @@ async fn wait_after_410_or_retry_after_outlasts_a_restart_but_not_an_hour() {
 #[ignore = "slow"]
 async fn tenants_with_large_events_keep_their_backoff() {
     const TENANTS: i64 = 30;
-    let database = Database::new().await;
     let receiver = Receiver::new().await;
     receiver.answers(StatusCode::GONE, None);
-    let server = ServerBuilder::new(&database.url).start().await;
+    let Fixture { database, backend, .. } = Fixture::new().await;
     let endpoint = Endpoint::audit(&receiver);
     let notifier = endpoint.quick_server(&database.url).await;
     until_followed(&database, "audit").await;
     notifier.drain().await;
-    let backend = server.caller("backend").await;
     let large = request_with("w1", "delete_workspace", json!({ "data": "x".repeat(60_000) }));
     for tenant in 0..TENANTS {
-        let call = RequireApprovalRequest { namespace: format!("t{tenant}"), ..large.clone() };
+        let call = in_namespace(&format!("t{tenant}"), large.clone());
         backend.ask(call).await.expect("held");
     }
     let have_failed = "INSERT INTO approval_authority.endpoint_cursors
         SELECT 'audit', namespace, 0, 0, 5, now() FROM approval_authority.logs WHERE namespace ~ '^t'";
-    database.connect().await.batch_execute(have_failed).await.unwrap();
+    database.execute(have_failed).await;
 
     let _notifier = endpoint.quick_server(&database.url).await;
     let tried = "SELECT count(*) FROM approval_authority.endpoint_cursors WHERE retry_time > now()";
-    eventually("each tenant was tried", async || database.count(tried).await >= TENANTS).await;
+    database.until_count(tried, TENANTS..).await;
     assert_eq!(database.count(&format!("{tried} AND failures = 6")).await, TENANTS);
 }

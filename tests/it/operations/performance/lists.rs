@@ -297,7 +297,7 @@ async fn sparse_lists_read_a_bounded_number_of_rows() {
             t.time + interval '1 day'
         FROM generate_series(1, {IN_TREE} + {OUTSIDE_TREE}) AS n CROSS JOIN (SELECT clock_timestamp() AS time) AS t"
     );
-    database.connect().await.batch_execute(&fill).await.expect("filled");
+    database.execute(&fill).await;
     let server = ServerBuilder::new(&database.url).start().await;
     let tree = server.caller("tree-approver").await;
     let mut list = ListApprovalsRequest {
@@ -370,7 +370,7 @@ async fn pending_request_is_listed_behind_11000_newer_closed_ones() {
         SELECT 'default', ('0f' || md5(n::text)::varchar(30))::uuid, 'w1', 'delete_workspace', '{}', sha256(''),
             'tokens:backend', '', '', 1, 1, 1, '', 0, clock_timestamp(), 'EXPIRED', 1, clock_timestamp()
         FROM generate_series(1, 11000) AS n";
-    database.connect().await.batch_execute(close).await.expect("filled");
+    database.execute(close).await;
     let list = ListApprovalsRequest {
         workspace_ids: vec!["w1".to_owned()],
         include_descendants: true,

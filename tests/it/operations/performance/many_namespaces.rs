@@ -1,7 +1,6 @@
 //! With thousands of namespaces, background jobs follow wake-ups and seldom visit every log.
 
 use approval_api::names::Namespace;
-use approval_client::proto::RequireApprovalRequest;
 
 use crate::{
     database::Database,
@@ -10,6 +9,7 @@ use crate::{
     notify::Endpoint,
     poll::eventually,
     receiver::Receiver,
+    requests::in_namespace,
     server::{Process, ServerBuilder, write_deployment},
 };
 
@@ -71,7 +71,7 @@ async fn signer_and_notifier_follow_wake_ups_and_sweep_for_lost_ones() {
         let silent = format!("idle-{attempt}");
         append_without_wake_up(&database, &silent).await;
         let call = request(&format!("w{attempt}"), "delete_workspace");
-        let call = RequireApprovalRequest { namespace: "acme".to_owned(), ..call };
+        let call = in_namespace("acme", call);
         backend.ask(call).await.expect("held");
         until_done(&database, "acme").await;
         if is_done(&database, &silent).await == [false; 2] {

@@ -15,7 +15,6 @@ use super::plans::fill;
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
     harness::id,
-    poll::eventually,
     server::ServerBuilder,
 };
 
@@ -67,7 +66,7 @@ async fn third(database: &Database, number: usize) -> Duration {
     assert_eq!(server.drain().await, Drained::Completely);
     let sessions = "SELECT count(*) FROM pg_stat_activity
         WHERE datname = current_database() AND application_name = 'approval-authority'";
-    eventually("the sessions have ended", async || database.count(sessions).await == 0).await;
+    database.until_none(sessions).await;
     took
 }
 
@@ -93,12 +92,10 @@ async fn stale_empty_table_statistics_are_refreshed_soon() {
     deploy(&cluster, "approvals").await;
     let database = Database::of(&cluster, "approvals");
     let beside = "CREATE TABLE public.beside AS SELECT n FROM generate_series(1, 4000) AS n; DELETE FROM public.beside";
-    database.connect().await.batch_execute(beside).await.expect("something to look after");
+    database.execute(beside).await;
     let looked_after =
         "SELECT vacuum_count + autovacuum_count FROM pg_stat_user_tables WHERE relname = 'beside'";
-    while database.count(looked_after).await == 0 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    database.until_count(looked_after, 1..).await;
     let due = "SELECT count(*) FROM pg_stat_user_tables
         WHERE schemaname = 'approval_authority' AND relname IN ('approvals', 'open_approvals', 'events', 'workspaces')
             AND (autovacuum_count > 0 OR autoanalyze_count > 0 OR n_dead_tup > 4000 OR n_ins_since_vacuum > 4000
@@ -114,9 +111,7 @@ async fn stale_empty_table_statistics_are_refreshed_soon() {
     );
     client.batch_execute(&fill("default", 5_000, 5_000, 8)).await.expect("filled");
     let looked_again = async {
-        while database.count(TAKEN_FOR_EMPTY).await > 0 {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        database.until_none(TAKEN_FOR_EMPTY).await;
     };
     timeout(Duration::from_secs(60), looked_again).await.expect("PostgreSQL looks again");
 }

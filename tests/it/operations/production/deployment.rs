@@ -12,8 +12,11 @@ use tokio::{net::TcpListener, time::timeout};
 
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::{Caller, id},
-    server::{ServerBuilder, admin_of, log_of, program, start, until, write_deployment},
+    port::unused_address,
+    processes::send_signal,
+    server::{admin_of, log_of, program, start, until, write_deployment},
 };
 
 /// The exit code and the output of `health`, for an admin listener at this address.
@@ -30,8 +33,7 @@ async fn health(config: &Path, admin: SocketAddr) -> (Option<i32>, String) {
 
 #[tokio::test]
 async fn health_succeeds_while_the_server_is_ready() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { server: mut process, .. } = Fixture::spawn().await;
     let config = process.file("approval-authority.toml");
     let admin = process.admin().await;
     // It answers a little before it is ready.
@@ -67,11 +69,6 @@ async fn health_fails_after_its_timeout() {
     assert!(printed.contains("within 1 s"), "{printed}");
 }
 
-/// An address that nobody listens on.
-pub fn free_address() -> SocketAddr {
-    ([127, 0, 0, 1], crate::port::free_port()).into()
-}
-
 struct ServiceManager(tokio::net::UnixDatagram);
 
 impl ServiceManager {
@@ -104,7 +101,7 @@ async fn the_service_manager_is_notified_of_start_and_stop() {
     let config = write_deployment(dir.path(), &later, "");
     let manager = ServiceManager::at(&dir.path().join("notify"));
     let mut command = program();
-    let listen = free_address();
+    let listen = unused_address();
     command.env("APPROVAL_AUTHORITY_ADMIN__LISTEN", listen.to_string());
     command.env("RUST_LOG", "warn").env("NOTIFY_SOCKET", dir.path().join("notify"));
     command.arg("serve").arg("--config").arg(&config);
@@ -120,8 +117,7 @@ async fn the_service_manager_is_notified_of_start_and_stop() {
     assert_eq!(manager.next_notification().await, "READY=1\n");
     assert_eq!(health(&config, listen).await, (Some(0), String::new()), "it answers");
 
-    let pid = nix::unistd::Pid::from_raw(child.id().expect("running").cast_signed());
-    nix::sys::signal::kill(pid, Signal::SIGTERM).expect("signalled");
+    send_signal(&child, Signal::SIGTERM);
     assert_eq!(manager.next_notification().await, "STOPPING=1\n");
     let exited = tokio::time::timeout(Duration::from_secs(15), child.wait()).await;
     assert_eq!(exited.expect("within the grace").expect("exited").code(), Some(0));

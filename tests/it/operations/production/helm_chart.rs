@@ -5,7 +5,6 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Stdio,
-    time::Duration,
 };
 
 use approval_evidence::note::PrivateKey;
@@ -18,8 +17,8 @@ use crate::{
     database::Database,
     issuer::{Key, published},
     metrics::get,
-    operations::production::deployment::free_address,
     poll::eventually,
+    port::unused_address,
     server::{ServerBuilder, policy_text, program, start, tokens_text},
     tool::tool,
 };
@@ -120,7 +119,7 @@ impl<'a> Pod<'a> {
         let port = ports.iter().find(|one| one["name"] == port).expect("a port");
         let expected = format!("0.0.0.0:{}", port["containerPort"]);
         assert_eq!(variable.expect("set")["value"], expected.as_str());
-        let address = free_address();
+        let address = unused_address();
         command.env(name, address.to_string());
         address
     }
@@ -166,13 +165,8 @@ async fn the_chart_serves_callers_and_the_page() {
         let probe = &pod.container[probe]["httpGet"];
         assert_eq!(probe["port"], "admin");
         // It listens a moment before it is ready.
-        let good = async {
-            eventually("the probe succeeds", async || {
-                get(admin, text(&probe["path"])).await.0 == 200
-            })
+        eventually("the probe succeeds", async || get(admin, text(&probe["path"])).await.0 == 200)
             .await;
-        };
-        tokio::time::timeout(Duration::from_secs(30), good).await.expect("a good probe");
     }
     let (status, page) = get(inbox, "/").await;
     assert_eq!(status, 421, "{page}");
@@ -189,7 +183,7 @@ async fn the_chart_migrates_as_the_owner() {
     let helm = tool("helm");
     let database = Database::new().await;
     let drop = "DROP SCHEMA approval_authority CASCADE";
-    database.connect().await.batch_execute(drop).await.expect("dropped");
+    database.execute(drop).await;
     let values = |new_history: bool, force_resume: bool| json!({"image": {"repository": "registry.test/a"}, "policy": "unused", "newHistory": new_history, "forceResume": force_resume});
     let objects = rendered(&helm, &values(false, false)).await;
     let hook = &find(&objects, "Job")["metadata"]["annotations"]["helm.sh/hook"];

@@ -163,7 +163,7 @@ async fn a_database_that_can_lose_commits_is_refused() {
     let name: String =
         database.connect().await.query_one("SELECT current_database()", &[]).await.unwrap().get(0);
     let forget = format!("ALTER DATABASE {name} SET synchronous_commit = off");
-    database.connect().await.batch_execute(&forget).await.expect("altered");
+    database.execute(&forget).await;
     match database.store().schema_status().await {
         Err(StoreError::Unavailable { message: why, .. }) => {
             assert!(why.contains("synchronous_commit"), "{why}")
@@ -218,7 +218,7 @@ async fn later_migrations_keep_the_approvals() {
 async fn a_migration_that_was_edited_later_is_refused() {
     let database = Database::new().await;
     let edit = "UPDATE approval_authority.schema_history SET checksum = '1' WHERE version = 1";
-    database.connect().await.batch_execute(edit).await.expect("edited");
+    database.execute(edit).await;
     let store = database.owners_store();
     let migrations = store.migrations().await.expect("the history");
     assert_eq!(migrations[0].state, MigrationState::Changed);

@@ -1,7 +1,7 @@
 //! Run it in production: it installs, starts and stops as it should, and backends do not notice
 //! restarts, upgrades and failovers, or only for a moment.
 
-pub mod deployment;
+mod deployment;
 mod failover;
 mod helm_chart;
 mod load;

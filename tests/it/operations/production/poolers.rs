@@ -61,7 +61,7 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     assert!(advice.split("; ").all(|statement| guide.contains(statement)), "{advice}");
     // Other tests share the login.
     let give = advice.replace(" SET ", &format!(" IN DATABASE {} SET ", database.name));
-    database.connect().await.batch_execute(&give).await.expect("valid");
+    database.execute(&give).await;
 
     let pooler = Pooler::new(&pgbouncer, &database, TRANSACTION_POOLING).await;
     let server = ServerBuilder::new(&pooler.url(&database)).settings(&listens).spawn().await;

@@ -42,8 +42,7 @@ async fn environment_variables_can_name_files_with_the_database_urls() {
     Caller::new(address, "backend").await.require("w1", "delete_workspace").await;
     let sessions = "SELECT count(DISTINCT application_name) FROM pg_stat_activity
         WHERE datname = current_database() AND application_name IN ('works', 'listens')";
-    let both = async { while database.count(sessions).await < 2 {} };
-    tokio::time::timeout(Duration::from_secs(30), both).await.expect("one works, one listens");
+    database.until_count(sessions, 2..).await;
 }
 
 async fn exited(child: &mut Child) -> Option<i32> {
@@ -78,7 +77,7 @@ async fn the_server_does_not_start_with_invalid_files() {
     edit("tokens.toml", "sha256 = \"", "sha256 = \"zz");
     assert!(refuses(dir.path()).await.contains("sha256"), "a broken token");
     let newer = "UPDATE approval_authority.schema_compatibility SET oldest_server = '9.0.0'";
-    database.connect().await.batch_execute(newer).await.expect("updated");
+    database.execute(newer).await;
     write("");
     assert!(refuses(dir.path()).await.contains("9.0.0"), "a schema from the future");
 }
@@ -87,7 +86,7 @@ async fn the_server_does_not_start_with_invalid_files() {
 async fn the_server_requires_a_migrated_schema() {
     let database = Database::new().await;
     let drop = "DROP SCHEMA approval_authority CASCADE";
-    database.connect().await.batch_execute(drop).await.expect("dropped");
+    database.execute(drop).await;
     let dir = tempfile::tempdir().expect("a directory");
     let services = write_deployment(dir.path(), &database.url, "");
     assert!(refuses(dir.path()).await.contains("migrate"), "an empty database");
@@ -176,8 +175,7 @@ async fn sigterm_and_ctrl_c_drain_the_server() {
 
 #[tokio::test]
 async fn the_health_service_needs_no_credential() {
-    let database = Database::new().await;
-    let process = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { server: process, .. } = Fixture::spawn().await;
     let endpoint = Endpoint::from_shared(format!("http://{}", process.address));
     let channel = endpoint.expect("an address").connect().await.expect("connected");
     let mut health = HealthClient::new(channel);

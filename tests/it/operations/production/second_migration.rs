@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     database::{Database, connect, installation},
-    poll::{Wait, eventually},
+    poll::Wait,
     pooler::{Pooler, TRANSACTION_POOLING},
     server::{ServerBuilder, log_of, program, until, write_deployment},
     tool::optional_tool,
@@ -59,14 +59,14 @@ impl SlowUpgrade {
 async fn failed_migration_runs_once_and_has_the_reason() {
     let database = Database::empty().await;
     let conflict = "CREATE SCHEMA approval_authority; CREATE TABLE approval_authority.sessions ()";
-    database.connect().await.batch_execute(conflict).await.unwrap();
+    database.execute(conflict).await;
     let failed = migrate(&database.owner_url, &[]).await;
     assert_eq!(failed.code, Some(1), "{failed:?}");
     assert!(failed.err.contains("V1__schema: relation \"sessions\" already exists"), "{failed:?}");
 
     // A rollback does not reset a sequence.
     let database = Database::new().await;
-    database.connect().await.batch_execute("CREATE SEQUENCE attempts").await.unwrap();
+    database.execute("CREATE SEQUENCE attempts").await;
     let before = shape(&database).await;
     let sql = format!("SELECT nextval('attempts'); {EXPAND} SELECT 1 / 0;");
     let why = upgrade(&database.owner_url, &sql).await.unwrap_err().to_string();
@@ -146,15 +146,9 @@ async fn upgrade_outlasts_a_dump_beside_running_servers_and_is_reverted_by_the_r
                 AND relation = 'approval_authority.approvals'::regclass"
         )
     };
-    eventually("pg_dump holds its locks", async || {
-        database.count(&locks("application_name = 'pg_dump'")).await > 0
-    })
-    .await;
+    database.until_count(&locks("application_name = 'pg_dump'"), 1..).await;
     let finish_dump = async {
-        eventually("the upgrade asks for its lock", async || {
-            database.count(&locks("mode = 'AccessExclusiveLock'")).await > 0
-        })
-        .await;
+        database.until_count(&locks("mode = 'AccessExclusiveLock'"), 1..).await;
         // The migration has to give way.
         load.until_progress().await;
         assert!(dump.wait_with_output().await.unwrap().status.success());

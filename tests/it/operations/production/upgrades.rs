@@ -65,7 +65,7 @@ async fn servers_run_and_start_during_a_migration() {
     load.end(servers, &database.owner_url).await;
 
     let contract = "UPDATE approval_authority.schema_compatibility SET oldest_server = '99.0.0' WHERE migration = 99";
-    database.connect().await.batch_execute(contract).await.expect("updated");
+    database.execute(contract).await;
     let dir = tempfile::tempdir().expect("a directory");
     write_deployment(dir.path(), &database.url, "");
     assert!(refuses(dir.path()).await.contains("99.0.0"), "it is too old for the schema now");
@@ -112,5 +112,5 @@ async fn an_older_release_works_on_a_newer_schema_if_allowed() {
         assert_eq!(schema().await, before, "{flags:?}");
     }
     let alice = server.caller("alice").await;
-    assert_eq!(alice.get(&held).await.unwrap().state(), ApprovalState::Pending);
+    assert_eq!(alice.state(&held).await, ApprovalState::Pending);
 }

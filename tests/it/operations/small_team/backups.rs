@@ -97,7 +97,7 @@ async fn backup_of_a_stopped_server_moves_the_installation() {
 
     let (_server, address) = new.serve().await;
     let backend = new.caller(address, "backend").await;
-    assert_eq!(backend.get(&held).await.expect("restored").state(), ApprovalState::Cancelled);
+    assert_eq!(backend.state(&held).await, ApprovalState::Cancelled);
     let stops = "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL";
     let stops = new.connect_as_owner().await.query_one(stops, &[]).await.expect("a count");
     assert_eq!(stops.get::<_, i64>(0), 1);

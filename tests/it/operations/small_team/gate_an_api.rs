@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path, thread, vec};
 
-use approval_client::proto::{ApprovalState, ListApprovalsRequest, RequireApprovalRequest};
+use approval_client::proto::ApprovalState;
 use tokio::process::Command;
 
 use super::{private_home, shell::Shell};
@@ -14,6 +14,7 @@ use crate::{
     harness::{Caller, id, request},
     port::unused_address,
     program::Terminal,
+    requests::for_person,
     tool::tool,
 };
 
@@ -139,8 +140,8 @@ impl Reader<'_> {
 }
 
 async fn states(approver: &Caller) -> Vec<ApprovalState> {
-    let all = approver.list(ListApprovalsRequest::default()).await.expect("a list");
-    all.approvals.iter().map(|approval| approval.state()).collect()
+    let all = approver.listed().await;
+    all.iter().map(|approval| approval.state()).collect()
 }
 
 #[tokio::test]
@@ -240,10 +241,7 @@ async fn owner_approves_a_drafted_request_of_the_agent_from_init() {
     assert!(checked.code == Some(0) && !checked.out.contains("nobody may"), "{checked:?}");
 
     let (_server, address) = installation.serve().await;
-    let deletion = RequireApprovalRequest {
-        on_behalf_of: "alice".to_owned(),
-        ..request("alice", "shop_delete")
-    };
+    let deletion = for_person("alice", request("alice", "shop_delete"));
     let agent = installation.caller(address, "alice-agent").await;
     let held = agent.ask(deletion).await.expect("held");
     let approved = installation.caller(address, "viewer").await.approve(&id(&held)).await;

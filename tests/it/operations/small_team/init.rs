@@ -94,7 +94,7 @@ async fn no_token_can_approve_and_an_agent_asks_only_in_its_workspace() {
         assert_eq!(refused.expect_err(subject).code(), Code::PermissionDenied, "{subject}");
     }
     let viewer = installation.caller(address, "viewer").await;
-    assert_eq!(viewer.list(Default::default()).await.expect("a list").approvals.len(), 1);
+    assert_eq!(viewer.listed().await.len(), 1);
     let backend = installation.caller(address, "backend").await;
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Pending);
 }

@@ -9,10 +9,7 @@ use std::{
 };
 
 use approval_client::proto::{ApprovalState, RequireApprovalRequest};
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
@@ -25,8 +22,10 @@ use crate::{
     harness::{request, request_with},
     poll::eventually,
     port::unused_address,
+    processes::send_signal,
     program::{CommandOutput, RESUME_RESTORE, Terminal, bare, run},
     receiver::Receiver,
+    requests::for_person,
     server::start,
 };
 
@@ -113,7 +112,7 @@ async fn person_add_changes_nothing_if_a_file_is_edited_meanwhile() {
 }
 
 fn request_for(person: &str, action: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest { on_behalf_of: person.to_owned(), ..request(person, action) }
+    for_person(person, request(person, action))
 }
 
 #[tokio::test]
@@ -171,8 +170,7 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     eventually("Bob is notified", async || topics_of("Shared").contains(&bob)).await;
 
     // Her agent cannot keep her phone silent by naming another owner.
-    let covert =
-        RequireApprovalRequest { on_behalf_of: "bob".to_owned(), ..request("carol", "covert") };
+    let covert = for_person("bob", request("carol", "covert"));
     agent.ask(covert).await.expect("held");
     eventually("Carol is notified", async || topics_of("Covert").contains(&carol)).await;
 
@@ -288,7 +286,7 @@ async fn connect_stores_a_valid_token_unseen_and_installs_the_chosen_hooks() {
     assert!(settings.contains("--user=alice") && !settings.contains(token.trim()), "{settings}");
     assert!(!home.path().join(".codex/hooks.json").exists());
     let viewer = installation.caller(address, "viewer").await;
-    let tests = viewer.list(Default::default()).await.expect("a list").approvals;
+    let tests = viewer.listed().await;
     let [test] = &tests[..] else { panic!("{tests:?}") };
     assert_eq!((test.on_behalf_of.as_str(), test.state()), ("alice", ApprovalState::Withdrawn));
 
@@ -316,12 +314,11 @@ async fn connect_warns_of_another_user_and_withdraws_its_test_after_ctrl_c() {
     let mut child = command.spawn().expect("the program");
     let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
     while !lines.next_line().await.expect("output").expect("a test").starts_with("Sent a test") {}
-    let pid = Pid::from_raw(child.id().expect("running").cast_signed());
-    kill(pid, Signal::SIGINT).expect("signalled");
+    send_signal(&child, Signal::SIGINT);
     let warnings = child.wait_with_output().await.expect("exited").stderr;
     let warnings = String::from_utf8_lossy(&warnings);
     assert!(warnings.contains("tokens:alice-agent, but --user is bob"), "{warnings}");
     let viewer = installation.caller(address, "viewer").await;
-    let tests = viewer.list(Default::default()).await.expect("a list").approvals;
+    let tests = viewer.listed().await;
     assert_eq!(tests[0].state(), ApprovalState::Withdrawn);
 }

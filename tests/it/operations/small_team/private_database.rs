@@ -11,7 +11,7 @@ use tokio::process::Child;
 use tokio_postgres::Client;
 
 use super::{Installation, mode};
-use crate::{database::connect, harness::id, server::start};
+use crate::{database::connect, harness::id, processes::send_signal, server::start};
 
 const PID_FILE: &str = "postgres/data/postmaster.pid";
 
@@ -28,8 +28,7 @@ impl Installation {
 }
 
 pub(super) async fn terminate(mut server: Child) {
-    let pid = Pid::from_raw(server.id().expect("running").cast_signed());
-    kill(pid, Signal::SIGTERM).expect("signalled");
+    send_signal(&server, Signal::SIGTERM);
     assert_eq!(server.wait().await.expect("exited").code(), Some(0));
 }
 

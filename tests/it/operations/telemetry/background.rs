@@ -27,7 +27,7 @@ async fn fill(database: &Database, which: &str) {
             '', 0, w.time, 'PENDING', 1, w.time + interval '50 days'
         FROM ({which}) AS w (namespace, n, time)"
     );
-    database.connect().await.batch_execute(&fill).await.expect("filled");
+    database.execute(&fill).await;
 }
 
 /// When this background job last succeeded; 0 before the first time.
@@ -76,7 +76,7 @@ async fn pending_approvals_count_until_they_are_settled() {
     assert!(range.contains(&waited), "{waited} not in {range:?}");
 
     let settle = "DELETE FROM approval_authority.approvals";
-    database.connect().await.batch_execute(settle).await.expect("settled");
+    database.execute(settle).await;
     until_page(admin, |page| page[pending] == 0.0 && page[oldest] == 0.0).await;
 }
 

@@ -2,10 +2,7 @@
 
 use std::{fs::File, io, net::SocketAddr, os::fd::OwnedFd, time::Duration};
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 use serde_json::Value;
 use tokio::{process::Command, time::timeout};
 
@@ -13,8 +10,9 @@ use crate::{
     database::Database,
     harness::Caller,
     metrics::{get, numbers},
-    operations::production::deployment::free_address,
     poll::eventually,
+    port::unused_address,
+    processes::send_signal,
     program::approvalctl,
     server::{ServerBuilder, policy_text, program, write_deployment},
     tool::listening,
@@ -43,7 +41,7 @@ async fn check_broken_outputs(
             call().await;
             eventually("the server is ready", async || get(admin, "/readyz").await.0 == 200).await;
             assert_eq!(get(admin, "/livez").await.0, 200);
-            kill(Pid::from_raw(child.id().unwrap().cast_signed()), Signal::SIGTERM).unwrap();
+            send_signal(&child, Signal::SIGTERM);
             assert_eq!(child.wait().await.unwrap().code(), Some(0));
         };
         timeout(TIMEOUT, checks).await.expect("the log blocks the server");
@@ -56,8 +54,8 @@ async fn server_works_while_its_log_cannot_be_written() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().unwrap();
     write_deployment(dir.path(), &database.url, "");
-    let listen = free_address();
-    let admin = free_address();
+    let listen = unused_address();
+    let admin = unused_address();
     let mut command = program();
     command.arg("serve").current_dir(dir.path());
     command.env("APPROVAL_AUTHORITY_SERVER__LISTEN", listen.to_string());
@@ -76,8 +74,8 @@ async fn proxy_works_while_its_log_cannot_be_written() {
         "[[backends.api.routes]]\nrequest = 'GET /{workspace_id}'\naction = 'delete_workspace'\n";
     let server = ServerBuilder::new(&database.url).policy(&(policy_text() + route)).spawn().await;
     server.write("token", "backend-token-for-tests");
-    let listen = free_address();
-    let admin = free_address();
+    let listen = unused_address();
+    let admin = unused_address();
     let mut command = approvalctl();
     command.args(["proxy", "--backend", "api", "--to", "http://127.0.0.1:1", "--user", "agent"]);
     command.arg("--token-file").arg(server.file("token"));

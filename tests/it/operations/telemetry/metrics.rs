@@ -11,9 +11,11 @@ use tonic::Code;
 use super::SERVICE;
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::{id, request},
     metrics::{numbers, until_page},
     relay::{CommitAction, Relay},
+    requests::with_key,
     server::ServerBuilder,
     watch,
 };
@@ -27,23 +29,17 @@ async fn write_elsewhere(database: &Database) {
         INSERT INTO approval_authority.events
         SELECT (jsonb_populate_record(e, jsonb_build_object('revision', e.revision + 1, 'version', e.version + 1))).*
         FROM approval_authority.events AS e ORDER BY e.revision DESC LIMIT 1";
-    database.connect().await.batch_execute(write).await.unwrap();
+    database.execute(write).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outcomes_events_and_decisions_are_counted() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { server: mut process, backend, alice, .. } = Fixture::spawn().await;
     let admin = process.admin().await;
-    let backend = process.caller("backend").await;
-    let alice = process.caller("alice").await;
 
     // All numbers differ, so that the test finds metrics that are mixed up.
     let ask = async |workspace: &str| id(&backend.require(workspace, "delete_workspace").await);
-    let attempt = RequireApprovalRequest {
-        idempotency_key: "attempt".to_owned(),
-        ..request("w1", "delete_workspace")
-    };
+    let attempt = with_key("attempt", request("w1", "delete_workspace"));
     alice.approve(&ask("w1").await).await;
     for _ in 0..3 {
         backend.ask(attempt.clone()).await.expect("let through, and told again");
@@ -79,10 +75,8 @@ async fn outcomes_events_and_decisions_are_counted() {
 /// At least the time that the call had to wait, and at most the time that the caller measured.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_duration_of_a_call_ends_with_its_response() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { server: mut process, backend, .. } = Fixture::spawn().await;
     let admin = process.admin().await;
-    let backend = process.caller("backend").await;
     let wait = Some(prost_types::Duration { seconds: 0, nanos: 250_000_000 });
     let began = Instant::now();
     let ask = RequireApprovalRequest { wait, ..request("w1", "delete_workspace") };
@@ -102,12 +96,10 @@ async fn the_duration_of_a_call_ends_with_its_response() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refused_calls_are_counted_by_the_limit_that_refused_them() {
-    let database = Database::new().await;
     let limits = [("LIMITS__STREAMS", "2"), ("LIMITS__STREAMS_PER_PRINCIPAL", "1")];
-    let mut process = ServerBuilder::new(&database.url).settings(&limits).spawn().await;
+    let Fixture { server: mut process, alice, bob, .. } =
+        Fixture::spawn_with(|server| server.settings(&limits)).await;
     let admin = process.admin().await;
-    let alice = process.caller("alice").await;
-    let bob = process.caller("bob").await;
     let carol = process.caller("carol").await;
     let _streams = [alice.watch(Default::default()).await, bob.watch(Default::default()).await];
     for (subscriber, code) in [
@@ -127,12 +119,9 @@ async fn refused_calls_are_counted_by_the_limit_that_refused_them() {
 /// Measured by the database's clock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_duration_of_a_decision_is_from_the_request_to_the_verdict() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { database, server: mut process, backend, alice, .. } = Fixture::spawn().await;
     let began = Instant::now();
     let admin = process.admin().await;
-    let backend = process.caller("backend").await;
-    let alice = process.caller("alice").await;
     let mut asked = Vec::new();
     for workspace in ["w1", "w2", "w3"] {
         asked.push(id(&backend.require(workspace, "delete_workspace").await));
@@ -191,11 +180,8 @@ async fn commits_without_a_response_are_counted_by_their_outcome() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn busy_pool_and_slow_feed_appear_in_metrics() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { database, server: mut process, backend, alice, .. } = Fixture::spawn().await;
     let admin = process.admin().await;
-    let backend = process.caller("backend").await;
-    let alice = process.caller("alice").await;
     let in_namespace = |number: usize, workspace: &str| {
         let mut asked = request(workspace, "delete_workspace");
         asked.namespace = format!("n{number}");
@@ -211,13 +197,10 @@ async fn busy_pool_and_slow_feed_appear_in_metrics() {
     held.execute(lock, &[]).await.expect("locked");
     let asked: Vec<_> = (0..10)
         .map(|number| {
-            let mut alice = alice.clone();
-            let stop = approval_client::proto::StopRequest {
-                namespace: format!("n{number}"),
-                reason: "a drill".to_owned(),
-                ..Default::default()
-            };
-            tokio::spawn(async move { alice.approvals.stop(stop).await })
+            let alice = alice.clone();
+            tokio::spawn(
+                async move { alice.in_namespace(&format!("n{number}")).stop("", "").await },
+            )
         })
         .collect();
     let pool = |page: &BTreeMap<String, f64>| {

@@ -2,12 +2,8 @@
 
 use std::process::Stdio;
 
-use approval_client::proto::DeleteWorkspaceRequest;
 use approval_store::postgres::{Cluster, Keep};
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 use tokio::{io::AsyncReadExt, net::TcpStream};
 use tonic::{Code, transport::Endpoint};
 use tonic_health::pb::{
@@ -16,9 +12,10 @@ use tonic_health::pb::{
 
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
+    fixture::Fixture,
     harness::{id, request},
     metrics::{get, numbers, until_page},
-    processes::FrozenCluster,
+    processes::{FrozenCluster, send_signal},
     server::{ServerBuilder, admin_of, log_of, program, until, write_deployment},
 };
 
@@ -101,8 +98,7 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
 
     // The health stream is a call in progress, so the server drains until the test closes the
     // stream.
-    let pid = Pid::from_raw(child.id().expect("running").cast_signed());
-    kill(pid, Signal::SIGTERM).expect("signalled");
+    send_signal(&child, Signal::SIGTERM);
     let second = status.message().await.expect("a message").expect("no end");
     assert_eq!(second.status(), ServingStatus::NotServing);
     assert_eq!(get(admin, "/readyz").await, (503, "draining\n".to_owned()));
@@ -115,11 +111,8 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_are_counted_by_method_and_status() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { server: mut process, backend, alice, .. } = Fixture::spawn().await;
     let admin = process.admin().await;
-    let backend = process.caller("backend").await;
-    let alice = process.caller("alice").await;
     let nobody = process.caller("").await;
 
     let held = id(&backend.require("w1", "delete_workspace").await);
@@ -166,8 +159,7 @@ async fn calls_are_counted_by_method_and_status() {
 /// Idle connections must not keep others from the admin listener.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_admin_listener_closes_the_oldest_idle_connections() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let Fixture { server: mut process, .. } = Fixture::spawn().await;
     let admin = process.admin().await;
     let mut first = TcpStream::connect(admin).await.expect("connected");
     let mut silent = Vec::new();
@@ -191,11 +183,7 @@ async fn the_json_log_has_an_object_on_each_line() {
     assert_eq!(get(admin, "/livez").await.0, 200);
     let caller = process.caller("admin").await;
     caller.put_workspace("a \"quoted\"\u{202e} name", "").await.expect("put");
-    let request = DeleteWorkspaceRequest {
-        workspace_id: "a \"quoted\"\u{202e} name".to_owned(),
-        ..Default::default()
-    };
-    caller.workspaces.clone().delete_workspace(request).await.expect("deleted");
+    caller.delete_workspace("a \"quoted\"\u{202e} name", false).await.expect("deleted");
     let lines = process.logs("workspace deleted").await;
     for line in &lines {
         let object: serde_json::Value =

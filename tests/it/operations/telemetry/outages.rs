@@ -6,6 +6,7 @@ use approval_store::postgres::{Cluster, Keep};
 
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
+    fixture::Fixture,
     harness::request,
     metrics::{numbers, until_failing},
     poll::Wait,
@@ -61,16 +62,14 @@ async fn refused_database_login_is_reported_as_such() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn full_disk_is_reported_to_callers_and_in_status() {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).spawn().await;
-    let backend = server.caller("backend").await;
+    let Fixture { database, server, backend, .. } = Fixture::spawn().await;
     let alice = Person::of("alice", server.address);
     let warns = async || alice.runs(&["status"]).await.out.contains("out of disk space");
     assert!(!warns().await);
     let fill = "CREATE FUNCTION public.fail() RETURNS trigger LANGUAGE plpgsql AS
             $$ BEGIN RAISE EXCEPTION 'could not extend file' USING ERRCODE = 'disk_full'; END $$;
         CREATE TRIGGER fail BEFORE INSERT ON approval_authority.approvals EXECUTE FUNCTION public.fail()";
-    database.connect().await.batch_execute(fill).await.expect("full");
+    database.execute(fill).await;
     let refused = backend.ask(request("w1", "delete_workspace")).await.expect_err("full");
     assert_eq!(
         refused.message(),
@@ -79,7 +78,7 @@ async fn full_disk_is_reported_to_callers_and_in_status() {
     assert!(warns().await);
 
     let free = "DROP TRIGGER fail ON approval_authority.approvals";
-    database.connect().await.batch_execute(free).await.expect("freed");
+    database.execute(free).await;
     let wait = Wait::until("the warning ends");
     for workspace in 0.. {
         backend.require(&format!("w{workspace}"), "delete_workspace").await;
@@ -134,10 +133,7 @@ async fn server_reports_lost_events() {
 /// Nobody writes after the restore.
 #[tokio::test]
 async fn server_reports_that_a_subscribers_events_were_lost() {
-    let database = Database::new().await;
-    let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let viewer = process.caller("viewer").await;
-    let backend = process.caller("backend").await;
+    let Fixture { database, server: mut process, backend, viewer, .. } = Fixture::spawn().await;
     let mut stream = viewer.watch(Default::default()).await.expect("a stream");
     let mut cursor = stream.message().await.expect("a message").expect("a bookmark").cursor;
     for workspace in ["w1", "w2"] {

@@ -11,6 +11,7 @@ use super::SERVICE;
 use crate::{
     collector::{Collector, attribute, endpoint},
     database::Database,
+    fixture::Fixture,
     harness::{Caller, context, id, request},
     server::ServerBuilder,
 };
@@ -234,7 +235,7 @@ async fn an_internal_error_is_logged_with_the_trace_id_of_its_call() {
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     let broken = "ALTER TABLE approval_authority.events RENAME TO elsewhere";
-    database.connect().await.batch_execute(broken).await.expect("renamed");
+    database.execute(broken).await;
     let attempt =
         ask(&backend, request("w2", "delete_workspace"), &[("traceparent", parent(1))]).await;
     let attempt = attempt.expect_err("nowhere to write it");
@@ -252,12 +253,11 @@ async fn an_internal_error_is_logged_with_the_trace_id_of_its_call() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_spans_are_sent_without_an_endpoint() {
-    let database = Database::new().await;
     let nowhere = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = format!("http://{}", nowhere.local_addr().expect("an address"));
     let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", address.as_str())];
-    let process = ServerBuilder::new(&database.url).variables(&variables).spawn().await;
-    let backend = process.caller("backend").await;
+    let Fixture { server: process, backend, .. } =
+        Fixture::spawn_with(|server| server.variables(&variables)).await;
     let it = request("w1", "delete_workspace");
     ask(&backend, it, &[("traceparent", parent(1))]).await.expect("held");
     process.stop().await;
@@ -287,14 +287,12 @@ async fn standard_variables_name_the_service_and_disable_the_export() {
 /// The server logs the failure once, and sends spans when the collector is back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_succeed_without_the_collector() {
-    let database = Database::new().await;
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind("127.0.0.1:0".parse().expect("one")).expect("a port");
     let config = endpoint(socket.local_addr().expect("an address"));
     let variables = [("OTEL_BSP_SCHEDULE_DELAY", "20")];
-    let mut process =
-        ServerBuilder::new(&database.url).config(&config).variables(&variables).spawn().await;
-    let backend = process.caller("backend").await;
+    let Fixture { server: mut process, backend, .. } =
+        Fixture::spawn_with(|server| server.config(&config).variables(&variables)).await;
     backend.require("w1", "delete_workspace").await;
     process.logs("the collector of traces is failing").await;
     backend.require("w2", "delete_workspace").await;
@@ -318,14 +316,12 @@ async fn calls_succeed_without_the_collector() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_silent_collector_does_not_delay_the_end_of_a_drain() {
-    let database = Database::new().await;
     let silent = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let config = endpoint(silent.local_addr().expect("an address"));
     let variables =
         [("OTEL_BSP_SCHEDULE_DELAY", "20"), ("APPROVAL_AUTHORITY_SERVER__DRAIN_GRACE", "1s")];
-    let process =
-        ServerBuilder::new(&database.url).config(&config).variables(&variables).spawn().await;
-    let backend = process.caller("backend").await;
+    let Fixture { server: process, backend, .. } =
+        Fixture::spawn_with(|server| server.config(&config).variables(&variables)).await;
     backend.require("w1", "delete_workspace").await;
     let (_socket, _) = silent.accept().await.expect("the spans begin to be sent");
     for number in 0..20 {

@@ -90,7 +90,7 @@ impl PlanLog {
     /// The plans of all statements since then, by label. It also stops the logging.
     pub async fn plans(self, database: &Database) -> Vec<(String, Value)> {
         let quiet = format!("ALTER DATABASE {} RESET ALL", database.name);
-        database.connect().await.batch_execute(&quiet).await.expect("quiet");
+        database.execute(&quiet).await;
         plans(&self.log, self.from)
     }
 }

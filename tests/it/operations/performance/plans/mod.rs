@@ -225,7 +225,7 @@ async fn no_statement_reads_too_much_of_millions() {
             RETURNING approval_id)
         UPDATE approval_authority.approvals SET expire_time = clock_timestamp()
         WHERE namespace = 'default' AND id IN (SELECT w.approval_id FROM woken AS w)";
-    database.connect().await.batch_execute(lapse).await.expect("something for the background job");
+    database.execute(lapse).await;
     // An age that only some approvals have reached.
     let age = SignedDuration::from_hours(30 * 24);
     // With a million escalations and plan logging, this query would exceed the call timeout.
@@ -286,7 +286,7 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
         SELECT a.namespace, a.request_hash, a.id, a.workspace_id, a.action, a.decide_time, a.cooldown_end
         FROM approval_authority.approvals AS a WHERE a.state = 'DENIED'"
     );
-    service.database.connect().await.batch_execute(&more).await.expect("filled");
+    service.database.execute(&more).await;
     let plan_log = explain(&service.database).await;
     let store = service.database.store();
     let call = call();

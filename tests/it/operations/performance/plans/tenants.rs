@@ -110,7 +110,7 @@ async fn earlier_requests_are_found_without_a_scan() {
         assert_eq!(cheaply(&database, read).await.unwrap(), approved.map(Uuid::from_u128));
         let read = async |store: Store| store.previous_request(&newest.request).await;
         assert_eq!(cheaply(&database, read).await.unwrap(), previous.map(Uuid::from_u128));
-        database.connect().await.batch_execute("ANALYZE").await.expect("analyzed");
+        database.execute("ANALYZE").await;
     }
 }
 

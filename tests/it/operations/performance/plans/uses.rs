@@ -7,9 +7,8 @@ use approval_api::{
     selector::Selector,
 };
 use approval_client::proto::{
-    ApprovalState, BudgetUses, DeleteWorkspaceRequest, ListApprovalsRequest, ListStopsRequest,
-    ListWorkspacesRequest, ReportResultRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
-    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest,
+    ApprovalState, BudgetUses, ListApprovalsRequest, ListStopsRequest, ListWorkspacesRequest,
+    ResumeRequest, StopRequest, WatchApprovalsRequest, WatchStart,
 };
 use approval_core::{
     approval::people::Actor,
@@ -52,23 +51,18 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     };
     backend.ask(attempt.clone()).await.expect("let through");
     backend.ask(attempt).await.expect("again");
-    let report = ReportResultRequest {
-        approval_id: held.clone(),
-        result: approval_client::proto::OperationResult::Succeeded.into(),
-        ..Default::default()
-    };
-    backend.approvals.clone().report_result(report).await.expect("reported");
+    backend
+        .report(&held, approval_client::proto::OperationResult::Succeeded, "")
+        .await
+        .expect("reported");
     let denied = id(&backend.require("w8", "delete_workspace").await);
     alice.deny(&denied).await;
     server.caller("bob").await.lift(&denied).await.unwrap();
     let approval_id = id(&backend.require("w9", "delete_workspace").await);
-    let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
-    backend.approvals.clone().withdraw_approval(withdraw).await.expect("withdrawn");
+    backend.withdraw(&approval_id).await.expect("withdrawn");
     let approval_id = id(&backend.require("w10", "delete_workspace").await);
     alice.approve(&approval_id).await;
-    let reason = "changed my mind".to_owned();
-    let revoke = RevokeApprovalRequest { approval_id, reason, ..Default::default() };
-    alice.approvals.clone().revoke_approval(revoke).await.expect("revoked");
+    alice.revoke(&approval_id, "changed my mind").await.expect("revoked");
     viewer.get(&held).await.unwrap();
     for workspace in ["w11", "w12", "w80"] {
         backend.require(workspace, "org_token_mint").await;
@@ -101,8 +95,7 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     admin.put_workspace("new", "w3").await.expect("put");
     name_the_duplicate_of_a_denial(&backend, &alice).await;
     move_with_a_locked_approval(database, &admin, &backend).await;
-    let delete = DeleteWorkspaceRequest { workspace_id: "new".to_owned(), ..Default::default() };
-    admin.workspaces.clone().delete_workspace(delete).await.expect("deleted");
+    admin.delete_workspace("new", false).await.expect("deleted");
     for caller in [admin, server.caller("tree-approver").await] {
         let list = ListWorkspacesRequest::default();
         caller.workspaces.clone().list_workspaces(list).await.expect("a page");
@@ -121,9 +114,7 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     let lapsed = "-- the test's own
         SELECT count(*) FROM approval_authority.approvals
         WHERE namespace = 'default' AND state = 'PENDING' AND expire_time < clock_timestamp()";
-    while database.count(lapsed).await > 0 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    database.until_none(lapsed).await;
 }
 
 async fn request_groups(store: &Store) {
@@ -154,9 +145,7 @@ async fn stop_and_resume(database: &Database, alice: &Caller, backend: &Caller) 
     backend.require("w14", "delete_workspace").await;
     let unswept = "-- the test's own
         SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
-    while database.count(unswept).await > 0 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    database.until_none(unswept).await;
     alice.approvals.clone().list_stops(ListStopsRequest::default()).await.expect("listed");
     let stop_id = stopped.stop.expect("the stop").id;
     let resume = ResumeRequest { stop_id, reason: "a test".to_owned(), ..Default::default() };
@@ -177,9 +166,7 @@ async fn approve_locked(database: &Database, alice: &Caller, held: &str) {
         let waiting = "-- the test's own
             SELECT count(*) FROM pg_stat_activity
             WHERE datname = current_database() AND wait_event_type = 'Lock'";
-        while database.count(waiting).await == 0 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        database.until_count(waiting, 1..).await;
         other.batch_execute("ROLLBACK").await.expect("unlocked");
     };
     tokio::join!(alice.approve(held), unlock);

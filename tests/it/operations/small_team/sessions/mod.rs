@@ -2,7 +2,7 @@
 
 use std::{fs, net::SocketAddr, path::Path};
 
-use approval_client::proto::{ApprovalState, ListApprovalsRequest};
+use approval_client::proto::ApprovalState;
 
 use super::{private_home, shell::Shell};
 use crate::{database::installation, harness::Caller, port::unused_address, tool::tool};
@@ -65,8 +65,7 @@ impl Session<'_> {
         let read = |file: &str| fs::read_to_string(home.path().join(file)).expect(file);
         let mut shell = self.start(home.path(), authority).await;
         let alice = Caller::with_token(authority, read("gate/alice.token").trim()).await;
-        let approvals =
-            async || alice.list(ListApprovalsRequest::default()).await.expect("a list").approvals;
+        let approvals = async || alice.listed().await;
 
         let observed = shell.run(&format!("{client} ordinary")).await;
         assert_eq!(observed.matches("passed:").count(), 25, "{observed}");
