@@ -4,6 +4,7 @@ mod envoy;
 mod forward_auth;
 mod graphql;
 mod grpc;
+mod http_backend;
 mod mcp;
 mod observe;
 mod reverse_proxy;

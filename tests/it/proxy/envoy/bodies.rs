@@ -13,7 +13,7 @@ use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 use tower::ServiceExt;
 
-use super::{HELD, Scene};
+use super::{GatedApi, HELD};
 use crate::envoy::Envoy;
 
 /// More than Envoy sends to the authority.
@@ -27,11 +27,11 @@ async fn http2(envoy: &Envoy) -> Channel {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn an_upload_passes_where_nothing_is_gated() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let upload = "x".repeat(UPLOAD_BYTES);
-    assert_eq!(scene.envoy.send("POST /uploads/file", &[], &upload).await.status, 200);
+    assert_eq!(api.envoy.send("POST /uploads/file", &[], &upload).await.status, 200);
 
-    let client = http2(&scene.envoy).await;
+    let client = http2(&api.envoy).await;
     for (method, path, expected) in [
         ("POST", "/uploads/file", 200),
         ("DELETE", "/workspaces/w1", 413),
@@ -43,20 +43,20 @@ async fn an_upload_passes_where_nothing_is_gated() {
         let answer = client.clone().oneshot(request).await.expect("an answer");
         assert_eq!(answer.status(), expected, "{method} {path}");
     }
-    assert_eq!(scene.backend.lines(), ["POST /uploads/file", "POST /uploads/file"]);
+    assert_eq!(api.backend.lines(), ["POST /uploads/file", "POST /uploads/file"]);
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn gated_request_with_an_incomplete_body_is_refused() {
     let partial = [("max_request_bytes: 262144", "max_request_bytes: 10")];
-    let scene = Scene::with(&partial, 0).await;
-    assert_eq!(scene.envoy.send("DELETE /workspaces/w1", &[], "0123456789").await.outcome(), HELD);
-    let partial = scene.envoy.send("DELETE /workspaces/w1", &[], "0123456789x").await;
+    let api = GatedApi::with(&partial, 0).await;
+    assert_eq!(api.envoy.send("DELETE /workspaces/w1", &[], "0123456789").await.outcome(), HELD);
+    let partial = api.envoy.send("DELETE /workspaces/w1", &[], "0123456789x").await;
     assert_eq!((partial.status, &partial.json()["approval_status"]), (413, &json!("incomplete")));
 
     let body = "with_request_body: { max_request_bytes: 262144, allow_partial_message: true, pack_as_bytes: true }";
-    let without = Envoy::with(scene.server.address, scene.backend.address, &[(body, "")]).await;
+    let without = Envoy::with(api.server.address, api.backend.address, &[(body, "")]).await;
     // Envoy does not pass on that a body comes in chunks. Its type announces it too.
     let chunked = [("transfer-encoding", "chunked"), ("content-type", "text/plain")];
     for (headers, body) in [(&[][..], "abc"), (&chunked, "3\r\nabc\r\n0\r\n\r\n")] {
@@ -65,18 +65,18 @@ async fn gated_request_with_an_incomplete_body_is_refused() {
     }
     let forged = [("x-envoy-auth-partial-body", "false")];
     assert_eq!(without.send("DELETE /workspaces/w1", &forged, "abc").await.status, 413);
-    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
+    assert_eq!(api.backend.lines(), [] as [&str; 0]);
 }
 
 /// As .NET and Node.js send it.
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn json_without_a_length_is_complete_if_it_ends_with_its_bracket() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let chunked = [("transfer-encoding", "chunked"), ("content-type", "application/json")];
     let send = async |json: &str| {
         let body = format!("{:x}\r\n{json}\r\n0\r\n\r\n", json.len());
-        scene.envoy.send("POST /idempotent/w1", &chunked, &body).await.outcome()
+        api.envoy.send("POST /idempotent/w1", &chunked, &body).await.outcome()
     };
     assert_eq!(send(r#"{"a":1}"#).await, HELD);
     for json in [r#"{"a":1}{"#, r#"{"a":1"#, "1"] {
@@ -91,17 +91,17 @@ async fn json_without_a_length_is_complete_if_it_ends_with_its_bracket() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn text_bodies_work_without_pack_as_bytes() {
-    let scene = Scene::with(&[(", pack_as_bytes: true", "")], 0).await;
-    let held = scene.envoy.send("DELETE /workspaces/w1", &[], "Grüße").await;
-    scene.alice.approve(&held.id()).await;
-    assert_eq!(scene.envoy.send("DELETE /workspaces/w1", &[], "Grüße").await.status, 200);
+    let api = GatedApi::with(&[(", pack_as_bytes: true", "")], 0).await;
+    let held = api.envoy.send("DELETE /workspaces/w1", &[], "Grüße").await;
+    api.alice.approve(&held.id()).await;
+    assert_eq!(api.envoy.send("DELETE /workspaces/w1", &[], "Grüße").await.status, 200);
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_grpc_call_gets_a_grpc_status() {
-    let scene = Scene::new().await;
-    let client = http2(&scene.envoy).await;
+    let api = GatedApi::new().await;
+    let client = http2(&api.envoy).await;
     let call = async |path: &'static str| -> Status {
         let mut client = tonic::client::Grpc::new(client.clone());
         client.ready().await.expect("a connection");
@@ -116,23 +116,19 @@ async fn a_grpc_call_gets_a_grpc_status() {
     assert_eq!((&*about.reason, &*about.domain), ("PENDING_APPROVAL", "approvals.v1"));
     assert!(held.get_details_retry_info().is_some());
     assert_eq!(call("/shop.v1.Orders/Create").await.code(), Code::PermissionDenied);
-    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
+    assert_eq!(api.backend.lines(), [] as [&str; 0]);
 
-    scene.alice.approve(&about.metadata["approval_id"]).await;
+    api.alice.approve(&about.metadata["approval_id"]).await;
     call("/shop.v1.Orders/Delete").await;
-    assert_eq!(
-        scene.backend.lines(),
-        ["POST /shop.v1.Orders/Delete"],
-        "the backend speaks no gRPC"
-    );
+    assert_eq!(api.backend.lines(), ["POST /shop.v1.Orders/Delete"], "the backend speaks no gRPC");
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_grpc_stream_passes_on_a_route_without_buffering() {
     let unbuffered = "{ backend: api }, disable_request_body_buffering: true";
-    let scene = Scene::with(&[("{ backend: api }", unbuffered)], 0).await;
-    let client = http2(&scene.envoy).await;
+    let api = GatedApi::with(&[("{ backend: api }", unbuffered)], 0).await;
+    let client = http2(&api.envoy).await;
     for path in ["/uploads/Stream", "/shop.v1.Orders/Delete"] {
         let open = futures_util::stream::pending::<Result<http_body::Frame<Bytes>, Status>>();
         let request = http::Request::post(format!("http://api{path}"))
@@ -140,5 +136,5 @@ async fn a_grpc_stream_passes_on_a_route_without_buffering() {
             .body(Body::new(http_body_util::StreamBody::new(open)));
         client.clone().oneshot(request.expect("a request")).await.expect("a response");
     }
-    assert_eq!(scene.backend.lines(), ["POST /uploads/Stream"]);
+    assert_eq!(api.backend.lines(), ["POST /uploads/Stream"]);
 }

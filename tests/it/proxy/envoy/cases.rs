@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{HELD, Scene, with_each_front};
+use super::{GatedApi, HELD, with_each_front};
 use crate::{
     backend::Backend,
     database::Database,
@@ -30,11 +30,7 @@ context = { amount = "body:/amount", currency = "body:/currency" }
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_small_refund_passes_if_the_route_names_all_of_it() {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url)
-        .policy(&format!("{}{REFUNDS}", policy_text()))
-        .start()
-        .await;
+    let Fixture { server, .. } = Fixture::with_policy(&format!("{}{REFUNDS}", policy_text())).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let refund = async |query: &str, body: &str| {
@@ -89,13 +85,11 @@ async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn repeated_key_cannot_exceed_a_budget() {
-    let database = Database::new().await;
     let refunds = REFUNDS.replace(
         "allow = true",
         "allow = true\nbudget = { name = 'small', max_calls = 2, window = '1h' }",
     );
-    let server =
-        ServerBuilder::new(&database.url).policy(&(policy_text() + &refunds)).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&(policy_text() + &refunds)).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     for (key, outcome) in [("a", "200"), ("a", "409 repeated"), ("b", "200"), ("c", HELD)] {
@@ -110,10 +104,9 @@ async fn repeated_key_cannot_exceed_a_budget() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn denial_blocks_the_budget_for_a_path_variant_of_the_request() {
-    let database = Database::new().await;
     let budget = "allow = true\nbudget = { name = 'small', max_calls = 1, window = '5m' }";
     let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { database, server, alice, .. } = Fixture::with_policy(&policy).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let headers = [("content-type", "application/json")];
@@ -125,7 +118,6 @@ async fn denial_blocks_the_budget_for_a_path_variant_of_the_request() {
     database.move_clock("6 minutes").await;
     let open = refund(reordered).await;
     assert_eq!(open.outcome(), HELD, "a request is open");
-    let alice = server.caller("alice").await;
     alice.deny(&held).await;
     // The other request has expired, and the block has ten minutes left.
     database.move_clock("24 hours 11 minutes").await;
@@ -161,12 +153,10 @@ async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
-    let database = Database::new().await;
     let budget = "allow = true\nbudget = { name = 'small', max_calls = 9, window = '5m' }";
     let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { database, server, alice, .. } = Fixture::with_policy(&policy).await;
     let backend = Backend::start().await;
-    let alice = server.caller("alice").await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let refund = async |query: &str| {
         let line = format!("POST /refunds/w1{query}");
@@ -182,9 +172,9 @@ async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
 
 const PATH_VARIANTS: [&str; 4] = ["w1", "W1", "w1.json", "w1%20"];
 
-async fn refund(scene: &Scene, target: &str) -> Answer {
+async fn refund(api: &GatedApi, target: &str) -> Answer {
     let headers = [("content-type", "application/json")];
-    scene.envoy.send(&format!("POST /refunds/{target}"), &headers, r#"{"amount":10}"#).await
+    api.envoy.send(&format!("POST /refunds/{target}"), &headers, r#"{"amount":10}"#).await
 }
 
 fn with_budget(calls: u32) -> String {
@@ -194,61 +184,61 @@ fn with_budget(calls: u32) -> String {
 }
 
 async fn stop_refuses_path_variants_of_its_workspace(front: Front) {
-    let scene = Scene::behind(front).await;
-    let admin = scene.server.caller("admin").await;
+    let api = GatedApi::behind(front).await;
+    let admin = api.server.caller("admin").await;
     admin.put_workspace("w1", "").await.expect("a workspace");
-    scene.alice.stop("w1", "").await.expect("stopped");
+    api.alice.stop("w1", "").await.expect("stopped");
     for policy in [with_budget(9), policy_text() + REFUNDS] {
-        scene.server.reload(&policy, &tokens_text()).await;
+        api.server.reload(&policy, &tokens_text()).await;
         for workspace in PATH_VARIANTS {
-            assert_eq!(refund(&scene, workspace).await.outcome(), "403 refused", "{workspace}");
+            assert_eq!(refund(&api, workspace).await.outcome(), "403 refused", "{workspace}");
         }
-        assert_eq!(refund(&scene, "W2.json").await.status, 200);
+        assert_eq!(refund(&api, "W2.json").await.status, 200);
     }
 }
 
 async fn budget_allows_no_path_variant_of_a_held_or_denied_request(front: Front) {
-    let scene = Scene::behind(front).await;
-    scene.server.reload(&with_budget(1), &tokens_text()).await;
-    assert_eq!(refund(&scene, "w1").await.status, 200);
-    let held = refund(&scene, "w1").await.id();
-    scene.server.reload(&with_budget(9), &tokens_text()).await;
-    assert_eq!(refund(&scene, "w1.xml").await.outcome(), HELD, "a request is open");
+    let api = GatedApi::behind(front).await;
+    api.server.reload(&with_budget(1), &tokens_text()).await;
+    assert_eq!(refund(&api, "w1").await.status, 200);
+    let held = refund(&api, "w1").await.id();
+    api.server.reload(&with_budget(9), &tokens_text()).await;
+    assert_eq!(refund(&api, "w1.xml").await.outcome(), HELD, "a request is open");
 
-    scene.alice.deny(&held).await;
+    api.alice.deny(&held).await;
     for (workspace, outcome) in PATH_VARIANTS.iter().zip(["403 denied", "403 denied", HELD, HELD]) {
-        assert_eq!(refund(&scene, workspace).await.outcome(), outcome, "{workspace}");
+        assert_eq!(refund(&api, workspace).await.outcome(), outcome, "{workspace}");
     }
-    scene.database.move_clock("12 hours").await;
-    assert_eq!(refund(&scene, "w1.csv").await.outcome(), HELD, "the block outlasts the cooldown");
-    assert_eq!(refund(&scene, "w2.json").await.status, 200);
+    api.database.move_clock("12 hours").await;
+    assert_eq!(refund(&api, "w1.csv").await.outcome(), HELD, "the block outlasts the cooldown");
+    assert_eq!(refund(&api, "w2.json").await.status, 200);
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn denial_holds_path_variants_even_without_its_block() {
-    let scene = Scene::new().await;
-    scene.server.reload(&with_budget(1), &tokens_text()).await;
-    assert_eq!(refund(&scene, "w2").await.status, 200);
-    let denied = refund(&scene, "w1").await.id();
-    scene.alice.deny(&denied).await;
+    let api = GatedApi::new().await;
+    api.server.reload(&with_budget(1), &tokens_text()).await;
+    assert_eq!(refund(&api, "w2").await.status, 200);
+    let denied = refund(&api, "w1").await.id();
+    api.alice.deny(&denied).await;
     let unblock = "DELETE FROM approval_authority.budget_blocks";
-    scene.database.connect().await.batch_execute(unblock).await.unwrap();
-    scene.server.reload(&with_budget(9), &tokens_text()).await;
-    assert_eq!(refund(&scene, "w1.json").await.outcome(), HELD);
+    api.database.execute(unblock).await;
+    api.server.reload(&with_budget(9), &tokens_text()).await;
+    assert_eq!(refund(&api, "w1.json").await.outcome(), HELD);
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn key_of_a_path_variant_is_not_replayed_after_a_stop() {
-    let scene = Scene::new().await;
-    scene.server.reload(&(with_budget(9) + "idempotent = true\n"), &tokens_text()).await;
-    scene.server.caller("admin").await.put_workspace("w1", "").await.expect("a workspace");
+    let api = GatedApi::new().await;
+    api.server.reload(&(with_budget(9) + "idempotent = true\n"), &tokens_text()).await;
+    api.server.caller("admin").await.put_workspace("w1", "").await.expect("a workspace");
     let headers = [("content-type", "application/json"), ("idempotency-key", "a")];
-    let refund = async || scene.envoy.send("POST /refunds/W1", &headers, r#"{"amount":10}"#).await;
+    let refund = async || api.envoy.send("POST /refunds/W1", &headers, r#"{"amount":10}"#).await;
     assert_eq!(refund().await.status, 200);
-    let stop_id = scene.alice.stop("w1", "").await.expect("stopped");
-    scene.alice.resume(&stop_id).await.expect("resumed");
+    let stop_id = api.alice.stop("w1", "").await.expect("stopped");
+    api.alice.resume(&stop_id).await.expect("resumed");
     let repeated = refund().await;
     assert_eq!(repeated.outcome(), "409 repeated");
     assert!(repeated.body.contains("was let through. Its result is unknown"), "{repeated:?}");
@@ -257,26 +247,26 @@ async fn key_of_a_path_variant_is_not_replayed_after_a_stop() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn stop_ignores_case_only_behind_a_proxy() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let budgeted = with_budget(9) + "idempotent = true\n";
-    scene.server.reload(&budgeted, &tokens_text()).await;
-    scene.server.caller("admin").await.put_workspace("Acme", "").await.expect("a workspace");
+    api.server.reload(&budgeted, &tokens_text()).await;
+    api.server.caller("admin").await.put_workspace("Acme", "").await.expect("a workspace");
     let headers = [("content-type", "application/json"), ("idempotency-key", "a")];
-    let keyed = async || scene.envoy.send("POST /refunds/acme", &headers, r#"{"amount":10}"#).await;
+    let keyed = async || api.envoy.send("POST /refunds/acme", &headers, r#"{"amount":10}"#).await;
     assert_eq!(keyed().await.status, 200);
 
-    let stop_id = scene.alice.stop("Acme", "").await.expect("stopped");
+    let stop_id = api.alice.stop("Acme", "").await.expect("stopped");
     for policy in [policy_text() + REFUNDS, budgeted] {
-        scene.server.reload(&policy, &tokens_text()).await;
+        api.server.reload(&policy, &tokens_text()).await;
         for workspace in ["Acme", "acme", "ACME", "aCme.json"] {
-            assert_eq!(refund(&scene, workspace).await.outcome(), "403 refused", "{workspace}");
+            assert_eq!(refund(&api, workspace).await.outcome(), "403 refused", "{workspace}");
         }
-        assert_eq!(refund(&scene, "acme2").await.status, 200);
+        assert_eq!(refund(&api, "acme2").await.status, 200);
     }
-    let backend = scene.server.caller("backend").await;
+    let backend = api.server.caller("backend").await;
     backend.ask(request("acme", "delete_workspace")).await.expect("another workspace");
 
-    scene.alice.resume(&stop_id).await.expect("resumed");
+    api.alice.resume(&stop_id).await.expect("resumed");
     assert_eq!(keyed().await.outcome(), "409 repeated");
 }
 

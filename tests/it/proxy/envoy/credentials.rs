@@ -8,12 +8,8 @@ use tempfile::NamedTempFile;
 
 use super::{CONFIG, HELD, policy};
 use crate::{
-    backend::Backend,
-    database::Database,
-    envoy::Envoy,
-    harness::Caller,
-    raw_http::Answer,
-    server::{Process, ServerBuilder},
+    backend::Backend, database::Database, envoy::Envoy, fixture::Fixture, harness::Caller,
+    raw_http::Answer, server::Process,
 };
 
 /// Every credential in these tests contains this string.
@@ -53,15 +49,11 @@ impl Deployment {
     }
 
     async fn with(config: &str, key: Option<NamedTempFile>) -> Self {
-        let database = Database::new().await;
-        let server = ServerBuilder::new(&database.url)
-            .policy(&(policy() + PRESIGNED_ROUTE))
-            .config(config)
-            .spawn()
-            .await;
+        let policy = policy() + PRESIGNED_ROUTE;
+        let Fixture { database, server, alice, .. } =
+            Fixture::spawn_with(|server| server.policy(&policy).config(config)).await;
         let backend = Backend::start().await;
         let envoy = Envoy::start(server.address, backend.address).await;
-        let alice = server.caller("alice").await;
         Self { envoy, alice, server, database, _backend: backend, _key: key }
     }
 

@@ -6,12 +6,11 @@ use tokio::process::{Child, Command};
 
 use super::{HELD, observed, policy, walkthrough::until_it_listens, with_each_front};
 use crate::{
-    database::Database,
     envoy::{Envoy, Front},
+    fixture::Fixture,
     harness::{Caller, TestServer},
     port::free_port,
     raw_http::send,
-    server::ServerBuilder,
     tool::tool,
 };
 
@@ -37,34 +36,28 @@ async fn backend(program: &str, arguments: &[&str]) -> (Child, SocketAddr) {
 }
 
 /// A server whose policy also allows other requests, and a proxy in front of a backend.
-async fn scene(
-    front: Front,
-    backend: SocketAddr,
-    allowed: &[&str],
-) -> (Database, TestServer, Envoy) {
-    let database = Database::new().await;
+async fn gated_api(front: Front, backend: SocketAddr, allowed: &[&str]) -> (TestServer, Envoy) {
     let allowed = allowed.iter().chain(&ALLOWED);
     let allowed = allowed.map(|request| {
         format!("\n[[backends.api.routes]]\nrequest = \"{request}\"\nallow = true\n")
     });
     let policy = policy() + &allowed.collect::<String>();
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     let envoy = Envoy::or_builtin(front, server.address, backend).await;
-    (database, server, envoy)
+    (server, envoy)
 }
 
 /// The same with an observed backend, in which the gated routes are enforced. Nothing else needs a
 /// route there, and its tool stays observed, because an enforced tool would refuse more.
-async fn observed_scene(backend: SocketAddr, allowed: &[&str]) -> (Database, TestServer, Envoy) {
-    let database = Database::new().await;
+async fn observed_api(backend: SocketAddr, allowed: &[&str]) -> (TestServer, Envoy) {
     let allowed = allowed.iter().map(|request| {
         format!("\n[[backends.api.routes]]\nrequest = \"{request}\"\nallow = true\n")
     });
     let policy = observed(&(policy() + &allowed.collect::<String>()));
     let policy = policy.replace("\"delete_database\"\nenforce = true", "\"delete_database\"");
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     let envoy = Envoy::for_backend("api", server.address, backend).await;
-    (database, server, envoy)
+    (server, envoy)
 }
 
 /// Sends a gated request in many ways. The backend answers `deleted` and the workspace if it
@@ -72,10 +65,10 @@ async fn observed_scene(backend: SocketAddr, allowed: &[&str]) -> (Database, Tes
 async fn executes_only_what_was_approved(backend: SocketAddr, allowed: &[&str]) {
     reads_an_untyped_form_only_in_a_post(backend).await;
     for front in [Front::Envoy, Front::Builtin] {
-        let (_database, server, envoy) = scene(front, backend, allowed).await;
+        let (server, envoy) = gated_api(front, backend, allowed).await;
         try_ways_around_the_gate(&server, &envoy).await;
     }
-    let (_database, server, envoy) = observed_scene(backend, allowed).await;
+    let (server, envoy) = observed_api(backend, allowed).await;
     try_ways_around_the_gate(&server, &envoy).await;
 }
 
@@ -197,7 +190,7 @@ async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server(front: Front) {
     let shared = dir.path().display().to_string();
     let python = tool("python-tests");
     let (_child, address) = backend(&python, &["webdav.py", "PORT", &shared]).await;
-    let (_database, server, envoy) = scene(front, address, &[]).await;
+    let (server, envoy) = gated_api(front, address, &[]).await;
     for target in ["/workspaces/w1", "http://api/workspaces/w1", "/x/../workspaces/w1"] {
         let moved = envoy.send("MOVE /draft", &[("Destination", target)], "").await;
         assert_eq!(moved.status, 400, "{target}: {moved:?}");

@@ -1,16 +1,15 @@
 //! Gated GraphQL mutations, with and without a budget.
 
-use approval_client::proto::ListApprovalsRequest;
 use serde_json::json;
 
-use super::{Scene, with_each_front};
+use super::{GatedApi, with_each_front};
 use crate::{
     backend::Backend,
-    database::Database,
     envoy::{Envoy, Front},
+    fixture::Fixture,
     raw_http::Answer,
     reverse_proxy::ReverseProxy,
-    server::{ServerBuilder, policy_text},
+    server::policy_text,
 };
 
 const RULES: &str = r#"
@@ -37,10 +36,10 @@ context = { amount = "arguments:/amount" }
 
 const REFUND: &str = "mutation ($amount: Int!) { refund(amount: $amount) }";
 
-async fn scene(front: Front) -> Scene {
-    let database = Database::new().await;
+async fn gated_api(front: Front) -> GatedApi {
     let backend = Backend::start().await;
-    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + RULES)).start().await;
+    let Fixture { database, server, alice, .. } =
+        Fixture::with_policy(&(policy_text() + RULES)).await;
     let envoy = match front {
         Front::Envoy => Envoy::for_backend("shop", server.address, backend.address).await,
         Front::Builtin => {
@@ -49,17 +48,16 @@ async fn scene(front: Front) -> Scene {
             ReverseProxy::with(server.address, &arguments).await.into()
         }
     };
-    let alice = server.caller("alice").await;
-    Scene { envoy, backend, server, alice, database }
+    GatedApi { envoy, backend, server, alice, database }
 }
 
-async fn post(scene: &Scene, body: serde_json::Value) -> Answer {
+async fn post(api: &GatedApi, body: serde_json::Value) -> Answer {
     let headers = [("content-type", "application/json")];
-    scene.envoy.send("POST /graphql", &headers, &body.to_string()).await
+    api.envoy.send("POST /graphql", &headers, &body.to_string()).await
 }
 
-async fn refund(scene: &Scene, amount: u32) -> Answer {
-    post(scene, json!({ "query": REFUND, "variables": { "amount": amount } })).await
+async fn refund(api: &GatedApi, amount: u32) -> Answer {
+    post(api, json!({ "query": REFUND, "variables": { "amount": amount } })).await
 }
 
 /// The message of a response's GraphQL error.
@@ -70,47 +68,47 @@ fn error(answer: &Answer) -> String {
 }
 
 /// The id of the request that a held operation's error names.
-async fn held(scene: &Scene, answer: Answer) -> String {
+async fn held(api: &GatedApi, answer: Answer) -> String {
     let message = error(&answer);
     assert!(answer.status == 200 && message.contains("needs an approval"), "{answer:?}");
-    let listed = scene.alice.list(ListApprovalsRequest::default()).await.expect("a list");
-    let mut ids = listed.approvals.into_iter().map(|approval| approval.id);
+    let listed = api.alice.listed().await;
+    let mut ids = listed.into_iter().map(|approval| approval.id);
     ids.find(|id| message.contains(id.as_str())).expect("a request")
 }
 
 async fn mutation_is_held_with_a_graphql_error_and_runs_once(front: Front) {
-    let scene = scene(front).await;
-    assert_eq!(post(&scene, json!({ "query": "{ orders }" })).await.body, "done");
-    let id = held(&scene, refund(&scene, 500).await).await;
-    scene.alice.approve(&id).await;
-    assert_ne!(held(&scene, refund(&scene, 501).await).await, id);
-    assert_eq!(refund(&scene, 500).await.body, "done");
-    assert_ne!(held(&scene, refund(&scene, 500).await).await, id);
+    let api = gated_api(front).await;
+    assert_eq!(post(&api, json!({ "query": "{ orders }" })).await.body, "done");
+    let id = held(&api, refund(&api, 500).await).await;
+    api.alice.approve(&id).await;
+    assert_ne!(held(&api, refund(&api, 501).await).await, id);
+    assert_eq!(refund(&api, 500).await.body, "done");
+    assert_ne!(held(&api, refund(&api, 500).await).await, id);
 
-    let executed = scene.backend.executed();
+    let executed = api.backend.executed();
     let approvals: Vec<_> = executed.into_iter().map(|one| one.approvals).collect();
     assert_eq!(approvals, [vec![], vec![id]]);
 }
 
 async fn budget_counts_each_mutation_and_allows_no_unread_argument(front: Front) {
-    let scene = scene(front).await;
-    let send = async |document: &str| post(&scene, json!({ "query": document })).await;
+    let api = gated_api(front).await;
+    let send = async |document: &str| post(&api, json!({ "query": document })).await;
     for document in [
         "mutation { refund(amount: 1, all: true) }",
         "mutation { refund(amount: 2) { again(amount: 500) } }",
     ] {
-        held(&scene, send(document).await).await;
+        held(&api, send(document).await).await;
     }
     let twice = send("mutation { a: refund(amount: 3) b: refund(amount: 3) }").await;
     assert!(error(&twice).contains("only top-level field"), "{twice:?}");
 
-    assert_eq!(refund(&scene, 15).await.body, "done");
+    assert_eq!(refund(&api, 15).await.body, "done");
     assert_eq!(send("mutation { other: refund(amount: 15) }").await.body, "done");
-    let id = held(&scene, refund(&scene, 4).await).await;
-    assert!(scene.alice.get(&id).await.expect("the approval").budget_excess.is_some());
-    assert_eq!(scene.backend.executed().len(), 2);
-    scene.alice.approve(&id).await;
-    assert_eq!(refund(&scene, 4).await.body, "done");
+    let id = held(&api, refund(&api, 4).await).await;
+    assert!(api.alice.get(&id).await.expect("the approval").budget_excess.is_some());
+    assert_eq!(api.backend.executed().len(), 2);
+    api.alice.approve(&id).await;
+    assert_eq!(refund(&api, 4).await.body, "done");
 }
 
 with_each_front!(

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{CONFIG, policy};
-use crate::{backend::Backend, database::Database, envoy::Envoy, server::ServerBuilder};
+use crate::{backend::Backend, envoy::Envoy, fixture::Fixture};
 
 const SECRETS: &str = r#"
 [[backends.api.routes]]
@@ -22,16 +22,12 @@ redact = ["arguments:/password"]
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_hidden_value_is_bound_and_reaches_no_database_or_log() {
-    let database = Database::new().await;
     let key = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&key, "k".repeat(32)).unwrap();
     let keys = format!("[proxy]\npending_status = 423\nredaction_key_file = {:?}", key.path());
     let config = CONFIG.replace("[proxy]", &keys);
-    let mut server = ServerBuilder::new(&database.url)
-        .policy(&(policy() + SECRETS))
-        .config(&config)
-        .spawn()
-        .await;
+    let Fixture { database, mut server, .. } =
+        Fixture::spawn_with(|server| server.policy(&(policy() + SECRETS)).config(&config)).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let write = async |value: &str, token: &str| {
@@ -79,16 +75,12 @@ context = { amount = "body:/amount" }
 redact = ["body:/card"]
 ignore = ["header:x-shop-token"]
 "#;
-    let database = Database::new().await;
     let key = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&key, "k".repeat(32)).unwrap();
     let config =
         CONFIG.replace("[proxy]", &format!("[proxy]\nredaction_key_file = {:?}", key.path()));
-    let server = ServerBuilder::new(&database.url)
-        .policy(&(policy() + REFUNDS))
-        .config(&config)
-        .spawn()
-        .await;
+    let Fixture { database, server, .. } =
+        Fixture::spawn_with(|server| server.policy(&(policy() + REFUNDS)).config(&config)).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let headers = [("content-type", "application/json"), ("x-shop-token", "hunter2")];

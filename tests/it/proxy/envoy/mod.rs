@@ -5,8 +5,9 @@ use crate::{
     backend::Backend,
     database::Database,
     envoy::{Envoy, Front},
+    fixture::Fixture,
     harness::{Caller, TestServer},
-    server::{ServerBuilder, policy_text},
+    server::policy_text,
 };
 
 mod bodies;
@@ -97,7 +98,7 @@ macro_rules! with_each_front {
 use with_each_front;
 
 /// A server, a backend, and an Envoy between them.
-pub struct Scene {
+pub struct GatedApi {
     pub envoy: Envoy,
     pub backend: Backend,
     pub server: TestServer,
@@ -105,35 +106,31 @@ pub struct Scene {
     pub database: Database,
 }
 
-impl Scene {
+impl GatedApi {
     pub async fn new() -> Self {
         Self::with(&[], 0).await
     }
 
     pub async fn behind(front: Front) -> Self {
-        let database = Database::new().await;
-        let server = ServerBuilder::new(&database.url).policy(&policy()).start().await;
+        let Fixture { database, server, alice, .. } = Fixture::with_policy(&policy()).await;
         let backend = Backend::start().await;
         let envoy = Envoy::or_builtin(front, server.address, backend.address).await;
-        let alice = server.caller("alice").await;
         Self { envoy, backend, server, alice, database }
     }
 
     /// The same gates in an [`observed`] backend.
     pub async fn observed() -> Self {
-        let scene = Self::new().await;
-        scene.server.reload(&observed(&policy()), &crate::server::tokens_text()).await;
-        scene
+        let api = Self::new().await;
+        api.server.reload(&observed(&policy()), &crate::server::tokens_text()).await;
+        api
     }
 
     /// With parts of Envoy's configuration replaced, and a backend whose first responses are
     /// failures.
     pub async fn with(edits: &[(&str, &str)], failures: usize) -> Self {
-        let database = Database::new().await;
-        let server = ServerBuilder::new(&database.url).policy(&policy()).start().await;
+        let Fixture { database, server, alice, .. } = Fixture::with_policy(&policy()).await;
         let backend = Backend::that_fails(failures).await;
         let envoy = Envoy::with(server.address, backend.address, edits).await;
-        let alice = server.caller("alice").await;
         Self { envoy, backend, server, alice, database }
     }
 }

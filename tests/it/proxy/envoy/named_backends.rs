@@ -1,14 +1,12 @@
 //! One policy for several backends, each behind its own Envoy.
 
-use approval_client::proto::StopRequest;
-
 use super::HELD;
 use crate::{
     backend::Backend,
-    database::Database,
     envoy::{Envoy, naming},
+    fixture::Fixture,
     harness::{TestServer, binding},
-    server::{ServerBuilder, policy_text, tokens_text},
+    server::{policy_text, tokens_text},
 };
 
 const ROUTES: &str = r#"
@@ -41,31 +39,29 @@ fn policy(settings: &str) -> String {
     format!("{}{REFUND}{blue}[backends.green]\n{settings}\n{green}", policy_text())
 }
 
-struct Scene {
+struct TwoBackends {
     blue: Envoy,
     green: Envoy,
     backend: Backend,
     server: TestServer,
-    _database: Database,
 }
 
-impl Scene {
+impl TwoBackends {
     async fn new(policy: &str) -> Self {
-        let database = Database::new().await;
-        let server = ServerBuilder::new(&database.url).policy(policy).start().await;
+        let Fixture { server, .. } = Fixture::with_policy(policy).await;
         let backend = Backend::start().await;
         let envoy = |name| Envoy::for_backend(name, server.address, backend.address);
         let (blue, green) = tokio::join!(envoy("blue"), envoy("green"));
-        Self { blue, green, backend, server, _database: database }
+        Self { blue, green, backend, server }
     }
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn approval_covers_one_backend_and_denials_and_budgets_cover_all() {
-    let scene = Scene::new(&policy("")).await;
-    let Scene { blue, green, .. } = &scene;
-    let alice = scene.server.caller("alice").await;
+    let backends = TwoBackends::new(&policy("")).await;
+    let TwoBackends { blue, green, .. } = &backends;
+    let alice = backends.server.caller("alice").await;
     let approved = alice.approve(&blue.delete("w1").await.id()).await;
     assert_eq!(approved.reason, "blue: DELETE /workspaces/w1");
     let other = green.delete("w1").await;
@@ -82,15 +78,15 @@ async fn approval_covers_one_backend_and_denials_and_budgets_cover_all() {
         let answer = envoy.send("POST /refunds/w1", &[("idempotency-key", key)], "").await;
         assert_eq!(answer.outcome(), outcome, "{answer:?}");
     }
-    assert_eq!(scene.backend.lines().len(), 3);
+    assert_eq!(backends.backend.lines().len(), 3);
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn proxy_may_name_only_its_own_backends() {
-    let scene = Scene::new(&policy("principals = [\"tokens:backend-2\"]")).await;
-    let authority = scene.server.address;
-    let backend = scene.backend.address;
+    let backends = TwoBackends::new(&policy("principals = [\"tokens:backend-2\"]")).await;
+    let authority = backends.server.address;
+    let backend = backends.backend.address;
     let assert_refused = async |envoy: &Envoy, why: &str| {
         for line in ["GET /", "DELETE /workspaces/w1"] {
             let answer = envoy.send(line, &[("backend", "blue")], "").await;
@@ -98,7 +94,7 @@ async fn proxy_may_name_only_its_own_backends() {
             assert!(answer.body.contains(why), "{answer:?}");
         }
     };
-    assert_refused(&scene.green, "not among the principals").await;
+    assert_refused(&backends.green, "not among the principals").await;
     let unnamed = Envoy::with(authority, backend, &[("{ backend: api }", "{}")]).await;
     assert_refused(&unnamed, "names no backend").await;
 
@@ -107,13 +103,13 @@ async fn proxy_may_name_only_its_own_backends() {
     let stranger = Envoy::with(authority, backend, &[(from, &to), token]).await;
     let requester = binding("requester", "stranger", "workspaces = [\"*\"]");
     let reload = async |policy: String| {
-        scene.server.reload(&(policy + ROUTES + &requester), &tokens_text()).await;
+        backends.server.reload(&(policy + ROUTES + &requester), &tokens_text()).await;
     };
     reload(policy("namespace = \"acme\"")).await;
     assert_refused(&stranger, "not a requester in the namespace").await;
     reload(policy("").replace("green", "red")).await;
     assert_refused(&stranger, "the policy has no backend").await;
-    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
+    assert_eq!(backends.backend.lines(), [] as [&str; 0]);
 
     reload(policy("principals = [\"tokens:stranger\"]")).await;
     assert_eq!(stranger.send("GET /", &[], "").await.status, 200);
@@ -124,9 +120,7 @@ async fn proxy_may_name_only_its_own_backends() {
 async fn proxy_of_another_namespace_cannot_use_a_backend_of_the_default_one() {
     let requester =
         binding("requester", "stranger", "namespaces = [\"acme\"]\nworkspaces = [\"*\"]");
-    let database = Database::new().await;
-    let server =
-        ServerBuilder::new(&database.url).policy(&(policy("") + ROUTES + &requester)).start().await;
+    let Fixture { server, .. } = Fixture::with_policy(&(policy("") + ROUTES + &requester)).await;
     let backend = Backend::start().await;
     let token = ("%ENVIRONMENT(BACKEND)%", "stranger-token-for-tests");
     let stranger = Envoy::with(server.address, backend.address, &[token]).await;
@@ -137,18 +131,15 @@ async fn proxy_of_another_namespace_cannot_use_a_backend_of_the_default_one() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn stop_reaches_only_the_backends_of_its_namespace() {
-    let scene = Scene::new(&(policy("namespace = \"acme\"") + ROUTES)).await;
-    let default = Envoy::start(scene.server.address, scene.backend.address).await;
-    let held = scene.green.delete("w1").await;
+    let backends = TwoBackends::new(&(policy("namespace = \"acme\"") + ROUTES)).await;
+    let default = Envoy::start(backends.server.address, backends.backend.address).await;
+    let held = backends.green.delete("w1").await;
     assert!(held.body.contains(&format!("approve {} --namespace acme", held.id())), "{held:?}");
 
-    let namespace = "acme".to_owned();
-    let reason = "an incident".to_owned();
-    let mut alice = scene.server.caller("alice").await.approvals;
-    alice.stop(StopRequest { namespace, reason, ..Default::default() }).await.expect("stopped");
+    backends.server.caller("alice").await.in_namespace("acme").stop("", "").await.expect("stopped");
     for (envoy, read, delete) in [
-        (&scene.green, "403 refused", "403 refused"),
-        (&scene.blue, "200", HELD),
+        (&backends.green, "403 refused", "403 refused"),
+        (&backends.blue, "200", HELD),
         (&default, "200", HELD),
     ] {
         assert_eq!(envoy.send("GET /", &[], "").await.outcome(), read);

@@ -10,7 +10,7 @@ use approval_store::postgres::{Cluster, Keep};
 use futures_util::{StreamExt, stream};
 use nix::sys::signal::Signal;
 
-use super::{CONFIG, HELD, Scene, policy, with_each_front};
+use super::{CONFIG, GatedApi, HELD, policy, with_each_front};
 use crate::{
     backend::Backend,
     database::{cluster_dir, deploy, installation},
@@ -119,39 +119,39 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn proxy_that_times_out_first_executes_nothing() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let short = [("timeout: 55s", "timeout: 1s")];
-    let short_timeout = Envoy::with(scene.server.address, scene.backend.address, &short).await;
-    let held = scene.envoy.delete("w1").await;
-    scene.alice.approve(&held.id()).await;
-    let mut client = scene.database.connect().await;
+    let short_timeout = Envoy::with(api.server.address, api.backend.address, &short).await;
+    let held = api.envoy.delete("w1").await;
+    api.alice.approve(&held.id()).await;
+    let mut client = api.database.connect().await;
     let holder = client.transaction().await.expect("begun");
     let lock = "SELECT FROM approval_authority.log_locks WHERE namespace = 'default' FOR UPDATE";
     holder.batch_execute(lock).await.expect("locked");
     let late = short_timeout.delete("w1").await;
     assert_eq!(late.status, 503, "{late:?}");
     holder.rollback().await.expect("unlocked");
-    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
-    let again = send_with_retries(&scene.envoy, 1).await;
-    assert_eq!(scene.backend.executed().len(), usize::from(again == "200"), "{again}");
+    assert_eq!(api.backend.lines(), [] as [&str; 0]);
+    let again = send_with_retries(&api.envoy, 1).await;
+    assert_eq!(api.backend.executed().len(), usize::from(again == "200"), "{again}");
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_failed_operation_is_not_repeated() {
-    let scene = Scene::with(&[], 1).await;
-    let held = scene.envoy.delete("w1").await;
-    scene.alice.approve(&held.id()).await;
-    assert_eq!(scene.envoy.delete("w1").await.status, 503, "the backend's own response");
-    assert_eq!(scene.envoy.delete("w1").await.outcome(), HELD);
-    assert_eq!(scene.backend.executed().len(), 1);
+    let api = GatedApi::with(&[], 1).await;
+    let held = api.envoy.delete("w1").await;
+    api.alice.approve(&held.id()).await;
+    assert_eq!(api.envoy.delete("w1").await.status, 503, "the backend's own response");
+    assert_eq!(api.envoy.delete("w1").await.outcome(), HELD);
+    assert_eq!(api.backend.executed().len(), 1);
 }
 
 async fn without_the_authority_nothing_passes(front: Front) {
-    let scene = Scene::behind(front).await;
-    let Scene { envoy, backend, server, .. } = scene;
+    let api = GatedApi::behind(front).await;
+    let GatedApi { envoy, backend, server, .. } = api;
     assert_eq!(envoy.send("GET /", &[], "").await.status, 200);
-    drop(scene.alice);
+    drop(api.alice);
     server.drain().await;
     for line in ["GET /", "DELETE /workspaces/w1"] {
         assert_eq!(envoy.send(line, &[], "").await.status, 503, "{line}");

@@ -1,9 +1,9 @@
 //! The response to each outcome, and the requests that reach the backend.
 
-use approval_client::proto::{self, ReportResultRequest};
+use approval_client::proto;
 use serde_json::json;
 
-use super::{HELD, Scene, policy, with_each_front};
+use super::{GatedApi, HELD, policy, with_each_front};
 use crate::{
     backend::Backend,
     database::Database,
@@ -14,8 +14,8 @@ use crate::{
 };
 
 async fn an_approved_request_reaches_the_backend_once(front: Front) {
-    let scene = Scene::behind(front).await;
-    let held = scene.envoy.delete("w1").await;
+    let api = GatedApi::behind(front).await;
+    let held = api.envoy.delete("w1").await;
     assert_eq!(held.outcome(), HELD);
     assert!(held.headers.contains("retry-after: 10"), "{held:?}");
     assert!(held.headers.contains("content-type: application/json"), "{held:?}");
@@ -33,22 +33,22 @@ async fn an_approved_request_reaches_the_backend_once(front: Front) {
         "error": message,
     });
     assert_eq!(held.json(), expected);
-    assert_eq!(scene.envoy.delete("w1").await.id(), held.id(), "asking again joins it");
-    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
+    assert_eq!(api.envoy.delete("w1").await.id(), held.id(), "asking again joins it");
+    assert_eq!(api.backend.lines(), [] as [&str; 0]);
 
-    scene.alice.approve(&held.id()).await;
+    api.alice.approve(&held.id()).await;
     let forged = [("x-approval-id", "forged"), ("X-Approval-Id", "too")];
-    let passed = scene.envoy.send("DELETE /workspaces/w1", &forged, "").await;
+    let passed = api.envoy.send("DELETE /workspaces/w1", &forged, "").await;
     assert_eq!((passed.status, passed.body.as_str()), (200, "done"));
-    let executed = scene.backend.executed();
+    let executed = api.backend.executed();
     assert_eq!(executed.len(), 1);
     assert_eq!(executed[0].approvals, [held.id()]);
     assert!(!executed[0].has_timeout, "a slow call would get 504, and still run");
 
-    let next = scene.envoy.delete("w1").await;
+    let next = api.envoy.delete("w1").await;
     assert_eq!(next.outcome(), HELD, "it was good for once");
     assert_ne!(next.id(), held.id());
-    assert_eq!(scene.backend.executed().len(), 1);
+    assert_eq!(api.backend.executed().len(), 1);
 }
 
 #[tokio::test]
@@ -64,20 +64,20 @@ async fn message_of_a_held_request_links_to_the_inbox() {
 }
 
 async fn other_requests_pass_without_a_forged_approval(front: Front) {
-    let scene = Scene::behind(front).await;
-    let passed = scene.envoy.send("GET /workspaces/w1", &[("x-approval-id", "forged")], "").await;
+    let api = GatedApi::behind(front).await;
+    let passed = api.envoy.send("GET /workspaces/w1", &[("x-approval-id", "forged")], "").await;
     assert_eq!(passed.status, 200);
-    let executed = scene.backend.executed();
+    let executed = api.backend.executed();
     assert_eq!((executed.len(), executed[0].approvals.len()), (1, 0), "{executed:?}");
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_denied_request_gets_the_approvers_reason() {
-    let scene = Scene::new().await;
-    let held = scene.envoy.delete("w1").await;
-    scene.alice.deny(&held.id()).await;
-    let denied = scene.envoy.delete("w1").await;
+    let api = GatedApi::new().await;
+    let held = api.envoy.delete("w1").await;
+    api.alice.deny(&held.id()).await;
+    let denied = api.envoy.delete("w1").await;
     assert_eq!(denied.status, 403);
     let answer = denied.json();
     assert_eq!(
@@ -87,16 +87,16 @@ async fn a_denied_request_gets_the_approvers_reason() {
     let wait = denied.headers.split("retry-after: ").nth(1).and_then(|rest| rest.lines().next());
     let wait: u64 = wait.and_then(|wait| wait.parse().ok()).expect("a number");
     assert!((800..=900).contains(&wait), "{wait}");
-    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
+    assert_eq!(api.backend.lines(), [] as [&str; 0]);
 }
 
 async fn no_path_variant_gets_around_a_denial(front: Front) {
-    let scene = Scene::behind(front).await;
-    let send = async |line: &str| scene.envoy.send(line, &[], "").await;
+    let api = GatedApi::behind(front).await;
+    let send = async |line: &str| api.envoy.send(line, &[], "").await;
     let approved = send("DELETE /workspaces/w1?x=1").await;
-    scene.alice.approve(&approved.id()).await;
+    api.alice.approve(&approved.id()).await;
     let pending = send("DELETE /workspaces/w1?x=2").await;
-    scene.alice.deny(&send("DELETE /workspaces/w1").await.id()).await;
+    api.alice.deny(&send("DELETE /workspaces/w1").await.id()).await;
     for line in [
         "DELETE /workspaces/w1?x=1",
         "DELETE /workspaces/w1?y=2",
@@ -107,56 +107,55 @@ async fn no_path_variant_gets_around_a_denial(front: Front) {
     }
     assert_eq!(send("DELETE /workspaces/w2").await.outcome(), HELD, "nobody denied that");
 
-    assert!(scene.alice.get(&pending.id()).await.unwrap().cancellation.is_some());
+    assert!(api.alice.get(&pending.id()).await.unwrap().cancellation.is_some());
     assert_eq!(send("DELETE /workspaces/w1?x=2").await.outcome(), "403 denied");
-    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
+    assert_eq!(api.backend.lines(), [] as [&str; 0]);
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_repeated_idempotency_key_passes_only_to_an_idempotent_backend() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     for (line, key, again) in
         [("DELETE /workspaces/w1", "one", 409), ("POST /idempotent/w2", "\"two\"", 200)]
     {
         let key = [("Idempotency-Key", key)];
-        let held = scene.envoy.send(line, &key, "").await;
+        let held = api.envoy.send(line, &key, "").await;
         assert_eq!(held.outcome(), HELD, "{held:?}");
-        scene.alice.approve(&held.id()).await;
-        assert_eq!(scene.envoy.send(line, &key, "").await.status, 200);
-        let repeated = scene.envoy.send(line, &key, "").await;
+        api.alice.approve(&held.id()).await;
+        assert_eq!(api.envoy.send(line, &key, "").await.status, 200);
+        let repeated = api.envoy.send(line, &key, "").await;
         assert_eq!(repeated.status, again, "{repeated:?}");
     }
     let expected = ["DELETE /workspaces/w1", "POST /idempotent/w2", "POST /idempotent/w2"];
-    assert_eq!(scene.backend.lines(), expected);
+    assert_eq!(api.backend.lines(), expected);
     let key = [("Idempotency-Key", "one")];
-    let other = scene.envoy.send("DELETE /workspaces/w3", &key, "").await;
+    let other = api.envoy.send("DELETE /workspaces/w3", &key, "").await;
     assert_eq!(other.status, 409, "the key is for another request: {other:?}");
     let two = [("Idempotency-Key", "two"), ("Idempotency-Key", "three")];
-    assert_eq!(scene.envoy.send("POST /idempotent/w2", &two, "").await.status, 400);
+    assert_eq!(api.envoy.send("POST /idempotent/w2", &two, "").await.status, 400);
 }
 
 async fn approval_does_not_match_another_body_or_query(front: Front) {
-    let scene = Scene::behind(front).await;
+    let api = GatedApi::behind(front).await;
     let send = async |query: &str, body: &str| {
-        scene.envoy.send(&format!("DELETE /workspaces/w1{query}"), &[], body).await
+        api.envoy.send(&format!("DELETE /workspaces/w1{query}"), &[], body).await
     };
     let held = send("?a=1", "one").await;
-    scene.alice.approve(&held.id()).await;
+    api.alice.approve(&held.id()).await;
     for (query, body) in [("?a=1", "two"), ("?a=2", "one"), ("", "one"), ("?a=1", "")] {
         assert_eq!(send(query, body).await.outcome(), HELD, "{query} {body}");
     }
     assert_eq!(send("?a=1", "one").await.status, 200);
-    assert_eq!(scene.backend.lines(), ["DELETE /workspaces/w1?a=1"]);
+    assert_eq!(api.backend.lines(), ["DELETE /workspaces/w1?a=1"]);
 }
 
 async fn approval_does_not_match_another_header(front: Front) {
-    let scene = Scene::behind(front).await;
-    let send = async |headers: &[(&str, &str)]| {
-        scene.envoy.send("DELETE /workspaces/w1", headers, "").await
-    };
+    let api = GatedApi::behind(front).await;
+    let send =
+        async |headers: &[(&str, &str)]| api.envoy.send("DELETE /workspaces/w1", headers, "").await;
     let held = send(&[("Stripe-Account", "a"), ("Traceparent", "1")]).await;
-    scene.alice.approve(&held.id()).await;
+    api.alice.approve(&held.id()).await;
     let unreadable = send(&[("Stripe-Account", "caf\u{e9}")]).await;
     assert_eq!(unreadable.status, 400, "a byte that is not UTF-8: {unreadable:?}");
     let other = send(&[("Stripe-Account", "b")]).await;
@@ -166,7 +165,7 @@ async fn approval_does_not_match_another_header(front: Front) {
     );
     assert_eq!(send(&[]).await.outcome(), HELD);
     assert_eq!(send(&[("Stripe-Account", "a"), ("Traceparent", "2")]).await.status, 200);
-    assert_eq!(scene.backend.lines(), ["DELETE /workspaces/w1"]);
+    assert_eq!(api.backend.lines(), ["DELETE /workspaces/w1"]);
 }
 
 #[tokio::test]
@@ -197,10 +196,10 @@ async fn without_routes_the_service_is_off() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_request_and_a_call_to_the_gate_are_different_operations() {
-    let scene = Scene::new().await;
-    let asked = scene.server.caller("backend").await.require("w1", "delete_workspace").await;
-    scene.alice.approve(&id(&asked)).await;
-    assert_eq!(scene.envoy.delete("w1").await.outcome(), HELD);
+    let api = GatedApi::new().await;
+    let asked = api.server.caller("backend").await.require("w1", "delete_workspace").await;
+    api.alice.approve(&id(&asked)).await;
+    assert_eq!(api.envoy.delete("w1").await.outcome(), HELD);
 }
 
 #[tokio::test]
@@ -209,20 +208,20 @@ async fn no_sender_makes_envoy_repeat_a_request() {
     let trusting = "stat_prefix: http
           use_remote_address: true
           internal_address_config: { cidr_ranges: [{ address_prefix: 127.0.0.0, prefix_len: 8 }] }";
-    let scene = Scene::with(&[("stat_prefix: http", trusting)], 1).await;
+    let api = GatedApi::with(&[("stat_prefix: http", trusting)], 1).await;
     let retry = [("x-envoy-retry-on", "5xx"), ("x-envoy-max-retries", "3")];
-    assert_eq!(scene.envoy.send("GET /x", &retry, "").await.status, 503);
-    assert_eq!(scene.backend.lines(), ["GET /x"]);
+    assert_eq!(api.envoy.send("GET /x", &retry, "").await.status, 503);
+    assert_eq!(api.backend.lines(), ["GET /x"]);
 }
 
 async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_again(
     front: Front,
 ) {
-    let scene = Scene::behind(front).await;
+    let api = GatedApi::behind(front).await;
     let requests = [("DELETE /workspaces/w1", "one"), ("POST /idempotent/w2", "two")];
-    let send = async |(line, key)| scene.envoy.send(line, &[("Idempotency-Key", key)], "").await;
+    let send = async |(line, key)| api.envoy.send(line, &[("Idempotency-Key", key)], "").await;
     for request in requests {
-        scene.alice.approve(&send(request).await.id()).await;
+        api.alice.approve(&send(request).await.id()).await;
         assert_eq!(send(request).await.status, 200);
     }
     let assert_repeated = async || {
@@ -234,20 +233,19 @@ async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_
             );
         }
     };
-    let stop_id = scene.alice.stop("", "").await.expect("stopped");
+    let stop_id = api.alice.stop("", "").await.expect("stopped");
     assert_repeated().await;
     assert_eq!(send(("DELETE /workspaces/w1", "new")).await.outcome(), "403 refused");
-    scene.alice.resume(&stop_id).await.expect("resumed");
+    api.alice.resume(&stop_id).await.expect("resumed");
     assert_repeated().await;
-    assert_eq!(scene.backend.lines().len(), 2);
+    assert_eq!(api.backend.lines().len(), 2);
 }
 
 async fn approval_for_one_header_with_a_comma_does_not_pass_two_headers(front: Front) {
-    let scene = Scene::behind(front).await;
-    let send = async |headers: &[(&str, &str)]| {
-        scene.envoy.send("DELETE /workspaces/w1", headers, "").await
-    };
-    scene.alice.approve(&send(&[("X-Only", "a,b")]).await.id()).await;
+    let api = GatedApi::behind(front).await;
+    let send =
+        async |headers: &[(&str, &str)]| api.envoy.send("DELETE /workspaces/w1", headers, "").await;
+    api.alice.approve(&send(&[("X-Only", "a,b")]).await.id()).await;
     let two = send(&[("X-Only", "a"), ("X-Only", "b")]).await;
     assert_eq!((&*two.outcome(), &two.json()["other_headers"]), (HELD, &json!(["x-only"])));
     assert_eq!(send(&[("X-Only", "a,b")]).await.status, 200);
@@ -256,14 +254,14 @@ async fn approval_for_one_header_with_a_comma_does_not_pass_two_headers(front: F
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn retry_learns_the_approval_and_the_result_of_the_earlier_request() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let send = async |workspace: &str, key| {
         let line = format!("DELETE /workspaces/{workspace}");
-        scene.envoy.send(&line, &[("Idempotency-Key", key)], "").await.json()
+        api.envoy.send(&line, &[("Idempotency-Key", key)], "").await.json()
     };
     let held = send("w1", "a").await;
-    let id = scene.alice.approve(held["approval_id"].as_str().expect("an id")).await.id;
-    scene.envoy.send("DELETE /workspaces/w1", &[("Idempotency-Key", "a")], "").await;
+    let id = api.alice.approve(held["approval_id"].as_str().expect("an id")).await.id;
+    api.envoy.send("DELETE /workspaces/w1", &[("Idempotency-Key", "a")], "").await;
     let message = |which: &str, result: &str| {
         format!(
             "This request was not forwarded, because {which} request with this Idempotency-Key \
@@ -273,17 +271,20 @@ async fn retry_learns_the_approval_and_the_result_of_the_earlier_request() {
     let unknown = "Its result is unknown, so check whether it took effect";
     assert_eq!(send("w1", "a").await["message"], message("an earlier", unknown));
 
-    let result = proto::OperationResult::Succeeded.into();
-    let report = ReportResultRequest { approval_id: id.clone(), result, ..Default::default() };
-    scene.server.caller("backend").await.approvals.report_result(report).await.expect("reported");
+    api.server
+        .caller("backend")
+        .await
+        .report(&id, proto::OperationResult::Succeeded, "")
+        .await
+        .expect("reported");
     let repeated = send("w1", "a").await;
     assert_eq!(repeated["message"], message("an earlier", "It succeeded"));
     assert_eq!((&repeated["approval_id"], &repeated["result"]), (&json!(id), &json!("succeeded")));
     assert_eq!(send("w2", "a").await["message"], message("a different", "It succeeded"));
 
-    scene.alice.stop("", "").await.expect("stopped");
+    api.alice.stop("", "").await.expect("stopped");
     assert_eq!(send("w1", "a").await["message"], message("an earlier", "It succeeded"));
-    let stopped = scene.envoy.send("POST /uploads/a", &[("Idempotency-Key", "b")], "").await;
+    let stopped = api.envoy.send("POST /uploads/a", &[("Idempotency-Key", "b")], "").await;
     assert!(stopped.body.contains("may have been executed"), "{stopped:?}");
 }
 

@@ -1,34 +1,34 @@
 //! No path variant of a gated request reaches the backend without an approval.
 
-use super::Scene;
+use super::GatedApi;
 
 /// Makes three tests of each function: behind each proxy, and with an observed backend.
-macro_rules! in_each_scene {
+macro_rules! with_each_api {
     ($($name:ident),+ $(,)?) => {$(
         mod $name {
-            use crate::proxy::envoy::{Front, Scene};
+            use crate::proxy::envoy::{Front, GatedApi};
 
             #[tokio::test]
             #[ignore = "needs Envoy"]
             async fn envoy() {
-                super::$name(Scene::behind(Front::Envoy).await).await;
+                super::$name(GatedApi::behind(Front::Envoy).await).await;
             }
 
             #[tokio::test]
             async fn builtin() {
-                super::$name(Scene::behind(Front::Builtin).await).await;
+                super::$name(GatedApi::behind(Front::Builtin).await).await;
             }
 
             #[tokio::test]
             #[ignore = "needs Envoy"]
             async fn observed() {
-                super::$name(Scene::observed().await).await;
+                super::$name(GatedApi::observed().await).await;
             }
         }
     )+};
 }
 
-async fn no_path_variant_reaches_the_backend(scene: Scene) {
+async fn no_path_variant_reaches_the_backend(api: GatedApi) {
     for path in [
         "/workspaces/w1",
         "/workspaces/w1/",
@@ -61,13 +61,13 @@ async fn no_path_variant_reaches_the_backend(scene: Scene) {
         "http://api/workspaces/w1",
         "http://api//workspaces/w1",
     ] {
-        let answer = scene.envoy.send(&format!("DELETE {path}"), &[], "").await;
+        let answer = api.envoy.send(&format!("DELETE {path}"), &[], "").await;
         assert!(matches!(answer.status, 400 | 403), "{path}: {answer:?}");
-        assert_eq!(scene.backend.lines(), [] as [&str; 0], "{path}");
+        assert_eq!(api.backend.lines(), [] as [&str; 0], "{path}");
     }
 }
 
-async fn other_methods_cannot_bypass_a_gated_one(scene: Scene) {
+async fn other_methods_cannot_bypass_a_gated_one(api: GatedApi) {
     let form = ("content-type", "application/x-www-form-urlencoded");
     for (line, headers, body) in [
         ("POST /workspaces/w1", &[("X-HTTP-Method-Override", "DELETE")][..], ""),
@@ -78,32 +78,32 @@ async fn other_methods_cannot_bypass_a_gated_one(scene: Scene) {
         ("DELETE /workspaces/w1", &[("X-HTTP-Method-Override", "GET")], ""),
         ("PUT /workspaces/w1", &[("X_HTTP_Method_Override", "DELETE")], ""),
     ] {
-        let answer = scene.envoy.send(line, headers, body).await;
+        let answer = api.envoy.send(line, headers, body).await;
         assert!(matches!(answer.status, 400 | 403), "{line} {headers:?}: {answer:?}");
     }
-    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
+    assert_eq!(api.backend.lines(), [] as [&str; 0]);
 }
 
 /// A request with such a header could run as another operation than the one that passed.
-async fn headers_that_replace_the_method_or_the_path_are_refused(scene: Scene) {
+async fn headers_that_replace_the_method_or_the_path_are_refused(api: GatedApi) {
     for header in [
         ("X-HTTP-Method-Override", "DELETE"),
         ("X_HTTP_Method", "DELETE"),
         ("X-Original-URL", "/workspaces/w1"),
         ("Idempotency_Key", "one"),
     ] {
-        let refused = scene.envoy.send("GET /x", &[header], "").await;
+        let refused = api.envoy.send("GET /x", &[header], "").await;
         assert_eq!(refused.status, 400, "{header:?}");
         let why = refused.json()["reason"].to_string();
         assert!(why.contains(&header.0.to_lowercase()), "{why}");
     }
-    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
+    assert_eq!(api.backend.lines(), [] as [&str; 0]);
     for header in [("X-HTTP-Method-Override", "GET"), ("Access-Control-Request-Method", "DELETE")] {
-        assert_eq!(scene.envoy.send("GET /x", &[header], "").await.status, 200, "{header:?}");
+        assert_eq!(api.envoy.send("GET /x", &[header], "").await.status, 200, "{header:?}");
     }
 }
 
-in_each_scene!(
+with_each_api!(
     no_path_variant_reaches_the_backend,
     other_methods_cannot_bypass_a_gated_one,
     headers_that_replace_the_method_or_the_path_are_refused,

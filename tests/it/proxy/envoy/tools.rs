@@ -9,10 +9,11 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::{Scene, policy, with_each_front};
+use super::{GatedApi, policy, with_each_front};
 use crate::{
     database::Database,
     envoy::{Envoy, Front},
+    fixture::Fixture,
     raw_http::send,
     server::{ServerBuilder, log_of, until},
     tool::tool,
@@ -69,10 +70,10 @@ async fn client_output(python: &str, envoy: &Envoy) -> String {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_model_reads_that_a_call_waits_for_an_approval() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let python = tool("python-tests");
     let mut server = McpServer::start(&python, EXAMPLE).await;
-    let envoy = Envoy::start(scene.server.address, server.address).await;
+    let envoy = Envoy::start(api.server.address, server.address).await;
     let call = async || client_output(&python, &envoy).await;
     let pending = call().await;
     let id = pending.strip_prefix("Approval ").and_then(|rest| rest.split(' ').next());
@@ -81,13 +82,13 @@ async fn a_model_reads_that_a_call_waits_for_an_approval() {
     assert_eq!(call().await, pending, "asking again joins it");
     assert_eq!(server.deleted.try_recv().ok(), None, "nothing was deleted");
 
-    scene.alice.approve(&id).await;
+    api.alice.approve(&id).await;
     assert_eq!(call().await, "deleted orders");
     assert_eq!(server.deleted.recv().await.as_deref(), Some("deleted orders in p1"));
     let next = call().await;
     assert!(next.contains("is pending"), "it was good for once: {next}");
     let id = next.split(' ').nth(1).expect("an id");
-    scene.alice.deny(id).await;
+    api.alice.deny(id).await;
     let denied = call().await;
     assert!(denied.starts_with("A person denied this call: as discussed."), "{denied}");
     assert_eq!(server.deleted.try_recv().ok(), None, "once");
@@ -123,12 +124,12 @@ async fn a_client_shows_the_page_of_the_approval_and_repeats_the_call() {
     });
     let refused = envoy.send("POST /mcp", &[], &late.to_string()).await.body;
     assert!(refused.contains("Nothing was executed"), "{refused}");
-    let all = authority.caller("viewer").await.list(Default::default()).await.expect("a list");
-    assert_eq!(all.approvals.len(), 1, "nobody was asked again");
+    let all = authority.caller("viewer").await.listed().await;
+    assert_eq!(all.len(), 1, "nobody was asked again");
 }
 
 async fn a_call_without_a_client_gets_json_rpc(front: Front) {
-    let scene = Scene::behind(front).await;
+    let api = GatedApi::behind(front).await;
     let call = json!({
         "jsonrpc": "2.0",
         "id": "a-1",
@@ -136,24 +137,23 @@ async fn a_call_without_a_client_gets_json_rpc(front: Front) {
         "params": { "name": "delete_database", "arguments": { "project": "p1" } },
     });
     for path in ["/mcp", "/uploads/x"] {
-        let held = scene.envoy.send(&format!("POST {path}"), &[], &call.to_string()).await;
+        let held = api.envoy.send(&format!("POST {path}"), &[], &call.to_string()).await;
         assert_eq!(held.status, 200, "{held:?}");
         let held = held.json();
         assert_eq!((&held["id"], &held["result"]["isError"]), (&json!("a-1"), &Value::Bool(true)));
     }
     let batch = json!([call]).to_string();
     for body in ["", "{}", "[]", "{\"jsonrpc\":\"2.0\",\"id\":1,\"id\":2}", &batch] {
-        assert_eq!(scene.envoy.send("POST /mcp", &[], body).await.status, 400, "{body}");
+        assert_eq!(api.envoy.send("POST /mcp", &[], body).await.status, 400, "{body}");
     }
-    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
+    assert_eq!(api.backend.lines(), [] as [&str; 0]);
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn fastmcp_runs_only_the_approved_tool_in_the_approved_version() {
-    let database = Database::new().await;
     let policy = policy() + "[[backends.api.tools]]\ntool = \"list_*\"\nallow = true\n";
-    let authority = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let Fixture { server: authority, .. } = Fixture::with_policy(&policy).await;
     let server =
         McpServer::start(&tool("python-tests"), "tests/it/proxy/envoy/backends/versions.py").await;
     let envoy = Envoy::start(authority.address, server.address).await;

@@ -10,6 +10,7 @@ use crate::{
     database::Database,
     documents::section,
     envoy::Envoy,
+    fixture::Fixture,
     issuer::{Key, published},
     server::{Process, ServerBuilder},
 };
@@ -18,7 +19,7 @@ use crate::{
 const FILTER: &str = "          - name: envoy.filters.http.ext_authz\n";
 
 /// A server with this configuration key, and an Envoy with an extra filter before ext_authz.
-async fn scene(on_behalf_of: &str, filter: &str) -> (Database, Process, Backend, Envoy) {
+async fn gated_api(on_behalf_of: &str, filter: &str) -> (Database, Process, Backend, Envoy) {
     let database = Database::new().await;
     let config = format!("[proxy]\non_behalf_of = \"{on_behalf_of}\"\n");
     let server = ServerBuilder::new(&database.url).policy(&policy()).config(&config).spawn().await;
@@ -44,7 +45,7 @@ async fn user_header_is_trusted_only_from_the_proxy() {
     // sam:secret
     let users = "inline_string: \"sam:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\"";
     let filter = filter.expect("an example").replace("filename: /etc/envoy/users.htpasswd", users);
-    let (_database, server, backend, envoy) = scene("header:x-user", &filter).await;
+    let (_database, server, backend, envoy) = gated_api("header:x-user", &filter).await;
     let headers = [("x-user", "admin"), ("authorization", "Basic c2FtOnNlY3JldA==")];
     let held = envoy.send("DELETE /workspaces/w1", &headers, "").await;
     let approval = server.caller("alice").await.get(&held.id()).await.unwrap();
@@ -56,8 +57,7 @@ async fn user_header_is_trusted_only_from_the_proxy() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_server_must_know_who_sends_gated_requests() {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(&policy()).spawn().await;
+    let Fixture { server, .. } = Fixture::spawn_with(|server| server.policy(&policy())).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     for line in ["GET /", "DELETE /workspaces/w1"] {
@@ -86,7 +86,7 @@ async fn approvals_belong_to_the_subject_of_the_jwt() {
     - match: {{ prefix: / }}
       requires: {{ requires_any: {{ requirements: [{{ provider_name: corp }}, {{ allow_missing: {{}} }}] }} }}"#
     );
-    let (_database, server, backend, envoy) = scene("jwt:sub", &filter).await;
+    let (_database, server, backend, envoy) = gated_api("jwt:sub", &filter).await;
     let token = |user: &str| {
         let claims =
             json!({ "iss": "https://corp.example", "sub": user, "exp": 4_000_000_000_u64 });

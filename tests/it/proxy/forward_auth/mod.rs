@@ -1,25 +1,19 @@
 //! A real nginx and a real Caddy ask at `/check`, with the configurations of the examples. The
 //! backend's own log shows what was executed.
 
-use std::{net::SocketAddr, process::Stdio, sync::Arc};
+use std::process::Stdio;
 
-use http::{Request, Response};
-use http_body_util::BodyExt;
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::{
-    net::{TcpListener, UnixStream},
+    net::UnixStream,
     process::{Child, Command},
 };
-use tokio_util::task::AbortOnDropHandle;
-use tonic::codegen::Bytes;
 
 use crate::{
     database::Database,
     documents::read,
     harness::Caller,
+    proxy::http_backend::Backend,
     raw_http::{Answer, exchange},
     server::{Process, ServerBuilder, log_of, policy_text, until},
     tool::tool,
@@ -67,49 +61,6 @@ fn policy() -> String {
     policy_text() + ROUTES
 }
 
-/// A backend that records each request and keeps its connections open. For the workspace `broken`,
-/// it closes the connection instead of responding.
-struct Backend {
-    address: SocketAddr,
-    executed: Arc<Mutex<Vec<Request<Bytes>>>>,
-    _serving: AbortOnDropHandle<()>,
-}
-
-impl Backend {
-    async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        let executed = Arc::<Mutex<Vec<_>>>::default();
-        let log = executed.clone();
-        let service = service_fn(move |request: Request<Incoming>| {
-            let log = log.clone();
-            async move {
-                let (head, body) = request.into_parts();
-                let is_broken = head.uri.path().ends_with("/broken");
-                let body = body.collect().await.expect("a body").to_bytes();
-                log.lock().push(Request::from_parts(head, body));
-                if is_broken { Err("broken") } else { Ok(Response::new("done".to_owned())) }
-            }
-        });
-        let serving = AbortOnDropHandle::new(tokio::spawn(async move {
-            loop {
-                let connection = TokioIo::new(listener.accept().await.expect("a connection").0);
-                tokio::spawn(http1::Builder::new().serve_connection(connection, service.clone()));
-            }
-        }));
-        Self { address, executed, _serving: serving }
-    }
-
-    fn last(&self) -> Request<Bytes> {
-        self.executed.lock().last().expect("a request").clone()
-    }
-
-    fn lines(&self) -> Vec<String> {
-        let executed = self.executed.lock();
-        executed.iter().map(|one| format!("{} {}", one.method(), one.uri())).collect()
-    }
-}
-
 #[derive(Clone, Copy, Debug)]
 enum ProxyKind {
     Nginx,
@@ -130,22 +81,22 @@ impl Proxy {
 }
 
 /// A server and a backend.
-struct Scene {
+struct GatedApi {
     backend: Backend,
     server: Process,
     alice: Caller,
 }
 
-impl Scene {
+impl GatedApi {
     async fn new() -> (Database, Self) {
         let database = Database::new().await;
-        let scene = Self::on(&database.url, CONFIG).await;
-        (database, scene)
+        let api = Self::on(&database.url, CONFIG).await;
+        (database, api)
     }
 
     async fn on(url: &str, config: &str) -> Self {
         let server = ServerBuilder::new(url).policy(&policy()).config(config).spawn().await;
-        Self { backend: Backend::start().await, alice: server.caller("alice").await, server }
+        Self { backend: Backend::start(None).await, alice: server.caller("alice").await, server }
     }
 
     /// Starts an example, with parts of its configuration replaced.

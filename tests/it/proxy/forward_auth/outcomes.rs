@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{DELETE, ProxyKind, Scene, with_each_proxy};
+use super::{DELETE, GatedApi, ProxyKind, with_each_proxy};
 use crate::{database::Database, documents::section, port::unused_address};
 
 with_each_proxy!(
@@ -14,8 +14,8 @@ with_each_proxy!(
 );
 
 async fn an_approved_request_passes_once(kind: ProxyKind) {
-    let (_database, scene) = Scene::new().await;
-    let proxy = scene.proxy(kind, &[]).await;
+    let (_database, api) = GatedApi::new().await;
+    let proxy = api.proxy(kind, &[]).await;
     let line = "DELETE /workspaces/w1?note=a%20b";
     let held = proxy.send(line, &[], "").await;
     let id = held.id();
@@ -38,25 +38,25 @@ async fn an_approved_request_passes_once(kind: ProxyKind) {
         assert!(held.headers.contains(header), "{header}: {held:?}");
     }
 
-    scene.alice.approve(&id).await;
+    api.alice.approve(&id).await;
     assert_eq!(proxy.send(DELETE, &[], "").await.outcome(), "403 pending_approval");
     let other = proxy.send(line, &[("stripe-account", "b")], "").await;
     assert_eq!(other.json()["other_headers"], json!(["stripe-account"]));
     // Each of these would end a call of gRPC.
     let own = [("grpc-timeout", "1n"), ("origin", "https://app"), ("authorization", "Bearer own")];
     assert_eq!(proxy.send(line, &own, "").await.body, "done");
-    assert_eq!(scene.backend.last().headers()["x-approval-id"], id);
-    assert_eq!(scene.backend.last().headers()["authorization"], "Bearer own");
+    assert_eq!(api.backend.last().headers()["x-approval-id"], id);
+    assert_eq!(api.backend.last().headers()["authorization"], "Bearer own");
 
-    scene.alice.deny(&proxy.send(line, &[], "").await.id()).await;
+    api.alice.deny(&proxy.send(line, &[], "").await.id()).await;
     assert_eq!(proxy.send(line, &[], "").await.outcome(), "403 denied");
     assert_eq!(proxy.send("PUT /unlisted", &[], "").await.outcome(), "403 refused");
-    assert_eq!(scene.backend.lines(), [line]);
+    assert_eq!(api.backend.lines(), [line]);
 }
 
 async fn client_cannot_impersonate_the_proxy(kind: ProxyKind) {
-    let (_database, scene) = Scene::new().await;
-    let proxy = scene.proxy(kind, &[]).await;
+    let (_database, api) = GatedApi::new().await;
+    let proxy = api.proxy(kind, &[]).await;
     let own = [
         ("x-forwarded-method", "GET"),
         ("x-forwarded-host", "other"),
@@ -65,10 +65,10 @@ async fn client_cannot_impersonate_the_proxy(kind: ProxyKind) {
         ("x-request-id", "same"),
         ("x-no-body", "1"),
     ];
-    let id = scene.approve(&proxy, DELETE, &own).await;
+    let id = api.approve(&proxy, DELETE, &own).await;
     for (line, ids) in [(DELETE, &[&*id][..]), ("GET /workspaces/w1", &[])] {
         assert_eq!(proxy.send(line, &own, "").await.status, 200);
-        let executed = scene.backend.last();
+        let executed = api.backend.last();
         let values = |name| executed.headers().get_all(name).iter().collect::<Vec<_>>();
         assert_eq!(values("x-approval-id"), ids);
         assert_eq!(values("x-forwarded-host"), ["api"]);
@@ -79,14 +79,14 @@ async fn client_cannot_impersonate_the_proxy(kind: ProxyKind) {
     for header in [("x-http-method-override", "DELETE"), ("x-original-url", "/other")] {
         assert_eq!(proxy.send("GET /", &[header], "").await.outcome(), "403 invalid");
     }
-    assert_eq!(scene.backend.lines(), [DELETE, "GET /workspaces/w1"]);
+    assert_eq!(api.backend.lines(), [DELETE, "GET /workspaces/w1"]);
 }
 
 async fn no_unseen_body_reaches_a_gated_route(kind: ProxyKind) {
-    let (_database, scene) = Scene::new().await;
-    let proxy = scene.proxy(kind, &[]).await;
+    let (_database, api) = GatedApi::new().await;
+    let proxy = api.proxy(kind, &[]).await;
     assert_eq!(proxy.send("POST /uploads", &[], "a=1").await.status, 200);
-    assert_eq!(scene.backend.last().body(), "a=1");
+    assert_eq!(api.backend.last().body(), "a=1");
     let refused = proxy.send("POST /secrets/w1", &[], "name=a").await;
     assert!(refused.body.contains("Envoy and Traefik"), "{refused:?}");
 
@@ -95,28 +95,28 @@ async fn no_unseen_body_reaches_a_gated_route(kind: ProxyKind) {
         ProxyKind::Nginx => "return 413;",
         ProxyKind::Caddy => "respond @has_body 413",
     };
-    let silent = scene.proxy(kind, &[(refusal, "")]).await;
+    let silent = api.proxy(kind, &[(refusal, "")]).await;
     let chunked = [("transfer-encoding", "chunked")];
     for (headers, body) in [(&[][..], "a=1"), (&chunked, "3\r\na=1\r\n0\r\n\r\n")] {
-        scene.approve(&proxy, DELETE, &[("content-length", "0")]).await;
+        api.approve(&proxy, DELETE, &[("content-length", "0")]).await;
         assert_eq!(proxy.send(DELETE, headers, body).await.status, 413);
         assert_eq!(silent.send(DELETE, headers, body).await.status, 200);
-        assert_eq!(scene.backend.last().body(), "");
+        assert_eq!(api.backend.last().body(), "");
     }
 }
 
 async fn large_upload_passes(kind: ProxyKind) {
-    let (_database, scene) = Scene::new().await;
+    let (_database, api) = GatedApi::new().await;
     let upload = "x".repeat(2 << 20);
-    let answer = scene.proxy(kind, &[]).await.send("POST /uploads", &[], &upload).await;
-    assert_eq!((answer.status, scene.backend.last().body().len()), (200, upload.len()));
+    let answer = api.proxy(kind, &[]).await.send("POST /uploads", &[], &upload).await;
+    assert_eq!((answer.status, api.backend.last().body().len()), (200, upload.len()));
 }
 
 async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
-    let (_database, scene) = Scene::new().await;
-    let proxy = scene.proxy(kind, &[("/check/api", "/check/files")]).await;
-    let id = scene.approve(&proxy, "DELETE /workspaces/w1?backend=other", &[]).await;
-    let approval = scene.alice.get(&id).await.expect("the approval");
+    let (_database, api) = GatedApi::new().await;
+    let proxy = api.proxy(kind, &[("/check/api", "/check/files")]).await;
+    let id = api.approve(&proxy, "DELETE /workspaces/w1?backend=other", &[]).await;
+    let approval = api.alice.get(&id).await.expect("the approval");
     assert_eq!(approval.action, "deprovision_workspace");
     assert_eq!(proxy.send("DELETE /workspaces/w1?backend=other", &[], "").await.status, 200);
     assert_eq!(
@@ -125,7 +125,7 @@ async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
         "another backend's route"
     );
     // As if a variable in the proxy's configuration were empty.
-    let unnamed = scene.proxy(kind, &[("/check/api", "/check/")]).await;
+    let unnamed = api.proxy(kind, &[("/check/api", "/check/")]).await;
     assert_eq!(unnamed.send("GET /", &[], "").await.outcome(), "403 refused");
 }
 
@@ -133,7 +133,7 @@ async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
 #[ignore = "needs nginx and Caddy"]
 async fn documented_sign_in_server_names_the_user() {
     let database = Database::new().await;
-    let scene = Scene::on(&database.url, "[proxy]\non_behalf_of = \"header:x-user\"\n").await;
+    let api = GatedApi::on(&database.url, "[proxy]\non_behalf_of = \"header:x-user\"\n").await;
     let gate = unused_address();
     let sign_in = unused_address();
     let section = section("nginx");
@@ -149,12 +149,12 @@ async fn documented_sign_in_server_names_the_user() {
     );
     let gate = gate.to_string();
     let edits = [("127.0.0.1:10000", &*gate), ("upstream backend", &servers)];
-    let proxy = scene.proxy(ProxyKind::Nginx, &edits).await;
+    let proxy = api.proxy(ProxyKind::Nginx, &edits).await;
 
     assert_eq!(proxy.send(DELETE, &[("x-user", "sam")], "").await.status, 401);
     let headers = [("cookie", "user=sam"), ("x-user", "kim")];
-    let id = scene.approve(&proxy, DELETE, &headers).await;
-    assert_eq!(scene.alice.get(&id).await.expect("the approval").on_behalf_of, "sam");
+    let id = api.approve(&proxy, DELETE, &headers).await;
+    assert_eq!(api.alice.get(&id).await.expect("the approval").on_behalf_of, "sam");
     assert_eq!(proxy.send(DELETE, &headers, "").await.status, 200);
-    assert_eq!(scene.backend.lines(), [DELETE]);
+    assert_eq!(api.backend.lines(), [DELETE]);
 }

@@ -1,6 +1,6 @@
 //! nginx and Caddy decode paths for their own routing, but must report them as they were sent.
 
-use super::{DELETE, ProxyKind, Scene, with_each_proxy};
+use super::{DELETE, GatedApi, ProxyKind, with_each_proxy};
 
 with_each_proxy!(
     escapes_pass_except_on_the_way_to_a_gated_route,
@@ -9,27 +9,27 @@ with_each_proxy!(
 );
 
 async fn two_headers_differ_from_one_with_a_comma(kind: ProxyKind) {
-    let (_database, scene) = Scene::new().await;
-    let proxy = scene.proxy(kind, &[]).await;
+    let (_database, api) = GatedApi::new().await;
+    let proxy = api.proxy(kind, &[]).await;
     let one = [("x-only", "a,b")];
     let two = [("x-only", "a"), ("x-only", "b")];
-    scene.approve(&proxy, DELETE, &one).await;
+    api.approve(&proxy, DELETE, &one).await;
     assert_eq!(proxy.send(DELETE, &two, "").await.outcome(), "403 pending_approval");
     assert_eq!(proxy.send(DELETE, &one, "").await.status, 200);
 }
 
 async fn stop_refuses_a_path_variant_of_its_workspace(kind: ProxyKind) {
-    let (_database, scene) = Scene::new().await;
-    let proxy = scene.proxy(kind, &[]).await;
-    scene.approve(&proxy, DELETE, &[]).await;
-    scene.alice.stop("w1", "").await.expect("stopped");
+    let (_database, api) = GatedApi::new().await;
+    let proxy = api.proxy(kind, &[]).await;
+    api.approve(&proxy, DELETE, &[]).await;
+    api.alice.stop("w1", "").await.expect("stopped");
     assert_eq!(proxy.send("DELETE /workspaces/W1.json", &[], "").await.outcome(), "403 refused");
 }
 
 async fn escapes_pass_except_on_the_way_to_a_gated_route(kind: ProxyKind) {
-    let (_database, scene) = Scene::new().await;
-    let proxy = scene.proxy(kind, &[]).await;
-    scene.approve(&proxy, DELETE, &[]).await;
+    let (_database, api) = GatedApi::new().await;
+    let proxy = api.proxy(kind, &[]).await;
+    api.approve(&proxy, DELETE, &[]).await;
     for line in [
         "DELETE /workspaces/w1%23x",
         "DELETE /workspaces/w1%25",
@@ -44,5 +44,5 @@ async fn escapes_pass_except_on_the_way_to_a_gated_route(kind: ProxyKind) {
     for line in ordinary {
         assert_eq!(proxy.send(line, &[], "").await.status, 200, "{line}");
     }
-    assert_eq!(scene.backend.lines(), ordinary);
+    assert_eq!(api.backend.lines(), ordinary);
 }

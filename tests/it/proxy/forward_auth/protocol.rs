@@ -5,7 +5,7 @@ use reqwest::{Certificate, Client, Identity};
 use serde_json::Value;
 use tokio::net::TcpStream;
 
-use super::{Scene, policy};
+use super::{GatedApi, policy};
 use crate::{
     certificates::Authority,
     database::Database,
@@ -25,18 +25,18 @@ const CHECK: [(&str, &str); 6] = [
 const USERS: &str = "[proxy]\non_behalf_of = \"header:x-user\"\n";
 
 /// Sends [`CHECK`] with some headers replaced or added.
-async fn check(scene: &Scene, changed: &[(&str, &str)]) -> Answer {
+async fn check(api: &GatedApi, changed: &[(&str, &str)]) -> Answer {
     let kept = CHECK.iter().filter(|(name, _)| changed.iter().all(|(other, _)| name != other));
     let headers: Vec<_> = kept.chain(changed).copied().collect();
-    let connection = TcpStream::connect(scene.server.address).await.expect("a server");
+    let connection = TcpStream::connect(api.server.address).await.expect("a server");
     exchange(connection, "GET /check/api", &headers, "").await
 }
 
 #[tokio::test]
 async fn only_a_proxy_may_ask_and_every_error_is_403() {
     let database = Database::new().await;
-    let scene = Scene::on(&database.url, USERS).await;
-    scene.alice.approve(&check(&scene, &[]).await.id()).await;
+    let api = GatedApi::on(&database.url, USERS).await;
+    api.alice.approve(&check(&api, &[]).await.id()).await;
     for (changed, expected) in [
         (&[("authorization", "")][..], "403 unavailable"),
         (&[("authorization", "Bearer alice-token-for-tests")], "403 refused"),
@@ -52,22 +52,22 @@ async fn only_a_proxy_may_ask_and_every_error_is_403() {
         // Without proxy.request_id, the client may have chosen it.
         (&[("x-request-id", "1")], "403 pending_approval"),
     ] {
-        assert_eq!(check(&scene, changed).await.outcome(), expected, "{changed:?}");
+        assert_eq!(check(&api, changed).await.outcome(), expected, "{changed:?}");
     }
 }
 
 #[tokio::test]
 async fn request_id_replays_the_allow_response_only_for_the_same_request() {
     let database = Database::new().await;
-    let scene = Scene::on(&database.url, &format!("{USERS}request_id = \"x-hop\"\n")).await;
-    scene.alice.approve(&check(&scene, &[("x-hop", "1")]).await.id()).await;
+    let api = GatedApi::on(&database.url, &format!("{USERS}request_id = \"x-hop\"\n")).await;
+    api.alice.approve(&check(&api, &[("x-hop", "1")]).await.id()).await;
     for (changed, expected) in [
         (&[("x-hop", "2")][..], "200"),
         (&[("x-hop", "2")], "200"),
         (&[("x-hop", "2"), ("x-forwarded-uri", "/workspaces/w2")], "403 repeated"),
         (&[("x-hop", "3")], "403 pending_approval"),
     ] {
-        assert_eq!(check(&scene, changed).await.outcome(), expected, "{changed:?}");
+        assert_eq!(check(&api, changed).await.outcome(), expected, "{changed:?}");
     }
 }
 

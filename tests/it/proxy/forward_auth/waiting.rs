@@ -2,21 +2,19 @@
 
 use nix::sys::signal::Signal;
 
-use super::{DELETE, ProxyKind, Scene, policy, with_each_proxy};
-use crate::{metrics::until_waiting, proxy::reverse_proxy::waiting::approvals};
+use super::{DELETE, GatedApi, ProxyKind, policy, with_each_proxy};
+use crate::metrics::until_waiting;
 
 async fn waiter_passes_once_and_only_while_its_client_is_connected(kind: ProxyKind) {
-    let (_database, mut scene) = Scene::new().await;
-    let admin = scene.server.admin().await;
+    let (_database, mut api) = GatedApi::new().await;
+    let admin = api.server.admin().await;
     let route = "request = \"DELETE /workspaces/{workspace_id}\"\n";
-    scene
-        .server
-        .write("policy.toml", &policy().replace(route, &format!("{route}wait = \"50s\"\n")));
-    scene.server.signal(Signal::SIGHUP);
-    scene.server.logs("reloaded the policy").await;
-    let proxy = scene.proxy(kind, &[]).await;
+    api.server.write("policy.toml", &policy().replace(route, &format!("{route}wait = \"50s\"\n")));
+    api.server.signal(Signal::SIGHUP);
+    api.server.logs("reloaded the policy").await;
+    let proxy = api.proxy(kind, &[]).await;
     let send = || proxy.send(DELETE, &[], "");
-    let approve = async || scene.alice.approve(&approvals(&scene.alice).await[0].id).await;
+    let approve = async || api.alice.approve(&api.alice.listed().await[0].id).await;
 
     let (one, two, _) = tokio::join!(send(), send(), async {
         until_waiting(admin, 2).await;
@@ -25,7 +23,7 @@ async fn waiter_passes_once_and_only_while_its_client_is_connected(kind: ProxyKi
     let mut outcomes = [one.outcome(), two.outcome()];
     outcomes.sort();
     assert_eq!(outcomes, ["200", "403 repeated"]);
-    assert_eq!(approvals(&scene.alice).await.len(), 1);
+    assert_eq!(api.alice.listed().await.len(), 1);
 
     tokio::select! {
         answer = send() => panic!("it does not wait: {answer:?}"),
@@ -34,7 +32,7 @@ async fn waiter_passes_once_and_only_while_its_client_is_connected(kind: ProxyKi
     until_waiting(admin, 0).await;
     approve().await;
     assert_eq!(send().await.status, 200, "the approval is unused");
-    assert_eq!(scene.backend.lines(), [DELETE; 2]);
+    assert_eq!(api.backend.lines(), [DELETE; 2]);
 }
 
 with_each_proxy!(waiter_passes_once_and_only_while_its_client_is_connected);

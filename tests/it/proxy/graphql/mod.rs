@@ -2,7 +2,7 @@
 
 use std::{fs, process::Stdio};
 
-use approval_client::proto::{ListApprovalsRequest, OperationResult};
+use approval_client::proto::OperationResult;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
@@ -13,7 +13,6 @@ use crate::{
     database::Database,
     documents::{read, root},
     harness::Caller,
-    poll::Wait,
     port::unused_address,
     program::{Person, bare, run},
     reverse_proxy::ReverseProxy,
@@ -55,19 +54,9 @@ impl Client {
     async fn held(&mut self, document: &str, variables: Value) -> (String, String) {
         let error = self.error(document, variables).await;
         assert!(error.contains("needs an approval"), "{error}");
-        let listed = self.alice.list(ListApprovalsRequest::default()).await.expect("a list");
-        let named = listed.approvals.into_iter().find(|approval| error.contains(&approval.id));
+        let listed = self.alice.listed().await;
+        let named = listed.into_iter().find(|approval| error.contains(&approval.id));
         named.map(|approval| (approval.id, approval.title)).expect("a request")
-    }
-
-    async fn result(&self, id: &str) -> OperationResult {
-        let wait = Wait::until("the result is reported");
-        loop {
-            match self.alice.get(id).await.expect("the approval").result() {
-                OperationResult::Unspecified => wait.pause().await,
-                result => return result,
-            }
-        }
     }
 }
 
@@ -104,7 +93,7 @@ async fn deletion_is_held_with_its_id_and_runs_once() {
     client.alice.approve(&id).await;
     let (other, _) = client.held(DELETE, volume("vol_2")).await;
     assert_eq!(client.send("POST", DELETE, volume("vol_1")).await["data"]["volumeDelete"], true);
-    assert_eq!(client.result(&id).await, OperationResult::Succeeded);
+    assert_eq!(client.alice.until_reported(&id).await, OperationResult::Succeeded);
     assert_ne!(client.held(DELETE, volume("vol_1")).await.0, id);
 
     client.alice.deny(&other).await;
@@ -118,7 +107,7 @@ async fn deletion_is_held_with_its_id_and_runs_once() {
     let (id, _) = client.held(DELETE, volume("vol_broken")).await;
     client.alice.approve(&id).await;
     assert_eq!(client.error(DELETE, volume("vol_broken")).await, "the audit log is full");
-    assert_eq!(client.result(&id).await, OperationResult::Unknown);
+    assert_eq!(client.alice.until_reported(&id).await, OperationResult::Unknown);
 
     let create = "mutation { userCreate(name: \"sam\", password: \"hunter2\") }";
     let (id, title) = client.held(create, json!({})).await;

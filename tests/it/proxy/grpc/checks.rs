@@ -4,12 +4,12 @@ use std::fs;
 
 use approval_api::ext_authz::Flag;
 use approval_client::proto::{
-    ApprovalState, GetPolicyRequest, ListApprovalsRequest,
+    ApprovalState, GetPolicyRequest,
     envoy::{self, AttributeContext, CheckRequest, CheckResponse},
 };
 use nix::sys::signal::Signal;
 
-use super::Scene;
+use super::GatedApi;
 use crate::{
     documents::read,
     envoy::etcd_descriptors,
@@ -19,12 +19,12 @@ use crate::{
 
 const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
 
-async fn scene() -> Scene {
-    Scene::new("etcd", &read("examples/envoy/etcd.toml"), &etcd_descriptors()).await
+async fn gated_api() -> GatedApi {
+    GatedApi::new("etcd", &read("examples/envoy/etcd.toml"), &etcd_descriptors()).await
 }
 
 /// Checks a call whose message has only a short `key`. The body is sent with `headers_only`, too.
-async fn check(scene: &Scene, path: &str, key: &str, headers_only: bool) -> CheckResponse {
+async fn check(api: &GatedApi, path: &str, key: &str, headers_only: bool) -> CheckResponse {
     let length = key.len() as u8;
     let http = envoy::HttpRequest {
         method: "POST".to_owned(),
@@ -42,7 +42,7 @@ async fn check(scene: &Scene, path: &str, key: &str, headers_only: bool) -> Chec
         context_extensions: extensions.map(|(key, value)| (key.to_owned(), value)).into(),
         ..Default::default()
     };
-    let mut proxy = scene.server.caller("backend").await.authorization;
+    let mut proxy = api.server.caller("backend").await.authorization;
     proxy.check(CheckRequest { attributes: Some(attributes) }).await.expect("answered").into_inner()
 }
 
@@ -57,50 +57,49 @@ fn outcome(response: CheckResponse) -> &'static str {
 
 #[tokio::test]
 async fn check_of_headers_creates_and_consumes_nothing_and_applies_no_case() {
-    let scene = scene().await;
-    let approvals =
-        async || scene.alice.list(ListApprovalsRequest::default()).await.expect("a list").approvals;
+    let api = gated_api().await;
+    let approvals = async || api.alice.listed().await;
     for (path, key, expected) in [
         ("/etcdserverpb.Watch/Watch", "", "passes"),
         ("/etcdserverpb.KV/Txn", "", "rejected"),
         (DELETE, "/prod", "needs the body"),
         (DELETE, "/lock", "needs the body"),
     ] {
-        assert_eq!(outcome(check(&scene, path, key, true).await), expected, "{path} {key}");
+        assert_eq!(outcome(check(&api, path, key, true).await), expected, "{path} {key}");
     }
-    assert_eq!(outcome(check(&scene, DELETE, "/lock", false).await), "passes");
+    assert_eq!(outcome(check(&api, DELETE, "/lock", false).await), "passes");
     assert!(approvals().await.is_empty());
 
-    assert_eq!(outcome(check(&scene, DELETE, "/prod", false).await), "rejected");
-    scene.alice.approve(&approvals().await[0].id).await;
-    assert_eq!(outcome(check(&scene, DELETE, "/prod", true).await), "needs the body");
+    assert_eq!(outcome(check(&api, DELETE, "/prod", false).await), "rejected");
+    api.alice.approve(&approvals().await[0].id).await;
+    assert_eq!(outcome(check(&api, DELETE, "/prod", true).await), "needs the body");
     assert_eq!(approvals().await[0].state(), ApprovalState::Approved);
-    assert_eq!(outcome(check(&scene, DELETE, "/prod", false).await), "passes");
+    assert_eq!(outcome(check(&api, DELETE, "/prod", false).await), "passes");
 }
 
 #[tokio::test]
 async fn descriptors_are_reloaded_with_the_policy() {
-    let mut scene = scene().await;
-    let mut approvals = scene.alice.approvals.clone();
+    let mut api = gated_api().await;
+    let mut approvals = api.alice.approvals.clone();
     let mut digest = async || {
         approvals.get_policy(GetPolicyRequest {}).await.expect("answered").into_inner().digest
     };
     let first = digest().await;
-    let file = scene.server.file("etcd.binpb");
+    let file = api.server.file("etcd.binpb");
 
     fs::write(&file, "not descriptors").unwrap();
-    scene.server.signal(Signal::SIGHUP);
-    let log = scene.server.logs("kept the old policy").await.concat();
+    api.server.signal(Signal::SIGHUP);
+    let log = api.server.logs("kept the old policy").await.concat();
     assert!(log.contains("is not a binary descriptor set"), "{log}");
     assert_eq!(digest().await, first);
 
     // An unknown field changes the file, but not what it describes.
     fs::write(&file, [etcd_descriptors(), vec![0x78, 1]].concat()).unwrap();
-    scene.server.signal(Signal::SIGHUP);
-    scene.server.logs("reloaded the policy").await;
+    api.server.signal(Signal::SIGHUP);
+    api.server.logs("reloaded the policy").await;
     let second = digest().await;
     assert_ne!(second, first);
-    let policy = scene.server.file("policy.toml");
+    let policy = api.server.file("policy.toml");
     let checked = run(bare(&["policy", "check", policy.to_str().expect("UTF-8")])).await;
     assert!(checked.out.contains(&second), "{checked:?}");
 }
@@ -128,8 +127,8 @@ async fn server_answers_v1alpha_reflection() {
 async fn method_that_the_descriptors_lack_is_unimplemented() {
     let policy = "[backends.etcd]\ndescriptors = 'etcd.binpb'\n\
         routes = [{ request = 'POST /{rest...}', action = 'secret_write', workspace_id = 'etcd' }]\n";
-    let scene = Scene::new("etcd", policy, &etcd_descriptors()).await;
+    let api = GatedApi::new("etcd", policy, &etcd_descriptors()).await;
     let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-    let response = format!("{:?}", check(&scene, reflection, "", true).await);
+    let response = format!("{:?}", check(&api, reflection, "", true).await);
     assert!(response.contains(r#""grpc-status", value: "12""#), "{response}");
 }

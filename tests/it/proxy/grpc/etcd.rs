@@ -8,7 +8,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-use super::{Scene, passed, shows};
+use super::{GatedApi, passed, shows};
 use crate::{
     documents::read,
     envoy::{Envoy, etcd_descriptors},
@@ -25,7 +25,7 @@ struct Etcd {
 }
 
 impl Etcd {
-    async fn start() -> (Self, Scene) {
+    async fn start() -> (Self, GatedApi) {
         let etcdctl = tool("etcdctl");
         let dir = tempfile::tempdir().expect("a directory");
         let address = unused_address();
@@ -35,9 +35,9 @@ impl Etcd {
         command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
         command.args(["--listen-peer-urls", &peers]);
         let child = listening(&mut command, address).await;
-        let scene =
-            Scene::new("etcd", &read("examples/envoy/etcd.toml"), &etcd_descriptors()).await;
-        (Self { address, etcdctl, _child: child, _dir: dir }, scene)
+        let api =
+            GatedApi::new("etcd", &read("examples/envoy/etcd.toml"), &etcd_descriptors()).await;
+        (Self { address, etcdctl, _child: child, _dir: dir }, api)
     }
 
     fn command(&self, endpoint: SocketAddr, line: &str) -> Command {
@@ -47,7 +47,7 @@ impl Etcd {
         command
     }
 
-    async fn assert_gated(&self, scene: &Scene, proxy: SocketAddr) {
+    async fn assert_gated(&self, api: &GatedApi, proxy: SocketAddr) {
         let etcdctl = async |line: &str| run(self.command(proxy, line)).await;
         passed(run(self.command(self.address, "put /prod/a 1")).await);
         for line in ["put /prod/b 2", "put /lock 3"] {
@@ -60,20 +60,20 @@ impl Etcd {
 
         // The case reads the range end, which this call does not send.
         assert_eq!(passed(etcdctl("del /lock").await).trim(), "1");
-        let (_, page) = scene.held(etcdctl("del --prefix /lock").await).await;
+        let (_, page) = api.held(etcdctl("del --prefix /lock").await).await;
         assert!(shows(&page, "key", "/lock") && shows(&page, "range_end", "/locl"), "{page}");
 
-        let (id, page) = scene.held(etcdctl("del /prod/a").await).await;
+        let (id, page) = api.held(etcdctl("del /prod/a").await).await;
         assert!(shows(&page, "key", "/prod/a"), "{page}");
-        scene.alice.approve(&id).await;
+        api.alice.approve(&id).await;
         for other in ["del /prod/b", "del --prefix /prod/a"] {
-            scene.held(etcdctl(other).await).await;
+            api.held(etcdctl(other).await).await;
         }
         assert_eq!(passed(etcdctl("del /prod/a").await).trim(), "1");
         while events.next_line().await.expect("output").expect("the watch is open") != "DELETE" {}
 
         passed(etcdctl("put /prod/a 1").await);
-        assert_ne!(scene.held(etcdctl("del /prod/a").await).await.0, id);
+        assert_ne!(api.held(etcdctl("del /prod/a").await).await.0, id);
         let keys = passed(etcdctl("get --keys-only --prefix /").await);
         assert_eq!(Vec::from_iter(keys.split_whitespace()), ["/prod/a", "/prod/b"]);
         let unlisted = etcdctl("compaction 1").await;
@@ -87,17 +87,17 @@ impl Etcd {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn deletion_is_held_with_its_key_and_runs_once() {
-    let (etcd, scene) = Etcd::start().await;
-    let proxy = scene.proxy(etcd.address).await;
-    etcd.assert_gated(&scene, proxy.address).await;
+    let (etcd, api) = Etcd::start().await;
+    let proxy = api.proxy(etcd.address).await;
+    etcd.assert_gated(&api, proxy.address).await;
 }
 
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn envoy_example_gates_it_too() {
-    let (etcd, scene) = Etcd::start().await;
+    let (etcd, api) = Etcd::start().await;
     let port = format!("port_value: {}", etcd.address.port());
     let edits = [("port_value: 2379", port.as_str())];
-    let envoy = Envoy::with(scene.server.address, unused_address(), &edits).await;
-    etcd.assert_gated(&scene, envoy.address).await;
+    let envoy = Envoy::with(api.server.address, unused_address(), &edits).await;
+    etcd.assert_gated(&api, envoy.address).await;
 }

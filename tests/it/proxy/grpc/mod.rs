@@ -2,7 +2,7 @@
 
 use std::{fs, net::SocketAddr};
 
-use approval_client::proto::{ApprovalState, ListApprovalsRequest};
+use approval_client::proto::ApprovalState;
 
 use crate::{
     database::Database,
@@ -18,14 +18,13 @@ mod etcd;
 mod temporal;
 
 /// An authority with one gRPC backend.
-struct Scene {
+struct GatedApi {
     backend: &'static str,
     server: Process,
     alice: Caller,
-    _database: Database,
 }
 
-impl Scene {
+impl GatedApi {
     /// `policy` is appended to that of the tests, and names the descriptors as `BACKEND.binpb`.
     async fn new(backend: &'static str, policy: &str, descriptors: &[u8]) -> Self {
         let database = Database::new().await;
@@ -34,7 +33,7 @@ impl Scene {
         fs::write(dir.path().join("policy.toml"), policy_text() + policy).unwrap();
         fs::write(dir.path().join(format!("{backend}.binpb")), descriptors).unwrap();
         let server = Process::of(dir).await;
-        Self { backend, alice: server.caller("alice").await, server, _database: database }
+        Self { backend, alice: server.caller("alice").await, server }
     }
 
     async fn proxy(&self, to: SocketAddr) -> ReverseProxy {
@@ -45,8 +44,8 @@ impl Scene {
 
     /// The id of the request for a call that a client reports as held, and what approvers see.
     async fn held(&self, call: CommandOutput) -> (String, String) {
-        let listed = self.alice.list(ListApprovalsRequest::default()).await.expect("a list");
-        let newest = listed.approvals.first().unwrap_or_else(|| panic!("not held: {call:?}"));
+        let listed = self.alice.listed().await;
+        let newest = listed.first().unwrap_or_else(|| panic!("not held: {call:?}"));
         assert_eq!(newest.state(), ApprovalState::Pending, "{call:?}");
         let is_reported = call.err.contains("needs an approval") && call.err.contains(&newest.id);
         assert!(is_reported && call.code != Some(0), "{call:?}");

@@ -4,7 +4,7 @@ use std::{fs, net::SocketAddr, process::Stdio};
 
 use tokio::process::Command;
 
-use super::{Scene, passed, shows};
+use super::{GatedApi, passed, shows};
 use crate::{
     poll::eventually,
     port::unused_address,
@@ -51,23 +51,23 @@ async fn cancellation_is_held_with_its_id_and_runs_once_despite_a_new_request_id
     draft.arg(address.to_string()).current_dir(dir.path());
     let policy = reviewed(&passed(run(draft).await));
     let descriptors = fs::read(dir.path().join("temporal.binpb")).expect("saved");
-    let scene = Scene::new("temporal", &policy, &descriptors).await;
-    let proxy = scene.proxy(address).await;
+    let api = GatedApi::new("temporal", &policy, &descriptors).await;
+    let proxy = api.proxy(address).await;
     let workflow = async |line: &str| temporal(proxy.address, &format!("workflow {line}")).await;
 
     for line in ["start --type Order --task-queue q -w order-1", "list", "describe -w order-1"] {
         passed(workflow(line).await);
     }
-    let (id, page) = scene.held(workflow("cancel -w order-1").await).await;
+    let (id, page) = api.held(workflow("cancel -w order-1").await).await;
     assert!(page.contains("/RequestCancelWorkflowExecution"), "{page}");
     assert!(shows(&page, "workflow_execution.workflow_id", "order-1"), "{page}");
-    scene.alice.approve(&id).await;
-    assert_ne!(scene.held(workflow("cancel -w order-2").await).await.0, id);
+    api.alice.approve(&id).await;
+    assert_ne!(api.held(workflow("cancel -w order-2").await).await.0, id);
     let cancel_requested = async || {
         passed(workflow("show -w order-1").await).contains("WorkflowExecutionCancelRequested")
     };
     assert!(!cancel_requested().await);
     passed(workflow("cancel -w order-1").await);
     assert!(cancel_requested().await);
-    assert_ne!(scene.held(workflow("cancel -w order-1").await).await.0, id);
+    assert_ne!(api.held(workflow("cancel -w order-1").await).await.0, id);
 }

@@ -4,17 +4,15 @@
 use std::collections::BTreeSet;
 
 use approval_api::proto::v1alpha::{CheckToolCallRequest, ToolCallOutcome};
-use approval_client::proto::{
-    self, ApprovalState, Decision, ListApprovalsRequest, ReportResultRequest,
-};
+use approval_client::proto::{self, ApprovalState, Decision, ListApprovalsRequest};
 use approval_service::proto::envoy::{
     self, AttributeContext, CheckRequest, HeaderValueOption, check_response::HttpResponse,
 };
 use fastrand::Rng;
 use serde_json::{Value, json};
 
-use super::{Scene, call, until_some};
-use crate::{harness::Caller, server::policy_text};
+use super::{GatedTools, call};
+use crate::{harness::Caller, poll::until_some, server::policy_text};
 
 const TOOLS: &str = r#"
 [actions.refund]
@@ -64,7 +62,7 @@ enum Step {
 type Answer = (ToolCallOutcome, Option<usize>, String);
 
 struct Side {
-    scene: Scene,
+    tools: GatedTools,
     wrapper: Caller,
     is_typed: bool,
     approvals: Vec<String>,
@@ -73,14 +71,14 @@ struct Side {
 
 impl Side {
     async fn new(is_typed: bool) -> Self {
-        let scene = Scene::with_policy(&(policy_text() + TOOLS)).await;
-        let wrapper = scene.server.caller("backend").await;
-        Self { scene, wrapper, is_typed, approvals: Vec::new(), stop: None }
+        let tools = GatedTools::with_policy(&(policy_text() + TOOLS)).await;
+        let wrapper = tools.server.caller("backend").await;
+        Self { tools, wrapper, is_typed, approvals: Vec::new(), stop: None }
     }
 
     /// Commands on closed approvals fail on both sides, which the final events confirm.
     async fn apply(&mut self, step: Step) -> Option<Answer> {
-        let alice = &self.scene.alice;
+        let alice = &self.tools.alice;
         match step {
             Step::Check { message, user, consume, named, id } => {
                 let request = CheckToolCallRequest {
@@ -98,18 +96,13 @@ impl Side {
             Step::Report(at) => {
                 let approval_id = self.approvals[at].clone();
                 let result = proto::OperationResult::Succeeded;
-                let report = ReportResultRequest {
-                    approval_id,
-                    result: result.into(),
-                    ..Default::default()
-                };
-                drop(self.wrapper.approvals.report_result(report).await);
+                drop(self.wrapper.report(&approval_id, result, "").await);
             }
             Step::Stop(user) => {
                 self.stop = Some(alice.stop("", user).await.expect("stopped"));
                 let states = vec![ApprovalState::Pending.into(), ApprovalState::Approved.into()];
                 let open = ListApprovalsRequest { states, page_size: 500, ..Default::default() };
-                until_some(async || {
+                until_some("the stop has closed the user's approvals", async || {
                     let open = alice.list(open.clone()).await.expect("a list").approvals;
                     (!open.iter().any(|one| one.on_behalf_of.contains(user))).then_some(())
                 })
@@ -142,7 +135,7 @@ impl Side {
 
     async fn events(&self) -> Vec<String> {
         let all = "SELECT type::text FROM approval_authority.events ORDER BY revision";
-        let rows = self.scene.database.connect().await.query(all, &[]).await.expect("events");
+        let rows = self.tools.database.connect().await.query(all, &[]).await.expect("events");
         rows.iter().map(|row| row.get(0)).collect()
     }
 }

@@ -3,10 +3,12 @@
 use approval_client::proto::{self, ApprovalState, GetApprovalRequest, WithdrawApprovalRequest};
 use serde_json::{Value, json};
 
-use super::{Peer, Scene, call, policy, text, until_some, wrapper};
+use super::{GatedTools, Peer, call, policy, text, wrapper};
 use crate::{
     database::Database,
+    fixture::Fixture,
     metrics::numbers,
+    poll::until_some,
     program::Token,
     server::{ServerBuilder, policy_text, tokens_text},
 };
@@ -29,16 +31,16 @@ fn cancellation(id: u32) -> Value {
 
 #[tokio::test]
 async fn call_is_pending_after_the_wait_and_runs_once_when_it_is_repeated() {
-    let scene = Scene::new().await;
-    let mut client = scene.around_cat(&["--wait", "1s"]);
+    let tools = GatedTools::new().await;
+    let mut client = tools.around_cat(&["--wait", "1s"]);
     let held = client.exchange(write(1, "a.txt")).await;
-    let approval = scene.pending("a.txt").await;
+    let approval = tools.pending("a.txt").await;
     assert!(text(&held).starts_with(&format!("Approval {} is pending.", approval.id)), "{held}");
     let user = nix::unistd::User::from_uid(nix::unistd::getuid()).expect("readable");
     assert!(user.is_none_or(|user| user.name == approval.on_behalf_of));
-    scene.alice.approve(&approval.id).await;
+    tools.alice.approve(&approval.id).await;
 
-    let mut other_user = scene.around_cat(&["--wait", "0s", "--user", "kim"]);
+    let mut other_user = tools.around_cat(&["--wait", "0s", "--user", "kim"]);
     assert!(text(&other_user.exchange(write(1, "a.txt")).await).contains("is pending"));
     client.passes(&write(1, "a.txt")).await;
     client.passes(&response(1)).await;
@@ -48,48 +50,51 @@ async fn call_is_pending_after_the_wait_and_runs_once_when_it_is_repeated() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn approved_calls_take_turns_and_consume_only_in_their_turn() {
-    let scene = Scene::new().await;
-    let mut client = scene.around_cat(&[]);
+    let tools = GatedTools::new().await;
+    let mut client = tools.around_cat(&[]);
     let mut approvals = Vec::new();
     for (id, path) in [(1, "a.txt"), (2, "b.txt"), (3, "c.txt"), (4, "d.txt")] {
         client.send(write(id, path)).await;
-        approvals.push(scene.pending(path).await);
+        approvals.push(tools.pending(path).await);
     }
-    scene.alice.approve(&approvals[0].id).await;
+    tools.alice.approve(&approvals[0].id).await;
     assert_eq!(client.receive().await, write(1, "a.txt"));
-    scene.alice.approve(&approvals[1].id).await;
-    scene.alice.approve(&approvals[2].id).await;
+    tools.alice.approve(&approvals[1].id).await;
+    tools.alice.approve(&approvals[2].id).await;
     client.passes(&read(5)).await;
     client.passes(&cancellation(2)).await;
-    assert_eq!(scene.state(&approvals[2]).await, ApprovalState::Approved);
+    assert_eq!(tools.alice.state(&approvals[2].id).await, ApprovalState::Approved);
     let same_id = json!({ "jsonrpc": "2.0", "id": 1, "method": "ping" });
     assert_eq!(client.exchange(same_id).await["error"]["code"], -32600);
 
     client.passes(&response(1)).await;
     assert_eq!(client.receive().await, write(3, "c.txt"));
-    assert_eq!(scene.result(&approvals[0]).await, proto::OperationResult::Succeeded);
+    assert_eq!(
+        tools.alice.until_reported(&approvals[0].id).await,
+        proto::OperationResult::Succeeded
+    );
 
     // Servers do not answer a cancelled call, so it must give up its turn by itself.
-    scene.alice.approve(&approvals[3].id).await;
+    tools.alice.approve(&approvals[3].id).await;
     client.passes(&cancellation(3)).await;
     assert_eq!(client.receive().await, write(4, "d.txt"));
-    assert_eq!(scene.result(&approvals[2]).await, proto::OperationResult::Unknown);
+    assert_eq!(tools.alice.until_reported(&approvals[2].id).await, proto::OperationResult::Unknown);
 
     client.input = None;
     assert_eq!(client.exit_code().await, Some(0));
-    assert_eq!(scene.result(&approvals[3]).await, proto::OperationResult::Unknown);
-    assert_eq!(scene.state(&approvals[1]).await, ApprovalState::Approved);
+    assert_eq!(tools.alice.until_reported(&approvals[3].id).await, proto::OperationResult::Unknown);
+    assert_eq!(tools.alice.state(&approvals[1].id).await, ApprovalState::Approved);
 }
 
 #[tokio::test]
 async fn of_two_equal_waiting_calls_one_runs_and_nobody_is_asked_again() {
-    let scene = Scene::new().await;
-    let mut client = scene.around_cat(&[]);
+    let tools = GatedTools::new().await;
+    let mut client = tools.around_cat(&[]);
     client.send(write(1, "a.txt")).await;
     client.send(write(2, "a.txt")).await;
     // It passes only after the first decisions about the calls before it.
     client.passes(&read(3)).await;
-    scene.alice.approve(&scene.pending("a.txt").await.id).await;
+    tools.alice.approve(&tools.pending("a.txt").await.id).await;
     let mut replies = Vec::new();
     while replies.len() < 3 {
         let reply = client.receive().await;
@@ -100,13 +105,13 @@ async fn of_two_equal_waiting_calls_one_runs_and_nobody_is_asked_again() {
     }
     let count = |words: &str| replies.iter().filter(|reply| reply.contains(words)).count();
     assert_eq!((count("tools/call"), count("was let through")), (1, 1), "{replies:?}");
-    assert_eq!(scene.approvals().await.len(), 1);
+    assert_eq!(tools.alice.listed().await.len(), 1);
 }
 
 #[tokio::test]
 async fn closed_stdin_ends_the_wait() {
-    let scene = Scene::new().await;
-    let mut client = scene.around_cat(&["--wait", "1h"]);
+    let tools = GatedTools::new().await;
+    let mut client = tools.around_cat(&["--wait", "1h"]);
     client.send(write(1, "a.txt")).await;
     client.send(read(2)).await;
     client.input = None;
@@ -118,22 +123,22 @@ async fn closed_stdin_ends_the_wait() {
 
 #[tokio::test]
 async fn withdrawal_and_stop_end_the_wait_and_a_stop_of_the_user_reaches_allowed_tools() {
-    let scene = Scene::new().await;
-    let mut client = scene.around_cat(&["--wait", "1h", "--user", "sam"]);
+    let tools = GatedTools::new().await;
+    let mut client = tools.around_cat(&["--wait", "1h", "--user", "sam"]);
     client.send(write(1, "a.txt")).await;
-    let approval_id = scene.pending("a.txt").await.id;
+    let approval_id = tools.pending("a.txt").await.id;
     let withdrawal = WithdrawApprovalRequest { approval_id, ..Default::default() };
-    let mut backend = scene.server.caller("backend").await;
+    let mut backend = tools.server.caller("backend").await;
     backend.approvals.withdraw_approval(withdrawal).await.expect("withdrawn");
     assert!(text(&client.receive().await).contains("it is withdrawn"));
 
     client.send(write(2, "b.txt")).await;
-    scene.pending("b.txt").await;
-    scene.alice.stop("", "sam").await.expect("stopped");
+    tools.pending("b.txt").await;
+    tools.alice.stop("", "sam").await.expect("stopped");
     assert!(text(&client.receive().await).starts_with("Nothing was executed"));
     assert_eq!(text(&client.exchange(read(3)).await), "Nothing was executed: stopped.");
-    scene.around_cat(&["--user", "kim"]).passes(&read(1)).await;
-    assert_eq!(scene.approvals().await.len(), 2);
+    tools.around_cat(&["--user", "kim"]).passes(&read(1)).await;
+    assert_eq!(tools.alice.listed().await.len(), 2);
 }
 
 #[tokio::test]
@@ -151,8 +156,8 @@ async fn budget_counts_each_call_once() {
         workspace_id = "shop"
         context = { amount = "arguments:/amount" }
 "#;
-    let scene = Scene::with_policy(&(policy_text() + refunds)).await;
-    let mut client = scene.around_cat(&["--wait", "0s"]);
+    let tools = GatedTools::with_policy(&(policy_text() + refunds)).await;
+    let mut client = tools.around_cat(&["--wait", "0s"]);
     let refund = |id| call(id, "refund", json!({ "amount": 5 }));
     client.passes(&refund(1)).await;
     client.passes(&refund(2)).await;
@@ -162,8 +167,8 @@ async fn budget_counts_each_call_once() {
 
 #[tokio::test]
 async fn result_is_reported_in_the_namespace_of_the_tool() {
-    let scene = Scene::with_policy(&format!("{}namespace = \"acme\"\n", policy())).await;
-    let mut client = scene.around_cat(&["--wait", "0s"]);
+    let tools = GatedTools::with_policy(&format!("{}namespace = \"acme\"\n", policy())).await;
+    let mut client = tools.around_cat(&["--wait", "0s"]);
     let held = client.exchange(write(1, "a.txt")).await;
     let namespace = "acme".to_owned();
     let approval_id = text(&held)[9..45].to_owned();
@@ -173,12 +178,12 @@ async fn result_is_reported_in_the_namespace_of_the_tool() {
         decision: proto::Decision::Approve.into(),
         ..Default::default()
     };
-    let mut approvals = scene.alice.approvals.clone();
+    let mut approvals = tools.alice.approvals.clone();
     approvals.decide(decision).await.expect("approved");
     client.passes(&write(2, "a.txt")).await;
     client.passes(&response(2)).await;
     let request = GetApprovalRequest { namespace, approval_id };
-    until_some(async || {
+    until_some("the success is reported", async || {
         let got = approvals.get_approval(request.clone()).await.expect("found").into_inner();
         got.approval.filter(|approval| approval.result() == proto::OperationResult::Succeeded)
     })
@@ -187,16 +192,16 @@ async fn result_is_reported_in_the_namespace_of_the_tool() {
 
 #[tokio::test]
 async fn approval_for_one_backend_does_not_work_for_another() {
-    let tools = ["staging", "prod"].map(|name| {
+    let rules = ["staging", "prod"].map(|name| {
         format!(
             "[[backends.{name}.tools]]\ntool = \"*\"\naction = \"secret_write\"\nworkspace_id = \"shop\"\n"
         )
     });
-    let scene = Scene::with_policy(&(policy_text() + &tools.concat())).await;
+    let tools = GatedTools::with_policy(&(policy_text() + &rules.concat())).await;
     let [mut staging, mut prod, mut unknown] = ["staging", "prod", "dev"]
-        .map(|name| scene.around_cat(&["--wait", "0s", "--backend", name]));
+        .map(|name| tools.around_cat(&["--wait", "0s", "--backend", name]));
     assert!(text(&staging.exchange(write(1, "a.txt")).await).contains("is pending"));
-    scene.alice.approve(&scene.pending("staging").await.id).await;
+    tools.alice.approve(&tools.pending("staging").await.id).await;
     assert!(text(&prod.exchange(write(1, "a.txt")).await).contains("is pending"));
     let refused = unknown.exchange(write(1, "a.txt")).await;
     assert!(text(&refused).starts_with("Nothing was executed") && text(&refused).contains("dev"));
@@ -205,8 +210,8 @@ async fn approval_for_one_backend_does_not_work_for_another() {
 
 #[tokio::test]
 async fn accepted_elicitation_passes_only_while_no_tool_is_gated() {
-    let scene = Scene::new().await;
-    let mut client = scene.around_cat(&[]);
+    let tools = GatedTools::new().await;
+    let mut client = tools.around_cat(&[]);
     let answer = |action| json!({ "jsonrpc": "2.0", "id": 7, "result": { "action": action } });
     client.passes(&answer("decline")).await;
     // `cat` returns the error that the server gets instead.
@@ -217,15 +222,14 @@ async fn accepted_elicitation_passes_only_while_no_tool_is_gated() {
         "{replaced}"
     );
     let open = policy_text() + "[[backends.files.tools]]\ntool = \"*\"\nallow = true\n";
-    scene.server.reload(&open, &tokens_text()).await;
+    tools.server.reload(&open, &tokens_text()).await;
     client.passes(&answer("accept")).await;
 }
 
 #[tokio::test]
 async fn allowed_call_takes_one_check_and_fails_without_the_authority() {
-    let database = Database::new().await;
     // The configuration has no `proxy.on_behalf_of`.
-    let mut server = ServerBuilder::new(&database.url).policy(&policy()).spawn().await;
+    let Fixture { mut server, .. } = Fixture::spawn_with(|server| server.policy(&policy())).await;
     let admin = server.admin().await;
     let token = Token::of("backend");
     let mut client = Peer::start(wrapper(&server.address.to_string(), &token, &[], &["cat"]));
@@ -237,7 +241,7 @@ async fn allowed_call_takes_one_check_and_fails_without_the_authority() {
     for id in 1..=20 {
         assert_eq!(client.receive().await, read(id), "they keep their order");
     }
-    let calls = until_some(async || {
+    let calls = until_some("the calls are counted", async || {
         let calls = numbers(admin).await.into_iter();
         let calls = calls.filter(|(name, _)| name.starts_with("grpc_server_handled_total"));
         Some(calls.map(|(_, count)| count).sum::<f64>()).filter(|calls| *calls >= 20.0)
@@ -285,17 +289,17 @@ tool = "write"
 action = "secret_write"
 workspace_id = "w1"
 "#;
-    let scene = Scene::with_policy(&(policy_text() + backend)).await;
-    let mut client = scene.around_cat(&["--backend", "files"]);
+    let tools = GatedTools::with_policy(&(policy_text() + backend)).await;
+    let mut client = tools.around_cat(&["--backend", "files"]);
     client.passes(&write(1, "a.txt")).await;
     client.passes(&read(2)).await;
-    assert_eq!(scene.approvals().await, []);
+    assert_eq!(tools.alice.listed().await, []);
     let delete = call(3, "delete", json!({ "path": "b.txt" }));
     client.send(&delete).await;
-    scene.alice.approve(&scene.pending("b.txt").await.id).await;
+    tools.alice.approve(&tools.pending("b.txt").await.id).await;
     assert_eq!(client.receive().await, delete);
     // The wrapper checks a held call several times, which must not inflate the counts.
-    let traffic = crate::proxy::observe::traffic(&scene.server.caller("viewer").await).await;
+    let traffic = crate::proxy::observe::traffic(&tools.server.caller("viewer").await).await;
     let expected = ["1 approved", "1 held", "1 would_hold", "1 would_refuse unlisted_tool"];
     assert_eq!(crate::proxy::observe::outcomes(&traffic), expected);
 }
@@ -314,8 +318,8 @@ workspace_id = "arguments:/path"
 when = "workspace == 'passwd'"
 reason = "it is a system file"
 "#;
-    let scene = Scene::with_policy(&(policy_text() + backend)).await;
-    let mut client = scene.around_cat(&["--backend", "files"]);
+    let tools = GatedTools::with_policy(&(policy_text() + backend)).await;
+    let mut client = tools.around_cat(&["--backend", "files"]);
     for (refused, reason) in [
         (call(1, "format", json!({})), "the disk is shared"),
         (write(2, "passwd"), "it is a system file"),
@@ -327,7 +331,7 @@ reason = "it is a system file"
         );
         assert_eq!(response["result"]["isError"], true);
     }
-    assert_eq!(scene.approvals().await, []);
+    assert_eq!(tools.alice.listed().await, []);
 }
 
 #[tokio::test]
@@ -335,11 +339,11 @@ async fn held_call_says_how_many_approvals_it_has() {
     let policy = policy_text()
         + "\n[actions.grant]\napprovals_required = 2\n[backends.files.mcp]\npath = '/mcp'\n"
         + "[[backends.files.tools]]\ntool = 'grant'\naction = 'grant'\nworkspace_id = 'w1'\n";
-    let scene = Scene::with_policy(&policy).await;
-    let mut peer = scene.around_cat(&["--wait", "0s"]);
+    let tools = GatedTools::with_policy(&policy).await;
+    let mut peer = tools.around_cat(&["--wait", "0s"]);
     let first = peer.exchange(call(1, "grant", json!({ "role": "admin" }))).await;
     assert!(!text(&first).contains("of 2 approvals"), "{first}");
-    scene.alice.approve(&scene.pending("admin").await.id).await;
+    tools.alice.approve(&tools.pending("admin").await.id).await;
     let second = peer.exchange(call(2, "grant", json!({ "role": "admin" }))).await;
     assert!(text(&second).contains("It has 1 of 2 approvals."), "{second}");
 }
@@ -347,21 +351,21 @@ async fn held_call_says_how_many_approvals_it_has() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn lost_response_names_the_approval_that_it_may_have_consumed() {
-    let scene = Scene::new().await;
-    let relay = crate::relay::Relay::new(scene.server.address, Default::default()).await;
-    let mut client = Peer::start(wrapper(&relay.address.to_string(), &scene.token, &[], &["cat"]));
+    let tools = GatedTools::new().await;
+    let relay = crate::relay::Relay::new(tools.server.address, Default::default()).await;
+    let mut client = Peer::start(wrapper(&relay.address.to_string(), &tools.token, &[], &["cat"]));
     client.send(write(1, "a.txt")).await;
-    let approval = scene.pending("a.txt").await;
+    let approval = tools.pending("a.txt").await;
     // The consumption waits for this lock, so that only its response is held back.
-    let owner = scene.database.connect().await;
+    let owner = tools.database.connect().await;
     let block = "SELECT pg_advisory_lock(7);
         CREATE FUNCTION wait_for_test() RETURNS trigger LANGUAGE plpgsql
             AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN NEW; END';
         CREATE TRIGGER wait_for_test BEFORE UPDATE ON approval_authority.approvals
             FOR EACH ROW WHEN (NEW.state = 'CONSUMED') EXECUTE FUNCTION wait_for_test()";
     owner.batch_execute(block).await.unwrap();
-    scene.alice.approve(&approval.id).await;
-    scene.database.until_a_lock_is_waited_for().await;
+    tools.alice.approve(&approval.id).await;
+    tools.database.until_a_lock_is_waited_for().await;
     relay.pause(true);
     drop(owner);
     let refused = client.receive().await;

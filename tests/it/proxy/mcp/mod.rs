@@ -2,7 +2,7 @@
 
 use std::{process::Stdio, time::Duration};
 
-use approval_client::proto::{self, Approval, ApprovalState};
+use approval_client::proto::{Approval, ApprovalState};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -13,10 +13,11 @@ use tokio::{
 use crate::{
     database::Database,
     documents::recipe,
+    fixture::Fixture,
     harness::{Caller, TestServer},
-    poll::Wait,
+    poll::until_some,
     program::{Token, bare},
-    server::{ServerBuilder, policy_text},
+    server::policy_text,
 };
 
 mod both_paths;
@@ -33,22 +34,20 @@ fn policy() -> String {
     policy_text() + &recipe("List the tools")
 }
 
-struct Scene {
+struct GatedTools {
     server: TestServer,
     alice: Caller,
     token: Token,
     database: Database,
 }
 
-impl Scene {
+impl GatedTools {
     async fn new() -> Self {
         Self::with_policy(&policy()).await
     }
 
     async fn with_policy(policy: &str) -> Self {
-        let database = Database::new().await;
-        let server = ServerBuilder::new(&database.url).policy(policy).start().await;
-        let alice = server.caller("alice").await;
+        let Fixture { database, server, alice, .. } = Fixture::with_policy(policy).await;
         Self { server, alice, token: Token::of("backend"), database }
     }
 
@@ -58,10 +57,6 @@ impl Scene {
         Peer::start(wrapper(&self.server.address.to_string(), &self.token, options, &["cat"]))
     }
 
-    async fn approvals(&self) -> Vec<Approval> {
-        self.alice.list(Default::default()).await.expect("a list").approvals
-    }
-
     /// Waits for the pending request whose arguments contain these words.
     async fn pending(&self, words: &str) -> Approval {
         let matches = |approval: &Approval| {
@@ -69,34 +64,11 @@ impl Scene {
             approval.state() == ApprovalState::Pending
                 && String::from_utf8_lossy(context).contains(words)
         };
-        until_some(async || self.approvals().await.into_iter().find(matches)).await
-    }
-
-    async fn state(&self, approval: &Approval) -> ApprovalState {
-        self.alice.get(&approval.id).await.expect("an approval").state()
-    }
-
-    /// Waits until a result is reported.
-    async fn result(&self, approval: &Approval) -> proto::OperationResult {
-        until_some(async || {
-            let result = self.alice.get(&approval.id).await.expect("an approval").result();
-            (result != proto::OperationResult::Unspecified).then_some(result)
+        until_some("the request is pending", async || {
+            self.alice.listed().await.into_iter().find(matches)
         })
         .await
     }
-}
-
-async fn until_some<T>(mut found: impl AsyncFnMut() -> Option<T>) -> T {
-    let search = async {
-        let wait = Wait::until("something is found");
-        loop {
-            match found().await {
-                Some(found) => return found,
-                None => wait.pause().await,
-            }
-        }
-    };
-    timeout(TIMEOUT, search).await.expect("in time")
 }
 
 fn wrapper(authority: &str, token: &Token, options: &[&str], server: &[&str]) -> Command {

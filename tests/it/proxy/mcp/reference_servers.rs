@@ -7,20 +7,21 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{Peer, Scene, call, text, until_some};
+use super::{GatedTools, Peer, call, text};
 use crate::{
     documents::{read, root},
+    poll::until_some,
     tool::tool,
 };
 
 /// A client of the documented settings. `server` replaces `npx` and its arguments.
-fn client(scene: &Scene, server: &str, dir: &TempDir, options: &[&str]) -> Peer {
+fn client(tools: &GatedTools, server: &str, dir: &TempDir, options: &[&str]) -> Peer {
     let modules = tool("node-tests");
     let page = read("docs/guides/mcp.md");
     let settings = page.split("```").find_map(|block| block.strip_prefix("json")).expect("a block");
     let settings = settings
-        .replace("127.0.0.1:50051", &scene.server.address.to_string())
-        .replace("/home/sam/.config/approvals/agent", &scene.token.path().to_string_lossy());
+        .replace("127.0.0.1:50051", &tools.server.address.to_string())
+        .replace("/home/sam/.config/approvals/agent", &tools.token.path().to_string_lossy());
     let settings: Value = serde_json::from_str(&settings).expect("JSON");
     let documented = settings["mcpServers"]["files"]["args"].as_array().expect("arguments");
     let documented = documented.iter().filter_map(Value::as_str).take_while(|word| *word != "--");
@@ -38,10 +39,10 @@ fn client(scene: &Scene, server: &str, dir: &TempDir, options: &[&str]) -> Peer 
 }
 
 /// A client of the filesystem server, once the server has the answer to its `roots/list`.
-async fn files(scene: &Scene) -> (Peer, TempDir) {
+async fn files(tools: &GatedTools) -> (Peer, TempDir) {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut client = client(scene, "mcp-server-filesystem", &dir, &["--user", "sam"]);
-    until_some(async || {
+    let mut client = client(tools, "mcp-server-filesystem", &dir, &["--user", "sam"]);
+    until_some("the server knows its directories", async || {
         let allowed = client.exchange(call(1, "list_allowed_directories", json!({}))).await;
         text(&allowed).contains('/').then_some(())
     })
@@ -56,12 +57,12 @@ fn write(id: u32, file: &Path) -> Value {
 #[tokio::test]
 #[ignore = "needs Node.js"]
 async fn held_call_returns_the_real_result_after_the_approval() {
-    let scene = Scene::new().await;
-    let (mut client, dir) = files(&scene).await;
+    let tools = GatedTools::new().await;
+    let (mut client, dir) = files(&tools).await;
     let file = dir.path().join("a.txt");
     fs::write(&file, "old").unwrap();
     client.send(write(2, &file)).await;
-    let approval = scene.pending("a.txt").await;
+    let approval = tools.pending("a.txt").await;
     assert_eq!(
         (&*approval.on_behalf_of, &*approval.reason),
         ("sam", "files: MCP: the tool write_file")
@@ -69,53 +70,53 @@ async fn held_call_returns_the_real_result_after_the_approval() {
     let meanwhile = client.exchange(call(3, "read_text_file", json!({ "path": file }))).await;
     assert_eq!(text(&meanwhile), "old");
 
-    scene.alice.approve(&approval.id).await;
+    tools.alice.approve(&approval.id).await;
     assert!(text(&client.receive().await).starts_with("Successfully wrote"));
     assert_eq!(fs::read_to_string(&file).expect("a file"), "new");
-    assert_eq!(scene.result(&approval).await, proto::OperationResult::Succeeded);
+    assert_eq!(tools.alice.until_reported(&approval.id).await, proto::OperationResult::Succeeded);
 
     // The approval was good for one call.
     fs::write(&file, "old").unwrap();
     client.send(write(4, &file)).await;
-    scene.alice.deny(&scene.pending("a.txt").await.id).await;
+    tools.alice.deny(&tools.pending("a.txt").await.id).await;
     assert!(text(&client.receive().await).starts_with("A person denied this call: as discussed."));
     assert_eq!(fs::read_to_string(&file).expect("a file"), "old");
 
     client.send(write(5, &dir.path().join("missing/b.txt"))).await;
-    let approval = scene.alice.approve(&scene.pending("b.txt").await.id).await;
+    let approval = tools.alice.approve(&tools.pending("b.txt").await.id).await;
     assert_eq!(client.receive().await["result"]["isError"], true);
-    assert_eq!(scene.result(&approval).await, proto::OperationResult::Unknown);
+    assert_eq!(tools.alice.until_reported(&approval.id).await, proto::OperationResult::Unknown);
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js"]
 async fn cancelled_call_never_runs() {
-    let scene = Scene::new().await;
-    let (mut client, dir) = files(&scene).await;
+    let tools = GatedTools::new().await;
+    let (mut client, dir) = files(&tools).await;
     let [cancelled, later] = ["a.txt", "b.txt"].map(|name| dir.path().join(name));
     client.send(write(2, &cancelled)).await;
-    let approval = scene.pending("a.txt").await;
+    let approval = tools.pending("a.txt").await;
     assert!(client.exchange(json!({ "cancel": 2 })).await["error"].is_string());
     // The wrapper reads its lines in order, and approved calls take turns. So the first call would
     // run before this one.
     client.send(write(3, &later)).await;
-    let later = scene.pending("b.txt").await;
-    scene.alice.approve(&approval.id).await;
-    scene.alice.approve(&later.id).await;
+    let later = tools.pending("b.txt").await;
+    tools.alice.approve(&approval.id).await;
+    tools.alice.approve(&later.id).await;
     assert_eq!(client.receive().await["id"], 3);
-    scene.result(&later).await;
-    assert_eq!(scene.state(&approval).await, ApprovalState::Approved);
+    tools.alice.until_reported(&later.id).await;
+    assert_eq!(tools.alice.state(&approval.id).await, ApprovalState::Approved);
     assert!(!cancelled.exists());
 
     assert!(text(&client.exchange(write(4, &cancelled)).await).starts_with("Successfully wrote"));
-    assert_eq!(scene.state(&approval).await, ApprovalState::Consumed);
+    assert_eq!(tools.alice.state(&approval.id).await, ApprovalState::Consumed);
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js"]
 async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
-    let scene = Scene::new().await;
-    let (mut client, dir) = files(&scene).await;
+    let tools = GatedTools::new().await;
+    let (mut client, dir) = files(&tools).await;
     let file = dir.path().join("a.txt");
     fs::write(&file, "old").unwrap();
     let warning = "Warning: the server may ignore arguments that the tool's schema does not name: \
@@ -127,9 +128,9 @@ async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
         client
             .send(call(id, "edit_file", json!({ "path": file, "edits": edits, flag: true })))
             .await;
-        let approval = scene.pending(flag).await;
+        let approval = tools.pending(flag).await;
         assert_eq!(approval.reason, reason);
-        scene.alice.approve(&approval.id).await;
+        tools.alice.approve(&approval.id).await;
         client.receive().await;
         assert_eq!(fs::read_to_string(&file).expect("a file"), content, "{flag}");
     }
@@ -138,9 +139,9 @@ async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
 #[tokio::test]
 #[ignore = "needs Node.js"]
 async fn memory_server_keeps_all_writes_that_are_approved_together() {
-    let scene = Scene::new().await;
+    let tools = GatedTools::new().await;
     let dir = tempfile::tempdir().expect("a directory");
-    let mut client = client(&scene, "mcp-server-memory", &dir, &["--wait", "0s"]);
+    let mut client = client(&tools, "mcp-server-memory", &dir, &["--wait", "0s"]);
     let names = ["Ada", "Bea", "Cal", "Dov", "Eve"];
     let create = |id, name: &str| {
         let entity = json!({ "name": name, "entityType": "person", "observations": [] });
@@ -148,7 +149,7 @@ async fn memory_server_keeps_all_writes_that_are_approved_together() {
     };
     for name in names {
         assert!(text(&client.exchange(create(1, name)).await).contains("is pending"));
-        scene.alice.approve(&scene.pending(name).await.id).await;
+        tools.alice.approve(&tools.pending(name).await.id).await;
     }
     let together: Vec<_> =
         (2..).zip(names).map(|(id, name)| create(id, name).to_string()).collect();

@@ -10,19 +10,22 @@ use nix::{
 };
 use serde_json::{Value, json};
 
-use super::{Peer, Scene, call, text, until_some, wrapper};
-use crate::program::{Token, bare, run};
+use super::{GatedTools, Peer, call, text, wrapper};
+use crate::{
+    poll::until_some,
+    program::{Token, bare, run},
+};
 
 /// Nothing listens here. Only tool calls need the authority.
 const NO_AUTHORITY: &str = "127.0.0.1:1";
 
 #[tokio::test]
 async fn only_complete_single_messages_are_forwarded_byte_for_byte() {
-    let scene = Scene::new().await;
-    let mut client = scene.around_cat(&[]);
+    let tools = GatedTools::new().await;
+    let mut client = tools.around_cat(&[]);
     let unusual = r#" {"params": {"name":"\u0077rite", "arguments":{"n":1.50}}, "id":1.0,"method":"tools\/call","jsonrpc":"2.0"} "#;
     client.send(format!("{unusual}\r")).await;
-    scene.alice.approve(&scene.pending("1.50").await.id).await;
+    tools.alice.approve(&tools.pending("1.50").await.id).await;
     assert_eq!(client.line().await, format!("{unusual}\r\n"));
 
     let read = call(2, "read_file", json!({})).to_string();
@@ -66,8 +69,8 @@ async fn wrapper_never_uses_the_login_of_a_person() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn calls_beyond_the_backlog_are_refused_until_others_end() {
-    let scene = Scene::new().await;
-    let mut client = scene.around_cat(&["--wait", "1h"]);
+    let tools = GatedTools::new().await;
+    let mut client = tools.around_cat(&["--wait", "1h"]);
     // Large arguments would keep an unoptimised server busy for longer than the call's timeout.
     let padding = " ".repeat(490 * 1024);
     let small = |id, tool| call(id, tool, json!({ "path": format!("{id}.txt") }));
@@ -78,7 +81,7 @@ async fn calls_beyond_the_backlog_are_refused_until_others_end() {
     assert!(text(&client.exchange(large(5, "write_file")).await).contains("too many calls"));
     client.passes(&json!({ "jsonrpc": "2.0", "id": 6, "method": "ping" })).await;
 
-    scene.alice.deny(&scene.pending("1.txt").await.id).await;
+    tools.alice.deny(&tools.pending("1.txt").await.id).await;
     assert_eq!(client.receive().await["id"], 1);
     for id in 7..=8 {
         assert_eq!(client.exchange(large(id, "read_file")).await, small(id, "read_file"));
@@ -97,21 +100,23 @@ async fn lines_for_a_server_that_does_not_read_are_limited() {
             .send(json!({ "jsonrpc": "2.0", "id": id, "method": "ping", "params": params }))
             .await;
     }
-    let refusal = until_some(async || serde_json::from_str::<Value>(&client.line().await).ok());
+    let refusal = until_some("a JSON line arrives", async || {
+        serde_json::from_str::<Value>(&client.line().await).ok()
+    });
     let refusal = refusal.await;
     assert!(refusal["id"] == 3 && refusal.to_string().contains("not reading"), "{refusal}");
 }
 
 #[tokio::test]
 async fn documented_policy_allows_reads_and_shows_the_paths_of_a_padded_call() {
-    let scene = Scene::new().await;
-    let mut client = scene.around_cat(&["--wait", "0s"]);
+    let tools = GatedTools::new().await;
+    let mut client = tools.around_cat(&["--wait", "0s"]);
     for (id, tool) in (1..).zip(["search_files", "directory_tree", "get_file_info"]) {
         client.passes(&call(id, tool, json!({ "path": "." }))).await;
     }
     let padded = json!({ "source": "a.txt", "destination": "b.txt", "a": "x".repeat(70_000) });
     assert!(text(&client.exchange(call(4, "move_file", padded)).await).contains("is pending"));
-    assert_eq!(scene.pending("a.txt").await.id, scene.pending("b.txt").await.id);
+    assert_eq!(tools.pending("a.txt").await.id, tools.pending("b.txt").await.id);
 }
 
 #[tokio::test]
@@ -155,8 +160,8 @@ async fn large_result_is_not_held_in_memory() {
 
 #[tokio::test]
 async fn check_with_the_same_request_id_can_be_retried_but_not_without_consuming() {
-    let scene = Scene::new().await;
-    let backend = scene.server.caller("backend").await;
+    let tools = GatedTools::new().await;
+    let backend = tools.server.caller("backend").await;
     let check = async |approval_id: &str, request_id: &str, consume| {
         let request = CheckToolCallRequest {
             backend: "files".to_owned(),
@@ -171,7 +176,7 @@ async fn check_with_the_same_request_id_can_be_retried_but_not_without_consuming
         response.expect("a decision").into_inner().outcome()
     };
     assert_eq!(check("", "", true).await, Pending);
-    let id = scene.alice.approve(&scene.pending("a.txt").await.id).await.id;
+    let id = tools.alice.approve(&tools.pending("a.txt").await.id).await.id;
     assert_eq!(check("", "", false).await, Ready);
     for (request_id, consume, expected) in [
         ("r1", true, Allowed),
@@ -181,5 +186,5 @@ async fn check_with_the_same_request_id_can_be_retried_but_not_without_consuming
     ] {
         assert_eq!(check(&id, request_id, consume).await, expected, "{request_id} {consume}");
     }
-    assert_eq!(scene.approvals().await.len(), 1);
+    assert_eq!(tools.alice.listed().await.len(), 1);
 }

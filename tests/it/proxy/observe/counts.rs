@@ -1,14 +1,13 @@
 //! The counts of requests, and what `observed` makes of them.
 
 use approval_api::proto::v1alpha::GetTrafficRequest;
-use approval_client::proto::ListApprovalsRequest;
 use jiff::SignedDuration;
 use tonic::Code;
 
-use super::{DELETE, check, check_with, enforcing, observing, outcomes, start, traffic};
+use super::{DELETE, check, check_with, enforcing, observing, outcomes, traffic};
 use crate::{
+    fixture::Fixture,
     harness::binding,
-    poll::eventually,
     program::Person,
     server::{ServerBuilder, tokens_text},
 };
@@ -18,7 +17,7 @@ const STORED: &str =
 
 #[tokio::test]
 async fn appending_the_output_of_observed_allows_reads_and_holds_writes() {
-    let (database, server, proxy) = start(&observing()).await;
+    let Fixture { database, server, backend: proxy, .. } = Fixture::with_policy(&observing()).await;
     let read = "GET /sam/Secret1.git/info/refs?token=Secret2";
     let write = "POST /sam/Secret1.git/push";
     for line in [read, write, DELETE, DELETE, "PUT /uploads/Secret3", "POST //a%0A\"[[routes]]"] {
@@ -58,14 +57,14 @@ async fn appending_the_output_of_observed_allows_reads_and_holds_writes() {
 async fn route_is_offered_for_a_held_request_until_it_is_denied() {
     let fallback = "[[backends.shop.routes]]\nrequest = \"PATCH /{rest...}\"\n\
                     action = \"secret_write\"\nworkspace_id = \"w1\"\n";
-    let (_database, server, proxy) = start(&(enforcing() + fallback)).await;
+    let Fixture { server, backend: proxy, alice, .. } =
+        Fixture::with_policy(&(enforcing() + fallback)).await;
     assert_eq!(check(&proxy, "PATCH /Pr1/merge").await, "pending_approval");
     let viewer = Person::of("viewer", server.address);
     let offer = "# request = \"PATCH /{id1}/merge\"\n# allow = true\n";
     assert!(viewer.runs(&["observed"]).await.out.contains(offer));
 
-    let alice = server.caller("alice").await;
-    let held = alice.list(ListApprovalsRequest::default()).await.expect("a list").approvals;
+    let held = alice.listed().await;
     alice.deny(&held[0].id).await;
     let printed = viewer.runs(&["observed"]).await.out;
     assert!(printed.contains("was denied") && !printed.contains(offer), "{printed}");
@@ -74,14 +73,13 @@ async fn route_is_offered_for_a_held_request_until_it_is_denied() {
 #[tokio::test]
 async fn only_viewers_and_admins_of_the_whole_namespace_see_the_counts() {
     let policy = observing() + &binding("viewer", "stranger", "workspaces = [\"w1\"]");
-    let (_database, server, proxy) = start(&policy).await;
+    let Fixture { server, backend: proxy, mut viewer, .. } = Fixture::with_policy(&policy).await;
     check(&proxy, DELETE).await;
     for subject in ["stranger", "alice", "backend"] {
         let mut caller = server.caller(subject).await;
         let refused = caller.reports.get_traffic(GetTrafficRequest::default()).await;
         assert_eq!(refused.expect_err(subject).code(), Code::PermissionDenied);
     }
-    let mut viewer = server.caller("viewer").await;
     let elsewhere = GetTrafficRequest { namespace: "acme".to_owned(), ..Default::default() };
     let elsewhere = viewer.reports.get_traffic(elsewhere).await.expect("a response");
     assert_eq!(elsewhere.into_inner().backends, []);
@@ -90,7 +88,8 @@ async fn only_viewers_and_admins_of_the_whole_namespace_see_the_counts() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn servers_add_their_counts_and_a_flood_of_paths_stays_within_the_limit() {
-    let (database, first, proxy) = start(&observing()).await;
+    let Fixture { database, server: first, backend: proxy, .. } =
+        Fixture::with_policy(&observing()).await;
     let second = ServerBuilder::new(&database.url).policy(&observing()).start().await;
     let proxies = [proxy, second.caller("backend").await];
     let viewers = [first.caller("viewer").await, second.caller("viewer").await];
@@ -121,9 +120,9 @@ async fn servers_add_their_counts_and_a_flood_of_paths_stays_within_the_limit() 
 #[tokio::test]
 #[ignore = "slow"]
 async fn counts_survive_a_failed_write_and_are_stored_without_a_reader() {
-    let (database, server, proxy) = start(&enforcing()).await;
+    let Fixture { database, backend: proxy, mut viewer, .. } =
+        Fixture::with_policy(&enforcing()).await;
     let owner = database.connect().await;
-    let mut viewer = server.caller("viewer").await;
     let table = "ALTER TABLE approval_authority.request_groups";
     owner
         .batch_execute(&format!("{table} ADD CONSTRAINT fails CHECK (false)"))
@@ -133,7 +132,7 @@ async fn counts_survive_a_failed_write_and_are_stored_without_a_reader() {
     assert_eq!(check(&proxy, "POST /other").await, "refused");
     assert_eq!(traffic(&viewer).await.request_count, 0);
     owner.batch_execute(&format!("{table} DROP CONSTRAINT fails")).await.expect("dropped");
-    eventually("the counts are stored", async || database.count(STORED).await >= 2).await;
+    database.until_count(STORED, 2..).await;
     assert_eq!(outcomes(&traffic(&viewer).await), ["1 allowed", "1 refused unlisted_route"]);
 
     let age = "UPDATE approval_authority.request_groups SET last_time = last_time - interval '2 days' WHERE rule IS NULL";
@@ -153,7 +152,7 @@ async fn counts_survive_a_failed_write_and_are_stored_without_a_reader() {
 
 #[tokio::test]
 async fn observed_names_the_headers_that_keep_an_approval_from_matching() {
-    let (_database, server, proxy) = start(&enforcing()).await;
+    let Fixture { server, backend: proxy, .. } = Fixture::with_policy(&enforcing()).await;
     let viewer = Person::of("viewer", server.address);
     for (attempt, is_named) in [("1", false), ("2", true)] {
         check_with(&proxy, DELETE, &[("x-attempt", attempt), ("x-team", "a")], &[]).await;

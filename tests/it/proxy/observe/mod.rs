@@ -9,12 +9,7 @@ use approval_service::proto::envoy::{
 };
 use tokio::net::TcpStream;
 
-use crate::{
-    database::Database,
-    harness::Caller,
-    raw_http::exchange,
-    server::{ServerBuilder, TestServer, policy_text},
-};
+use crate::{harness::Caller, raw_http::exchange, server::policy_text};
 
 mod counts;
 mod mode;
@@ -67,13 +62,6 @@ fn observing() -> String {
 
 fn enforcing() -> String {
     observing().replace("mode = \"observe\"", "")
-}
-
-async fn start(policy: &str) -> (Database, TestServer, Caller) {
-    let database = Database::new().await;
-    let server = ServerBuilder::new(&database.url).policy(policy).start().await;
-    let proxy = server.caller("backend").await;
-    (database, server, proxy)
 }
 
 async fn check_with(

@@ -5,11 +5,10 @@ use approval_service::proto::envoy::check_response::HttpResponse;
 use nix::sys::signal::Signal;
 
 use super::{
-    DELETE, check, check_with, enforcing, forward_auth, observing, outcome, outcomes, start,
-    traffic,
+    DELETE, check, check_with, enforcing, forward_auth, observing, outcome, outcomes, traffic,
 };
 use crate::{
-    database::Database,
+    fixture::Fixture,
     metrics::numbers,
     poll::eventually,
     program::{Person, bare, run},
@@ -18,7 +17,7 @@ use crate::{
 
 #[tokio::test]
 async fn observed_requests_pass_without_an_approval_an_event_or_a_budget() {
-    let (database, server, proxy) = start(&observing()).await;
+    let Fixture { database, server, backend: proxy, .. } = Fixture::with_policy(&observing()).await;
     let refund = "POST /refunds/w1?amount=5";
     let others = ["POST /refunds/w1?amount=1", "POST /refunds/w1", "POST /other", "DELETE //a"];
     for line in [DELETE, refund, refund].into_iter().chain(others) {
@@ -52,9 +51,7 @@ async fn observed_requests_pass_without_an_approval_an_event_or_a_budget() {
 
 #[tokio::test]
 async fn stop_applies_to_every_path_variant() {
-    let (_database, server, proxy) = start(&observing()).await;
-    let alice = server.caller("alice").await;
-    let admin = server.caller("admin").await;
+    let Fixture { backend: proxy, alice, admin, .. } = Fixture::with_policy(&observing()).await;
     admin.put_workspace("team", "").await.expect("a root");
     admin.put_workspace("w1", "team").await.expect("a child");
     let lines = [DELETE, "DELETE //workspaces/w1", "DELETE /workspaces/w2", "GET /workspaces/w1"];
@@ -84,7 +81,7 @@ async fn stop_applies_to_every_path_variant() {
 /// Several moves, because a poll may bring the carried stop before the check.
 #[tokio::test]
 async fn workspace_stays_stopped_just_after_another_server_has_moved_it() {
-    let (database, server, proxy) = start(&observing()).await;
+    let Fixture { database, server, backend: proxy, .. } = Fixture::with_policy(&observing()).await;
     let other = ServerBuilder::new(&database.url).start().await;
     let admin = other.caller("admin").await;
     for root in ["staging", "production"] {
@@ -102,8 +99,7 @@ async fn workspace_stays_stopped_just_after_another_server_has_moved_it() {
 #[tokio::test]
 async fn stop_elsewhere_spares_a_backend_with_one_workspace() {
     let policy = observing().replace("/{workspace_id}\"", "/{id}\"\nworkspace_id = \"shop\"");
-    let (_database, server, proxy) = start(&policy).await;
-    let alice = server.caller("alice").await;
+    let Fixture { backend: proxy, alice, .. } = Fixture::with_policy(&policy).await;
     alice.stop("elsewhere", "").await.expect("stopped");
     alice.stop("shop", "sam").await.expect("stopped");
     eventually("the server has seen the stop", async || {
@@ -115,24 +111,22 @@ async fn stop_elsewhere_spares_a_backend_with_one_workspace() {
 
 #[tokio::test]
 async fn approval_that_a_check_names_is_consumed_after_a_switch_to_observe_mode() {
-    let (_database, server, proxy) = start(&enforcing()).await;
-    let alice = server.caller("alice").await;
+    let Fixture { server, backend: proxy, alice, .. } = Fixture::with_policy(&enforcing()).await;
     assert_eq!(check(&proxy, DELETE).await, "pending_approval");
-    let id = alice.list(Default::default()).await.expect("a list").approvals.remove(0).id;
+    let id = alice.newest().await.id;
     alice.approve(&id).await;
     server.reload(&observing(), &tokens_text()).await;
     assert_eq!(outcome(&check_with(&proxy, DELETE, &[], &[("approval_id", &id)]).await), "pass");
-    assert_eq!(alice.get(&id).await.expect("the approval").state(), ApprovalState::Consumed);
+    assert_eq!(alice.state(&id).await, ApprovalState::Consumed);
     assert_eq!(outcomes(&traffic(&server.caller("admin").await).await), ["1 approved", "1 held"]);
 }
 
 #[tokio::test]
 async fn log_status_metrics_and_policy_check_name_the_observed_backend() {
-    let database = Database::new().await;
     let policy = observing().replace("= \"secret_write\"", "= \"secret_write\"\nenforce = true");
     let config = "[proxy]\non_behalf_of = \"header:x-user\"\n";
-    let mut process =
-        ServerBuilder::new(&database.url).policy(&policy).config(config).spawn().await;
+    let Fixture { server: mut process, .. } =
+        Fixture::spawn_with(|server| server.policy(&policy).config(config)).await;
     let address = process.address;
     let admin = process.admin().await;
     for (line, user, status) in [

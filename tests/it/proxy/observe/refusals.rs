@@ -2,8 +2,8 @@
 
 use approval_service::proto::envoy::check_response::HttpResponse;
 
-use super::{check, check_with, enforcing, observing, outcomes, start, traffic};
-use crate::server::tokens_text;
+use super::{check, check_with, enforcing, observing, outcomes, traffic};
+use crate::{fixture::Fixture, server::tokens_text};
 
 const REFUSALS: &str = r#"
 [[backends.shop.routes]]
@@ -17,7 +17,8 @@ reason = "not in production"
 
 #[tokio::test]
 async fn refusals_are_waived_when_observed_and_give_their_reason_when_enforced() {
-    let (database, server, proxy) = start(&(observing() + REFUSALS)).await;
+    let Fixture { database, server, backend: proxy, .. } =
+        Fixture::with_policy(&(observing() + REFUSALS)).await;
     let refused = [
         ("DELETE /orders", "orders are kept"),
         ("DELETE /workspaces/prod", "not in production"),

@@ -3,8 +3,8 @@
 use approval_service::proto::envoy::check_response::HttpResponse;
 use prost::Message;
 
-use super::{check_with, enforcing, observing, outcome, outcomes, response, start, traffic};
-use crate::{harness::Caller, server::tokens_text};
+use super::{check_with, enforcing, observing, outcome, outcomes, response, traffic};
+use crate::{fixture::Fixture, harness::Caller, server::tokens_text};
 
 const EVENTS: &str = r#"
 [[backends.shop.routes]]
@@ -28,7 +28,8 @@ async fn may_upgrade(proxy: &Caller, line: &str) -> bool {
 
 #[tokio::test]
 async fn upgrade_passes_on_its_route_or_while_observed_and_others_are_counted() {
-    let (_database, server, proxy) = start(&(observing() + EVENTS)).await;
+    let Fixture { server, backend: proxy, .. } =
+        Fixture::with_policy(&(observing() + EVENTS)).await;
     for line in ["GET /events", "GET /workspaces/w1", "GET /unlisted"] {
         assert!(may_upgrade(&proxy, line).await, "{line}");
     }

@@ -61,9 +61,9 @@ async fn prints_the_hold_and_then_passes(command: impl Fn(SocketAddr) -> Command
     let key = home.path().join("key");
     std::fs::write(&key, "k".repeat(32)).unwrap();
     let config = format!("[proxy]\nredaction_key_file = {key:?}\n");
-    let scene = Scene::with(&(policy_text() + POLICY), &config).await;
+    let api = GatedApi::with(&(policy_text() + POLICY), &config).await;
     let (backend, _serving) = backend().await;
-    let proxy = scene.proxy_to(backend, &["--user", "agent"]).await;
+    let proxy = api.proxy_to(backend, &["--user", "agent"]).await;
     let run = async || {
         let output = command(proxy.address).env("HOME", home.path()).output().await.expect("run");
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
@@ -72,7 +72,7 @@ async fn prints_the_hold_and_then_passes(command: impl Fn(SocketAddr) -> Command
     let (succeeded, printed) = run().await;
     assert!(!succeeded && printed.contains("this request needs an approval"), "{printed}");
     let (_, id) = printed.split_once("approvalctl approve ").expect("a command");
-    scene.alice.approve(id.split('`').next().expect("an id")).await;
+    api.alice.approve(id.split('`').next().expect("an id")).await;
     let (succeeded, printed) = run().await;
     assert!(succeeded, "{printed}");
     assert!(!run().await.0, "the approval is used");
@@ -118,13 +118,13 @@ async fn vault_cli_prints_why_a_deletion_is_held() {
 
 #[tokio::test]
 async fn npm_gets_an_id_that_it_prints_and_that_approvers_can_use() {
-    let scene = Scene::new().await;
-    let proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
     let head = "HTTP/1.1\r\nhost: api\r\nuser-agent: npm/11.19.1\r\nconnection: close\r\n\r\n";
     let response =
         super::read_to_close(&mut proxy.open(&format!("{} {head}", super::DELETE)).await).await;
     let (_, rest) = response.split_once("approvalctl approve ").expect(&response);
     let (id, _) = rest.split_once('`').unwrap();
-    let shown = Person::of("alice", scene.server.address).runs(&["show", id]).await;
+    let shown = Person::of("alice", api.server.address).runs(&["show", id]).await;
     assert!(id.len() == 32 && shown.code == Some(0), "{id}: {shown:?}");
 }

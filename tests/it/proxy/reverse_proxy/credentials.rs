@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
-use super::{DELETE, Scene, waiting::approvals};
+use super::{DELETE, GatedApi};
 use crate::{
     metrics::until_waiting, program::approvalctl, raw_http::send, reverse_proxy::ReverseProxy,
     server::until,
@@ -32,29 +32,29 @@ impl Files {
         self.0.path().join(name).display().to_string()
     }
 
-    async fn proxy(&self, scene: &Scene) -> ReverseProxy {
+    async fn proxy(&self, api: &GatedApi) -> ReverseProxy {
         let headers = self.path("headers");
         let token = self.path("token");
         let arguments =
             ["--user", "agent", "--backend-headers", &headers, "--client-token-file", &token];
-        scene.proxy_to(scene.backend.address, &arguments).await
+        api.proxy_to(api.backend.address, &arguments).await
     }
 }
 
 #[tokio::test]
 async fn only_the_backend_gets_its_credential() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let files = Files::new();
-    let mut proxy = files.proxy(&scene).await;
+    let mut proxy = files.proxy(&api).await;
     let own = [BEARER, ("x-tenant", "own"), ("X_Tenant", "own"), ("connection", "x-tenant")];
     let held = proxy.send(DELETE, &own, "").await;
-    let approval = scene.alice.approve(&held.id()).await;
+    let approval = api.alice.approve(&held.id()).await;
     let context = String::from_utf8_lossy(approval.context.as_ref().unwrap().as_encoded());
     assert!(context.contains("/workspaces/w1") && !context.contains("tenant"), "{context}");
 
     let answer = proxy.send(DELETE, &own, "").await;
     assert!(answer.status == 200 && !answer.headers.contains("set-cookie"), "{answer:?}");
-    let got = format!("{:?}", scene.backend.last().headers());
+    let got = format!("{:?}", api.backend.last().headers());
     assert!(got.contains("\"authorization\": \"Bearer secret-one\""), "{got}");
     assert!(got.contains("\"x-tenant\": \"secret-tenant\""), "{got}");
     assert!(!got.contains("own") && !got.contains(TOKEN), "{got}");
@@ -63,16 +63,16 @@ async fn only_the_backend_gets_its_credential() {
     for line in ["TRACE /", "trace /", "TRACK /last"] {
         assert_eq!(proxy.send(line, &[BEARER], "").await.outcome(), "405 refused");
     }
-    assert_eq!(scene.backend.count(), 2, "no redirect was followed");
+    assert_eq!(api.backend.count(), 2, "no redirect was followed");
     let log = until(&mut proxy.log, "/last").await.concat();
     assert!(!log.contains("secret") && !log.contains(TOKEN), "{log}");
 }
 
 #[tokio::test]
 async fn request_without_the_client_token_gets_401_and_is_not_checked() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let files = Files::new();
-    let proxy = files.proxy(&scene).await;
+    let proxy = files.proxy(&api).await;
     let basic = |pair: &str| format!("Basic {}", STANDARD.encode(pair));
     for headers in [
         &[][..],
@@ -86,7 +86,7 @@ async fn request_without_the_client_token_gets_401_and_is_not_checked() {
         assert_eq!(answer.outcome(), "401 unauthenticated", "{headers:?}");
         assert!(answer.headers.contains("www-authenticate: basic"), "Git needs it");
     }
-    assert!(approvals(&scene.alice).await.is_empty());
+    assert!(api.alice.listed().await.is_empty());
     for header in [
         ("authorization", &*format!("token {TOKEN}")),
         ("authorization", &*format!("Token token={TOKEN}")),
@@ -100,10 +100,10 @@ async fn request_without_the_client_token_gets_401_and_is_not_checked() {
 
 #[tokio::test]
 async fn sighup_reloads_both_files_also_for_waiting_requests() {
-    let mut scene = Scene::new().await;
+    let mut api = GatedApi::new().await;
     let files = Files::new();
-    let admin = scene.server.admin().await;
-    let mut proxy = files.proxy(&scene).await;
+    let admin = api.server.admin().await;
+    let mut proxy = files.proxy(&api).await;
     let rotated = "Authorization: Bearer secret-two";
     let new_token = "another-token-for-tests";
     for (headers, token, logged, status, sent) in [
@@ -117,10 +117,10 @@ async fn sighup_reloads_both_files_also_for_waiting_requests() {
             files.write(headers, token);
             proxy.signal(Signal::SIGHUP);
             assert!(!until(&mut proxy.log, logged).await.concat().contains("secret"));
-            scene.alice.approve(&approvals(&scene.alice).await[0].id).await;
+            api.alice.approve(&api.alice.listed().await[0].id).await;
         });
         assert_eq!(answer.status, status, "{headers}");
-        assert_eq!(scene.backend.last().headers()["authorization"], sent);
+        assert_eq!(api.backend.last().headers()["authorization"], sent);
     }
     assert_eq!(proxy.send("GET /", &[("authorization", new_token)], "").await.status, 200);
 }

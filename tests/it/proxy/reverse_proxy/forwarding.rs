@@ -3,7 +3,7 @@
 use approval_client::proto;
 use tokio::{io::AsyncWriteExt, net::TcpListener};
 
-use super::{DELETE, RawBackend, Scene, read_to_close, read_until, request};
+use super::{DELETE, GatedApi, RawBackend, read_to_close, read_until, request};
 use crate::proxy::envoy::HELD;
 
 /// The most that the proxy sends to the authority.
@@ -17,8 +17,8 @@ fn chunks(body: &str) -> String {
 
 #[tokio::test]
 async fn path_is_kept_and_only_hop_by_hop_and_host_headers_are_changed() {
-    let scene = Scene::new().await;
-    let proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
     for target in ["/files/a%20b/%7e%2b~+(1)/c/?b=%2f&a='", "/files/a?"] {
         let headers = [
             ("Connection", "X-Private, Upgrade"),
@@ -37,12 +37,12 @@ async fn path_is_kept_and_only_hop_by_hop_and_host_headers_are_changed() {
         let answer = proxy.send(&format!("PUT {target}"), &headers, "text").await;
         assert_eq!((answer.status, &*answer.body), (200, "done"), "{answer:?}");
         assert!(!answer.headers.contains("content-type"), "{answer:?}");
-        let got = scene.backend.last();
+        let got = api.backend.last();
         assert_eq!((got.uri().to_string(), &got.body()[..]), (target.to_owned(), &b"text"[..]));
         let headers = got.headers().iter().map(|(name, value)| format!("{name}: {value:?}"));
         let mut headers: Vec<String> = headers.map(|line| line.replace('"', "")).collect();
         headers.sort();
-        let host = format!("host: {}", scene.backend.address);
+        let host = format!("host: {}", api.backend.address);
         assert_eq!(
             headers,
             ["connection: close", "content-length: 4", &host, "x-amz-meta-a: 1", "x-amz-meta-a: 2"]
@@ -53,32 +53,32 @@ async fn path_is_kept_and_only_hop_by_hop_and_host_headers_are_changed() {
 /// Otherwise a client could have a header approved, and then keep it from the backend.
 #[tokio::test]
 async fn authority_sees_the_headers_and_the_host_that_the_backend_gets() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let hosts = ["--user", "agent", "--keep-host", "api", "--keep-host", "other"];
-    let proxy = scene.proxy_to(scene.backend.address, &hosts).await;
+    let proxy = api.proxy_to(api.backend.address, &hosts).await;
     let dry_run = ("x-dry-run", "true");
-    scene.alice.approve(&proxy.send(DELETE, &[dry_run], "").await.id()).await;
+    api.alice.approve(&proxy.send(DELETE, &[dry_run], "").await.id()).await;
     let stripped = proxy.send(DELETE, &[dry_run, ("connection", "x-dry-run")], "").await;
     assert_eq!(stripped.outcome(), HELD);
     let elsewhere = proxy.send("DELETE http://other/workspaces/w1", &[dry_run], "").await;
     assert_eq!(elsewhere.outcome(), HELD);
-    assert_eq!(scene.backend.count(), 0);
-    scene.alice.approve(&elsewhere.id()).await;
+    assert_eq!(api.backend.count(), 0);
+    api.alice.approve(&elsewhere.id()).await;
     assert_eq!(proxy.send("DELETE http://other/workspaces/w1", &[dry_run], "").await.status, 200);
-    let got = scene.backend.last();
+    let got = api.backend.last();
     assert_eq!(got.uri(), "/workspaces/w1");
     assert_eq!(got.headers()["host"], "other");
 }
 
 #[tokio::test]
 async fn client_can_choose_only_among_the_kept_hosts() {
-    let scene = Scene::new().await;
-    let proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
     let held = proxy.send("DELETE http://other/workspaces/w1", &[], "").await;
-    scene.alice.approve(&held.id()).await;
+    api.alice.approve(&held.id()).await;
     assert_eq!(proxy.send(DELETE, &[], "").await.status, 200, "both were judged as --to");
 
-    let proxy = scene.proxy_to(scene.backend.address, &["--user", "a", "--keep-host", "API"]).await;
+    let proxy = api.proxy_to(api.backend.address, &["--user", "a", "--keep-host", "API"]).await;
     let forwarded = |host| ("x-forwarded-host", host);
     for (line, headers) in [
         ("GET http://other/", &[][..]),
@@ -91,7 +91,7 @@ async fn client_can_choose_only_among_the_kept_hosts() {
     }
     let headers = [forwarded("api"), ("x_forwarded_host", "other"), ("forwarded", "host=other")];
     assert_eq!(proxy.send("GET /", &headers, "").await.status, 200);
-    let got = scene.backend.last();
+    let got = api.backend.last();
     assert_eq!(got.headers().len(), 2);
     assert!(got.headers()["host"] == "api" && got.headers()["x-forwarded-host"] == "api");
 }
@@ -99,11 +99,11 @@ async fn client_can_choose_only_among_the_kept_hosts() {
 /// A backend that does not read a body would take it for the next request on its connection.
 #[tokio::test]
 async fn connection_is_closed_after_a_body_unless_the_backend_reads_bodies() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = RawBackend::start().await;
     let put = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 4\r\n\r\ntext";
     for option in [&[][..], &["--backend-reads-bodies"]] {
-        let proxy = scene.proxy_to(backend.address(), &[&["--user", "a"], option].concat()).await;
+        let proxy = api.proxy_to(backend.address(), &[&["--user", "a"], option].concat()).await;
         let mut client = proxy.open(put).await;
         let (mut server, head) = backend.accept("text").await;
         assert_eq!(head.contains("connection: close"), option.is_empty());
@@ -122,8 +122,8 @@ async fn connection_is_closed_after_a_body_unless_the_backend_reads_bodies() {
 
 #[tokio::test]
 async fn tunnels_and_ambiguous_requests_are_refused() {
-    let scene = Scene::new().await;
-    let proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
     for (line, headers, body) in [
         ("CONNECT api:443", &[][..], ""),
         ("CONNECT /files/a", &[], ""),
@@ -139,17 +139,17 @@ async fn tunnels_and_ambiguous_requests_are_refused() {
             "{line} {headers:?}"
         );
     }
-    assert_eq!(scene.backend.count(), 0);
+    assert_eq!(api.backend.count(), 0);
     assert_eq!(proxy.send("GET /101", &[], "").await.outcome(), "502 backend_failed");
 }
 
 #[tokio::test]
 async fn gated_body_must_be_complete_and_other_uploads_are_streamed() {
-    let scene = Scene::new().await;
-    let proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
     let longest = "x".repeat(CHECKED_BYTES);
     let held = proxy.send(DELETE, &[CHUNKED], &chunks(&longest)).await;
-    scene.alice.approve(&held.id()).await;
+    api.alice.approve(&held.id()).await;
     // Each of these begins with the approved body.
     let upload = "x".repeat(5_000_000);
     let forged = ("x-envoy-auth-partial-body", "false");
@@ -168,25 +168,25 @@ async fn gated_body_must_be_complete_and_other_uploads_are_streamed() {
     let body = [&[0][..], &length[..], longest.as_bytes(), &b"\r\n0\r\n\r\n"[..]].concat();
     client.write_all(&body).await.expect("sent");
     assert!(read_until(&mut client, "\r\n\r\n").await.contains("x-approval-status: incomplete"));
-    assert_eq!(scene.backend.count(), 0);
+    assert_eq!(api.backend.count(), 0);
 
     assert_eq!(proxy.send(DELETE, &[CHUNKED], &chunks(&longest)).await.status, 200);
-    assert!(scene.backend.last().body() == longest.as_bytes());
+    assert!(api.backend.last().body() == longest.as_bytes());
     for (line, headers, body) in [
         ("PUT /files/a", &[][..], upload.clone()),
         ("PUT /files/a", &[("connection", "content-length")], upload.clone()),
         ("GET /search", &[CHUNKED, ("trailer", "x-late")], chunks(&upload)),
     ] {
         assert_eq!(proxy.send(line, headers, &body).await.status, 200);
-        assert!(scene.backend.last().body() == upload.as_bytes(), "{headers:?}");
+        assert!(api.backend.last().body() == upload.as_bytes(), "{headers:?}");
     }
 }
 
 #[tokio::test]
 async fn upload_and_response_flow_before_they_end() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let proxy = scene.proxy_to(backend.local_addr().expect("a port"), &["--user", "agent"]).await;
+    let proxy = api.proxy_to(backend.local_addr().expect("a port"), &["--user", "agent"]).await;
     let head = "PUT /files/a HTTP/1.1\r\nhost: api\r\nexpect: 100-continue\r\n";
     let mut client = proxy.open(&format!("{head}transfer-encoding: chunked\r\n\r\n")).await;
     read_until(&mut client, "100 Continue").await;
@@ -206,8 +206,8 @@ async fn upload_and_response_flow_before_they_end() {
 
 #[tokio::test]
 async fn result_is_reported_by_status_and_nothing_is_sent_twice() {
-    let scene = Scene::new().await;
-    let proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
     for (workspace, status, result) in [
         ("204", 204, proto::OperationResult::Succeeded),
         ("404", 404, proto::OperationResult::Failed),
@@ -216,13 +216,13 @@ async fn result_is_reported_by_status_and_nothing_is_sent_twice() {
         ("broken", 502, proto::OperationResult::Unknown),
     ] {
         let line = format!("DELETE /workspaces/{workspace}");
-        let id = scene.approve(&proxy, &line).await;
+        let id = api.approve(&proxy, &line).await;
         assert_eq!(proxy.send(&line, &[], "").await.status, status);
-        assert_eq!(scene.result(&id).await, result, "{line}");
+        assert_eq!(api.alice.until_reported(&id).await, result, "{line}");
     }
-    assert_eq!(scene.backend.count(), 5);
+    assert_eq!(api.backend.count(), 5);
     // The second one fails on a connection from the pool.
     assert_eq!(proxy.send("GET /a", &[], "").await.status, 200);
     assert_eq!(proxy.send("GET /broken", &[], "").await.status, 502);
-    assert_eq!(scene.backend.count(), 7);
+    assert_eq!(api.backend.count(), 7);
 }

@@ -25,7 +25,7 @@ use tonic::{
 use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 
-use super::{RawBackend, Scene, http2::Http2, waiting::approvals};
+use super::{GatedApi, RawBackend, http2::Http2};
 use crate::{
     certificates::Authority, metrics::until_waiting, reverse_proxy::ReverseProxy,
     server::policy_text,
@@ -169,25 +169,25 @@ impl Client {
     }
 
     /// Makes a call that is held, and approves it.
-    async fn approve(&self, scene: &Scene, method: &'static str, message: &str) -> String {
+    async fn approve(&self, api: &GatedApi, method: &'static str, message: &str) -> String {
         let held = self.call(method, message).await.expect_err("held");
         assert_eq!(held.code(), Code::FailedPrecondition, "{held:?}");
         let about = held.get_details_error_info().expect("details");
-        scene.alice.approve(&about.metadata["approval_id"]).await.id
+        api.alice.approve(&about.metadata["approval_id"]).await.id
     }
 }
 
-async fn scene() -> Scene {
-    Scene::with(&(policy_text() + ROUTES), "").await
+async fn gated_api() -> GatedApi {
+    GatedApi::with(&(policy_text() + ROUTES), "").await
 }
 
 /// With a backend, a proxy and a client that use no TLS.
-async fn cleartext() -> (Scene, Echo, ReverseProxy, Client) {
-    let scene = scene().await;
+async fn cleartext() -> (GatedApi, Echo, ReverseProxy, Client) {
+    let api = gated_api().await;
     let backend = Echo::start(None);
-    let proxy = scene.proxy_to(backend.address, &["--user", "agent"]).await;
+    let proxy = api.proxy_to(backend.address, &["--user", "agent"]).await;
     let client = Client::connect(&proxy).await;
-    (scene, backend, proxy, client)
+    (api, backend, proxy, client)
 }
 
 #[tokio::test]
@@ -231,7 +231,7 @@ async fn stream_that_does_not_begin_with_a_message_is_reset() {
 
 #[tokio::test]
 async fn result_of_an_approved_call_is_its_grpc_status() {
-    let (scene, backend, _proxy, client) = cleartext().await;
+    let (api, backend, _proxy, client) = cleartext().await;
     let cases = [
         (DELETE, "done", Code::Ok, OperationResult::Succeeded),
         (DELETE, "5", Code::NotFound, OperationResult::Failed),
@@ -240,10 +240,10 @@ async fn result_of_an_approved_call_is_its_grpc_status() {
         (DELETE, "13", Code::Internal, OperationResult::Unknown),
     ];
     for (method, message, code, result) in cases {
-        let id = client.approve(&scene, method, message).await;
+        let id = client.approve(&api, method, message).await;
         let got = client.call(method, message).await;
         assert_eq!(got.map_or_else(|status| status.code(), |_| Code::Ok), code, "{message}");
-        assert_eq!(scene.result(&id).await, result, "{message}");
+        assert_eq!(api.alice.until_reported(&id).await, result, "{message}");
     }
     let again = client.call(DELETE, "done").await.expect_err("held again");
     assert_eq!((again.code(), backend.calls().len()), (Code::FailedPrecondition, cases.len()));
@@ -251,8 +251,8 @@ async fn result_of_an_approved_call_is_its_grpc_status() {
 
 #[tokio::test]
 async fn result_is_reported_after_the_client_has_left_the_response() {
-    let (scene, backend, proxy, client) = cleartext().await;
-    let id = client.approve(&scene, DELETE, "pause").await;
+    let (api, backend, proxy, client) = cleartext().await;
+    let id = client.approve(&api, DELETE, "pause").await;
     let leaving = Http2::connect(&proxy).await;
     let (response, mut body) = leaving.open("POST /test.Echo/Delete", &[GRPC]).await;
     body.send_data(b"\0\0\0\0\x07\x0a\x05pause".as_slice().into(), true).expect("sent");
@@ -262,13 +262,13 @@ async fn result_is_reported_after_the_client_has_left_the_response() {
     // After this round trip, the proxy has seen the reset.
     leaving.send("POST /test.Echo/Read", &[GRPC], MESSAGE).await;
     backend.state.resume.notify_one();
-    assert_eq!(scene.result(&id).await, OperationResult::Succeeded);
+    assert_eq!(api.alice.until_reported(&id).await, OperationResult::Succeeded);
 }
 
 #[tokio::test]
 async fn wait_ends_before_the_deadline_and_the_backend_gets_the_rest() {
-    let (mut scene, backend, proxy, client) = cleartext().await;
-    let admin = scene.server.admin().await;
+    let (mut api, backend, proxy, client) = cleartext().await;
+    let admin = api.server.admin().await;
     let within = |seconds: u64| {
         let mut request = Request::new(stream::iter(["a".to_owned()]));
         request.set_timeout(Duration::from_secs(seconds));
@@ -284,7 +284,7 @@ async fn wait_ends_before_the_deadline_and_the_backend_gets_the_rest() {
 
     let approve = async {
         until_waiting(admin, 1).await;
-        scene.alice.approve(&id).await;
+        api.alice.approve(&id).await;
     };
     let (passed, ()) = tokio::join!(client.start(WAIT, within(99)), approve);
     passed.expect("approved");
@@ -292,37 +292,37 @@ async fn wait_ends_before_the_deadline_and_the_backend_gets_the_rest() {
     let timeout = headers["grpc-timeout"].to_str().expect("ASCII").strip_suffix('u');
     assert!(timeout.expect("microseconds").parse::<u32>().expect("a number") < 99_000_000);
 
-    let id = client.approve(&scene, DELETE, "a").await;
+    let id = client.approve(&api, DELETE, "a").await;
     let late = [GRPC, ("grpc-timeout", "1n")];
     let late = Http2::connect(&proxy).await.send("POST /test.Echo/Delete", &late, MESSAGE).await;
     assert_eq!(late.headers()["grpc-status"], "4");
-    assert_eq!(scene.alice.get(&id).await.unwrap().state(), ApprovalState::Approved);
+    assert_eq!(api.alice.state(&id).await, ApprovalState::Approved);
 }
 
 #[tokio::test]
 async fn cancelled_call_stops_waiting_and_leaves_its_approval_unused() {
-    let (mut scene, backend, proxy, _) = cleartext().await;
-    let admin = scene.server.admin().await;
+    let (mut api, backend, proxy, _) = cleartext().await;
+    let admin = api.server.admin().await;
     let client = Http2::connect(&proxy).await;
     let (_response, mut body) = client.open("POST /test.Echo/Wait", &[GRPC]).await;
     body.send_data(MESSAGE.into(), true).expect("sent");
     until_waiting(admin, 1).await;
     body.send_reset(h2::Reason::CANCEL);
     until_waiting(admin, 0).await;
-    let id = approvals(&scene.alice).await.swap_remove(0).id;
-    scene.alice.approve(&id).await;
+    let id = api.alice.listed().await.swap_remove(0).id;
+    api.alice.approve(&id).await;
     assert!(backend.calls().is_empty());
     client.send("POST /test.Echo/Wait", &[GRPC], MESSAGE).await;
-    assert_eq!(scene.result(&id).await, OperationResult::Succeeded);
+    assert_eq!(api.alice.until_reported(&id).await, OperationResult::Succeeded);
 }
 
 #[tokio::test]
 async fn http1_backend_gets_no_call_and_an_approved_one_is_not_retried() {
-    let scene = scene().await;
+    let api = gated_api().await;
     let backend = RawBackend::start().await;
-    let proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
+    let proxy = api.proxy_to(backend.address(), &["--user", "agent"]).await;
     let client = Client::connect(&proxy).await;
-    let id = client.approve(&scene, DELETE, "payload").await;
+    let id = client.approve(&api, DELETE, "payload").await;
     for (method, code) in [(DELETE, Code::Unknown), (READ, Code::Unavailable)] {
         let refuse = async {
             let (mut connection, _) = backend.0.accept().await.expect("a connection");
@@ -339,9 +339,9 @@ async fn http1_backend_gets_no_call_and_an_approved_one_is_not_retried() {
         let reason = failed.get_details_error_info().expect("details").reason;
         assert_eq!((failed.code(), &*reason), (code, "BACKEND_FAILED"));
     }
-    assert_eq!(scene.result(&id).await, OperationResult::Unknown);
+    assert_eq!(api.alice.until_reported(&id).await, OperationResult::Unknown);
 
-    scene.server.stop().await;
+    api.server.stop().await;
     let failed = client.call(READ, "a").await.expect_err("no authority");
     assert_eq!(failed.code(), Code::Unavailable);
     assert!(failed.message().contains("was not executed"), "{failed:?}");
@@ -349,7 +349,7 @@ async fn http1_backend_gets_no_call_and_an_approved_one_is_not_retried() {
 
 #[tokio::test]
 async fn calls_pass_over_tls_on_both_sides_with_the_backends_credential() {
-    let scene = scene().await;
+    let api = gated_api().await;
     let authority = Authority::new("servers");
     let dir = tempfile::tempdir().expect("a directory");
     let certified = authority.certify(&["localhost"]);
@@ -372,7 +372,7 @@ async fn calls_pass_over_tls_on_both_sides_with_the_backends_credential() {
             ["--tls-cert", &cert, "--tls-key", &key],
             ["--backend-headers", &headers, "--client-token-file", &token],
         ];
-        let proxy = ReverseProxy::with(scene.server.address, &arguments.concat()).await;
+        let proxy = ReverseProxy::with(api.server.address, &arguments.concat()).await;
         let tls = ClientTlsConfig::new().domain_name("localhost");
         let tls = tls.ca_certificate(Certificate::from_pem(authority.pem()));
         let endpoint = Endpoint::from_shared(format!("https://{}", proxy.address)).expect("a URL");

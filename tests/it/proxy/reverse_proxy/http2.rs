@@ -15,7 +15,7 @@ use tokio::{
 };
 use tonic::codegen::Bytes;
 
-use super::{DELETE, RawBackend, Scene};
+use super::{DELETE, GatedApi, RawBackend};
 use crate::{reverse_proxy::ReverseProxy, server::until};
 
 /// A client that sends whatever a test says, with the `:authority` `api`.
@@ -70,12 +70,12 @@ impl Http2 {
 
 #[tokio::test]
 async fn approved_request_runs_once_with_exactly_its_body() {
-    let scene = Scene::new().await;
-    let proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
     let client = Http2::connect(&proxy).await;
     let held = client.send(DELETE, &[], b"one").await;
     let id = held.headers()["x-approval-id"].to_str().expect("ASCII");
-    scene.alice.approve(id).await;
+    api.alice.approve(id).await;
     assert_eq!(client.send(DELETE, &[], b"two").await.status(), 403);
     for length in ["2", "4"] {
         let sent = client.try_send(DELETE, &[("content-length", length)], b"one").await;
@@ -88,33 +88,33 @@ async fn approved_request_runs_once_with_exactly_its_body() {
     let force = (HeaderName::from_static("x-force"), HeaderValue::from_static("1"));
     body.send_trailers(HeaderMap::from_iter([force])).expect("sent");
     assert_eq!(response.await.expect("a response").status(), 200);
-    assert_eq!(scene.backend.last().headers()["content-length"], "3");
-    assert_eq!(scene.result(id).await, OperationResult::Succeeded);
+    assert_eq!(api.backend.last().headers()["content-length"], "3");
+    assert_eq!(api.alice.until_reported(id).await, OperationResult::Succeeded);
     assert_eq!(client.send(DELETE, &[], b"one").await.status(), 403);
-    assert_eq!(scene.backend.count(), 1);
+    assert_eq!(api.backend.count(), 1);
 
     let upload = vec![b'x'; 600_000];
     assert_eq!(client.send("PUT /files/a", &[], &upload).await.status(), 200);
-    assert_eq!(scene.backend.last().body().len(), upload.len());
+    assert_eq!(api.backend.last().body().len(), upload.len());
     assert_eq!(client.send(DELETE, &[], &upload).await.status(), 413);
 }
 
 #[tokio::test]
 async fn authority_follows_the_rule_for_host_and_headers_get_their_http1_form() {
-    let scene = Scene::new().await;
-    let fixed = scene.proxy().await;
-    let to = scene.backend.address;
+    let api = GatedApi::new().await;
+    let fixed = api.proxy().await;
+    let to = api.backend.address;
     Http2::connect(&fixed).await.send("GET http://other/", &[("host", "third")], b"").await;
-    assert_eq!(scene.backend.last().headers()["host"], to.to_string());
+    assert_eq!(api.backend.last().headers()["host"], to.to_string());
 
-    let kept = scene.proxy_to(to, &["--user", "agent", "--keep-host", "api"]).await;
+    let kept = api.proxy_to(to, &["--user", "agent", "--keep-host", "api"]).await;
     let client = Http2::connect(&kept).await;
     for line in ["GET http://other/", "GET http://api:81/"] {
         assert_eq!(client.send(line, &[("host", "api")], b"").await.status(), 421, "{line}");
     }
     let headers = [("host", "other"), ("cookie", "a=1"), ("cookie", "b=2"), ("x-mode", " dry ")];
     assert_eq!(client.send("GET /", &headers, b"").await.status(), 200);
-    let got = scene.backend.last();
+    let got = api.backend.last();
     assert_eq!(got.headers().get_all("host").iter().collect::<Vec<_>>(), ["api"]);
     assert_eq!(got.headers()["cookie"], "a=1; b=2");
     // Since http 1.6, HTTP/2 cannot carry a name that HTTP/1.1 forbids.
@@ -126,7 +126,7 @@ async fn authority_follows_the_rule_for_host_and_headers_get_their_http1_form() 
 
     // The approval shows that the authority saw the value as the backend does.
     let held = client.send(DELETE, &[("x-mode", " dry ")], b"").await;
-    scene.alice.approve(held.headers()["x-approval-id"].to_str().expect("ASCII")).await;
+    api.alice.approve(held.headers()["x-approval-id"].to_str().expect("ASCII")).await;
     assert_eq!(
         kept.send("DELETE http://api/workspaces/w1", &[("x-mode", "dry")], "").await.status,
         200
@@ -135,8 +135,8 @@ async fn authority_follows_the_rule_for_host_and_headers_get_their_http1_form() 
 
 #[tokio::test]
 async fn body_of_a_reset_stream_is_never_complete() {
-    let scene = Scene::new().await;
-    let mut proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let mut proxy = api.proxy().await;
     let client = Http2::connect(&proxy).await;
     for reason in [Reason::CANCEL, Reason::NO_ERROR] {
         let (_response, mut body) = client.open(DELETE, &[]).await;
@@ -152,15 +152,15 @@ async fn body_of_a_reset_stream_is_never_complete() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn streams_and_headers_are_limited_and_http1_clients_still_pass() {
-    let scene = Scene::new().await;
-    let proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
     let client = Http2::connect(&proxy).await;
     assert_eq!(client.send("GET /", &[], b"").await.status(), 200);
     assert_eq!(client.0.current_max_send_streams(), 128);
     let long = "x".repeat(66_000);
     let sent = client.try_send("GET /", &[("x-long", long.as_str())], b"").await;
     assert!(!sent.is_ok_and(|response| response.status() != 431));
-    assert_eq!(scene.backend.count(), 1);
+    assert_eq!(api.backend.count(), 1);
 
     let mut responses = Vec::new();
     let mut bodies = Vec::new();
@@ -179,10 +179,10 @@ async fn streams_and_headers_are_limited_and_http1_clients_still_pass() {
 
 #[tokio::test]
 async fn to_http2_sends_all_requests_over_one_connection() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = RawBackend::start().await;
     let arguments = ["--user", "agent", "--to-http2", "--keep-host", "api"];
-    let proxy = scene.proxy_to(backend.address(), &arguments).await;
+    let proxy = api.proxy_to(backend.address(), &arguments).await;
     tokio::spawn(async move {
         let (socket, _) = backend.0.accept().await.expect("a connection");
         let service = service_fn(|request: Request<Incoming>| async move {
@@ -221,9 +221,9 @@ async fn respond_after_goaway(backend: &RawBackend, count: usize) -> Vec<SendStr
 
 #[tokio::test]
 async fn open_streams_finish_after_goaway_and_later_requests_get_a_new_connection() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = RawBackend::start().await;
-    let proxy = scene.proxy_to(backend.address(), &["--user", "agent", "--to-http2"]).await;
+    let proxy = api.proxy_to(backend.address(), &["--user", "agent", "--to-http2"]).await;
     let client = Http2::connect(&proxy).await;
     let open = async |count: usize| {
         let responses = join_all((0..count).map(|number| get(&client, number)));
@@ -256,13 +256,13 @@ async fn get(client: &Http2, number: usize) -> RecvStream {
 #[tokio::test]
 async fn approved_request_is_not_sent_again_after_goaway() {
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = RawBackend::start().await;
-    let proxy = scene.proxy_to(backend.address(), &["--user", "agent", "--to-http2"]).await;
+    let proxy = api.proxy_to(backend.address(), &["--user", "agent", "--to-http2"]).await;
     // With 0, the backend claims that it has not processed the request, which invites a retry.
     for last_stream in [0, 1] {
         let id = proxy.send(DELETE, &[], "payload").await.id();
-        scene.alice.approve(&id).await;
+        api.alice.approve(&id).await;
         let go_away = async {
             let (mut socket, _) = backend.0.accept().await.expect("a connection");
             socket.write_all(&SETTINGS).await.expect("sent");
@@ -280,16 +280,16 @@ async fn approved_request_is_not_sent_again_after_goaway() {
             _ = go_away => panic!("the proxy has connected again"),
         };
         assert!(answer.status == 502 && answer.body.contains("may have been"), "{answer:?}");
-        assert_eq!(scene.result(&id).await, OperationResult::Unknown);
+        assert_eq!(api.alice.until_reported(&id).await, OperationResult::Unknown);
     }
 
     // The approval is used, but a new one works.
     let client = Http2::connect(&proxy).await;
     let held = client.send(DELETE, &[], b"payload").await;
     let id = held.headers()["x-approval-id"].to_str().expect("ASCII");
-    scene.alice.approve(id).await;
+    api.alice.approve(id).await;
     let (response, _open) =
         tokio::join!(client.send(DELETE, &[], b"payload"), respond_after_goaway(&backend, 1));
     assert_eq!(response.status(), 200);
-    assert_eq!(scene.result(id).await, OperationResult::Succeeded);
+    assert_eq!(api.alice.until_reported(id).await, OperationResult::Succeeded);
 }

@@ -12,11 +12,12 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-use super::{Backend, DELETE, RawBackend, Scene, read_to_close, read_until, request};
+use super::{DELETE, GatedApi, RawBackend, read_to_close, read_until, request};
 use crate::{
     certificates::Authority,
     metrics::{get, numbers},
     poll::eventually,
+    proxy::http_backend::Backend,
     raw_http::exchange,
     reverse_proxy::ReverseProxy,
     server::{admin_of, until},
@@ -24,7 +25,7 @@ use crate::{
 
 #[tokio::test]
 async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let authority = Authority::new("servers");
     let dir = tempfile::tempdir().expect("a directory");
     let certified = authority.certify(&["localhost"]);
@@ -49,7 +50,7 @@ async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
         let ca = file(ca);
         let tls = ["--to-ca", &ca, "--tls-cert", &cert, "--tls-key", &key];
         let arguments = [["--backend", "api", "--user", "agent", "--to", &to], tls].concat();
-        let proxy = ReverseProxy::with(scene.server.address, &arguments).await;
+        let proxy = ReverseProxy::with(api.server.address, &arguments).await;
         let socket = TcpStream::connect(proxy.address).await.expect("a proxy");
         let name = ServerName::try_from("localhost").expect("a name");
         let stream = client.connect(name, socket).await.expect("a handshake");
@@ -62,17 +63,17 @@ async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
 
 #[tokio::test]
 async fn nothing_passes_with_a_refused_token_until_its_file_is_replaced() {
-    let scene = Scene::new().await;
-    let mut proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let mut proxy = api.proxy().await;
     let token = proxy.dir.path().join("token");
     std::fs::write(&token, "revoked").unwrap();
     eventually("the proxy refuses requests", async || {
         proxy.send("GET /", &[], "").await.status != 200
     })
     .await;
-    let passed = scene.backend.count();
+    let passed = api.backend.count();
     assert_eq!(proxy.send("GET /", &[], "").await.outcome(), "503 unavailable");
-    assert_eq!(scene.backend.count(), passed);
+    assert_eq!(api.backend.count(), passed);
     until(&mut proxy.log, "the authority rejected the credential").await;
     std::fs::write(&token, "backend-token-for-tests").unwrap();
     assert_eq!(proxy.send("GET /", &[], "").await.status, 200);
@@ -80,11 +81,11 @@ async fn nothing_passes_with_a_refused_token_until_its_file_is_replaced() {
 
 #[tokio::test]
 async fn shutdown_waits_for_open_requests_and_for_the_result_of_an_abandoned_one() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = backend.local_addr().expect("an address");
-    let mut proxy = scene.proxy_to(address, &["--user", "agent"]).await;
-    let id = scene.approve(&proxy, DELETE).await;
+    let mut proxy = api.proxy_to(address, &["--user", "agent"]).await;
+    let id = api.approve(&proxy, DELETE).await;
     let mut idle = proxy.open("").await;
     let mut connections = Vec::new();
     for line in [DELETE, "GET /slow"] {
@@ -105,16 +106,16 @@ async fn shutdown_waits_for_open_requests_and_for_the_result_of_an_abandoned_one
     read_until(&mut client, "done").await;
     approved.write_all(response).await.expect("sent");
     assert!(proxy.child.wait().await.expect("an exit").success());
-    assert_eq!(scene.alice.get(&id).await.unwrap().result(), proto::OperationResult::Succeeded);
+    assert_eq!(api.alice.get(&id).await.unwrap().result(), proto::OperationResult::Succeeded);
 }
 
 #[tokio::test]
 async fn shutdown_ends_streams_and_reports_unanswered_requests_after_the_grace_period() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = RawBackend::start().await;
     let arguments = ["--user", "agent", "--drain-grace", "100ms"];
-    let mut proxy = scene.proxy_to(backend.address(), &arguments).await;
-    let id = scene.approve(&proxy, DELETE).await;
+    let mut proxy = api.proxy_to(backend.address(), &arguments).await;
+    let id = api.approve(&proxy, DELETE).await;
     let _unanswered = (proxy.open(&request(DELETE)).await, backend.accept("\r\n\r\n").await);
     let mut client = proxy.open(&request("GET /events")).await;
     let (mut stream, _) = backend.accept("\r\n\r\n").await;
@@ -124,21 +125,21 @@ async fn shutdown_ends_streams_and_reports_unanswered_requests_after_the_grace_p
     proxy.signal(Signal::SIGTERM);
     assert!(!read_to_close(&mut client).await.contains("0\r\n\r\n"), "it must not look complete");
     assert!(proxy.child.wait().await.expect("an exit").success());
-    assert_eq!(scene.alice.get(&id).await.unwrap().result(), proto::OperationResult::Unknown);
+    assert_eq!(api.alice.get(&id).await.unwrap().result(), proto::OperationResult::Unknown);
 }
 
 #[tokio::test]
 async fn requests_are_logged_and_counted_and_sighup_does_not_end_the_proxy() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = RawBackend::start().await;
     let arguments = ["--user", "agent", "--admin-listen", "127.0.0.1:0", "--drain-grace", "1h"];
-    let mut proxy = scene.proxy_to(backend.address(), &arguments).await;
+    let mut proxy = api.proxy_to(backend.address(), &arguments).await;
     let admin = admin_of(&mut proxy.log).await;
     proxy.signal(Signal::SIGHUP);
     until(&mut proxy.log, "nothing to reload").await;
 
     let line = "DELETE /workspaces/w1?private=1";
-    let id = scene.approve(&proxy, line).await;
+    let id = api.approve(&proxy, line).await;
     for line in [line, "GET /"] {
         tokio::join!(proxy.send(line, &[], ""), async {
             let (mut server, _) = backend.accept("\r\n\r\n").await;

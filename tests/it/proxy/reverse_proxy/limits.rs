@@ -3,26 +3,26 @@
 use approval_client::proto::ApprovalState;
 use tokio::{io::AsyncWriteExt, process::Command, task::JoinSet};
 
-use super::{DELETE, RawBackend, Scene, http2::Http2, read_to_close, read_until, request};
+use super::{DELETE, GatedApi, RawBackend, http2::Http2, read_to_close, read_until, request};
 use crate::{poll::eventually, reverse_proxy::ReverseProxy};
 
 const UPLOAD: &str = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 250000\r\n\r\n";
 
-async fn proxy_with_few_files(scene: &Scene, backend: &RawBackend) -> ReverseProxy {
+async fn proxy_with_few_files(api: &GatedApi, backend: &RawBackend) -> ReverseProxy {
     // This leaves room for 16 connections and 8 requests.
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh"]);
     limited.arg(crate::program::ctl()).kill_on_drop(true);
     let to = format!("http://{}", backend.address());
     let arguments = ["--backend", "api", "--to", &to, "--user", "agent"];
-    ReverseProxy::run(limited, scene.server.address, &arguments).await
+    ReverseProxy::run(limited, api.server.address, &arguments).await
 }
 
 #[tokio::test]
 async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = RawBackend::start().await;
-    let proxy = proxy_with_few_files(&scene, &backend).await;
+    let proxy = proxy_with_few_files(&api, &backend).await;
     let mut client = proxy.open(&request("GET /events")).await;
     let (mut stream, _) = backend.accept("\r\n\r\n").await;
     stream.write_all(b"HTTP/1.1 200 OK\r\n\r\nfirst").await.expect("sent");
@@ -48,8 +48,8 @@ async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
 
 #[tokio::test]
 async fn large_bodies_share_a_memory_limit_that_small_ones_do_not_need() {
-    let scene = Scene::new().await;
-    let proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
     let unfinished = UPLOAD.to_owned() + &"x".repeat(249_999);
     let mut uploads = JoinSet::new();
     // Together they have more than 64 MiB.
@@ -70,25 +70,25 @@ async fn large_bodies_share_a_memory_limit_that_small_ones_do_not_need() {
 
 #[tokio::test]
 async fn approval_is_not_spent_without_room_for_a_connection_to_the_backend() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = RawBackend::start().await;
     let id =
-        scene.approve(&scene.proxy_to(backend.address(), &["--user", "agent"]).await, DELETE).await;
-    let proxy = proxy_with_few_files(&scene, &backend).await;
+        api.approve(&api.proxy_to(backend.address(), &["--user", "agent"]).await, DELETE).await;
+    let proxy = proxy_with_few_files(&api, &backend).await;
     let mut open = Vec::new();
     for _ in 0..8 {
         open.push((proxy.open(&request("GET /events")).await, backend.accept("\r\n\r\n").await));
     }
     assert_eq!(proxy.send(DELETE, &[], "").await.outcome(), "503 unavailable");
-    assert_eq!(scene.alice.get(&id).await.unwrap().state(), ApprovalState::Approved);
+    assert_eq!(api.alice.state(&id).await, ApprovalState::Approved);
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn unread_http2_response_ends_but_an_idle_one_stays() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = RawBackend::start().await;
-    let proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
+    let proxy = api.proxy_to(backend.address(), &["--user", "agent"]).await;
     let open = async || {
         let client = Http2::connect(&proxy).await;
         tokio::join!(client.send("GET /events", &[], b""), async {
@@ -107,8 +107,8 @@ async fn unread_http2_response_ends_but_an_idle_one_stays() {
 
 #[tokio::test]
 async fn header_that_changes_with_each_attempt_opens_only_five_requests() {
-    let scene = Scene::new().await;
-    let proxy = scene.proxy().await;
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
     let attempt =
         async |number: u8| proxy.send(DELETE, &[("X-Attempt", &number.to_string())], "").await;
     for number in [1, 2, 3, 4, 5, 1] {

@@ -1,30 +1,22 @@
 //! `approvalctl proxy`, as a process between raw sockets and a backend that records what it
 //! gets. The tests of ways around the gate are in `envoy`, and run through this proxy, too.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::net::SocketAddr;
 
-use approval_client::proto;
-use http::{Request, Response};
-use http_body_util::BodyExt;
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite},
+    io::AsyncReadExt,
     net::{TcpListener, TcpStream},
     process::Command,
 };
-use tokio_rustls::TlsAcceptor;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::codegen::Bytes;
 
 use crate::{
     database::Database,
+    fixture::Fixture,
     harness::Caller,
-    poll::Wait,
-    proxy::envoy::HELD,
+    proxy::{envoy::HELD, http_backend::Backend},
     reverse_proxy::ReverseProxy,
-    server::{Process, ServerBuilder, policy_text},
+    server::{Process, policy_text},
 };
 
 mod clients;
@@ -122,82 +114,23 @@ async fn read_to_close(connection: &mut TcpStream) -> String {
     String::from_utf8(rest).expect("text")
 }
 
-/// Records each request. A path that ends with a number gets that status, and for one that ends
-/// with `broken` it closes the connection.
-struct Backend {
-    address: SocketAddr,
-    executed: Executed,
-    _serving: AbortOnDropHandle<()>,
-}
-
-type Executed = Arc<Mutex<Vec<Request<Bytes>>>>;
-
-impl Backend {
-    async fn start(tls: Option<TlsAcceptor>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        let executed = Executed::default();
-        let log = executed.clone();
-        let serving = AbortOnDropHandle::new(tokio::spawn(async move {
-            loop {
-                let (socket, _) = listener.accept().await.expect("a connection");
-                match &tls {
-                    None => drop(tokio::spawn(execute(socket, log.clone()))),
-                    Some(tls) => {
-                        let Ok(stream) = tls.accept(socket).await else { continue };
-                        tokio::spawn(execute(stream, log.clone()));
-                    }
-                }
-            }
-        }));
-        Self { address, executed, _serving: serving }
-    }
-
-    fn last(&self) -> Request<Bytes> {
-        self.executed.lock().last().expect("a request").clone()
-    }
-
-    fn count(&self) -> usize {
-        self.executed.lock().len()
-    }
-}
-
-async fn execute(stream: impl AsyncRead + AsyncWrite + Unpin, log: Executed) {
-    let service = service_fn(move |request: Request<Incoming>| {
-        let log = log.clone();
-        async move {
-            let (head, body) = request.into_parts();
-            let last = head.uri.path().rsplit('/').next().unwrap_or_default().to_owned();
-            let body = body.collect().await.map_err(|_| "the body ends early")?;
-            assert!(body.trailers().is_none(), "nobody has checked them");
-            log.lock().push(Request::from_parts(head, body.to_bytes()));
-            let response = Response::builder().status(last.parse::<u16>().unwrap_or(200));
-            let response = response.header("location", "/moved").header("set-cookie", "session=1");
-            let response = response.body("done".to_owned()).expect("a response");
-            if last == "broken" { Err("broken") } else { Ok(response) }
-        }
-    });
-    let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
-}
-
 /// An authority without `proxy.on_behalf_of`, and a backend.
-struct Scene {
+struct GatedApi {
     server: Process,
     backend: Backend,
     alice: Caller,
     database: Database,
 }
 
-impl Scene {
+impl GatedApi {
     async fn new() -> Self {
         Self::with(&(policy_text() + ROUTES), "").await
     }
 
     async fn with(policy: &str, config: &str) -> Self {
-        let database = Database::new().await;
-        let server = ServerBuilder::new(&database.url).policy(policy).config(config).spawn().await;
+        let Fixture { database, server, alice, .. } =
+            Fixture::spawn_with(|server| server.policy(policy).config(config)).await;
         let backend = Backend::start(None).await;
-        let alice = server.caller("alice").await;
         Self { server, backend, alice, database }
     }
 
@@ -217,19 +150,5 @@ impl Scene {
         let held = proxy.send(line, &[], "").await;
         assert_eq!(held.outcome(), HELD, "{held:?}");
         self.alice.approve(&held.id()).await.id
-    }
-
-    /// Waits for the report.
-    async fn result(&self, id: &str) -> proto::OperationResult {
-        let reported = async {
-            let wait = Wait::until("the result is reported");
-            loop {
-                match self.alice.get(id).await.expect("the approval").result() {
-                    proto::OperationResult::Unspecified => wait.pause().await,
-                    result => return result,
-                }
-            }
-        };
-        tokio::time::timeout(std::time::Duration::from_secs(60), reported).await.expect("a report")
     }
 }

@@ -1,6 +1,6 @@
 //! The proxy and `wait` in front of a backend that is only observed.
 
-use super::{DELETE, Scene, waiting::approvals};
+use super::{DELETE, GatedApi};
 use crate::{metrics::until_waiting, server::policy_text};
 
 const OBSERVED: &str = r#"
@@ -20,37 +20,37 @@ action = "delete_workspace"
 
 #[tokio::test]
 async fn only_enforced_routes_wait_and_nothing_passes_without_the_authority() {
-    let mut scene = Scene::with(&(policy_text() + OBSERVED), "").await;
-    let admin = scene.server.admin().await;
-    let proxy = scene.proxy().await;
+    let mut api = GatedApi::with(&(policy_text() + OBSERVED), "").await;
+    let admin = api.server.admin().await;
+    let proxy = api.proxy().await;
     let headers = [("content-type", "application/octet-stream"), ("x-approval-id", "forged")];
     // The second body is too long for a check.
     for body in ["short".to_owned(), "x".repeat(1_000_000)] {
         assert_eq!(proxy.send("PUT /files/w1", &headers, &body).await.status, 200);
-        let got = scene.backend.last();
+        let got = api.backend.last();
         assert!(got.body() == body.as_bytes());
         assert!(!got.headers().contains_key("x-approval-id"));
     }
-    assert!(approvals(&scene.alice).await.is_empty());
+    assert!(api.alice.listed().await.is_empty());
 
     let (answer, approval) = tokio::join!(proxy.send(DELETE, &[], ""), async {
         until_waiting(admin, 1).await;
-        scene.alice.approve(&approvals(&scene.alice).await[0].id).await
+        api.alice.approve(&api.alice.listed().await[0].id).await
     });
     assert_eq!(answer.status, 200);
-    assert_eq!(scene.backend.last().headers()["x-approval-id"], approval.id);
+    assert_eq!(api.backend.last().headers()["x-approval-id"], approval.id);
 
-    scene.server.stop().await;
+    api.server.stop().await;
     assert_eq!(proxy.send("PUT /files/w1", &[], "").await.outcome(), "503 unavailable");
-    assert_eq!(scene.backend.count(), 3);
+    assert_eq!(api.backend.count(), 3);
 }
 
 #[tokio::test]
 async fn stop_refuses_observed_requests_in_either_case() {
-    let scene = Scene::with(&(policy_text() + OBSERVED), "").await;
-    let proxy = scene.proxy().await;
-    scene.server.caller("admin").await.put_workspace("Acme", "").await.expect("a workspace");
-    scene.alice.stop("Acme", "").await.expect("stopped");
+    let api = GatedApi::with(&(policy_text() + OBSERVED), "").await;
+    let proxy = api.proxy().await;
+    api.server.caller("admin").await.put_workspace("Acme", "").await.expect("a workspace");
+    api.alice.stop("Acme", "").await.expect("stopped");
     for (workspace, status) in [("acme", 403), ("ACME", 403), ("acme2", 200)] {
         let answer = proxy.send(&format!("PUT /files/{workspace}"), &[], "").await;
         assert_eq!(answer.status, status, "{workspace}");

@@ -7,7 +7,7 @@ use approval_runtime::tls;
 use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 
-use super::{Backend, DELETE, ROUTES, RawBackend, Scene, read_until};
+use super::{DELETE, GatedApi, ROUTES, RawBackend, read_until};
 use crate::{
     certificates::Authority,
     database::Database,
@@ -15,6 +15,7 @@ use crate::{
     poll::eventually,
     port::unused_address,
     program::Person,
+    proxy::http_backend::Backend,
     relay::{CommitAction, Relay},
     reverse_proxy::ReverseProxy,
     server::{ServerBuilder, admin_of, policy_text, until},
@@ -23,67 +24,67 @@ use crate::{
 const KEY: (&str, &str) = ("idempotency-key", "k1");
 
 /// A proxy whose checks pass through a relay.
-async fn relayed(scene: &Scene) -> (ReverseProxy, Relay) {
-    let relay = Relay::new(scene.server.address, Default::default()).await;
-    let to = format!("http://{}", scene.backend.address);
+async fn relayed(api: &GatedApi) -> (ReverseProxy, Relay) {
+    let relay = Relay::new(api.server.address, Default::default()).await;
+    let to = format!("http://{}", api.backend.address);
     let arguments = ["--backend", "api", "--to", &to, "--user", "agent"];
     (ReverseProxy::with(relay.address, &arguments).await, relay)
 }
 
 /// Sends an approved request, and returns when the relay holds back the response to its check.
 async fn consume(
-    scene: &Scene,
+    api: &GatedApi,
     (proxy, relay): &(ReverseProxy, Relay),
     ending: &str,
 ) -> (TcpStream, String) {
-    let id = scene.approve(proxy, DELETE).await;
+    let id = api.approve(proxy, DELETE).await;
     relay.pause(true);
     let client = proxy.open(&format!("{DELETE} HTTP/1.1\r\nhost: api\r\n{ending}")).await;
     eventually("the approval is used", async || {
-        scene.alice.get(&id).await.unwrap().state() == ApprovalState::Consumed
+        api.alice.state(&id).await == ApprovalState::Consumed
     })
     .await;
     (client, id)
 }
 
-async fn assert_not_sent(scene: &Scene, id: &str) {
-    assert_eq!(scene.result(id).await, proto::OperationResult::Failed);
+async fn assert_not_sent(api: &GatedApi, id: &str) {
+    assert_eq!(api.alice.until_reported(id).await, proto::OperationResult::Failed);
     let notes = "SELECT count(*) FROM approval_authority.events WHERE note LIKE 'not sent: %'";
-    assert_eq!(scene.database.count(&format!("{notes} AND approval_id = '{id}'")).await, 1);
+    assert_eq!(api.database.count(&format!("{notes} AND approval_id = '{id}'")).await, 1);
 }
 
 #[tokio::test]
 async fn approval_that_is_consumed_as_its_client_disconnects_is_reported_as_not_sent() {
-    let scene = Scene::new().await;
-    let mut relayed = relayed(&scene).await;
+    let api = GatedApi::new().await;
+    let mut relayed = relayed(&api).await;
     for ending in ["\r\n", "\r\n\r\n"] {
-        let (mut client, id) = consume(&scene, &relayed, ending).await;
+        let (mut client, id) = consume(&api, &relayed, ending).await;
         client.shutdown().await.expect("closed");
         relayed.1.pause(false);
-        assert_not_sent(&scene, &id).await;
+        assert_not_sent(&api, &id).await;
         until(&mut relayed.0.log, &format!("outcome=not_sent status=502 approval={id}")).await;
     }
-    assert_eq!(scene.backend.count(), 0);
+    assert_eq!(api.backend.count(), 0);
 }
 
 #[tokio::test]
 async fn check_is_retried_after_a_lost_response_and_the_request_runs_at_most_once() {
-    let scene = Scene::new().await;
-    let mut relayed = relayed(&scene).await;
-    let (mut client, id) = consume(&scene, &relayed, "x-request-id: 1\r\n\r\n").await;
+    let api = GatedApi::new().await;
+    let mut relayed = relayed(&api).await;
+    let (mut client, id) = consume(&api, &relayed, "x-request-id: 1\r\n\r\n").await;
     relayed.1.cut();
     relayed.1.pause(false);
     read_until(&mut client, "done").await;
-    assert_eq!(scene.result(&id).await, proto::OperationResult::Succeeded);
+    assert_eq!(api.alice.until_reported(&id).await, proto::OperationResult::Succeeded);
 
     // The authority stores the client's key instead, so the retry looks like another request.
-    let (mut client, _) = consume(&scene, &relayed, "idempotency-key: k1\r\n\r\n").await;
+    let (mut client, _) = consume(&api, &relayed, "idempotency-key: k1\r\n\r\n").await;
     relayed.1.cut();
     relayed.1.pause(false);
     let response = read_until(&mut client, "}").await;
     assert!(response.contains("x-approval-status: outcome_unknown"), "{response}");
     until(&mut relayed.0.log, "may have consumed an approval").await;
-    assert_eq!(scene.backend.count(), 1);
+    assert_eq!(api.backend.count(), 1);
 }
 
 /// The authority cannot find out whether the commit of a repeated answer has succeeded.
@@ -96,8 +97,8 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
     let admin = server.admin().await;
     let backend = Backend::start(None).await;
     let alice = server.caller("alice").await;
-    let scene = Scene { server, backend, alice, database };
-    let relayed = relayed(&scene).await;
+    let api = GatedApi { server, backend, alice, database };
+    let relayed = relayed(&api).await;
     let unknown = async || numbers(admin).await["approval_authority_unknown_outcomes_total"];
     let recover_after = async |earlier: f64| {
         let counted = async {
@@ -108,17 +109,17 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
     };
 
     // Only the request id of the check that has consumed the approval can still pass.
-    let (mut client, id) = consume(&scene, &relayed, "\r\n").await;
+    let (mut client, id) = consume(&api, &relayed, "\r\n").await;
     commits.each(|| CommitAction::AnswerLost);
     relayed.1.cut();
     relayed.1.pause(false);
     recover_after(0.0).await;
     read_until(&mut client, "done").await;
-    assert_eq!(scene.result(&id).await, proto::OperationResult::Succeeded);
-    assert_eq!(scene.backend.count(), 1);
+    assert_eq!(api.alice.until_reported(&id).await, proto::OperationResult::Succeeded);
+    assert_eq!(api.backend.count(), 1);
 
     // A lost check leaves its approval without a result, so the key's next check is a repeated one.
-    let (mut client, _) = consume(&scene, &relayed, "idempotency-key: k1\r\n\r\n").await;
+    let (mut client, _) = consume(&api, &relayed, "idempotency-key: k1\r\n\r\n").await;
     relayed.1.cut();
     relayed.1.pause(false);
     read_until(&mut client, "}").await;
@@ -128,12 +129,12 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
     commits.each(|| CommitAction::AnswerLost);
     let (answer, ()) = tokio::join!(relayed.0.send(DELETE, &[KEY], ""), recover_after(earlier));
     assert_eq!(answer.outcome(), "409 outcome_unknown");
-    assert_eq!(scene.backend.count(), 1);
+    assert_eq!(api.backend.count(), 1);
 }
 
 #[tokio::test]
 async fn untrusted_certificate_is_reported_as_not_sent() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let dir = tempfile::tempdir().expect("a directory");
     let certified = Authority::new("servers").certify(&["localhost"]);
     let config = tls::server(certified.cert.as_bytes(), certified.key.as_bytes(), None);
@@ -142,43 +143,43 @@ async fn untrusted_certificate_is_reported_as_not_sent() {
     std::fs::write(&ca, Authority::new("other").pem()).unwrap();
     let to = format!("https://localhost:{}", backend.address.port());
     let arguments = ["--backend", "api", "--user", "agent", "--to", &to, "--to-ca", &ca];
-    let proxy = ReverseProxy::with(scene.server.address, &arguments).await;
+    let proxy = ReverseProxy::with(api.server.address, &arguments).await;
 
-    let id = scene.approve(&proxy, DELETE).await;
+    let id = api.approve(&proxy, DELETE).await;
     assert_eq!(proxy.send(DELETE, &[], "").await.outcome(), "502 not_sent");
-    assert_not_sent(&scene, &id).await;
+    assert_not_sent(&api, &id).await;
     assert_eq!(backend.count(), 0);
 }
 
 #[tokio::test]
 async fn refused_connection_is_reported_as_not_sent_unless_another_request_can_pass() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let arguments = ["--user", "agent", "--admin-listen", "127.0.0.1:0"];
-    let mut proxy = scene.proxy_to(unused_address(), &arguments).await;
+    let mut proxy = api.proxy_to(unused_address(), &arguments).await;
     let admin = admin_of(&mut proxy.log).await;
     let idempotent = "DELETE /idempotent/w1";
     for (line, headers) in [(DELETE, &[][..]), (DELETE, &[KEY]), (idempotent, &[])] {
-        let id = scene.approve(&proxy, line).await;
+        let id = api.approve(&proxy, line).await;
         assert_eq!(proxy.send(line, headers, "").await.outcome(), "502 not_sent");
-        assert_not_sent(&scene, &id).await;
+        assert_not_sent(&api, &id).await;
     }
-    let id = scene.approve(&proxy, idempotent).await;
+    let id = api.approve(&proxy, idempotent).await;
     let answer = proxy.send(idempotent, &[("idempotency-key", "k2")], "").await;
     assert_eq!(answer.outcome(), "502 not_sent");
     assert_eq!(numbers(admin).await["approval_proxy_approvals_in_doubt_total"], 1.0);
     // It makes all its reports before it exits.
     proxy.signal(Signal::SIGTERM);
     proxy.child.wait().await.expect("an exit");
-    assert_eq!(scene.alice.get(&id).await.unwrap().result(), proto::OperationResult::Unspecified);
+    assert_eq!(api.alice.get(&id).await.unwrap().result(), proto::OperationResult::Unspecified);
 }
 
 #[tokio::test]
 async fn refused_duplicate_does_not_hide_the_success_of_the_request_with_its_key() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = RawBackend::start().await;
-    let proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
+    let proxy = api.proxy_to(backend.address(), &["--user", "agent"]).await;
     let line = "DELETE /idempotent/w1";
-    let id = scene.approve(&proxy, line).await;
+    let id = api.approve(&proxy, line).await;
     let head = format!("{line} HTTP/1.1\r\nhost: api\r\nidempotency-key: k1\r\n\r\n");
     let _first = proxy.open(&head).await;
     let (mut running, _) = backend.accept("\r\n\r\n").await;
@@ -187,28 +188,28 @@ async fn refused_duplicate_does_not_hide_the_success_of_the_request_with_its_key
 
     let conflict = b"HTTP/1.1 409 Conflict\r\ncontent-length: 0\r\n\r\n";
     duplicate.write_all(conflict).await.expect("sent");
-    assert_eq!(scene.result(&id).await, proto::OperationResult::Unknown);
+    assert_eq!(api.alice.until_reported(&id).await, proto::OperationResult::Unknown);
     running.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.expect("sent");
     eventually("the success is reported", async || {
-        scene.result(&id).await == proto::OperationResult::Succeeded
+        api.alice.until_reported(&id).await == proto::OperationResult::Succeeded
     })
     .await;
 }
 
 #[tokio::test]
 async fn success_reads_as_the_backends_answer_and_a_location_around_the_proxy_is_logged() {
-    let scene = Scene::new().await;
+    let api = GatedApi::new().await;
     let backend = RawBackend::start().await;
-    let mut proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
-    let id = scene.approve(&proxy, DELETE).await;
+    let mut proxy = api.proxy_to(backend.address(), &["--user", "agent"]).await;
+    let id = api.approve(&proxy, DELETE).await;
     let _client = proxy.open(&super::request(DELETE)).await;
     let (mut running, _) = backend.accept("\r\n\r\n").await;
     let location = format!("location: http://{}/jobs/1", backend.address());
     let response = format!("HTTP/1.1 202 Accepted\r\n{location}\r\ncontent-length: 0\r\n\r\n");
     running.write_all(response.as_bytes()).await.unwrap();
     until(&mut proxy.log, "leads clients around the proxy").await;
-    assert_eq!(scene.result(&id).await, proto::OperationResult::Succeeded);
-    let shown = Person::of("alice", scene.server.address).runs(&["show", &id]).await;
+    assert_eq!(api.alice.until_reported(&id).await, proto::OperationResult::Succeeded);
+    let shown = Person::of("alice", api.server.address).runs(&["show", &id]).await;
     assert!(shown.out.contains("result: the backend answered OK"), "{shown:?}");
 }
 
@@ -222,9 +223,9 @@ async fn tool_call_never_succeeds_by_its_http_status() {
         tool = "wipe"
         action = "delete_workspace"
         workspace_id = "w1""#;
-    let scene = Scene::with(&(policy_text() + tools + "\n"), "").await;
+    let api = GatedApi::with(&(policy_text() + tools + "\n"), "").await;
     let backend = RawBackend::start().await;
-    let proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
+    let proxy = api.proxy_to(backend.address(), &["--user", "agent"]).await;
     let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"wipe"}}"#;
     let send = || proxy.send("POST /mcp", &[("content-type", "application/json")], call);
     let tool_error = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":true}}"#;
@@ -236,8 +237,8 @@ async fn tool_call_never_succeeds_by_its_http_status() {
         ("404 Not Found", "", proto::OperationResult::Failed),
     ] {
         send().await;
-        let id = scene.alice.list(Default::default()).await.unwrap().approvals.remove(0).id;
-        scene.alice.approve(&id).await;
+        let id = api.alice.newest().await.id;
+        api.alice.approve(&id).await;
         let respond = async {
             let (mut running, _) = backend.accept(call).await;
             let length = body.len();
@@ -245,6 +246,10 @@ async fn tool_call_never_succeeds_by_its_http_status() {
             running.write_all(response.as_bytes()).await.unwrap();
         };
         let (answer, ()) = tokio::join!(send(), respond);
-        assert_eq!((answer.body.as_str(), scene.result(&id).await), (body, expected), "{status}");
+        assert_eq!(
+            (answer.body.as_str(), api.alice.until_reported(&id).await),
+            (body, expected),
+            "{status}"
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! `--user` and `--user-header`.
 
-use super::{DELETE, ROUTES, Scene};
+use super::{DELETE, GatedApi, ROUTES};
 use crate::{program::approvalctl, proxy::envoy::HELD, server::policy_text};
 
 /// Its name sounds secret, and the authority has no redaction key.
@@ -9,32 +9,32 @@ const HEADER: &str = "x-auth-request-user";
 #[tokio::test]
 async fn client_cannot_choose_another_user_than_the_fixed_one() {
     let config = "[proxy]\non_behalf_of = \"header:x-user\"\n";
-    let scene = Scene::with(&(policy_text() + ROUTES), config).await;
-    let proxy = scene.proxy().await;
+    let api = GatedApi::with(&(policy_text() + ROUTES), config).await;
+    let proxy = api.proxy().await;
     let held = proxy.send(DELETE, &[("x-user", "admin")], "").await;
-    assert_eq!(scene.alice.get(&held.id()).await.unwrap().on_behalf_of, "agent");
+    assert_eq!(api.alice.get(&held.id()).await.unwrap().on_behalf_of, "agent");
 
     let arguments = ["--user", "agent", "--user-header", "X-User"];
-    let proxy = scene.proxy_to(scene.backend.address, &arguments).await;
+    let proxy = api.proxy_to(api.backend.address, &arguments).await;
     let forged = [("x-user", "admin"), ("x-user", "root"), ("connection", "x-user")];
     assert_eq!(proxy.send("GET /", &forged[..2], "").await.status, 200);
     assert_eq!(
-        scene.backend.last().headers().get_all("x-user").iter().collect::<Vec<_>>(),
+        api.backend.last().headers().get_all("x-user").iter().collect::<Vec<_>>(),
         ["agent"]
     );
     assert_eq!(proxy.send("GET /", &forged, "").await.status, 200);
-    assert_eq!(scene.backend.last().headers()["x-user"], "agent");
+    assert_eq!(api.backend.last().headers()["x-user"], "agent");
     assert_eq!(proxy.send("GET /", &[("x_user", "admin")], "").await.outcome(), "403 refused");
 }
 
 #[tokio::test]
 async fn approval_belongs_to_the_user_in_the_header() {
-    let scene = Scene::new().await;
-    let proxy = scene.proxy_to(scene.backend.address, &["--user-header", HEADER]).await;
+    let api = GatedApi::new().await;
+    let proxy = api.proxy_to(api.backend.address, &["--user-header", HEADER]).await;
     let sam = (HEADER, "sam");
     let kim = (HEADER, "kim");
     let held = proxy.send(DELETE, &[sam], "").await;
-    assert_eq!(scene.alice.approve(&held.id()).await.on_behalf_of, "sam");
+    assert_eq!(api.alice.approve(&held.id()).await.on_behalf_of, "sam");
     assert_eq!(proxy.send(DELETE, &[kim], "").await.outcome(), HELD);
     for headers in [
         &[][..],
@@ -47,9 +47,9 @@ async fn approval_belongs_to_the_user_in_the_header() {
             assert_eq!(proxy.send(line, headers, "").await.outcome(), "403 refused", "{headers:?}");
         }
     }
-    assert_eq!(scene.backend.count(), 0);
+    assert_eq!(api.backend.count(), 0);
     assert_eq!(proxy.send(DELETE, &[sam], "").await.status, 200);
-    assert_eq!(scene.backend.last().headers()[HEADER], "sam");
+    assert_eq!(api.backend.last().headers()[HEADER], "sam");
     let small = proxy.send("POST /refunds/w1?amount=5", &[sam], "").await;
     assert_eq!(small.status, 200, "a case need not name the header: {small:?}");
 }
@@ -81,16 +81,16 @@ async fn hash_of_a_secret_differs_between_senders_but_a_denial_covers_all() {
     let config = format!("[proxy]\nredaction_key_file = '{}'\n", key.path().display());
     let route =
         "[[backends.api.routes]]\nrequest = 'PUT /{workspace_id}'\naction = 'secret_write'\n";
-    let scene = Scene::with(&(crate::server::policy_text() + route), &config).await;
+    let api = GatedApi::with(&(crate::server::policy_text() + route), &config).await;
     let send = async |user| {
-        let proxy = scene.proxy_to(scene.backend.address, &["--user", user]).await;
+        let proxy = api.proxy_to(api.backend.address, &["--user", user]).await;
         proxy
             .send("PUT /w1", &[("Content-Type", "application/json")], r#"{"password":"4711"}"#)
             .await
     };
-    let first = scene.alice.get(&send("sam").await.id()).await.unwrap();
-    let second = scene.alice.get(&send("kim").await.id()).await.unwrap();
+    let first = api.alice.get(&send("sam").await.id()).await.unwrap();
+    let second = api.alice.get(&send("kim").await.id()).await.unwrap();
     assert_ne!(first.request_hash, second.request_hash);
-    scene.alice.deny(&first.id).await;
+    api.alice.deny(&first.id).await;
     assert_eq!(send("lee").await.outcome(), "403 denied");
 }

@@ -2,7 +2,7 @@
 
 use std::{fs, net::SocketAddr, time::Duration};
 
-use approval_client::proto::{self, Approval, ApprovalState};
+use approval_client::proto::{self, ApprovalState};
 use nix::sys::signal::Signal;
 use rcgen::SanType;
 use tokio::{
@@ -11,11 +11,10 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{DELETE, Scene, read_to_close, request};
+use super::{DELETE, GatedApi, read_to_close, request};
 use crate::{
     certificates::{Authority, ending_in},
     envoy::{Envoy, Front},
-    harness::Caller,
     metrics::{until_page, until_waiting},
     program::approvalctl,
     proxy::envoy::HELD,
@@ -62,16 +61,11 @@ allow = true
 const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n\
     [limits]\ncalls_per_principal = 8\n";
 
-/// A scene, and the address of its metrics.
-async fn scene() -> (Scene, SocketAddr) {
-    let mut scene = Scene::with(&(policy_text() + ROUTES), CONFIG).await;
-    let admin = scene.server.admin().await;
-    (scene, admin)
-}
-
-/// The newest first.
-pub async fn approvals(approver: &Caller) -> Vec<Approval> {
-    approver.list(Default::default()).await.expect("a list").approvals
+/// A gated API, and the address of its metrics.
+async fn gated_api() -> (GatedApi, SocketAddr) {
+    let mut api = GatedApi::with(&(policy_text() + ROUTES), CONFIG).await;
+    let admin = api.server.admin().await;
+    (api, admin)
 }
 
 /// Aborting the task disconnects the client.
@@ -83,21 +77,21 @@ fn in_background(proxy: SocketAddr, line: &'static str) -> JoinHandle<Answer> {
 #[ignore = "needs Envoy"]
 async fn one_of_two_equal_waiters_passes_and_nobody_is_asked_again() {
     for front in [Front::Envoy, Front::Builtin] {
-        let (scene, admin) = scene().await;
-        let proxy = Envoy::or_builtin(front, scene.server.address, scene.backend.address).await;
+        let (api, admin) = gated_api().await;
+        let proxy = Envoy::or_builtin(front, api.server.address, api.backend.address).await;
         let [one, two] = [(); 2].map(|()| in_background(proxy.address, DELETE));
         until_waiting(admin, 2).await;
         let third = proxy.delete("w1").await;
         assert_eq!(third.outcome(), HELD, "there is no third place");
         assert_eq!(proxy.send("GET /", &[], "").await.status, 200);
 
-        scene.alice.approve(&third.id()).await;
+        api.alice.approve(&third.id()).await;
         let mut outcomes = [one.await, two.await].map(|answer| answer.expect("done").outcome());
         outcomes.sort();
         assert_eq!(outcomes, ["200", "409 repeated"], "{front:?}");
-        assert_eq!(scene.backend.count(), 2);
-        assert_eq!(scene.backend.last().headers()["x-approval-id"], third.id());
-        assert_eq!(approvals(&scene.alice).await.len(), 1);
+        assert_eq!(api.backend.count(), 2);
+        assert_eq!(api.backend.last().headers()["x-approval-id"], third.id());
+        assert_eq!(api.alice.listed().await.len(), 1);
         until_waiting(admin, 0).await;
     }
 }
@@ -106,23 +100,23 @@ async fn one_of_two_equal_waiters_passes_and_nobody_is_asked_again() {
 #[ignore = "needs Envoy"]
 async fn approval_is_not_consumed_for_a_client_that_has_gone() {
     for front in [Front::Envoy, Front::Builtin] {
-        let (scene, admin) = scene().await;
-        let proxy = Envoy::or_builtin(front, scene.server.address, scene.backend.address).await;
+        let (api, admin) = gated_api().await;
+        let proxy = Envoy::or_builtin(front, api.server.address, api.backend.address).await;
         let client = in_background(proxy.address, DELETE);
         until_waiting(admin, 1).await;
         client.abort();
         until_waiting(admin, 0).await;
-        let id = approvals(&scene.alice).await.remove(0).id;
-        scene.alice.approve(&id).await;
+        let id = api.alice.newest().await.id;
+        api.alice.approve(&id).await;
         assert_eq!(proxy.delete("w1").await.status, 200, "{front:?}");
-        assert_eq!(scene.backend.count(), 1);
+        assert_eq!(api.backend.count(), 1);
     }
 }
 
 #[tokio::test]
 async fn disconnect_ends_the_wait_whatever_follows_the_request() {
-    let (scene, admin) = scene().await;
-    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let (api, admin) = gated_api().await;
+    let proxy = ReverseProxy::start(api.server.address, api.backend.address).await;
     for more in ["\r\n".to_owned(), request("GET /"), "x".repeat(300_000)] {
         for (at_once, later) in [(&*more, ""), ("", &*more)] {
             let mut client = proxy.open(&(request(DELETE) + at_once)).await;
@@ -136,16 +130,16 @@ async fn disconnect_ends_the_wait_whatever_follows_the_request() {
     let mut client = proxy.open(&(request(DELETE) + "\r\n")).await;
     until_waiting(admin, 1).await;
     client.write_all(request("GET /").as_bytes()).await.expect("sent");
-    scene.alice.approve(&approvals(&scene.alice).await[0].id).await;
+    api.alice.approve(&api.alice.listed().await[0].id).await;
     let response = read_to_close(&mut client).await;
     assert!(response.starts_with("HTTP/1.1 200") && response.contains("connection: close"));
-    assert_eq!(scene.backend.count(), 1);
+    assert_eq!(api.backend.count(), 1);
 }
 
 #[tokio::test]
 async fn waiter_is_counted_as_held_when_its_client_gives_up() {
-    let (scene, admin) = scene().await;
-    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let (api, admin) = gated_api().await;
+    let proxy = ReverseProxy::start(api.server.address, api.backend.address).await;
     let client = in_background(proxy.address, DELETE);
     until_waiting(admin, 1).await;
     client.abort();
@@ -155,28 +149,28 @@ async fn waiter_is_counted_as_held_when_its_client_gives_up() {
 
 #[tokio::test]
 async fn result_of_a_waiter_is_reported_and_a_denial_or_a_stop_ends_the_wait() {
-    let (scene, admin) = scene().await;
-    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let (api, admin) = gated_api().await;
+    let proxy = ReverseProxy::start(api.server.address, api.backend.address).await;
     let waiter = async |line| {
         let client = in_background(proxy.address, line);
         until_waiting(admin, 1).await;
-        (client, approvals(&scene.alice).await.remove(0).id)
+        (client, api.alice.newest().await.id)
     };
     let (client, id) = waiter(DELETE).await;
-    scene.alice.approve(&id).await;
+    api.alice.approve(&id).await;
     assert_eq!(client.await.expect("done").status, 200);
-    assert_eq!(scene.result(&id).await, proto::OperationResult::Succeeded);
+    assert_eq!(api.alice.until_reported(&id).await, proto::OperationResult::Succeeded);
 
     let (client, id) = waiter(DELETE).await;
-    scene.alice.deny(&id).await;
+    api.alice.deny(&id).await;
     assert_eq!(client.await.expect("done").outcome(), "403 denied");
 
     let (client, _) = waiter("DELETE /workspaces/w2").await;
-    scene.alice.stop("", "").await.expect("stopped");
+    api.alice.stop("", "").await.expect("stopped");
     let answer = client.await.expect("done");
     assert_eq!(answer.outcome(), "403 refused");
     assert!(answer.body.contains("stopped"), "{answer:?}");
-    assert_eq!(scene.backend.count(), 1);
+    assert_eq!(api.backend.count(), 1);
 }
 
 #[tokio::test]
@@ -184,12 +178,12 @@ async fn result_of_a_waiter_is_reported_and_a_denial_or_a_stop_ends_the_wait() {
 async fn request_keeps_waiting_when_the_certificate_of_the_proxy_is_renewed() {
     const NAME: &str = "proxy.test";
     const LIFETIME: Duration = Duration::from_secs(20);
-    let (scene, _) = scene().await;
+    let (api, _) = gated_api().await;
     let ca = Authority::new("deployment");
     let shown = ca.certify_with(&["approvals.example.com"], |params| {
         params.subject_alt_names.push(SanType::IpAddress([127, 0, 0, 1].into()));
     });
-    let server = ServerBuilder::new(&scene.database.url).policy(&(policy_text() + ROUTES));
+    let server = ServerBuilder::new(&api.database.url).policy(&(policy_text() + ROUTES));
     let mut server = server.certificates(&shown, &ca, ("requester", NAME)).spawn().await;
     let admin = server.admin().await;
 
@@ -201,51 +195,51 @@ async fn request_keeps_waiting_when_the_certificate_of_the_proxy_is_renewed() {
     proxy.current_dir(dir.path()).args(["proxy", "--backend", "api", "--user", "agent"]);
     proxy.args(["--ca", "ca.pem", "--cert", "server.pem", "--key", "server.key"]);
     proxy.args(["--server", &format!("https://{}", server.address), "--listen", "127.0.0.1:0"]);
-    proxy.args(["--to", &format!("http://{}", scene.backend.address)]);
+    proxy.args(["--to", &format!("http://{}", api.backend.address)]);
     let (_proxy, address) = start(proxy).await;
 
     let client = in_background(address, DELETE);
     until_waiting(admin, 1).await;
     ca.certify(&[NAME]).write(dir.path());
     sleep_until(expiry).await;
-    scene.alice.approve(&approvals(&scene.alice).await[0].id).await;
+    api.alice.approve(&api.alice.listed().await[0].id).await;
     let answer = client.await.expect("done");
-    assert_eq!(scene.backend.count(), 1, "{answer:?}");
+    assert_eq!(api.backend.count(), 1, "{answer:?}");
 }
 
 #[tokio::test]
 async fn shutdown_of_the_proxy_or_the_authority_ends_the_wait() {
-    let (scene, admin) = scene().await;
-    let mut proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let (api, admin) = gated_api().await;
+    let mut proxy = ReverseProxy::start(api.server.address, api.backend.address).await;
     let client = in_background(proxy.address, DELETE);
     until_waiting(admin, 1).await;
     proxy.signal(Signal::SIGTERM);
     assert_eq!(client.await.expect("done").outcome(), "503 unavailable");
     assert!(proxy.child.wait().await.expect("an exit").success());
     until_waiting(admin, 0).await;
-    assert_eq!(approvals(&scene.alice).await[0].state(), ApprovalState::Pending);
+    assert_eq!(api.alice.listed().await[0].state(), ApprovalState::Pending);
 
-    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let proxy = ReverseProxy::start(api.server.address, api.backend.address).await;
     let client = in_background(proxy.address, DELETE);
     until_waiting(admin, 1).await;
-    scene.server.stop().await;
+    api.server.stop().await;
     assert_eq!(client.await.expect("done").outcome(), HELD);
 }
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn request_is_held_when_its_wait_is_over_or_the_deadline_is_near() {
-    let (scene, _) = scene().await;
+    let (api, _) = gated_api().await;
     let short = [("timeout: 55s", "timeout: 3s")];
-    let envoy = Envoy::with(scene.server.address, scene.backend.address, &short).await;
+    let envoy = Envoy::with(api.server.address, api.backend.address, &short).await;
     assert_eq!(envoy.send("DELETE /brief/w1", &[], "").await.outcome(), HELD);
     assert_eq!(envoy.delete("w1").await.outcome(), HELD, "Envoy's timeout would give 503");
 }
 
 #[tokio::test]
 async fn tool_call_does_not_wait_on_a_route_that_does() {
-    let (scene, admin) = scene().await;
-    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let (api, admin) = gated_api().await;
+    let proxy = ReverseProxy::start(api.server.address, api.backend.address).await;
     let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"wipe"}}"#;
     tokio::select! {
         held = proxy.send("POST /rpc", &[("content-type", "application/json")], call) => {
@@ -257,11 +251,11 @@ async fn tool_call_does_not_wait_on_a_route_that_does() {
 
 #[tokio::test]
 async fn held_request_says_how_many_approvals_it_has() {
-    let (scene, _) = scene().await;
-    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let (api, _) = gated_api().await;
+    let proxy = ReverseProxy::start(api.server.address, api.backend.address).await;
     let first = proxy.send("POST /tokens/w1", &[], "").await;
     assert!(!first.body.contains("of 2 approvals"), "{first:?}");
-    scene.alice.approve(&first.id()).await;
+    api.alice.approve(&first.id()).await;
     let second = proxy.send("POST /tokens/w1", &[], "").await;
     assert!(second.body.contains("an approval. It has 1 of 2 approvals. Repeat"), "{second:?}");
 }

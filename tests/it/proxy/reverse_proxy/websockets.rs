@@ -3,7 +3,7 @@
 use nix::sys::signal::Signal;
 use tokio::io::AsyncWriteExt;
 
-use super::{ROUTES, RawBackend, Scene, read_to_close, read_until, request};
+use super::{GatedApi, ROUTES, RawBackend, read_to_close, read_until, request};
 use crate::server::{policy_text, until};
 
 const SOCKET_ROUTE: &str =
@@ -17,17 +17,17 @@ fn switch(protocol: &str) -> String {
     upgrade("HTTP/1.1 101 Switching Protocols", protocol)
 }
 
-async fn scene() -> (Scene, RawBackend) {
-    (Scene::with(&(policy_text() + SOCKET_ROUTE + ROUTES), "").await, RawBackend::start().await)
+async fn gated_api() -> (GatedApi, RawBackend) {
+    (GatedApi::with(&(policy_text() + SOCKET_ROUTE + ROUTES), "").await, RawBackend::start().await)
 }
 
 #[tokio::test]
 async fn websocket_is_tunnelled_until_the_grace_period_ends() {
-    let (scene, backend) = scene().await;
+    let (api, backend) = gated_api().await;
     let observed = policy_text() + "[backends.api]\nmode = \"observe\"\n";
-    for scene in [scene, Scene::with(&observed, "").await] {
+    for api in [api, GatedApi::with(&observed, "").await] {
         let arguments = ["--user", "agent", "--drain-grace", "100ms"];
-        let mut proxy = scene.proxy_to(backend.address(), &arguments).await;
+        let mut proxy = api.proxy_to(backend.address(), &arguments).await;
         let mut client = proxy.open(&upgrade("GET /socket HTTP/1.1", "WebSocket")).await;
         let (mut server, head) = backend.accept("\r\n\r\n").await;
         assert!(head.contains("upgrade: WebSocket") && head.contains("connection: upgrade"));
@@ -46,8 +46,8 @@ async fn websocket_is_tunnelled_until_the_grace_period_ends() {
 
 #[tokio::test]
 async fn nothing_is_tunnelled_without_a_route_and_the_backends_consent() {
-    let (scene, backend) = scene().await;
-    let proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
+    let (api, backend) = gated_api().await;
+    let proxy = api.proxy_to(backend.address(), &["--user", "agent"]).await;
     for head in [
         upgrade("GET /other HTTP/1.1", "websocket"),
         upgrade("GET /socket HTTP/1.1", "h2c"),

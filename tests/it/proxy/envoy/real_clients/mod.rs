@@ -156,7 +156,7 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
         alice.approve(&id).await;
         shell.run(run, true).await;
         shell.run(undone, false).await;
-        assert_eq!(alice.get(&id).await.unwrap().state(), ApprovalState::Consumed, "{run}");
+        assert_eq!(alice.state(&id).await, ApprovalState::Consumed, "{run}");
         hold().await;
     }
 
