@@ -14,6 +14,7 @@ on:
       - tests/it/clients/**
       - tests/it/operations/**
       - tests/it/proxy/**
+      - tests/it/support/**
       - tools/**
 
 permissions:
