@@ -31,6 +31,13 @@ fn is_running(pid: &i32) -> bool {
     process_state(*pid).is_some_and(|state| !matches!(state, 'Z' | 'X'))
 }
 
+/// Whether no thread of a process is running, or waits for a processor.
+pub fn is_idle(child: &Child) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", child.id().expect("running")));
+    let mut ids = threads.unwrap().map(|thread| thread.unwrap().file_name());
+    ids.all(|id| process_state(id.to_str().unwrap().parse().unwrap()) != Some('R'))
+}
+
 /// The state's letter, as in proc(5). `None` if there is no such process.
 fn process_state(pid: i32) -> Option<char> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();

@@ -19,6 +19,7 @@ use crate::{
     database::Database,
     harness::{id, request},
     poll::eventually,
+    processes::is_idle,
     server::{Process, ServerBuilder},
     watch,
 };
@@ -157,6 +158,8 @@ async fn server_with_256_mib_survives_worst_case_callers() {
     peers.push(never_read(&server, unread).await);
     eventually("people can work again", async || alice.list(Default::default()).await.is_ok())
         .await;
+    // One call can succeed while the server is still busy, and the next time out.
+    eventually("the server has refused all calls", async || is_idle(&server.child)).await;
 
     // Half a megabyte each, and far too long in canonical form.
     let refused =
