@@ -11,6 +11,7 @@ on:
       - extensions/ext-authz/**
       - extensions/notify/**
       - src/transport/**
+      - tests/it/api/platform/**
       - tests/it/clients/**
       - tests/it/operations/**
       - tests/it/proxy/**
