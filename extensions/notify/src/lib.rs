@@ -10,7 +10,7 @@
 //! | [`config`] | `[[notify]]` in the configuration file |
 //! | `endpoint` | the events that an endpoint subscribes to, and its receiver |
 //! | `topics`, `recipient` | each person's ntfy topic, and who is notified of a request |
-//! | `worker` | the lease of an endpoint, and what it is sent when |
+//! | `worker` | an endpoint's lease, and the scheduling of its messages |
 //! | `formats` | message content, and the kinds of receivers |
 //! | `delivery`, `delays` | HTTP requests, retry backoff and intervals |
 

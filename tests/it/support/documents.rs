@@ -23,16 +23,16 @@ pub fn files(dir: &Path) -> Vec<PathBuf> {
 fn pages() -> Vec<PathBuf> {
     let docs = files(&root().join("docs")).into_iter();
     let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
-    let clients = fs::read_dir(root().join("clients")).expect("the folder");
+    let clients = fs::read_dir(root().join("clients")).expect("a directory");
     let clients = clients.map(|client| client.expect("a client").path().join("README.md"));
-    // The commands for people have pages of the service.
+    // Not every directory has a README.
     let clients = clients.filter(|page| page.exists());
     let others = ["README.md", "SECURITY.md", "CHANGELOG.md", "CONTRIBUTING.md"]
         .map(|page| root().join(page));
     docs.chain(clients).chain(others).collect()
 }
 
-/// The text below a heading, on whichever page it stands.
+/// The text below a heading, from the first page that has it.
 pub fn section(heading: &str) -> String {
     let heading = format!("\n## {heading}\n");
     let texts = pages().into_iter().map(|page| fs::read_to_string(page).expect("a page"));
@@ -41,14 +41,14 @@ pub fn section(heading: &str) -> String {
     below.split("\n## ").next().expect("the text").to_owned()
 }
 
-/// The first piece of a policy below a heading.
+/// The first TOML block below a heading.
 pub fn recipe(heading: &str) -> String {
     let section = section(heading);
     let (_, block) = section.split_once("```toml").expect("a block");
     block.split("```").next().expect("its text").to_owned()
 }
 
-/// All texts below a directory.
+/// The contents of all files below a directory.
 pub fn texts(dir: &Path) -> String {
     files(dir).into_iter().map(|path| fs::read_to_string(path).unwrap_or_default()).collect()
 }

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use crate::server::program;
 
-/// Switches the proofs on.
+/// Enables proofs.
 pub const CONFIG: &str = "[evidence]\nkey_file = \"evidence.key\"\n";
 
-/// Makes the key of a deployment. Returns the public half.
+/// Generates a deployment's signing key. Returns the public key.
 pub async fn new_key(dir: &Path) -> String {
     let _ = std::fs::remove_file(dir.join("evidence.key"));
     let mut new = program();

@@ -8,7 +8,7 @@ use crate::{
     server::{Process, ServerBuilder, TestServer},
 };
 
-/// A new database, a server, and connected callers. A test takes what it needs:
+/// A new database, a server, and connected callers. Tests destructure it:
 ///
 /// ```ignore
 /// let Fixture { backend, alice, .. } = Fixture::new().await;

@@ -31,8 +31,7 @@ pub fn unused_address() -> SocketAddr {
     ([127, 0, 0, 1], free_port()).into()
 }
 
-/// An address of this machine that no other test has, so that the page's URL is known before the
-/// server runs.
+/// A loopback host that no other test uses, so that a server's URL is known before it starts.
 pub fn unused_host() -> SocketAddr {
     let [high, low] = free_port().to_be_bytes();
     (Ipv4Addr::new(127, high, low, 1), 8080).into()

@@ -94,8 +94,8 @@ impl NewHistory {
         Ok(replaced)
     }
 
-    /// Dates to the present each stop that is more than a day ahead. Call it before
-    /// [`Self::end_postdated_keys`], which ends the keys that these stops no longer end.
+    /// Resets each stop time and replay cutoff that is more than a day ahead to the current time.
+    /// Returns the stops. Call it before [`Self::end_postdated_keys`], which ends the later keys.
     pub async fn redate_stops(&self) -> Result<Vec<ChangedRow>, StoreError> {
         self.client.query(REDATE_STOPS, &[]).await?.iter().map(changed_row).collect()
     }
