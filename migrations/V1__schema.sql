@@ -96,7 +96,7 @@ COMMENT ON COLUMN approval_authority.log_locks.lockable IS
 CREATE TABLE approval_authority.approvals (
     namespace          text COLLATE "C" NOT NULL,
     id                 uuid        NOT NULL,
-    workspace_id       text COLLATE "C" NOT NULL,
+    workspace_id       text COLLATE "C",
     action             text COLLATE "C" NOT NULL,
     context            text        NOT NULL,
     request_hash       bytea       NOT NULL,
@@ -140,6 +140,8 @@ CREATE TABLE approval_authority.approvals (
     stale_time         timestamptz,
     erase_time         timestamptz,
     CONSTRAINT approvals_pkey PRIMARY KEY (namespace, id),
+    -- With NOT NULL instead, PostgreSQL 19 would ignore the predicate of approvals_workspace_idx.
+    CONSTRAINT approvals_workspace_id_check CHECK (workspace_id IS NOT NULL),
     CONSTRAINT approvals_name_lengths_check CHECK (
         octet_length(workspace_id) BETWEEN 1 AND 512
         AND octet_length(action) BETWEEN 1 AND 64
@@ -263,7 +265,11 @@ COMMENT ON COLUMN approval_authority.approvals.erase_time IS
 ALTER TABLE approval_authority.approvals SET (fillfactor = 70);
 -- Not compressed, so that pg_column_size() tells a reader their size without reading them.
 ALTER TABLE approval_authority.approvals ALTER COLUMN verdicts SET STORAGE EXTERNAL;
-CREATE INDEX approvals_workspace_idx ON approval_authority.approvals (namespace, workspace_id, id);
+-- The predicate holds for every row, but only statements that filter by workspace imply it. Without
+-- it, after a VACUUM of the empty table, the planner would use this index to find an id, and read
+-- a whole namespace.
+CREATE INDEX approvals_workspace_idx ON approval_authority.approvals (namespace, workspace_id, id)
+    WHERE workspace_id IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_workspace_idx IS 'Lists a workspace, newest first';
 CREATE INDEX approvals_runs_idx
     ON approval_authority.approvals (request_hash, namespace, consume_time)

@@ -17,6 +17,7 @@ use crate::{
     database::{Database, installation},
     documents::{root, texts},
     operations::performance::labels::label,
+    poll::eventually,
     server::{RETENTION, ServerBuilder},
     service::{Service, call, jobs},
 };
@@ -46,6 +47,10 @@ const MAX_ROWS_READ: f64 = 4_000.0;
 /// The same among millions, where a list walks down a tree of thousands of workspaces before it
 /// gives up looking at each.
 const MAX_ROWS_READ_OF_MILLIONS: f64 = 15_000.0;
+
+/// The blocks that an index scan may read for each row of its limit: a few levels of the index, and
+/// the table.
+const MAX_BLOCKS_PER_ROW: f64 = 5.0;
 
 /// Adds approvals in all states with two events each. Some workspaces lie below others. Two fifths
 /// of the approvals are consumed and belong to one workspace. The oldest five hundred are past
@@ -144,6 +149,15 @@ fn collect_excessive_reads(node: &Value, max_rows: f64, found: &mut Vec<String>)
             "{kind} {relation}: {} rows, {passed_over} passed over",
             number("Actual Rows")
         ));
+    }
+    // A condition that skips a column of the index is checked inside it. The entries that fail it
+    // are not counted as rows, so only the blocks show them.
+    let blocks = ["Shared Hit Blocks", "Shared Read Blocks"].map(|key| node[key].as_f64());
+    let blocks: f64 = blocks.into_iter().flatten().sum();
+    if let Some(index) = node["Index Name"].as_str()
+        && blocks > max_rows * MAX_BLOCKS_PER_ROW
+    {
+        found.push(format!("{kind} {index}: {blocks} blocks"));
     }
     for below in node["Plans"].as_array().into_iter().flatten() {
         collect_excessive_reads(below, max_rows, found);
@@ -331,10 +345,20 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: WatchStar
     let store = database.store();
     let new = format!("new-{}", uuid::Uuid::new_v4());
     store.create_logs(&[Namespace::parse(&new).expect("a name")].into()).await.expect("a log");
-    for namespace in store.logs_to_prune(age).await.expect("some") {
-        assert!(store.prune_log(&namespace, age).await.expect("cut") > 0);
-        store.blocking_denial(&namespace, age).await.expect("read");
-    }
+    // The server may have been drained before its background jobs ran all their statements, and its
+    // last transaction may still hold a log's lock.
+    eventually("each log with old events is pruned", async || {
+        let mut is_pruned = true;
+        for namespace in store.logs_to_prune(age).await.expect("some") {
+            is_pruned &= store.prune_log(&namespace, age).await.expect("cut") > 0;
+        }
+        is_pruned
+    })
+    .await;
+    store.blocking_denial(&Namespace::default_namespace(), age).await.expect("read");
+    store.prune_workspaces().await.expect("pruned");
+    store.sweep_interval().await.expect("counted");
+    store.count_pending().await.expect("counted");
 
     let plans = plan_log.plans(database).await;
     let mut all: BTreeMap<&str, Vec<String>> = BTreeMap::new();
