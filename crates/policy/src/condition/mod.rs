@@ -347,8 +347,9 @@ mod tests {
         for (condition, why) in [
             ("context.amount = 3", "is not valid CEL"),
             ("context.amount", "must be a boolean"),
-            ("context.currency != 20", "unsupported"),
-            ("context.currency in [20]", "unsupported"),
+            ("context.currency != 20", "uses \"!=\" with unsupported"),
+            ("!context.currency", "uses \"!\" with unsupported"),
+            ("context.currency in [20]", "uses \"in\" with unsupported"),
             ("context.amount == '20'", "unsupported"),
             ("context.amount + 1 > 2", "write 1.0"),
             ("context.note == 'x'", "declare it"),

@@ -210,8 +210,8 @@ impl<'a> TypeChecker<'a> {
                 Ok(ExprType::Boolean)
             }
             (function, operands) => {
-                let name = op::find_operator(function).unwrap_or(function);
-                let name = name.trim_matches(['_', '@', '!']);
+                // CEL names its operators like `_!=_` and `@in`.
+                let name = function.trim_matches(['_', '@']);
                 if !OPERATORS.contains(&function) && !STRING_FUNCTIONS.contains(&function) {
                     return Err(format!(
                         "uses {name:?}, which is not available; the functions are {}",
