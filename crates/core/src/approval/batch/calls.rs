@@ -1,0 +1,206 @@
+//! Calls to the gate within a batch. Their inputs were read before the batch, so each call first
+//! gets the effects of the earlier ones.
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::{Batch, Snapshot, cancel_if_stopped, open_approvals};
+use crate::{
+    approval::{
+        Approval, Entry, Event, EventKind, OperationKey, PartialApproval,
+        budget::{BudgetUseEvent, EarlierUse},
+        gate::{self, Allowance, GateOutcome, Require, RequireInputs},
+        people::People,
+        series::Series,
+        stop::Stop,
+        transition::Transition,
+    },
+    error::Error,
+};
+
+impl Batch {
+    pub(super) fn apply_call(
+        &mut self,
+        call: &Require,
+        mut inputs: RequireInputs,
+        people: &People,
+        new_id: Uuid,
+    ) -> Result<GateOutcome, Error> {
+        // The gate checks this too, but a call with the wrong inputs must change nothing before.
+        call.check_inputs(&inputs)?;
+        self.cancel_stopped_for_others(call, &inputs.stops, people);
+        if let Some(open) = &inputs.open {
+            self.void_removed_passkeys(&open.key(), people);
+        }
+        self.update_inputs(call, &mut inputs);
+        let Transition { events, answer } =
+            gate::evaluate(call, &inputs, people, new_id, self.state.now);
+        // A lost approval may be from before a reload, and so unknown to the series.
+        let is_continued =
+            |event: &Event| event.is_request() || event.approval.status.has_lost_approval();
+        if let Some(membership) = &call.terms.series
+            && events.iter().any(is_continued)
+        {
+            let series = self.state.series.entry((call.namespace.clone(), membership.series));
+            series.or_default().record_request(
+                &call.operation,
+                inputs.continuation,
+                self.state.now,
+            );
+        }
+        self.record(events);
+        match &answer {
+            Ok(GateOutcome::Approved { approval, replayed: false }) => {
+                if inputs.block_start.is_some() && call.is_plain() {
+                    let block = (call.namespace.clone(), call.operation.denial_hash);
+                    self.changes.started_blocks.remove(&block);
+                    self.changes.ended_blocks.insert(block);
+                }
+                self.record_run(call, Some(approval.id()));
+            }
+            Ok(GateOutcome::Allowed(Allowance::Used(event))) => {
+                let entry = Entry::BudgetUsed((**event).clone());
+                self.changes.entries.push((call.namespace.clone(), entry));
+                self.record_run(call, None);
+            }
+            Ok(
+                GateOutcome::Approved { replayed: true, .. }
+                | GateOutcome::Allowed(Allowance::Replayed | Allowance::Unused)
+                | GateOutcome::Pending { .. }
+                | GateOutcome::Unused(_)
+                | GateOutcome::Denied { .. },
+            )
+            | Err(_) => {}
+        }
+        answer
+    }
+
+    /// Cancels other requesters' stopped approvals for the call's operation, so that no budget
+    /// allows it before the sweep has started its block. The gate cancels the caller's own.
+    fn cancel_stopped_for_others(&mut self, call: &Require, stops: &[Arc<Stop>], people: &People) {
+        if stops.is_empty() || call.terms.charges.is_empty() {
+            return;
+        }
+        let own = call.operation.key();
+        let others = open_approvals(&self.state.approvals, &call.namespace)
+            .filter(|open| call.may_be(&open.request.denial_hash) && open.request.operation != own);
+        let ended =
+            others.filter_map(|open| cancel_if_stopped(open, stops, people, self.state.now));
+        let ended = Vec::from_iter(ended);
+        self.record(ended);
+    }
+
+    /// Adds the effects of earlier calls to the inputs of a call, and the inputs that depend on
+    /// other approvals.
+    fn update_inputs(&self, call: &Require, inputs: &mut RequireInputs) {
+        let Require { namespace, operation, terms, .. } = call;
+        let own = operation.key();
+        for (_, entry) in self.changes.entries.iter().filter(|(other, _)| other == namespace) {
+            match entry {
+                Entry::Approval(event) => add_event(call, &own, inputs, event),
+                Entry::BudgetUsed(event) => add_use(call, inputs, event),
+                Entry::Workspace(_) | Entry::Stop(_) => {}
+            }
+        }
+        let block = (namespace.clone(), operation.denial_hash);
+        if self.changes.ended_blocks.contains(&block) {
+            inputs.block_start = None;
+        }
+        let started = self.changes.started_blocks.get(&block);
+        inputs.block_start = inputs.block_start.max(started.copied());
+        if !call.reads_other_approvals() {
+            return;
+        }
+        for hash in call.other_denial_hashes() {
+            let started = self.changes.started_blocks.get(&(namespace.clone(), *hash));
+            inputs.other_block_start = inputs.other_block_start.max(started.copied());
+        }
+        let now = self.state.now;
+        let mut same: Vec<&PartialApproval> = open_approvals(&self.state.approvals, namespace)
+            .filter(|open| call.may_be(&open.request.denial_hash))
+            .collect();
+        inputs.has_other_request_over_budget = same.iter().any(|other| {
+            let request = &other.request;
+            request.is_over_budget
+                && request.operation.requested_by == operation.requested_by
+                && request.operation != own
+                && !other.status.has_expired(now)
+        });
+        same.retain(|open| open.request.denial_hash == operation.denial_hash);
+        inputs.continuation = terms.series.as_ref().and_then(|membership| {
+            let series = self.state.series.get(&(namespace.clone(), membership.series));
+            series.unwrap_or(&Series::default()).continuation(
+                membership.series,
+                operation,
+                &same,
+                now,
+            )
+        });
+    }
+
+    fn record_run(&mut self, call: &Require, approval_id: Option<Uuid>) {
+        let Some(membership) = &call.terms.series else { return };
+        let Snapshot { approvals, series, now, .. } = &mut self.state;
+        let series = series.entry((call.namespace.clone(), membership.series)).or_default();
+        let open = open_approvals(approvals, &call.namespace)
+            .filter(|open| open.request.series == Some(membership.series));
+        let events = series.record_run(
+            &call.operation,
+            call.is_plain(),
+            &membership.title,
+            approval_id,
+            open,
+            *now,
+        );
+        self.record(events);
+    }
+}
+
+/// Adds an earlier event of the batch to the inputs of a call in the same namespace. `own` is the
+/// call's operation.
+fn add_event(
+    call: &Require,
+    own: &OperationKey,
+    inputs: &mut RequireInputs,
+    event: &Event<PartialApproval>,
+) {
+    let approval = &event.approval;
+    let PartialApproval { request, status, .. } = approval;
+    if call.shares_limit_with(&request.operation) {
+        // Calls also close approved and expired approvals, but these do not count as pending.
+        let ends_request = event.kind == EventKind::Cancelled && status.decide_time.is_none();
+        inputs.pending += u32::from(event.is_request());
+        inputs.pending = inputs.pending.saturating_sub(ends_request.into());
+    }
+    if request.operation == *own {
+        inputs.open = if status.state.is_open() { approval.whole() } else { None };
+    }
+    if call.consumes.named() == Some(request.id) {
+        // If it is for another operation, only the inputs have all of it.
+        let updated = inputs.named.take().map(|named| Approval { status: status.clone(), ..named });
+        inputs.named = approval.whole().or(updated);
+    }
+    if let Some(consumption) = &status.consumption
+        && call.key.is_some()
+        && (&consumption.by, &consumption.key) == (&call.operation.requested_by, &call.key)
+    {
+        inputs.consumed_with_key = approval.whole();
+    }
+}
+
+/// Adds an earlier use of a budget in the batch to the inputs of a call in the same namespace.
+fn add_use(call: &Require, inputs: &mut RequireInputs, event: &BudgetUseEvent) {
+    let operation = &call.operation;
+    if event.actor != operation.requested_by {
+        return;
+    }
+    for (charge, usage) in call.terms.charges.iter().zip(&mut inputs.usages) {
+        if event.used.budget == charge.budget.name {
+            usage.add(event);
+        }
+    }
+    if call.key.is_some() && event.used.key == call.key {
+        inputs.allowed_with_key = Some(EarlierUse::from(event));
+    }
+}
