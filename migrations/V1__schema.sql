@@ -1027,6 +1027,12 @@ CREATE FUNCTION approval_authority.clock() RETURNS timestamptz
 COMMENT ON FUNCTION approval_authority.clock() IS
     'The time. A transaction reads it once, after it has its locks';
 
+CREATE FUNCTION approval_authority.max_future_offset() RETURNS interval
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    AS $$ SELECT interval '1 day' $$;
+COMMENT ON FUNCTION approval_authority.max_future_offset() IS
+    'How far the time of a row may be ahead of the clock before it counts as forged';
+
 ALTER TABLE approval_authority.new_history
     ALTER COLUMN begin_time SET DEFAULT approval_authority.clock();
 

@@ -90,6 +90,7 @@ GRANT SELECT, INSERT, UPDATE (hashes)
 
 -- The clock, and retention, which deletes only old events and closed approvals.
 GRANT EXECUTE ON FUNCTION approval_authority.clock() TO approval_authority_service;
+GRANT EXECUTE ON FUNCTION approval_authority.max_future_offset() TO approval_authority_service;
 GRANT EXECUTE ON FUNCTION approval_authority.prune_log(text, bigint, integer)
     TO approval_authority_service;
 GRANT EXECUTE ON FUNCTION approval_authority.prune_workspaces(integer)

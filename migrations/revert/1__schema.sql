@@ -46,6 +46,7 @@ DROP FUNCTION approval_authority.tag(uuid);
 DROP FUNCTION approval_authority.check_age(bigint);
 DROP FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb, text);
 DROP TABLE approval_authority.new_history;
+DROP FUNCTION approval_authority.max_future_offset();
 DROP FUNCTION approval_authority.clock();
 DROP TABLE approval_authority.schema_compatibility;
 DELETE FROM approval_authority.schema_history WHERE version = 1;

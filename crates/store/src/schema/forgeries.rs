@@ -30,11 +30,11 @@ WHERE s.namespace = $1 AND s.id = $2";
 const REDATE_STOPS: &str = "\
 WITH /* redate_stops() */ moved AS (
     UPDATE approval_authority.workspaces AS w SET replay_cutoff = approval_authority.clock()
-    WHERE w.replay_cutoff > approval_authority.clock() + interval '1 day'
+    WHERE w.replay_cutoff > approval_authority.clock() + approval_authority.max_future_offset()
 )
 UPDATE approval_authority.stops AS s
 SET stop_time = approval_authority.clock()
-WHERE s.stop_time > approval_authority.clock() + interval '1 day'
+WHERE s.stop_time > approval_authority.clock() + approval_authority.max_future_offset()
 RETURNING s.namespace, s.id";
 
 /// Also finds approvals in a namespace without a log. The version stays, because it may be the

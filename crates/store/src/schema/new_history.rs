@@ -82,7 +82,7 @@ const LAST_RESTORED_EVENT_TIME: &str = "\
 SELECT /* last_restored_event_time() */ max((
     SELECT e.event_time FROM approval_authority.events AS e
     WHERE e.namespace = l.key AND e.revision = l.value::bigint
-        AND e.event_time < approval_authority.clock() + interval '1 day'
+        AND e.event_time < approval_authority.clock() + approval_authority.max_future_offset()
 )) AS event_time
 FROM jsonb_each_text((
     SELECT r.revisions FROM approval_authority.restores AS r ORDER BY r.restore_time DESC LIMIT 1

@@ -54,7 +54,7 @@ FROM (
     FROM approval_authority.approvals AS n
     WHERE n.namespace = $1 ORDER BY n.namespace DESC, n.id DESC LIMIT 100
 ) AS a
-WHERE a.create_time < $2::timestamptz + interval '1 day'
+WHERE a.create_time < $2::timestamptz + approval_authority.max_future_offset()
     OR a.state IN ('PENDING', 'APPROVED') OR a.consumed_key IS NOT NULL AND a.result IS NULL
 ORDER BY a.id DESC LIMIT 1";
 

@@ -28,11 +28,13 @@ INSERT /* stop_namespaces() */ INTO approval_authority.stops AS s
 SELECT q.namespace, gen_random_uuid(), '*', '{}', $2::text, $3::text, true,
     greatest($4::timestamptz, (
         SELECT a.create_time FROM approval_authority.approvals AS a
-        WHERE a.namespace = q.namespace AND a.create_time < $4::timestamptz + interval '1 day'
+        WHERE a.namespace = q.namespace
+            AND a.create_time < $4::timestamptz + approval_authority.max_future_offset()
         ORDER BY a.namespace DESC, a.id DESC LIMIT 1
     ), (
         SELECT u.use_time FROM approval_authority.budget_uses AS u
-        WHERE u.namespace = q.namespace AND u.use_time < $4::timestamptz + interval '1 day'
+        WHERE u.namespace = q.namespace
+            AND u.use_time < $4::timestamptz + approval_authority.max_future_offset()
         ORDER BY u.namespace DESC, u.revision DESC LIMIT 1
     ))
 FROM unnest($1::text[]) AS q (namespace)

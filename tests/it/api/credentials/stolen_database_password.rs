@@ -118,8 +118,8 @@ const GRANTED: &str = "
     first_requests DELETE; first_requests INSERT; first_requests SELECT; first_requests.preceding_run UPDATE;
     first_requests.request_hash UPDATE; first_requests.request_time UPDATE; first_requests.update_time UPDATE;
     lifted_denials INSERT; lifted_denials SELECT; log_locks SELECT; log_locks.lockable UPDATE;
-    log_locks.namespace INSERT; logs SELECT; logs.epoch INSERT; logs.namespace INSERT; new_history SELECT;
-    new_history.id INSERT;
+    log_locks.namespace INSERT; logs SELECT; logs.epoch INSERT; logs.namespace INSERT;
+    max_future_offset() EXECUTE; new_history SELECT; new_history.id INSERT;
     open_approvals SELECT; open_approvals.wake_time UPDATE;
     passkey_announcements INSERT; passkey_announcements SELECT; passkeys SELECT; passkeys.sign_count UPDATE; passkeys.use_time UPDATE;
     prune_log() EXECUTE; prune_workspaces() EXECUTE;
