@@ -18,14 +18,14 @@ mod support;
 
 // Short paths for the shared helpers.
 use support::{
-    certificates, database, documents, evidence, export, fixture, gate, harness, hook, metrics,
-    notify,
+    certificates, database, documents, evidence, export, fixture, gate, harness, history, hook,
+    metrics, notify,
     peers::{
         backend, browser, collector, envoy, fake, gitea, issuer, pooler, provider, receiver, relay,
         reverse_proxy,
     },
-    poll, port, processes, program, raw_http, requests, rng, samples, server, service, snapshot,
-    tool, watch,
+    poll, port, processes, program, raw_http, replication, requests, rng, samples, server, service,
+    snapshot, stream_check, tool, watch,
 };
 
 #[allow(dead_code)] // its main()

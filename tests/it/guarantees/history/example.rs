@@ -6,7 +6,9 @@ use approval_core::approval::{Decision, EventKind, OperationResult, State};
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-use super::record::{Answer, Ask, Call, Event, History, Operation, Row, Seen, Stop, Terms, Use};
+use crate::history::record::{
+    Answer, Ask, Call, Event, History, Operation, Row, Seen, Stop, Terms, Use,
+};
 
 /// Builds a history. Each step adds a call, its event and the change of the row.
 pub struct HistoryBuilder {

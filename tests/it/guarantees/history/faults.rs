@@ -12,9 +12,9 @@ use fastrand::Rng;
 use nix::sys::signal::Signal;
 use tokio::sync::watch;
 
-use super::outcome::Figures;
 use crate::{
     database::{cluster_dir, installation},
+    history::{client::Address, outcome::Figures},
     processes::{processes, signal},
     relay::{CommitAction, Relay},
     server::{Process, ServerBuilder},
@@ -65,9 +65,6 @@ impl Postgres {
 async fn run(dir: &Path, keep: Keep) -> Cluster {
     Cluster::start(&installation(), dir, &[], keep).await.expect("started")
 }
-
-/// The address of a server; none while it is dead.
-pub type Address = watch::Receiver<Option<SocketAddr>>;
 
 /// A server behind a proxy.
 pub struct Replica {

@@ -2,13 +2,9 @@
 //! from a database that crashes. Everything is recorded, and pure functions then check the record
 //! against the promises.
 
-pub mod check;
-pub mod client;
 mod example;
 mod faults;
 mod mutations;
-pub mod outcome;
-pub mod record;
 pub mod run;
 mod subscriber;
 pub mod traffic;

@@ -5,9 +5,9 @@ use std::{collections::BTreeSet, time::Duration};
 use approval_core::approval::{EventKind, State};
 use jiff::SignedDuration;
 
-use super::{
+use super::example::{ALICE, BACKEND, BOB, operation, valid_history};
+use crate::history::{
     check::{RULES, check},
-    example::{ALICE, BACKEND, BOB, operation, valid_history},
     record::{Answer, Ask, Call, Event, History, Row, TreeChange},
 };
 

@@ -11,13 +11,19 @@ use jiff::SignedDuration;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    check::violations,
     faults::{Postgres, Replica, inject},
-    outcome::Figures,
-    record::{History, Terms},
     traffic::{Traffic, TrafficConfig},
 };
-use crate::{database::deploy, harness::BINDINGS, rng::seeded_rng};
+use crate::{
+    database::deploy,
+    harness::BINDINGS,
+    history::{
+        check::violations,
+        outcome::Figures,
+        record::{History, Terms},
+    },
+    rng::seeded_rng,
+};
 
 const DATABASE: &str = "approvals";
 const REPLICAS: usize = 3;

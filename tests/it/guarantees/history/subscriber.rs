@@ -7,9 +7,9 @@ use fastrand::Rng;
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
-use super::faults::Address;
 use crate::{
     harness::{Caller, refusal},
+    history::client::Address,
     watch::{after, from, revision},
 };
 

@@ -18,18 +18,17 @@ use tokio::{
     task::{JoinError, JoinHandle},
 };
 
-use super::{
-    client::{Client, RecentApprovals},
-    faults::Address,
-    outcome::{read, stops, tree_changes, uses},
-    record::{Call, History, Terms},
-    subscriber,
-};
+use super::subscriber;
 use crate::{
     database::connect,
-    guarantees::nothing_is_lost::check::{self as feed, EventCoverage, check_log, check_stream},
     harness::Caller,
+    history::{
+        client::{Address, Client, RecentApprovals},
+        outcome::{read, stops, tree_changes, uses},
+        record::{Call, History, Terms},
+    },
     poll::eventually,
+    stream_check::{self as feed, EventCoverage, check_log, check_stream},
 };
 
 /// The workspaces and their first parents. Clients move and delete them, but only within `tree`.

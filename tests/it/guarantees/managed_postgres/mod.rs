@@ -6,10 +6,10 @@ use tonic::Status;
 
 use crate::{
     database::Database,
-    guarantees::nothing_is_lost::failover::Pair,
     harness::{Caller, request},
     poll::{eventually, until_some},
     relay::Relay,
+    replication::Pair,
 };
 
 mod false_alarms;

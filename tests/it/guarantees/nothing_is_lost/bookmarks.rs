@@ -10,12 +10,12 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tonic::Streaming;
 
-use super::check::{self, EventCoverage, check_log, check_stream};
 use crate::{
     fixture::Fixture,
     harness::Caller,
     rng::seeded_rng,
     server::ServerBuilder,
+    stream_check::{self, EventCoverage, check_log, check_stream},
     watch::{after, event, events, from, next, revision},
 };
 
@@ -94,7 +94,7 @@ async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark()
     writing.await.unwrap();
     backend.require("the last", "secret_write").await;
 
-    let log = check::log(&database.url).await;
+    let log = stream_check::log(&database.url).await;
     let mut with_bookmarks = 0;
     for (number, history) in histories.iter().enumerate() {
         assert_eq!(check_stream(history, EventCoverage::Some), []);

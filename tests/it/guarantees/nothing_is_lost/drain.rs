@@ -5,14 +5,12 @@ use futures_util::future::{join_all, try_join_all};
 use nix::sys::signal::Signal;
 use tonic::Code;
 
-use super::{
-    check::{EventCoverage, check_stream, entries},
-    read_to_the_end,
-};
+use super::read_to_the_end;
 use crate::{
     fixture::Fixture,
     harness::{Caller, id, refusal},
     requests::large_request,
+    stream_check::{EventCoverage, check_stream, entries},
     watch::{from, next},
 };
 

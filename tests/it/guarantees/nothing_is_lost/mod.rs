@@ -1,6 +1,6 @@
 //! Nothing is lost: every change is durable before it is reported, and subscribers see every event
-//! in order. The tests record the messages of subscribers, and the pure functions in `check` check
-//! them.
+//! in order. The tests record the messages of subscribers, and the pure functions in `stream_check`
+//! check them.
 
 use approval_client::proto::WatchApprovalsResponse;
 use tonic::{Code, Status, Streaming};
@@ -8,7 +8,6 @@ use tonic::{Code, Status, Streaming};
 use crate::watch::event;
 
 mod bookmarks;
-pub mod check;
 mod drain;
 pub mod failover;
 mod namespaces;

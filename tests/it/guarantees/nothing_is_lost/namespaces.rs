@@ -5,14 +5,12 @@ use std::time::Duration;
 use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest, WatchStart};
 use futures_util::future::join_all;
 
-use super::{
-    check::{EventCoverage, check_stream, entries},
-    read_up_to,
-};
+use super::read_up_to;
 use crate::{
     database::Database,
     harness::{id, request},
     server::ServerBuilder,
+    stream_check::{EventCoverage, check_stream, entries},
     watch::{from, next},
 };
 

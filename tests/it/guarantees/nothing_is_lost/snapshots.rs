@@ -11,15 +11,13 @@ use fastrand::Rng;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 
-use super::{
-    check::{Entry, EventCoverage, check_stream, entries},
-    read_up_to,
-};
+use super::read_up_to;
 use crate::{
     database::Database,
     harness::{Caller, id},
     rng::seeded_rng,
     server::ServerBuilder,
+    stream_check::{Entry, EventCoverage, check_stream, entries},
     watch::{after, from, next},
 };
 

@@ -7,11 +7,7 @@ use futures_util::future::join_all;
 use prost_types::value::Kind;
 use tonic::Streaming;
 
-use super::{
-    assert_resumable,
-    check::{self, EventCoverage, check_log, check_stream},
-    read_up_to,
-};
+use super::{assert_resumable, read_up_to};
 use crate::{
     fixture::Fixture,
     harness::{Caller, refusal, request},
@@ -19,6 +15,7 @@ use crate::{
     requests::large_request,
     rng::seeded_rng,
     server::Process,
+    stream_check::{self, EventCoverage, check_log, check_stream},
     watch::{after, from},
 };
 
@@ -107,7 +104,7 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
     let written = Instant::now();
     let (history, read) = reading.await.expect("read");
     let [after, most] = memory(&process);
-    let log = check::log(&database.url).await;
+    let log = stream_check::log(&database.url).await;
     assert_eq!(check_stream(&history, EventCoverage::All), []);
     assert_eq!(check_log(&history, &log), []);
     println!(
@@ -125,7 +122,7 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
         let (history, closed) =
             read_and_resume(process.address, unread.swap_remove(at), head).await;
         assert_eq!(check_stream(&history, EventCoverage::All), []);
-        let first = check::entries(&history)[0].revision;
+        let first = stream_check::entries(&history)[0].revision;
         let due: Vec<_> = log.iter().filter(|entry| entry.revision >= first).cloned().collect();
         assert_eq!(check_log(&history, &due), []);
         assert!([1, 1 + i64::try_from(EVENTS_BEFORE).expect("fits")].contains(&first), "{first}");

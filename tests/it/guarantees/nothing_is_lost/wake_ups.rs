@@ -5,15 +5,13 @@ use std::time::{Duration, Instant};
 use approval_client::proto::{WatchApprovalsResponse, WatchStart};
 use tonic::Streaming;
 
-use super::{
-    check::{self, EventCoverage, check_log, check_stream},
-    read_up_to,
-};
+use super::read_up_to;
 use crate::{
     database::Database,
     poll::eventually,
     relay::Relay,
     server::{Process, ServerBuilder},
+    stream_check::{self, EventCoverage, check_log, check_stream},
     watch::{from, next},
 };
 
@@ -68,7 +66,7 @@ impl Servers {
     /// Writes through one server and waits for the events at the other.
     async fn write_and_watch(&mut self, fault: &str) {
         let backend = self.written.caller("backend").await;
-        let reached = super::check::entries(&self.history).len();
+        let reached = stream_check::entries(&self.history).len();
         let first = i64::try_from(reached).expect("fits") + 1;
         let mut delays = Vec::new();
         for revision in first..first + EVENTS {
@@ -81,7 +79,7 @@ impl Servers {
         }
         println!("{fault}: from the answer to the subscriber {delays:?}");
         assert_eq!(check_stream(&self.history, EventCoverage::All), []);
-        assert_eq!(check_log(&self.history, &check::log(&self.database.url).await), []);
+        assert_eq!(check_log(&self.history, &stream_check::log(&self.database.url).await), []);
     }
 }
 

@@ -13,11 +13,11 @@ use super::{
 };
 use crate::{
     guarantees::history::{
-        check::violations,
         run::{POLICY, terms},
         traffic::{Traffic, TrafficConfig},
     },
     harness::BINDINGS,
+    history::check::violations,
     rng::seeded_rng,
     server::ServerBuilder,
 };

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::fault::Fault;
-use crate::guarantees::history::record::{Answer, Call};
+use crate::history::record::{Answer, Call};
 
 #[derive(Default)]
 pub struct Summary {

@@ -11,11 +11,9 @@ use tonic_health::pb::{
 use super::load::Load;
 use crate::{
     database::service_url,
-    guarantees::{
-        history::record::{Answer, Ask},
-        nothing_is_lost::failover::Pair,
-    },
+    history::record::{Answer, Ask},
     metrics::get,
+    replication::Pair,
     server::ServerBuilder,
 };
 

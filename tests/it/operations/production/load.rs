@@ -23,17 +23,15 @@ use uuid::Uuid;
 use crate::{
     database::connect,
     gate::gate_of,
-    guarantees::{
-        history::{
-            check::check,
-            client::{failure_answer, make, seen},
-            outcome::read,
-            record::{self, Answer, Ask, Call, History, Row, Seen, Terms},
-        },
-        nothing_is_lost::check::{EventCoverage, check_log, check_stream, log},
-    },
     harness::Caller,
+    history::{
+        check::check,
+        client::{failure_answer, make, seen},
+        outcome::read,
+        record::{self, Answer, Ask, Call, History, Row, Seen, Terms},
+    },
     server::Process,
+    stream_check::{EventCoverage, check_log, check_stream, log},
     watch::{from, revision},
 };
 

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::IndexedHistory;
-use crate::guarantees::history::record::{Event, Use};
+use crate::history::record::{Event, Use};
 
 /// A workspace, an action and a context.
 type Request<'a> = [&'a str; 3];

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::IndexedHistory;
-use crate::guarantees::history::record::{Event, Operation};
+use crate::history::record::{Event, Operation};
 
 pub fn revisions_and_versions_are_dense(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();

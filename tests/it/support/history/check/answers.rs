@@ -9,7 +9,7 @@ use approval_core::approval::{Decision, EventKind, State};
 use uuid::Uuid;
 
 use super::IndexedHistory;
-use crate::guarantees::history::record::{Answer, Ask, Call, Event, Operation, Seen};
+use crate::history::record::{Answer, Ask, Call, Event, Operation, Seen};
 
 /// The calls to the gate that were let through.
 fn let_through<'a>(

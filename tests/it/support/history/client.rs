@@ -15,14 +15,15 @@ use approval_client::proto::{
 use approval_core::approval::{Decision, OperationResult, State};
 use fastrand::Rng;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
-use super::{
-    faults::Address,
-    record::{Answer, Ask, Call, Operation, Seen},
-};
+use super::record::{Answer, Ask, Call, Operation, Seen};
 use crate::harness::{Caller, context, refusal};
+
+/// The address of a server; none while it is dead.
+pub type Address = watch::Receiver<Option<SocketAddr>>;
 
 /// How long a client waits for a response.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);

@@ -6,7 +6,7 @@ use approval_core::approval::EventKind;
 use jiff::Timestamp;
 
 use super::IndexedHistory;
-use crate::guarantees::history::record::{Event, History, TreeChange};
+use crate::history::record::{Event, History, TreeChange};
 
 /// The last change of a workspace before some time.
 fn last_change<'a>(

@@ -3,7 +3,7 @@
 use approval_core::approval::{EventKind, State};
 
 use super::IndexedHistory;
-use crate::guarantees::history::record::{Answer, Row};
+use crate::history::record::{Answer, Row};
 
 fn is_weak(row: &Row) -> bool {
     row.approvals_required < 2 || row.self_approval
