@@ -2,12 +2,12 @@
 # Finds a row by its primary key (tenant, id) in PostgreSQL 19, with PGlite 0.6.3. The table also has
 # an index on (tenant, project, id). VACUUM ran while it was empty, and 20,000 rows came afterwards.
 # One would expect the primary key, which matches the condition exactly.
-# Instead the planner takes the other index, and reads all of the tenant's entries in it.
+# Instead the planner uses the other index, and reads all of the tenant's entries in it.
 # The plan looks fine: both columns are under "Index Cond", and no row is removed by a filter.
 # Only the buffers show the cost. It lasts until the next ANALYZE.
-# The predicate "project IS NOT NULL" keeps the planner off that index, but only if a CHECK forbids
+# The predicate "project IS NOT NULL" on that index prevents this, but only if a CHECK forbids
 # nulls in that column. With NOT NULL, the predicate has no effect.
-# Seen on 2026-12-31. PostgreSQL 15.18 takes the wrong index too, but obeys the predicate either way.
+# Seen on 2026-12-31. PostgreSQL 15.18 uses the wrong index too, but there the predicate always helps.
 # This hurts queues and tables with retention, which keep their empty pages (vacuum_truncate = off),
 # and tests that judge plans by their rows.
 set -euo pipefail

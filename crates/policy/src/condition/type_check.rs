@@ -1,4 +1,4 @@
-//! Checks the types of a condition, and finds out what it reads.
+//! Type-checks a condition, and collects the inputs that it reads.
 
 use std::{collections::BTreeSet, fmt};
 

@@ -116,6 +116,12 @@ pub async fn explain(database: &Database) -> PlanLog {
     PlanLog { _lock: lock, log, from: usize::try_from(from).expect("fits") }
 }
 
+/// The blocks that a plan node and its children have read, from the cache or from disk.
+pub fn blocks(node: &Value) -> u64 {
+    let count = |key: &str| node[key].as_u64().expect("a number");
+    count("Shared Hit Blocks") + count("Shared Read Blocks")
+}
+
 /// The plans in the log after a position, by label.
 fn plans(log: &PathBuf, from: usize) -> Vec<(String, Value)> {
     let log = String::from_utf8_lossy(&std::fs::read(log).expect("a log")[from..]).into_owned();

@@ -27,7 +27,7 @@ mod proofs;
 mod tenants;
 mod uses;
 
-use auto_explain::{UNPLANNED_STATEMENTS, explain};
+use auto_explain::{UNPLANNED_STATEMENTS, blocks, explain};
 use uses::use_all;
 
 /// The number of approvals and of workspaces, both in the tested namespace and in the one that the
@@ -152,12 +152,10 @@ fn collect_excessive_reads(node: &Value, max_rows: f64, found: &mut Vec<String>)
     }
     // A condition that skips a column of the index is checked inside it. The entries that fail it
     // are not counted as rows, so only the blocks show them.
-    let blocks = ["Shared Hit Blocks", "Shared Read Blocks"].map(|key| node[key].as_f64());
-    let blocks: f64 = blocks.into_iter().flatten().sum();
     if let Some(index) = node["Index Name"].as_str()
-        && blocks > max_rows * MAX_BLOCKS_PER_ROW
+        && blocks(node) as f64 > max_rows * MAX_BLOCKS_PER_ROW
     {
-        found.push(format!("{kind} {index}: {blocks} blocks"));
+        found.push(format!("{kind} {index}: {} blocks", blocks(node)));
     }
     for below in node["Plans"].as_array().into_iter().flatten() {
         collect_excessive_reads(below, max_rows, found);
@@ -273,8 +271,7 @@ async fn retention_does_not_read_deleted_rows() {
     for (which, max_rows) in [("logs_to_prune", 30), ("SELECT e.revision, e.batch_id", 100)] {
         let plan = plans.iter().find(|(label, _)| label.starts_with(which));
         let (_, plan) = plan.unwrap_or_else(|| panic!("{which} is not told of"));
-        let blocks = ["Shared Hit Blocks", "Shared Read Blocks"].map(|key| plan[key].as_u64());
-        let blocks: u64 = blocks.iter().map(|blocks| blocks.expect("a number")).sum();
+        let blocks = blocks(plan);
         assert!(blocks < max_rows, "{which} reads {blocks} blocks");
     }
 }

@@ -11,7 +11,10 @@ use approval_store::{
 };
 use uuid::Uuid;
 
-use super::{INSERT_SMALL_NAMESPACES, NO_AUTOVACUUM, auto_explain::explain};
+use super::{
+    INSERT_SMALL_NAMESPACES, NO_AUTOVACUUM,
+    auto_explain::{blocks, explain},
+};
 use crate::{database::Database, service::principal};
 
 /// `large` has 5,000 children. `small` has three, and 210 that are deleted.
@@ -57,9 +60,7 @@ async fn cheaply<T>(database: &Database, read: impl AsyncFnOnce(Store) -> T) -> 
     let plans = log.plans(database).await;
     assert!(!plans.is_empty());
     for (label, plan) in plans.iter().filter(|(label, _)| label != "check_server") {
-        let blocks =
-            ["Shared Hit Blocks", "Shared Read Blocks"].map(|key| plan[key].as_u64().unwrap());
-        assert!(blocks[0] + blocks[1] <= MAX_BUFFERS, "{label}: {plan:#}");
+        assert!(blocks(plan) <= MAX_BUFFERS, "{label}: {plan:#}");
     }
     result
 }
