@@ -85,12 +85,12 @@ pub fn described(
         }
         change => change,
     };
-    summary.display = Some(proto::DisplayHints {
+    summary.display_hints = Some(proto::DisplayHints {
         policy_change: change.into(),
         shell_warnings: warnings.collect(),
         highlighted_lines: highlights.lines.try_into().unwrap_or(i32::MAX),
         highlights: highlights.found,
-        ..summary.display.unwrap_or_default()
+        ..summary.display_hints.unwrap_or_default()
     });
     summary
 }
@@ -141,7 +141,7 @@ fn without_highlights(
         approvers_from: names(&request.approvers_from),
         condition: name(request.condition.as_ref()),
         series: series_status(approval, annotations, policy),
-        display: Some(proto::DisplayHints {
+        display_hints: Some(proto::DisplayHints {
             severity: severity(policy.severity(request)).into(),
             raw_values: policy.display_has_changed(operation),
             proxied: operation.own_denial_hash().is_some(),

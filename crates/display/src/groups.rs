@@ -343,7 +343,7 @@ mod tests {
             id: id.to_string(),
             state: ApprovalState::Pending.into(),
             on_behalf_of: requester.to_owned(),
-            display: (id == 3)
+            display_hints: (id == 3)
                 .then(|| DisplayHints { severity: Severity::High.into(), ..Default::default() }),
             ..Default::default()
         };

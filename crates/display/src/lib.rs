@@ -142,7 +142,7 @@ pub fn progress(approval: &Approval) -> String {
 fn quorum(approval: &Approval) -> (usize, usize) {
     let count = |number: i32| usize::try_from(number).unwrap_or_default();
     let needed = count(approval.approvals_required).max(approval.approvers_from.len());
-    let missing = approval.display.as_ref().map_or(0, |hints| count(hints.missing_approvers));
+    let missing = approval.display_hints.as_ref().map_or(0, |hints| count(hints.missing_approvers));
     (approval.verdicts.len().min(needed.saturating_sub(missing.max(1))), needed)
 }
 
@@ -200,7 +200,7 @@ pub fn previous_denial(approval: &Approval) -> String {
 /// The result of an approval's operation, or of an earlier run of it, as people read it.
 pub fn result(approval: &Approval, result: OperationResult) -> &'static str {
     // A proxy sees only the status, and some APIs return errors in a successful response.
-    let is_from_proxy = approval.display.as_ref().is_some_and(|hints| hints.proxied)
+    let is_from_proxy = approval.display_hints.as_ref().is_some_and(|hints| hints.proxied)
         && approval.follow_up.as_ref().is_none_or(|report| report.actor == approval.consumed_by);
     match result {
         OperationResult::Succeeded if is_from_proxy => "the backend answered OK",
@@ -314,13 +314,13 @@ pub fn title_names_user(approval: &Approval) -> bool {
 /// How many lines of the context contain one of the action's `highlight` strings. The approval
 /// need not have its context.
 pub fn highlight_count(approval: &Approval) -> usize {
-    let lines = approval.display.as_ref().map_or(0, |display| display.highlighted_lines);
+    let lines = approval.display_hints.as_ref().map_or(0, |display| display.highlighted_lines);
     usize::try_from(lines).unwrap_or_default()
 }
 
 /// The `highlight` strings that those lines contain.
 pub fn highlighted_strings(approval: &Approval) -> &[String] {
-    approval.display.as_ref().map(|display| display.highlights.as_slice()).unwrap_or_default()
+    approval.display_hints.as_ref().map(|display| display.highlights.as_slice()).unwrap_or_default()
 }
 
 /// A warning about those lines: `2 highlighted lines contain "DROP"`. Empty if there are none. It
@@ -433,7 +433,7 @@ mod tests {
                 state: ApprovalState::Pending.into(),
                 verdicts: vec![Default::default(); 2],
                 approvals_required: 3,
-                display: Some(hints),
+                display_hints: Some(hints),
                 ..Default::default()
             };
             assert_eq!(progress(&approval), expected);

@@ -105,7 +105,8 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
     // The first notice says so already.
     let excess =
         approval.budget_excess.iter().filter(|excess| excess.cause() != BudgetExcessCause::Stale);
-    let commands = approval.display.iter().flat_map(|hints| &hints.shell_warnings).map(command);
+    let commands =
+        approval.display_hints.iter().flat_map(|hints| &hints.shell_warnings).map(command);
     commands
         .chain(no_longer_gated(approval))
         .chain(stale)
@@ -164,7 +165,7 @@ pub fn already_ran(approval: &Approval) -> Option<Notice> {
         (None, Some(run)) => (run.time, run.result(), 0),
         (None, None) => return None,
     };
-    let is_command = approval.display.iter().any(|hints| !hints.shell_warnings.is_empty());
+    let is_command = approval.display_hints.iter().any(|hints| !hints.shell_warnings.is_empty());
     let before = match count {
         _ if !is_command => "This operation already ran at ".to_owned(),
         ..=1 => "This command was last allowed at ".to_owned(),
@@ -179,7 +180,7 @@ pub fn already_ran(approval: &Approval) -> Option<Notice> {
 
 /// Whether the action's display settings have changed since the request.
 pub fn has_raw_values(approval: &Approval) -> bool {
-    approval.display.as_ref().is_some_and(|hints| hints.raw_values)
+    approval.display_hints.as_ref().is_some_and(|hints| hints.raw_values)
 }
 
 /// Warns that an earlier request for the operation was still open in a restored backup.

@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
         if policy.reads_placement(&operation.action) {
             let placement = self.placements.get(&operation.workspace_id);
             let change = policy_change(approval, policy, placement);
-            summary.display.get_or_insert_default().set_policy_change(change);
+            summary.display_hints.get_or_insert_default().set_policy_change(change);
         }
         summary.reader_view = Some(proto::ReaderView {
             approve: self.may_approve(approval, summary.policy_change()).into(),

@@ -212,9 +212,9 @@ async fn terminal_compares_neither_with_a_later_request_nor_before_the_first_run
 async fn gate_response_omits_highlights() {
     let site = Site::with_policy(&recipe(DIFFS)).await;
     let held = site.ask(migration()).await.approval.expect("an approval");
-    let hints = held.display.as_ref().expect("display hints");
+    let hints = held.display_hints.as_ref().expect("display hints");
     assert_eq!((hints.highlighted_lines, hints.highlights.len()), (0, 0));
-    let hints = site.backend.get(&held.id).await.expect("held").display;
+    let hints = site.backend.get(&held.id).await.expect("held").display_hints;
     assert_eq!(hints.expect("display hints").highlighted_lines, 1);
 }
 
@@ -242,7 +242,7 @@ redact = ["body:/before/password", "body:/after/password"]
     let json = [("content-type", "application/json")];
     let held = envoy.send("PUT /configs/w1", &json, &body.to_string()).await.id();
 
-    let hints = site.backend.get(&held).await.expect("held").display;
+    let hints = site.backend.get(&held).await.expect("held").display_hints;
     assert_eq!(hints.expect("display hints").highlighted_lines, 0);
     let page =
         Reader::new(&site, "alice", &["approvers"]).await.read(&format!("/approvals/{held}")).await;

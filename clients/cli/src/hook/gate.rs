@@ -222,8 +222,8 @@ async fn with_new_verdicts(authority: &Authority, mut approval: Box<Approval>) -
         && current.state() == ApprovalState::Pending
     {
         approval.verdicts = current.verdicts;
-        approval.display.get_or_insert_default().missing_approvers =
-            current.display.unwrap_or_default().missing_approvers;
+        approval.display_hints.get_or_insert_default().missing_approvers =
+            current.display_hints.unwrap_or_default().missing_approvers;
     }
     approval
 }

@@ -7,7 +7,7 @@ use super::{Approval, Event, PolicyChange, Repetition, Run, Severity, event::Sub
 impl Approval {
     /// Why a decision no longer has its usual effect. `Unspecified` if no reason is known.
     pub fn policy_change(&self) -> PolicyChange {
-        self.display.as_ref().map_or(PolicyChange::Unspecified, |hints| hints.policy_change())
+        self.display_hints.as_ref().map_or(PolicyChange::Unspecified, |hints| hints.policy_change())
     }
 
     /// When it became stale. `None` if it is not stale.
@@ -32,7 +32,7 @@ impl Approval {
 
     /// Whether the current policy gives it high severity.
     pub fn has_high_severity(&self) -> bool {
-        self.display.as_ref().is_some_and(|display| display.severity() == Severity::High)
+        self.display_hints.as_ref().is_some_and(|display| display.severity() == Severity::High)
     }
 
     /// The workspace's display name, not escaped. Empty if it has none that the caller may see.

@@ -391,7 +391,7 @@ fn command_heading(summary: &proto::Approval) -> String {
 
 /// The message of every rule that matches.
 fn command_warnings(summary: &proto::Approval) -> String {
-    let warnings = summary.display.iter().flat_map(|hints| &hints.shell_warnings);
+    let warnings = summary.display_hints.iter().flat_map(|hints| &hints.shell_warnings);
     let messages: Vec<String> = warnings.map(|warning| format!("{}.", warning.message)).collect();
     messages.join(" ")
 }

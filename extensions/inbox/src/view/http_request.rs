@@ -72,7 +72,7 @@ fn place(path: &str) -> (&'static str, &str) {
 /// The reasons without the request line, which the gate prepends for a proxied request.
 pub(super) fn given_reasons(approval: &proto::Approval) -> Vec<&str> {
     let reasons = approval_display::reasons(approval);
-    if !approval.display.as_ref().is_some_and(|hints| hints.proxied) {
+    if !approval.display_hints.as_ref().is_some_and(|hints| hints.proxied) {
         return reasons.collect();
     }
     let separator = format!(". {GIVEN_REASON_LABEL}");

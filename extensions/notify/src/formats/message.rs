@@ -109,7 +109,7 @@ fn summary(
     summary.title = description.message_title(workspace_name);
     summary.reader_view.get_or_insert_default().workspace_display_name = workspace_name.to_owned();
     // A command can contain a secret that the hook did not recognise.
-    let shown = summary.display.iter_mut().flat_map(|hints| &mut hints.shell_warnings);
+    let shown = summary.display_hints.iter_mut().flat_map(|hints| &mut hints.shell_warnings);
     for (shown, warning) in shown.zip(description.shell_warnings()) {
         shown.command.clone_from(&warning.words);
     }
