@@ -9,6 +9,7 @@ use approval_api::escape::{Sentence, Visible, quoted};
 use approval_core::approval::{
     CancelCause, Decision, EventKind, OperationResult,
     budget::{Excess, ExcessCause},
+    describe_quorum,
 };
 use jiff::{SignedDuration, Timestamp};
 
@@ -250,14 +251,12 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
     let cooldown = duration(*deny_cooldown_ms);
     let steps: Vec<String> = escalate_after_ms.iter().copied().map(duration).collect();
     let tags: Vec<&str> = tags.iter().map(|tag| tag.as_str()).collect();
-    let groups = names(approvers_from.iter());
     let lines = [
         first_request_time.map(|first| format!("first requested at {}", time(first))),
         (*recent_denials > 0).then(|| {
             format!("denials of this action and workspace in the 24 hours before: {recent_denials}")
         }),
-        Some(format!("approvers needed: {approvals_required}")),
-        (!groups.is_empty()).then(|| format!("at least one from each of: {groups}")),
+        Some(format!("approvers needed: {}", describe_quorum(approvals_required, approvers_from))),
         self_approval.then(|| "self-approval is allowed".to_owned()),
         condition.as_ref().map(|condition| format!("under the case {}", Sentence(condition))),
         (!tags.is_empty())
@@ -336,8 +335,7 @@ series: {series}
 stale: another operation of its series ran at 1970-01-01 02:00:00 UTC
 first requested at 1970-01-01 03:00:00 UTC
 denials of this action and workspace in the 24 hours before: 3
-approvers needed: 2
-at least one from each of: corp:finance
+approvers needed: 2, at least one from each of: corp:finance
 self-approval is allowed
 under the case context.amount > 20
 tags of the workspace and its ancestors: eu, sandbox

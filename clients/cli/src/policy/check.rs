@@ -3,11 +3,9 @@
 use std::{fmt, io::Write, path::Path};
 
 use anyhow::{Context, Result, ensure};
-use approval_api::{
-    names::{Action, Principal},
-    selector::Selector,
-};
+use approval_api::{names::Action, selector::Selector};
 use approval_command::files;
+use approval_core::approval::describe_quorum;
 use approval_policy::{
     ActionRefusal, Binding, CaseTerms, Confirmation, Policy, Role, Rule,
     file::{self, KnownNames},
@@ -97,7 +95,8 @@ fn describe(policy: &Policy) -> String {
                 format!("(allow), extra_fields: {}", others.join(" "))
             }
             CaseTerms::Approvals { required, from, self_approval } => {
-                approvals(*required, from) + if *self_approval { ", self_approval" } else { "" }
+                describe_quorum(required, from)
+                    + if *self_approval { "; self_approval" } else { "" }
             }
         };
         let approvals = match &case.budget {
@@ -266,7 +265,7 @@ fn gate_options(gate: &GateRule) -> impl Iterator<Item = String> {
 fn rule_row(name: &str, rule: &Rule) -> [String; 9] {
     [
         name.to_owned(),
-        approvals(rule.approvals_required, &rule.approvers_from),
+        describe_quorum(rule.approvals_required, &rule.approvers_from),
         duration(&rule.pending_ttl),
         duration(&rule.approved_ttl),
         duration(&rule.deny_cooldown),
@@ -275,14 +274,6 @@ fn rule_row(name: &str, rule: &Rule) -> [String; 9] {
         options(rule),
         rule.description.clone(),
     ]
-}
-
-/// The quorum, and the groups of which someone must approve.
-fn approvals(required: u32, from: &[Principal]) -> String {
-    match from {
-        [] => required.to_string(),
-        groups => format!("{required} from {}", list(groups.iter().map(name))),
-    }
 }
 
 /// The keys that are unset by default.

@@ -138,6 +138,9 @@ pub(super) fn check_groups(
         }
     }
     if groups.len() > required as usize {
-        errors.add(span, "approvers_from must not have more groups than approvals_required");
+        let message = "approvers_from has more groups than approvals_required, but each group \
+             needs its own approver; to let any one of the groups approve, list them in an \
+             approver binding instead";
+        errors.add(span, message);
     }
 }

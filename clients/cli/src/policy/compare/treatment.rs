@@ -4,6 +4,7 @@
 use std::fmt;
 
 use approval_api::proto::Approval;
+use approval_core::approval::describe_quorum;
 
 /// The recorded treatment of a request. Terms are written by [`approvals`].
 pub(super) enum OldTreatment {
@@ -77,10 +78,7 @@ pub(super) fn approvals(required: u32, from: &[String], self_approval: bool) -> 
     let count =
         if required == 1 { "1 approval".to_owned() } else { format!("{required} approvals") };
     let own = if self_approval { ", self-approval allowed" } else { "" };
-    match from {
-        [] => format!("{count}{own}"),
-        groups => format!("{count}{own}, one from each of: {}", groups.join(", ")),
-    }
+    describe_quorum(format!("{count}{own}"), from)
 }
 
 /// Each request is in exactly one count.

@@ -10,7 +10,7 @@ use approval_api::{
     names::{Action, Namespace, OnBehalfOf, Principal, Tag, Text, WorkspaceId},
 };
 use approval_core::{
-    approval::{Operation, Terms, workspace::Placement},
+    approval::{Operation, Terms, describe_quorum, workspace::Placement},
     error::Error,
 };
 use approval_policy::{Case, CaseMatch, CaseTerms, Policy, Requirement, groups_in};
@@ -233,13 +233,7 @@ pub(super) fn people(terms: &Terms) -> String {
         1 => "1 person has approved it".to_owned(),
         count => format!("{count} people have approved it"),
     };
-    match &*terms.approvers_from {
-        [] => count,
-        groups => {
-            let groups: Vec<&str> = groups.iter().map(Principal::as_str).collect();
-            format!("{count}, at least one from each of: {}", groups.join(", "))
-        }
-    }
+    describe_quorum(count, &terms.approvers_from)
 }
 
 /// The principals and groups that can approve.
