@@ -1,7 +1,6 @@
 //! Reads the policy, tokens and key files, at startup and for each reload.
 
 use std::{
-    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -49,7 +48,7 @@ pub(super) struct CheckedFiles {
     pub(super) access: Access,
     /// See [`fingerprint`].
     pub(super) fingerprint: String,
-    /// About the names in the policy that nobody can sign in as, each with its file and line.
+    /// About the names in the policy that match nobody or lack a role, each with its file and line.
     pub(super) warnings: Vec<String>,
 }
 
@@ -141,7 +140,8 @@ struct AccessFiles {
     tokens: Option<PathBuf>,
     mtls: Option<mtls::SubjectKind>,
     issuers: Vec<ConfiguredIssuer>,
-    authenticators: BTreeSet<String>,
+    /// Without the tokens, which each read supplies.
+    known_names: KnownNames,
     proxy: ProxyConfig,
 }
 
@@ -217,7 +217,11 @@ impl AccessFiles {
             tokens: config.auth.tokens.as_ref().map(|tokens| tokens.file.clone()),
             mtls: config.auth.mtls.as_ref().map(|mtls| mtls.subject),
             issuers: issuers.collect::<Result<_>>()?,
-            authenticators: config.authenticators(),
+            known_names: KnownNames {
+                authenticators: config.authenticators(),
+                issuers_with_groups: config.issuers_with_groups(),
+                tokens: None,
+            },
             proxy: config.proxy.clone(),
         })
     }
@@ -261,7 +265,7 @@ impl AccessFiles {
         match (policy, tokens) {
             (Some(policy), Some((tokens, tokens_text))) if errors.is_empty() => {
                 let fingerprint = fingerprint(&policy, &key_digests, &tokens_text);
-                let warnings = self.unknown_names(&policy, &tokens);
+                let warnings = self.name_warnings(&policy, &tokens);
                 let access = Access::new(tokens, issuers, self.mtls, Arc::new(policy));
                 Ok(CheckedFiles { access, fingerprint, warnings })
             }
@@ -269,10 +273,10 @@ impl AccessFiles {
         }
     }
 
-    fn unknown_names(&self, policy: &Policy, tokens: &Tokens) -> Vec<String> {
-        let authenticators = self.authenticators.clone();
-        let known = KnownNames { authenticators, tokens: Some(tokens.names()) };
-        let warnings = file::unknown_names(policy.text(), &known);
+    fn name_warnings(&self, policy: &Policy, tokens: &Tokens) -> Vec<String> {
+        let known = KnownNames { tokens: Some(tokens.names()), ..self.known_names.clone() };
+        let mut warnings = file::unbound_groups(policy.text(), policy);
+        warnings.extend(file::unknown_names(policy.text(), &known));
         warnings.iter().map(|warning| format!("{}: {warning}", self.policy.display())).collect()
     }
 }

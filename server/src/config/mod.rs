@@ -409,6 +409,12 @@ impl Config {
         names
     }
 
+    /// The JWT issuers that have a `groups_claim`.
+    pub fn issuers_with_groups(&self) -> BTreeSet<String> {
+        let issuers = self.auth.jwt.iter().filter(|(_, issuer)| issuer.groups_claim.is_some());
+        issuers.map(|(name, _)| name.clone()).collect()
+    }
+
     fn check(&self) -> Result<(), String> {
         let ServerConfig { listen, allow_plaintext, tls, drain_grace, .. } = &self.server;
         if tls.is_none() && !listen.ip().is_loopback() && !allow_plaintext {

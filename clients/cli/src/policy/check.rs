@@ -42,8 +42,11 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     if let Some(config) = &config {
         let tokens = config.token_names();
         unread = tokens.as_ref().err().map(|why| format!("the tokens were not checked: {why}"));
-        let known =
-            KnownNames { authenticators: config.authenticators.clone(), tokens: tokens.ok() };
+        let known = KnownNames {
+            authenticators: config.authenticators.clone(),
+            issuers_with_groups: config.issuers_with_groups.clone(),
+            tokens: tokens.ok(),
+        };
         warnings.extend(file::unknown_names(&text, &known));
     }
     let warnings = warnings.iter().map(|warning| format!("{}: {warning}", file.display()));

@@ -24,6 +24,8 @@ pub(super) struct Config {
     pub(super) proxy: ProxyConfig,
     /// The prefixes of the principals that can sign in.
     pub(super) authenticators: BTreeSet<String>,
+    /// The JWT issuers that have a `groups_claim`.
+    pub(super) issuers_with_groups: BTreeSet<String>,
     tokens: Option<PathBuf>,
 }
 
@@ -41,7 +43,12 @@ struct ConfigFile {
 struct AuthTable {
     tokens: FileTable,
     mtls: Option<IgnoredAny>,
-    jwt: BTreeMap<String, IgnoredAny>,
+    jwt: BTreeMap<String, IssuerTable>,
+}
+
+#[derive(Deserialize)]
+struct IssuerTable {
+    groups_claim: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -84,6 +91,12 @@ impl Config {
             document::parse(&text).map_err(|error| anyhow!("{name}: {error}"))?;
         let dir = file.parent().unwrap_or(Path::new("."));
         let resolve = |table: FileTable| table.file.map(|file| dir.join(file));
+        let issuers_with_groups = auth
+            .jwt
+            .iter()
+            .filter(|(_, issuer)| issuer.groups_claim.is_some())
+            .map(|(name, _)| name.clone())
+            .collect();
         let mut authenticators: BTreeSet<String> = auth.jwt.into_keys().collect();
         for (name, is_configured) in [
             ("tokens", auth.tokens.file.is_some()),
@@ -94,7 +107,13 @@ impl Config {
                 authenticators.insert(name.to_owned());
             }
         }
-        Ok(Self { policy: resolve(policy), proxy, authenticators, tokens: resolve(auth.tokens) })
+        Ok(Self {
+            policy: resolve(policy),
+            proxy,
+            authenticators,
+            issuers_with_groups,
+            tokens: resolve(auth.tokens),
+        })
     }
 
     pub(super) fn token_names(&self) -> Result<TokenNames, FileErrors> {

@@ -40,7 +40,7 @@ mod warnings;
 pub use self::{
     descriptors::{ReadFile, named_files},
     names::{KnownNames, TokenNames, unknown_names},
-    warnings::warnings,
+    warnings::{unbound_groups, warnings},
 };
 
 /// The only version of the file format.

@@ -20,6 +20,8 @@ const TOKENS: &str = "tokens";
 pub struct KnownNames {
     /// The prefixes of principals, such as `tokens`, `passkeys` and the names of JWT issuers.
     pub authenticators: BTreeSet<String>,
+    /// The JWT issuers that have a `groups_claim`. Apart from them, only tokens have groups.
+    pub issuers_with_groups: BTreeSet<String>,
     /// `None` if the tokens file could not be read.
     pub tokens: Option<TokenNames>,
 }
@@ -118,6 +120,12 @@ impl KnownNames {
             ));
         }
         if authenticator != TOKENS {
+            if usage == Usage::Group && !self.issuers_with_groups.contains(authenticator) {
+                return Some(format!(
+                    "nobody is in the group {name}, because the authenticator {authenticator} \
+                     supplies no groups; only tokens and JWT issuers with a groups_claim do"
+                ));
+            }
             return None;
         }
         let TokenNames { subjects, groups } = self.tokens.as_ref()?;
@@ -153,14 +161,16 @@ mod tests {
     use super::*;
     use crate::file;
 
-    /// For a server with the issuer `corp`, and a token for alice in the group `leads`.
+    /// For a server with passkeys, the issuers `corp` with groups and `partner` without, and a
+    /// token for alice in the group `leads`.
     fn warnings(text: &str) -> Vec<String> {
         let text = format!("{}\n", text.replace(';', "\n"));
         file::parse(&text).expect(&text);
         let tokens =
             TokenNames { subjects: ["alice".into()].into(), groups: ["leads".into()].into() };
-        let authenticators = ["corp".into(), "tokens".into()].into();
-        let known = KnownNames { authenticators, tokens: Some(tokens) };
+        let authenticators = ["corp", "partner", "passkeys", "tokens"].map(String::from).into();
+        let issuers_with_groups = ["corp".into()].into();
+        let known = KnownNames { authenticators, issuers_with_groups, tokens: Some(tokens) };
         unknown_names(&text, &known).iter().map(ToString::to_string).collect()
     }
 
@@ -206,6 +216,21 @@ mod tests {
         ] {
             let found = warnings(&format!("distrusted = {rest}"));
             assert_eq!(found.len(), count, "{rest}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn group_needs_an_authenticator_that_supplies_groups() {
+        let binding = "[[bindings]]; role = 'viewer'; workspaces = ['*']";
+        for (text, count) in [
+            ("[actions.a]; approvers_from = ['passkeys:carol']".to_owned(), 1),
+            (format!("{binding}; groups = ['partner:leads', 'corp:leads']"), 1),
+            (format!("{binding}; groups = ['partner:leads/{{namespace}}']"), 1),
+            (format!("{binding}; principals = ['passkeys:carol', 'partner:sam']"), 0),
+        ] {
+            let found = warnings(&text);
+            assert_eq!(found.len(), count, "{text}: {found:?}");
+            assert!(found.iter().all(|warning| warning.contains("supplies no groups")));
         }
     }
 }

@@ -1,8 +1,12 @@
 //! Warnings about a valid policy, with their lines.
 
+use std::collections::BTreeSet;
+
+use approval_api::names::Principal;
+
 use super::{PolicyFile, WHOLE_FILE};
 use crate::{
-    Policy, UnlistedActions, lint,
+    Binding, GroupPattern, Policy, Role, UnlistedActions, lint,
     parse::document::{self, FileError, FileErrors},
 };
 
@@ -36,7 +40,61 @@ pub fn warnings(text: &str, policy: &Policy) -> Vec<FileError> {
         }
     }
     policy.unusable_routes().into_iter().for_each(|warning| warnings.add(&WHOLE_FILE, warning));
+    let mut warnings = warnings.finish().err().unwrap_or_default();
+    warnings.extend(unbound_groups(text, policy));
+    warnings
+}
+
+/// Warns about each group in `approvers_from` that no approver binding for the action names. A
+/// policy without bindings gets no warnings. [`warnings`] includes these.
+pub fn unbound_groups(text: &str, policy: &Policy) -> Vec<FileError> {
+    let Ok(file) = document::read::<PolicyFile>(text) else { return Vec::new() };
+    if policy.bindings().is_empty() {
+        return Vec::new();
+    }
+    let actions = file.actions.unwrap_or_default();
+    let mut tables: Vec<_> =
+        actions.iter().map(|(action, table)| (Some(action.get_ref()), table)).collect();
+    if policy.unlisted_actions() == UnlistedActions::Gate {
+        tables.push((None, &file.defaults));
+    }
+    let mut warnings = FileErrors::of(text);
+    let mut reported = BTreeSet::new();
+    for (action, table) in tables {
+        let Some(groups) = table.approvers_from.as_ref().or(file.defaults.approvers_from.as_ref())
+        else {
+            continue;
+        };
+        for group in groups.get_ref() {
+            let is_bound = policy.bindings().iter().any(|binding| {
+                binding.role == Role::Approver
+                    && binding.decides(action)
+                    && names_group(binding, group)
+            });
+            // Many actions can inherit one list from `[defaults]`.
+            if !is_bound && reported.insert((groups.span().start, group)) {
+                let action = action.map_or("unlisted actions", |action| action.as_str());
+                let message = format!(
+                    "{action}: approvers_from requires {group}, but grants no role; add the group \
+                     to a binding with role = \"approver\" for this action"
+                );
+                warnings.add(&groups.span(), message);
+            }
+        }
+    }
     warnings.finish().err().unwrap_or_default()
+}
+
+/// Whether a binding names a required group. For a group with `{namespace}`, it may also name that
+/// group in one namespace.
+fn names_group(binding: &Binding, required: &Principal) -> bool {
+    match GroupPattern::parse(required) {
+        Ok(Some(pattern)) => {
+            binding.patterns.contains(&pattern)
+                || binding.groups.iter().any(|group| pattern.captures(group).is_some())
+        }
+        Ok(None) | Err(_) => binding.groups.contains(required),
+    }
 }
 
 #[cfg(test)]
@@ -55,6 +113,29 @@ mod tests {
             let text = format!("[defaults]\n{defaults}\n[actions.a]\n{own}\npending_ttl = '10m'\n");
             let warnings = file::warnings(&text, &file::parse(&text).unwrap());
             assert_eq!(Vec::from_iter(warnings.iter().map(|one| one.line)), lines, "{text}");
+        }
+    }
+
+    #[test]
+    fn required_group_needs_an_approver_binding_for_its_action() {
+        let all = "role = 'approver'\nactions = ['*']";
+        for (required, role, bound, is_bound) in [
+            ("corp:security", all, "corp:security", true),
+            ("corp:security", all, "corp:finance", false),
+            ("corp:security", "role = 'viewer'", "corp:security", false),
+            ("corp:security", "role = 'approver'\nactions = ['b']", "corp:security", false),
+            ("app:owner/{namespace}", all, "app:owner/{namespace}", true),
+            ("app:owner/{namespace}", all, "app:owner/acme", true),
+            ("app:owner/{namespace}", all, "app:member/{namespace}", false),
+        ] {
+            let text = format!(
+                "[actions.a]\napprovers_from = ['{required}']\n[actions.b]\n\
+                 [[bindings]]\n{role}\ngroups = ['{bound}']\nworkspaces = ['*']\n\
+                 [[bindings]]\n{all}\nprincipals = ['corp:alice']\nworkspaces = ['*']\n"
+            );
+            let warnings = file::warnings(&text, &file::parse(&text).expect(&text));
+            let lines: Vec<usize> = warnings.iter().map(|warning| warning.line).collect();
+            assert_eq!(lines, if is_bound { vec![] } else { vec![2] }, "{text}");
         }
     }
 }

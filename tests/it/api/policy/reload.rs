@@ -334,10 +334,15 @@ distrusted = ['token:alice', 'tokens:Bob', 'tokens:deleted', 'corp:carol', 'sso:
 [[bindings]]
 role = 'viewer'
 principals = ['tokens:alice', 'tokens:alcie', 'passkeys:dave', 'mtls:backend']
+groups = ['sso:staff', 'idp:staff']
 workspaces = ['*']
+[actions.deploy]
+approvers_from = ['idp:security']
 ";
     let issuer = "[auth.jwt.sso]\nissuer = 'https://a.test'\naudience = 'a'\n\
-                  jwks = 'http://127.0.0.1:1/keys'\n";
+                  jwks = 'http://127.0.0.1:1/keys'\n\
+                  [auth.jwt.idp]\nissuer = 'https://b.test'\naudience = 'a'\n\
+                  jwks = 'http://127.0.0.1:1/keys'\ngroups_claim = 'groups'\n";
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).policy(policy).config(issuer).spawn().await;
     let admin = process.admin().await.to_string();
