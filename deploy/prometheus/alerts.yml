@@ -110,6 +110,15 @@ groups:
         annotations:
           summary: The database has lost events; a consumed approval may be open again. Stop the servers that have the labels of this alert.
           runbook: docs/guides/runbook.md#approvalauthorityeventslost
+      - alert: ApprovalAuthorityPoliciesDiffer
+        # Another version can compute another digest for the same file.
+        expr: count by (cluster, namespace, job, version) (group by (cluster, namespace, job, version, digest) (approval_authority_policy_info)) > 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Servers have run different policies for ten minutes.
+          runbook: docs/guides/runbook.md#approvalauthoritypoliciesdiffer
       - alert: ApprovalAuthorityComponentFailing
         # An unreachable database and the endpoints have their own alerts.
         expr: max by (cluster, namespace, job, instance, component) (approval_authority_failing{component!~"database|notify_endpoint"}) > 0

@@ -433,3 +433,37 @@ tests:
             exp_annotations:
               summary: 'On a, the component certificate_reload is failing.'
               runbook: docs/guides/runbook.md#approvalauthoritycomponentfailing
+  - name: one server has missed a reload, while staging is being upgraded
+    interval: 1m
+    input_series:
+      - series: 'approval_authority_policy_info{cluster="eu",namespace="production",job="approvals",instance="a",digest="new",version="0.1.0"}'
+        values: '1x15'
+      - series: 'approval_authority_policy_info{cluster="eu",namespace="production",job="approvals",instance="b",digest="old",version="0.1.0"}'
+        values: '1x12 stale'
+      - series: 'approval_authority_policy_info{cluster="eu",namespace="production",job="approvals",instance="b",digest="new",version="0.1.0"}'
+        values: '_x13 1x2'
+      - series: 'approval_authority_policy_info{cluster="eu",namespace="staging",job="approvals",instance="a",digest="one",version="0.1.0"}'
+        values: '1x15'
+      - series: 'approval_authority_policy_info{cluster="eu",namespace="staging",job="approvals",instance="b",digest="one",version="0.1.0"}'
+        values: '1x15'
+      - series: 'approval_authority_policy_info{cluster="eu",namespace="staging",job="approvals",instance="c",digest="two",version="0.2.0"}'
+        values: '1x15'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: ApprovalAuthorityPoliciesDiffer
+        exp_alerts: []
+      - eval_time: 11m
+        alertname: ApprovalAuthorityPoliciesDiffer
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              cluster: eu
+              namespace: production
+              job: approvals
+              version: 0.1.0
+            exp_annotations:
+              summary: Servers have run different policies for ten minutes.
+              runbook: docs/guides/runbook.md#approvalauthoritypoliciesdiffer
+      - eval_time: 14m
+        alertname: ApprovalAuthorityPoliciesDiffer
+        exp_alerts: []

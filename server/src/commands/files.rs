@@ -281,9 +281,11 @@ impl AccessFiles {
     }
 }
 
-/// Warns about a policy that takes effect. The backends in observe mode also appear in the metrics,
-/// so that nobody assumes they are protected.
+/// Reports a policy that takes effect, in the log and the metrics. Backends in observe mode appear
+/// in both, so that nobody assumes they are protected.
 fn announce(checked: &CheckedFiles) {
+    METRICS.policy_info.reset();
+    METRICS.policy_info.with_label_values(&[checked.access.policy().digest()]).set(1);
     for warning in &checked.warnings {
         tracing::warn!("{warning}");
     }

@@ -32,6 +32,8 @@ pub static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
 /// help texts in `Metrics::register` say what each counts.
 pub struct Metrics {
     pub ready: IntGauge,
+    /// By the digest of the policy in effect. Reset it before you set another digest.
+    pub policy_info: IntGaugeVec,
     /// By kind of credential.
     pub expires: IntGaugeVec,
     /// By component, such as `database`. The runbook lists them.
@@ -87,6 +89,12 @@ impl Metrics {
         let version = labels! { "version" => env!("CARGO_PKG_VERSION") };
         let build = "Always 1; the label is the running version";
         register_int_gauge!(opts!("approval_authority_build_info", build, version))?.set(1);
+        // A policy's digest is only comparable between servers of the same version.
+        let policy = "Always 1; the labels are the loaded policy and the running version";
+        let policy_info = register_int_gauge_vec!(
+            opts!("approval_authority_policy_info", policy, version),
+            &["digest"]
+        )?;
 
         let call = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
         let [refused_by_principal_limit, refused_by_server_limit] = counters(
@@ -144,6 +152,7 @@ impl Metrics {
         )?;
         failing.with_label_values(&["database"]).set(0);
         Ok(Self {
+            policy_info,
             failing,
             lost_histories: register_int_counter!(
                 "approval_authority_lost_histories_total",

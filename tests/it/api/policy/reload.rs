@@ -378,3 +378,25 @@ async fn sample_policy_of_dev_has_no_unknown_names() {
     let printed = String::from_utf8(output.unwrap().stdout).unwrap();
     assert!(printed.starts_with("reloaded") && !printed.contains("warning"), "{printed}");
 }
+
+#[tokio::test]
+async fn metrics_name_only_the_loaded_policy() {
+    let Fixture { mut server, .. } = Fixture::spawn().await;
+    let admin = server.admin().await;
+    let exported = async || {
+        let names = numbers(admin).await.into_keys();
+        names.filter(|name| name.starts_with("approval_authority_policy_info")).collect::<Vec<_>>()
+    };
+    let series = |policy: &str| {
+        let digest = file::parse(policy).unwrap().digest().to_owned();
+        let version = env!("CARGO_PKG_VERSION");
+        format!("approval_authority_policy_info{{digest=\"{digest}\",version=\"{version}\"}}")
+    };
+    assert_eq!(exported().await, [series(&policy_text())]);
+
+    let changed = policy_text() + "[actions.deploy]\n";
+    server.write("policy.toml", &changed);
+    server.signal(Signal::SIGHUP);
+    server.logs(RELOADED_MESSAGE).await;
+    assert_eq!(exported().await, [series(&changed)]);
+}
