@@ -10,6 +10,7 @@ use approval_core::{
         Annotations, Approval, ApprovalView, CancelCause, Decision, Entry, EntryKind, EventKind,
         Operation, OperationResult, State, Verdict,
         budget::{BudgetUseEvent, Excess, ExcessCause},
+        quorum::Missing,
         series::Run,
         stop::{Stop, StopEvent, is_everywhere},
         workspace::{Tags, WorkspaceEventKind},
@@ -106,8 +107,10 @@ fn without_highlights(
     let status = &approval.status;
     let operation = &request.operation;
     let closing = approval.closing();
-    let is_pending = status.state == State::Pending;
-    let missing_approvers = if is_pending { approval.missing(policy.people()).people } else { 0 };
+    let missing = match status.state {
+        State::Pending => approval.missing(policy.people()),
+        _ => Missing::default(),
+    };
     proto::Approval {
         id: request.id.to_string(),
         namespace: request.namespace.to_string(),
@@ -145,7 +148,9 @@ fn without_highlights(
             severity: severity(policy.severity(request)).into(),
             raw_values: policy.display_has_changed(operation),
             proxied: operation.own_denial_hash().is_some(),
-            missing_approvers: missing_approvers.try_into().unwrap_or(i32::MAX),
+            missing_approvers: missing.people.try_into().unwrap_or(i32::MAX),
+            missing_groups: names(&missing.groups),
+            missing_group_approvers: missing.of_groups.try_into().unwrap_or(i32::MAX),
             ..Default::default()
         }),
         reader_view: None,

@@ -22,6 +22,7 @@ pub mod groups;
 mod highlight;
 pub mod notices;
 pub mod parameters;
+pub mod quorum;
 pub mod record;
 pub mod stats;
 mod tree;
@@ -85,20 +86,14 @@ pub fn time_left(approval: &Approval, now: Timestamp) -> String {
     format!("{} left", length(end.map_or(0, |end| end.duration_since(now).as_secs())))
 }
 
-/// The state: how it ended, or how many approvals are missing and how much time is left.
+/// The state: how it ended, or who must still approve and how much time is left.
 pub fn state(approval: &Approval, now: Timestamp) -> Line {
     let left = time_left(approval, now);
     let note = match approval.state() {
-        ApprovalState::Pending => {
-            let from = match approval.approvers_from.as_slice() {
-                [] => String::new(),
-                groups => format!("one approver from each of: {}, ", quoted(&groups.join(", "))),
-            };
-            match quorum(approval) {
-                (given, needed @ 2..) => format!("{given} of {needed} approvals, {from}{left}"),
-                _ => format!("{from}{left}"),
-            }
-        }
+        ApprovalState::Pending => match quorum::clauses(approval).as_str() {
+            "" => left,
+            missing => format!("{missing}, {left}"),
+        },
         ApprovalState::Approved => match approval.policy_change() {
             PolicyChange::Unspecified => format!("it can run once, {left}"),
             PolicyChange::Stricter => {
@@ -131,19 +126,10 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
 /// `1 of 2 approvals`, for the requester. Empty unless the request is pending, needs several
 /// approvers, and has at least one that counts.
 pub fn progress(approval: &Approval) -> String {
-    match (approval.state(), quorum(approval)) {
+    match (approval.state(), quorum::given_and_needed(approval)) {
         (ApprovalState::Pending, (given @ 1.., needed)) => format!("{given} of {needed} approvals"),
         _ => String::new(),
     }
-}
-
-/// How many of a pending request's approvals count, and how many it needs. At least one is missing,
-/// because a reload can complete a quorum without approving the request.
-fn quorum(approval: &Approval) -> (usize, usize) {
-    let count = |number: i32| usize::try_from(number).unwrap_or_default();
-    let needed = count(approval.approvals_required).max(approval.approvers_from.len());
-    let missing = approval.display_hints.as_ref().map_or(0, |hints| count(hints.missing_approvers));
-    (approval.verdicts.len().min(needed.saturating_sub(missing.max(1))), needed)
 }
 
 /// A state as people read it.

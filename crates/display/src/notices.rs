@@ -108,6 +108,7 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
     let commands =
         approval.display_hints.iter().flat_map(|hints| &hints.shell_warnings).map(command);
     commands
+        .chain(blocked_by_policy(approval))
         .chain(no_longer_gated(approval))
         .chain(stale)
         .chain(may_have_run(approval).or(restored))
@@ -117,6 +118,22 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
         .chain(earlier)
         .chain(raw_values)
         .collect()
+}
+
+/// Warns that a reload has made a pending request impossible to approve.
+pub fn blocked_by_policy(approval: &Approval) -> Option<Notice> {
+    if approval.state() != ApprovalState::Pending {
+        return None;
+    }
+    let cause = match approval.policy_change() {
+        PolicyChange::Stricter => "the policy became stricter. The requester must ask again",
+        PolicyChange::Refused => "the policy now refuses this operation",
+        PolicyChange::Unspecified | PolicyChange::Allowed | PolicyChange::MaybeAllowed => {
+            return None;
+        }
+    };
+    let message = format!("This cannot be approved, because {cause}.");
+    Some(Notice::warning(NoticeKind::BlockedByPolicy, message))
 }
 
 /// Warns that a decision does not bind the operation, because it needs no approval any more.

@@ -8,6 +8,7 @@ use approval_core::{
     error::Error,
 };
 use approval_display as display;
+use approval_display::notices::blocked_by_policy;
 use approval_service::{
     extension::{
         Cursor, Page,
@@ -192,7 +193,9 @@ impl Inbox {
         if approval.erase_time.is_none() {
             details.stops = stop_links(&caller, &approval, path);
         }
-        if can_list && card.is_pending {
+        let is_blocked =
+            blocked_by_policy(&card.summary).is_some() || !card.blocked_reason.is_empty();
+        if can_list && card.is_pending && !is_blocked {
             details.other_approvers = quorum::other_approvers(
                 &approval,
                 path,

@@ -133,12 +133,12 @@ async fn lists_tell_equal_titles_apart_and_show_what_you_approved() {
     }
     bob.approve(&ids[0]).await;
     let terminal = Person::of("bob", site.process.address).runs(&["pending"]).await;
-    assert_eq!(terminal.out.matches("you approved this").count(), 1, "{terminal:?}");
+    assert_eq!(terminal.out.matches("You approved this").count(), 1, "{terminal:?}");
     // The last command lists the requests because the workspace is ambiguous.
     for list in [&["pending"][..], &["list"], &["show", "w1"]] {
         let ran = Person::of("bob", site.process.address).runs(list).await;
         let output = format!("{}{}", ran.out, ran.err);
-        for text in ["differs by role: reader", "differs by role: <admin>", "you approved this"] {
+        for text in ["differs by role: reader", "differs by role: <admin>", "You approved this"] {
             check(&output, &[text], &["account"]);
         }
     }

@@ -12,6 +12,7 @@ use approval_client::proto::{
 };
 use approval_display as display;
 use approval_display::{
+    notices::blocked_by_policy,
     record::{self, HistoryRecord},
     short_id,
 };
@@ -24,7 +25,7 @@ use crate::{
     history::export,
     output::{
         Output, TITLE, colour,
-        describe::{abbreviate, heading, notices, shorten, statement},
+        describe::{abbreviate, heading, notices, reader_note, shorten, statement},
         groups,
         listing::Listing,
         print_stderr, times,
@@ -263,8 +264,11 @@ fn grouped(approvals: &[Approval], is_abridged: bool, listing: &Listing) -> Stri
         let line = |(approval, mark): (&Approval, &str)| {
             entry(
                 &approval.id,
-                [pending(approval, listing), vec![mark.to_owned(), listing.own_approval(approval)]]
-                    .concat(),
+                [
+                    pending(approval, listing),
+                    vec![mark.to_owned(), reader_note(approval).to_owned()],
+                ]
+                .concat(),
             )
         };
         groups::marked(&group).into_iter().map(line).collect()
@@ -304,7 +308,8 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
         requested,
         abbreviate(&approval.reason),
         ended,
-        listing.own_approval(approval),
+        blocked_by_policy(approval).map(|notice| notice.before).unwrap_or_default(),
+        reader_note(approval).to_owned(),
     ]
 }
 

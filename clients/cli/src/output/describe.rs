@@ -7,9 +7,11 @@ use approval_api::{
     escape::{Sentence, Visible, prose},
     names::{Action, WorkspaceId},
 };
-use approval_client::proto::{self, ActionPolicy, Approval, ApprovalState, NoticeKind};
+use approval_client::proto::{
+    self, ActionPolicy, Approval, ApprovalState, Eligibility, NoticeKind,
+};
 use approval_display as display;
-use approval_display::{Line, comparison::Comparison, requester, short_id};
+use approval_display::{Line, comparison::Comparison, notices::ineligible, requester, short_id};
 use approval_policy::unshown::Unshown;
 use jiff::{Timestamp, tz::TimeZone};
 
@@ -68,10 +70,8 @@ pub(crate) fn full(
         lines.add("reason", &prose(reason));
     }
     lines.add("note", &display::notices::sent(approval, NoticeKind::PreviousDenial));
-    lines.add("warning", &display::notices::sent(approval, NoticeKind::TooFewApprovers));
-    if let (ApprovalState::Pending, Some(view)) = (approval.state(), &approval.reader_view) {
-        lines.add("note", display::notices::ineligible(view.approve()));
-    }
+    lines.add("warning", &too_few_approvers(approval));
+    lines.add("note", reader_note(approval));
     if approval.erase_time.is_some() {
         lines.add("context", display::ERASED);
     } else {
@@ -97,12 +97,34 @@ pub(crate) fn full(
     Ok(lines.0)
 }
 
+/// Why the reader cannot approve a pending request. Empty if they can, or if one of the request's
+/// warnings says why.
+pub(crate) fn reader_note(approval: &Approval) -> &'static str {
+    let Some(view) = &approval.reader_view else { return "" };
+    match view.approve() {
+        Eligibility::NotPending | Eligibility::TermsOutdated | Eligibility::Refused => "",
+        eligibility => ineligible(eligibility),
+    }
+}
+
 /// The sentences that an approver must read first.
 pub(crate) fn notices(approval: &Approval) -> Vec<String> {
-    let notices = display::notices::notices(approval);
-    let highlights = Some(display::highlights(approval)).filter(|text| !text.is_empty());
-    let notices = notices.iter().map(|notice| notice.text(TimeZone::system()));
-    notices.chain(highlights.map(|text| text + ".")).collect()
+    let mut sentences: Vec<String> = display::notices::notices(approval)
+        .iter()
+        .map(|notice| notice.text(TimeZone::system()))
+        .collect();
+    let highlights = display::highlights(approval);
+    if !highlights.is_empty() {
+        sentences.push(highlights + ".");
+    }
+    sentences.push(too_few_approvers(approval));
+    sentences.retain(|sentence| !sentence.is_empty());
+    sentences
+}
+
+/// The server's warning that the policy names too few approvers. Empty if it has enough.
+pub(crate) fn too_few_approvers(approval: &Approval) -> String {
+    display::notices::sent(approval, NoticeKind::TooFewApprovers)
 }
 
 /// The part of a line after its first word: `by tokens:alice, today 14:05: as discussed`. The

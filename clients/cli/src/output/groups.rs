@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use super::{
     TITLE,
-    describe::{abbreviate, after, notices, operation},
+    describe::{abbreviate, after, notices, operation, reader_note, too_few_approvers},
     listing::{Listing, context_of},
     wrap::INDENT,
 };
@@ -34,7 +34,12 @@ pub(crate) fn marked<'a>(group: &[&'a Approval]) -> Vec<(&'a Approval, &'static 
 pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) -> String {
     let Some(first) = group.first() else { return String::new() };
     let heading = groups::heading(first, group.len(), quoted);
-    let left = display::state(first, Timestamp::now()).note;
+    let is_quorum_shared = display::quorum::is_shared(group.iter().copied());
+    let left = if is_quorum_shared {
+        display::state(first, Timestamp::now()).note
+    } else {
+        display::time_left(first, Timestamp::now())
+    };
     let mut text = format!("{TITLE}{heading}{TITLE:#}\n");
     text += &format!("{INDENT}{left}, requested by {}\n", display::requester(first));
     if !first.reason.is_empty() && group.iter().all(|one| one.reason == first.reason) {
@@ -43,7 +48,8 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
     let mut ordinary = 0;
     for (approval, mark) in marked(group) {
         let has_warning = display::notices::notices(approval).iter().any(|one| one.is_warning)
-            || display::highlight_count(approval) > 0;
+            || display::highlight_count(approval) > 0
+            || !too_few_approvers(approval).is_empty();
         if mark.is_empty() && !has_warning {
             ordinary += 1;
             if is_abridged && ordinary > MAX_ORDINARY_LINES {
@@ -52,8 +58,10 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
         }
         let mark =
             if mark.is_empty() { String::new() } else { format!("  {TITLE}[{mark}]{TITLE:#}") };
-        let own = after("; ", &listing.own_approval(approval));
-        text += &format!("{}{mark}{own}\n", operation(approval));
+        let quorum =
+            if is_quorum_shared { String::new() } else { display::quorum::clauses(approval) };
+        let notes = after("; ", &quorum) + &after("; ", reader_note(approval));
+        text += &format!("{}{mark}{notes}\n", operation(approval));
         let difference = listing.difference(approval);
         if !difference.is_empty() {
             text += &format!("{INDENT}{difference}\n");

@@ -3,30 +3,21 @@
 use std::collections::{HashMap, HashSet};
 
 use approval_api::digest::Context;
-use approval_client::proto::{ActionPolicy, Approval, ApprovalState, context::context};
+use approval_client::proto::{ActionPolicy, Approval, context::context};
 use approval_display::{difference::differences, groups};
 
 use super::describe::after;
 use crate::authority::Authority;
 
 pub(crate) struct Listing {
-    /// The caller's principal, if they may have approved a pending request. Otherwise empty.
-    reader: String,
     /// By the approvals' ids.
     differences: HashMap<String, String>,
 }
 
 impl Listing {
-    /// Calls the authority only if the list needs it. If that fails, the list lacks the reader's
-    /// own approvals, and shows amounts as they were sent.
+    /// Calls the authority only if the list needs it. If that fails, the list shows amounts as they
+    /// were sent.
     pub(crate) async fn new(authority: &Authority, approvals: &[Approval]) -> Self {
-        let has_verdicts =
-            |one: &Approval| one.state() == ApprovalState::Pending && !one.verdicts.is_empty();
-        let reader = if approvals.iter().any(has_verdicts) {
-            authority.status().await.map(|status| status.principal).unwrap_or_default()
-        } else {
-            String::new()
-        };
         let titles: HashSet<&str> = approvals.iter().map(|one| one.title.as_str()).collect();
         let rules = if titles.len() < approvals.len() {
             authority.policy().await.map(|policy| policy.actions).unwrap_or_default()
@@ -43,20 +34,13 @@ impl Listing {
         };
         let texts = differences(approvals, |one| one, fields, str::to_owned);
         let ids = approvals.iter().map(|one| one.id.clone());
-        Self { reader, differences: ids.zip(texts).collect() }
+        Self { differences: ids.zip(texts).collect() }
     }
 
     /// `differs by role: admin`, if another request has the same title. Otherwise empty. The value
     /// is the requester's, so in a terminal nothing should follow it on its line.
     pub(crate) fn difference(&self, approval: &Approval) -> String {
         after("differs by ", self.differences.get(&approval.id).map_or("", String::as_str))
-    }
-
-    /// A note if the reader has approved a request that is still pending, or empty.
-    pub(crate) fn own_approval(&self, approval: &Approval) -> String {
-        let is_own = approval.verdicts.iter().any(|verdict| verdict.approver == self.reader);
-        let is_pending = approval.state() == ApprovalState::Pending;
-        if is_own && is_pending { "you approved this".to_owned() } else { String::new() }
     }
 }
 

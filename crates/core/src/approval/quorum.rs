@@ -55,7 +55,7 @@ pub(super) fn check_not_requester(
 }
 
 /// The approvals that a quorum still lacks.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Missing {
     /// How many more people must approve.
     pub people: usize,

@@ -34,7 +34,7 @@ use prost_types::Timestamp as ProtoTimestamp;
 use super::{
     buttons::Buttons,
     http_request::{self, HttpRequest, RowSection},
-    parameters, quorum,
+    parameters,
     text::{self, Html, sentence},
 };
 
@@ -87,7 +87,7 @@ pub(crate) struct Card {
     pub(crate) expiry_warning: String,
     /// `5 min ago`.
     pub(crate) age: String,
-    /// See [`quorum::progress`].
+    /// See [`display::quorum::sentences`].
     pub(crate) progress: Html,
     pub(crate) is_severe: bool,
     /// Why a pending request deserves a closer look, apart from its severity.
@@ -169,7 +169,7 @@ impl Card {
                 ..60 => "just now".to_owned(),
                 seconds => format!("{} ago", display::length(seconds)),
             },
-            progress: sentence(&quorum::progress(approval, policy)),
+            progress: sentence(&display::quorum::sentences(&summary, text::name)),
             is_severe: policy.severity(request) == Severity::High,
             flags: if is_pending {
                 flags(&summary, &request.operation.context)
@@ -293,7 +293,7 @@ pub(crate) struct OperationDetails {
     pub(crate) has_receipt: bool,
     /// The requesters that the person can stop from here, each with the link to its stop page.
     pub(crate) stops: Vec<(Html, String)>,
-    /// See [`quorum::other_approvers`].
+    /// See [`super::quorum::other_approvers`].
     pub(crate) other_approvers: String,
     /// Whether its buttons open the passkey prompt.
     pub(crate) needs_passkey: bool,

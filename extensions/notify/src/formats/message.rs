@@ -34,6 +34,9 @@ const MAX_LIST_ITEMS: usize = 3;
 
 const WARNING_LABEL: &str = "Warning";
 
+/// The heading of a request that nobody can approve, and the label of the cause.
+const BLOCKED_LABEL: &str = "Cannot be approved";
+
 /// One message to a channel of people.
 #[derive(Clone, Debug)]
 pub struct Message {
@@ -168,12 +171,15 @@ impl Notice {
             ("Namespace", escape(display::namespace(&approval))),
             ("By", escape(by.map_or("", Principal::as_str))),
             ("Why", escape_lines(why.map_or("", Text::as_str))),
-            ("Cannot be approved", escape(&blocked_reason)),
+            ("Progress", escape(&display::quorum::sentences(&approval, quoted))),
+            (BLOCKED_LABEL, escape(&blocked_reason)),
             ("More", more),
         ];
         let is_severe = approval.state() == ApprovalState::Pending && approval.has_high_severity();
         let severity = if is_severe { " (high severity)" } else { "" };
-        let heading = heading(event);
+        let is_blocked =
+            !blocked_reason.is_empty() || display::notices::blocked_by_policy(&approval).is_some();
+        let heading = if is_blocked { BLOCKED_LABEL } else { heading(event) };
         Self {
             heading: format!("{heading}{severity}: {}", escape(&approval.title)),
             details: details.into(),
@@ -228,7 +234,9 @@ impl Notice {
         }
         let has_own_warning = |one: &&Self| {
             let mut own = one.details.iter().filter(|detail| !is_common(detail));
-            own.any(|(label, text)| *label == WARNING_LABEL && !text.is_empty())
+            own.any(|(label, text)| {
+                [WARNING_LABEL, BLOCKED_LABEL].contains(label) && !text.is_empty()
+            })
         };
         let warned: Vec<Self> = notices.iter().filter(has_own_warning).cloned().collect();
         let group = Self {
@@ -256,7 +264,12 @@ impl Notice {
             lines.push((style.escape)(&self.heading, max_bytes));
         }
         lines.extend(detail_lines(&self.details, style, max_bytes));
-        let state = capitalised(&display::state(&self.approval, now).note);
+        // The details have a pending request's progress, whose group names need escaping.
+        let state = if self.is_pending() {
+            capitalised(&display::time_left(&self.approval, now))
+        } else {
+            capitalised(&display::state(&self.approval, now).note)
+        };
         lines.extend(Some(state).filter(|state| !state.is_empty()));
         lines.extend(self.link.as_deref().and_then(style.link));
         lines.join("\n")

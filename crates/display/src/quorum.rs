@@ -1,0 +1,145 @@
+//! Who must still approve a pending request. The page, the terminal and notifications share these
+//! words.
+
+use approval_api::{
+    escape::quoted,
+    proto::{Approval, ApprovalState},
+};
+
+use super::{notices::blocked_by_policy, subject};
+
+/// `1 of 2 approvals. Waiting for someone in security.` Empty if any one approver is enough, or if
+/// the request can no longer be approved. `name` formats the name of a group.
+pub fn sentences(approval: &Approval, name: fn(&str) -> String) -> String {
+    let mut sentences = Vec::new();
+    if let Some(count) = count(approval) {
+        sentences.push(format!("{count}."));
+    }
+    if let Some(people) = waiting_for(approval, name) {
+        sentences.push(format!("Waiting for {people}."));
+    }
+    sentences.join(" ")
+}
+
+/// The same as [`sentences`], within a line: `1 of 2 approvals, waiting for someone in security`.
+pub fn clauses(approval: &Approval) -> String {
+    let mut clauses = Vec::new();
+    clauses.extend(count(approval));
+    if let Some(people) = waiting_for(approval, quoted) {
+        clauses.push(format!("waiting for {people}"));
+    }
+    clauses.join(", ")
+}
+
+/// Whether [`clauses`] is true of all these requests at once.
+pub fn is_shared<'a>(approvals: impl IntoIterator<Item = &'a Approval>) -> bool {
+    let mut all = approvals.into_iter().map(clauses);
+    let first = all.next();
+    all.all(|other| Some(other) == first)
+}
+
+/// `alice, bob or carol`.
+pub fn any_of(names: &[String]) -> String {
+    match names {
+        [first @ .., last] if !first.is_empty() => format!("{} or {last}", first.join(", ")),
+        _ => names.concat(),
+    }
+}
+
+/// How many of a pending request's approvers count, and how many it needs. At least one is missing,
+/// because a reload can complete a quorum without approving the request.
+pub(crate) fn given_and_needed(approval: &Approval) -> (usize, usize) {
+    let needed = to_count(approval.approvals_required).max(approval.approvers_from.len());
+    let missing = approval.display_hints.as_ref().map_or(0, |hints| hints.missing_approvers);
+    (approval.verdicts.len().min(needed.saturating_sub(to_count(missing).max(1))), needed)
+}
+
+fn count(approval: &Approval) -> Option<String> {
+    match given_and_needed(approval) {
+        (given, needed @ 2..) if is_waiting(approval) => {
+            Some(format!("{given} of {needed} approvals"))
+        }
+        _ => None,
+    }
+}
+
+/// `someone in security`. `None` if no required group is missing.
+fn waiting_for(approval: &Approval, name: fn(&str) -> String) -> Option<String> {
+    let hints = approval.display_hints.as_ref().filter(|_| is_waiting(approval))?;
+    let groups: Vec<String> =
+        hints.missing_groups.iter().map(|group| name(subject(group))).collect();
+    let members = match to_count(hints.missing_group_approvers) {
+        0 => return None,
+        all if all == groups.len() => format!("someone in {}", groups.join(" and someone in ")),
+        1 => format!("someone in {}", any_of(&groups)),
+        some => format!("{some} people from different groups among {}", groups.join(", ")),
+    };
+    if hints.missing_approvers > hints.missing_group_approvers {
+        Some(format!("{} people, including {members}", hints.missing_approvers))
+    } else {
+        Some(members)
+    }
+}
+
+fn is_waiting(approval: &Approval) -> bool {
+    approval.state() == ApprovalState::Pending && blocked_by_policy(approval).is_none()
+}
+
+fn to_count(number: i32) -> usize {
+    usize::try_from(number).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_api::proto::{DisplayHints, PolicyChange};
+
+    use super::*;
+
+    /// Each letter of `groups` is a missing group.
+    fn pending(needed: i32, missing: i32, from_groups: i32, groups: &str) -> Approval {
+        let hints = DisplayHints {
+            missing_approvers: missing,
+            missing_group_approvers: from_groups,
+            missing_groups: groups.chars().map(|name| format!("corp:{name}")).collect(),
+            ..Default::default()
+        };
+        Approval {
+            state: ApprovalState::Pending.into(),
+            approvals_required: needed,
+            verdicts: vec![Default::default(); to_count(needed - missing)],
+            display_hints: Some(hints),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn sentences_name_the_missing_groups() {
+        for (needed, missing, from_groups, groups, expected) in [
+            (1, 1, 0, "", ""),
+            (2, 1, 0, "", "1 of 2 approvals."),
+            (1, 1, 1, "a", "Waiting for someone in a."),
+            (2, 2, 2, "ab", "0 of 2 approvals. Waiting for someone in a and someone in b."),
+            (2, 1, 1, "ab", "1 of 2 approvals. Waiting for someone in a or b."),
+            (
+                3,
+                2,
+                2,
+                "abc",
+                "1 of 3 approvals. Waiting for 2 people from different groups among a, b, c.",
+            ),
+            (3, 3, 1, "a", "0 of 3 approvals. Waiting for 3 people, including someone in a."),
+            // A reload has completed the quorum, so one approver has to approve again.
+            (2, 0, 0, "", "1 of 2 approvals."),
+        ] {
+            assert_eq!(sentences(&pending(needed, missing, from_groups, groups), quoted), expected);
+        }
+    }
+
+    #[test]
+    fn request_that_cannot_be_approved_waits_for_nobody() {
+        let mut approval = pending(2, 1, 1, "a");
+        assert_eq!(clauses(&approval), "1 of 2 approvals, waiting for someone in a");
+        approval.display_hints.get_or_insert_default().set_policy_change(PolicyChange::Stricter);
+        assert_eq!(clauses(&approval), "");
+    }
+}
