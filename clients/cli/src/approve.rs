@@ -4,11 +4,14 @@
 use std::io;
 
 use approval_api::{digest::RequestHash, escape::Visible};
-use approval_client::proto::{Approval, ApprovalState, DecideRequest, DecideResponse, Decision};
+use approval_client::proto::{
+    Approval, ApprovalState, DecideRequest, DecideResponse, Decision, Eligibility, ErrorReason,
+};
 use approval_display as display;
-use approval_display::{Line, state_word};
+use approval_display::{Line, notices::ineligible, state_word};
 use clap::Args;
 use jiff::{Timestamp, tz::TimeZone};
+use tonic::Code;
 
 use super::{
     ask::{self, Reason},
@@ -122,6 +125,9 @@ async fn decide(
     let verdict = Verdict { decision, allow_retry, reason, authority: connection.open().await? };
     for_each_approval(&approvals, async |index, target| {
         let found = verdict.find(target).await?;
+        if decision == Decision::Approve {
+            check_may_approve(&found)?;
+        }
         let hash = match hashes.get(index) {
             // The hash does not show that the caller has seen what ran.
             Some(_) if decision == Decision::Approve && found.stale_time().is_some() => {
@@ -246,6 +252,36 @@ impl Verdict {
             Err(failure) => Err(failure),
         }
     }
+}
+
+/// Fails as `Decide` would, so that nobody reads and confirms a request only to be refused.
+fn check_may_approve(approval: &Approval) -> Result<(), CommandFailure> {
+    let Some(view) = &approval.reader_view else { return Ok(()) };
+    let why = ineligible(view.approve());
+    let reason = match view.approve() {
+        // The last two can be the repeat of a verdict whose response was lost.
+        Eligibility::Allowed | Eligibility::AlreadyApproved | Eligibility::NotPending => {
+            return Ok(());
+        }
+        Eligibility::Unspecified => return Err(CommandFailure::new(Exit::Refused, why)),
+        Eligibility::TermsOutdated => return Err(CommandFailure::new(Exit::StateChanged, why)),
+        Eligibility::NotAnApprover | Eligibility::Unidentified => ErrorReason::NotAnApprover,
+        Eligibility::LoginRequired => ErrorReason::LoginRequired,
+        Eligibility::SelfApproval
+        | Eligibility::SamePerson
+        | Eligibility::RequestedForCaller
+        | Eligibility::LiftedByCaller => ErrorReason::SelfApproval,
+        Eligibility::AlreadyCounted => ErrorReason::AlreadyCounted,
+        Eligibility::GroupRequired => ErrorReason::GroupRequired,
+        Eligibility::Refused => ErrorReason::RefusedByPolicy,
+    };
+    let failure = CommandFailure::of_reason(Code::PermissionDenied, reason, why);
+    Err(match view.approve() {
+        Eligibility::SamePerson | Eligibility::AlreadyCounted => {
+            failure.with_advice("if you are different people, list both in the policy")
+        }
+        _ => failure,
+    })
 }
 
 /// Whether an earlier verdict of this person no longer has an effect in this state.

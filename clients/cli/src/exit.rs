@@ -104,6 +104,15 @@ impl CommandFailure {
         Self { exit, message: message.to_string(), unreachable: None }
     }
 
+    /// A failure with the exit code and the advice for one of the authority's error reasons. `code`
+    /// decides for the reasons that have no exit code of their own.
+    pub(super) fn of_reason(code: Code, reason: ErrorReason, message: impl Display) -> Self {
+        match classify(code, reason) {
+            (exit, "") => Self::new(exit, message),
+            (exit, advice) => Self::new(exit, message).with_advice(advice),
+        }
+    }
+
     /// A failure whose message was already printed.
     pub(super) fn already_reported(exit: Exit) -> Self {
         Self::new(exit, "")
@@ -191,9 +200,8 @@ impl From<Status> for CommandFailure {
     fn from(status: Status) -> Self {
         let name = format!("ERROR_REASON_{}", approval_client::reason(&status));
         let message = Sentence(status.message());
-        match ErrorReason::from_str_name(&name).map(|reason| classify(status.code(), reason)) {
-            Some((exit, "")) => Self::new(exit, message),
-            Some((exit, advice)) => Self::new(exit, format!("{message}; {advice}")),
+        match ErrorReason::from_str_name(&name) {
+            Some(reason) => Self::of_reason(status.code(), reason, message),
             // The error is not from the authority, or from a newer version.
             None if approval_client::is_temporary(&status) => {
                 if let Some(code) = approval_client::http_status(&status) {

@@ -106,7 +106,15 @@ async fn approval_that_does_not_count_is_an_error() {
     let other = Person::of("alex@agency-example", server.address);
     let ran = other.runs(&["approve", &held.id, "--request-hash", &held.request_hash]).await;
     assert_eq!(ran.code, Some(5), "{ran:?}");
-    assert!(ran.err.contains(&format!("does not count, because tokens:{first}")), "{ran:?}");
+    assert!(ran.err.contains("Someone with your name already approved"), "{ran:?}");
+    let mut other = server.caller("alex@agency-example").await;
+    let approval = DecideRequest {
+        approval_id: held.id,
+        decision: Decision::Approve.into(),
+        ..Default::default()
+    };
+    let refused = other.approvals.decide(approval).await.expect_err("it would not count");
+    assert!(refused.message().contains(&format!("does not count, because tokens:{first}")));
 }
 
 #[tokio::test]
