@@ -90,7 +90,7 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         requested_utc: utc(approval.create_time),
         decided_utc: utc(approval.decide_time),
         ran_utc: utc(approval.consume_time),
-        closed_utc: utc(approval.close_time),
+        closed_utc: utc(crate::close_time(approval)),
         workspace: approval.workspace_id.clone(),
         action: approval.action.clone(),
         title: approval.title.clone(),

@@ -117,9 +117,18 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
     Line {
         word: state_word(approval.state()),
         by: actor(approval, &approval.closed_by),
-        time: approval.close_time,
+        time: close_time(approval),
         note,
         reason: approval.close_reason.clone(),
+    }
+}
+
+/// When an approval closed. `None` while it is open. For an expiry, the API has the time at which a
+/// server noticed it, which is much later if none was running.
+pub(crate) fn close_time(approval: &Approval) -> Option<ProtoTimestamp> {
+    match approval.state() {
+        ApprovalState::Expired => approval.expire_time,
+        _ => approval.close_time,
     }
 }
 
@@ -200,7 +209,8 @@ pub fn result(approval: &Approval, result: OperationResult) -> &'static str {
 fn why_expired(approval: &Approval) -> &'static str {
     match approval.decide_time {
         Some(_) => "it was approved, but not used in time",
-        None => "nobody decided in time",
+        None if approval.verdicts.is_empty() => "nobody decided in time",
+        None => "it did not get enough approvals in time",
     }
 }
 
@@ -431,6 +441,8 @@ mod tests {
         let mut approval =
             Approval { expire_time: at(60), close_time: at(60), ..Default::default() };
         assert_eq!(why_expired(&approval), "nobody decided in time");
+        approval.verdicts.push(Default::default());
+        assert_eq!(why_expired(&approval), "it did not get enough approvals in time");
         approval.decide_time = at(30);
         assert_eq!(why_expired(&approval), "it was approved, but not used in time");
     }

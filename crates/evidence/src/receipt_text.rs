@@ -33,7 +33,7 @@ impl fmt::Display for VerifiedReceipt {
             "verified: these events are in the log {origin}, as signed at revision {size}\n"
         )?;
         for ((leaf, private), signatures) in self.events.iter().zip(&self.signatures) {
-            writeln!(f, "{}  {}", time(leaf.event_time), sentence(leaf, private.as_ref()))?;
+            writeln!(f, "{}  {}", time(shown_time(leaf)), sentence(leaf, private.as_ref()))?;
             for detail in details(leaf, private.as_ref()).iter().chain(signatures) {
                 writeln!(f, "{:INDENT$}{detail}", "")?;
             }
@@ -45,6 +45,11 @@ impl fmt::Display for VerifiedReceipt {
         writeln!(f)?;
         LIMITS.iter().try_for_each(|cause| writeln!(f, "{cause}"))
     }
+}
+
+/// An expiry is shown at its deadline, because a server may have recorded it much later.
+fn shown_time(leaf: &Leaf<'_>) -> i64 {
+    if leaf.r#type == EventKind::Expired { leaf.expire_time } else { leaf.event_time }
 }
 
 fn time(microseconds: i64) -> String {
@@ -86,6 +91,12 @@ fn sentence(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
             Some(CancelCause::Stop(stop)) => {
                 format!("{who} cancelled the request with the stop {stop}")
             }
+            Some(
+                cause @ (CancelCause::Denial(_)
+                | CancelCause::WorkspaceMoved
+                | CancelCause::WorkspaceTagsChanged
+                | CancelCause::WorkspaceDeleted),
+            ) => format!("{who} cancelled the request, because {cause}"),
             Some(cause) => format!("the request was cancelled, because {cause}"),
             None => "the request was cancelled".to_owned(),
         },

@@ -50,14 +50,19 @@ impl Policy {
         let named = self.binding_index.named_approvers(&request.namespace, action, path)?;
         let able = approval.count_eligible(named.cloned(), people);
         let needed = request.approvals_required;
-        (able < needed as usize).then(|| {
-            let able = match able {
-                0 => "nobody".to_owned(),
-                1 => "only 1 person".to_owned(),
-                _ => format!("only {able} people"),
-            };
-            format!("{needed} must approve, but the policy names {able} who can")
-        })
+        let who = match able {
+            _ if able >= needed as usize => return None,
+            0 => "nobody".to_owned(),
+            1 => "only 1 person".to_owned(),
+            _ => format!("only {able} people"),
+        };
+        let mut reason = format!("{needed} must approve, but the policy names {who} who can");
+        // A request keeps its quorum when the policy lowers it, and every retry joins the request.
+        if able > 0 && request.policy_digest != self.digest {
+            reason += "; if the quorum was lowered since, an approver can deny it and allow asking \
+                       again";
+        }
+        Some(reason)
     }
 
     /// The principals and the groups that may decide an action. `path` is its workspace and the
@@ -270,7 +275,10 @@ mod tests {
             (THREE, "corp:alice bob@corp.example", one),
             (GROUP, "corp:alice", None),
         ] {
-            let blocked_reason = policy(approvers, "").blocked_reason(&request(requester), &[]);
+            let policy = policy(approvers, "");
+            let approval = request(requester)
+                .with_request(|request| request.policy_digest = policy.digest.clone());
+            let blocked_reason = policy.blocked_reason(&approval, &[]);
             assert_eq!(blocked_reason.as_deref(), expected, "{approvers} {requester}");
         }
     }

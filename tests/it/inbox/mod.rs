@@ -18,6 +18,7 @@ mod reading;
 mod recipes;
 mod sessions;
 mod uuids;
+mod wording;
 
 use std::{net::SocketAddr, sync::Arc};
 

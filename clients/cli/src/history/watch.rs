@@ -201,7 +201,9 @@ fn approval_line(event: &Event, approval: &Approval) -> String {
             kind.as_str_name().trim_start_matches("EVENT_TYPE_").replace('_', " ").to_lowercase()
         }
     };
-    line(event.time, &kind, approval, &details)
+    // A server may notice an expiry much later.
+    let time = if event.r#type() == EventType::Expired { approval.expire_time } else { event.time };
+    line(time, &kind, approval, &details)
 }
 
 fn requested(approval: &Approval) -> String {
