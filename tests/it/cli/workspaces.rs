@@ -124,7 +124,10 @@ async fn each_namespace_has_its_own_tree() {
 async fn put_replaces_keeps_and_removes_tags() {
     let Fixture { server, .. } = Fixture::new().await;
     let admin = Person::of("admin", server.address);
-    assert_eq!(succeeds(&admin, "put w1 --tags sandbox,eu").await, "added: w1 [eu, sandbox]\n");
+    assert_eq!(
+        succeeds(&admin, "put w1 --tags sandbox,eu").await,
+        "added: w1 [eu, sandbox] as a root\n"
+    );
     assert_eq!(succeeds(&admin, "put w1 --name A").await, "renamed: w1 [eu, sandbox] (A)\n");
     assert!(succeeds(&admin, "put w1 --tags us").await.starts_with("tags changed: w1 [us] (A);"));
     fails(&admin, "put w1 --tags=", 2, "--tags").await;
@@ -142,9 +145,23 @@ async fn put_names_a_deleted_parent_and_warns_when_old_tags_return() {
     fails(&admin, "put w1 --parent team", 5, "the parent team was deleted").await;
 
     let revived = workspace(&admin, "put team").await;
-    assert_eq!((revived.code, revived.out.as_str()), (Some(0), "added: team [sandbox]\n"));
+    assert_eq!(
+        (revived.code, revived.out.as_str()),
+        (Some(0), "added: team [sandbox] as a root\n")
+    );
     assert!(revived.err.contains("has its old tags again"), "{revived:?}");
 
     succeeds(&admin, "delete team").await;
-    assert_eq!(succeeds(&admin, "put team --no-tags").await, "added: team\n");
+    assert_eq!(succeeds(&admin, "put team --no-tags").await, "added: team as a root\n");
+}
+
+#[tokio::test]
+async fn put_says_when_a_revived_workspace_becomes_a_root() {
+    let Fixture { server, .. } = Fixture::new().await;
+    let admin = Person::of("admin", server.address);
+    for step in ["put team", "put w1 --parent team", "delete w1"] {
+        succeeds(&admin, step).await;
+    }
+    fails(&admin, "put w2 --parent w1", 5, "--parent").await;
+    assert_eq!(succeeds(&admin, "put w1").await, "added: w1 as a root\n");
 }

@@ -126,7 +126,10 @@ impl Put {
         let put = put.await.map_err(|error| match error.reason().as_str() {
             "WORKSPACE_DELETED" => CommandFailure::new(
                 Exit::Refused,
-                format!("the parent {parent} was deleted; `workspace put` brings it back"),
+                format!(
+                    "the parent {parent} was deleted; `workspace put` brings it back, as a root \
+                     unless you pass its own --parent"
+                ),
             ),
             "ROLE_MISSING" => CommandFailure::from(error).with_advice(
                 "you need the admin role for the workspace and, to move it, for both parents. A \
@@ -162,6 +165,8 @@ fn describe_change(old: Option<&Workspace>, new: &Workspace) -> String {
         Some(_) => ("unchanged", ""),
     };
     let place = match new.parent_id.as_str() {
+        // A revived workspace loses its old parent, and with it the approvers of its ancestors.
+        "" if old.is_none() => " as a root".to_owned(),
         "" => String::new(),
         parent => format!(" under {}", quoted(parent)),
     };
@@ -206,7 +211,7 @@ impl Delete {
         if !was_listed {
             print_stderr(&format!(
                 "approvalctl: warning: {id} was not in the tree; its requests are refused until \
-                 `workspace put` adds it"
+                 `workspace put` adds it, with --parent unless it is a root"
             ));
         }
         Ok(())
