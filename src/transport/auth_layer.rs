@@ -38,7 +38,7 @@ use super::{
     timeout_header,
 };
 use crate::{
-    proto::grpc_status::{is_role_missing, to_status, to_status_for},
+    proto::grpc_status::{CallerSummary, is_role_missing, to_status, to_status_for},
     transport::bodies,
 };
 
@@ -233,9 +233,9 @@ where
             let (mut head, body) = request.into_parts();
             let protocol = head.extensions.remove::<Protocol>().unwrap_or_default();
             let caller = layer.authenticate(&head).await;
-            let identity = caller.as_ref().ok().map(|it| (it.principal().clone(), it.grants()));
+            let identity = caller.as_ref().ok().map(CallerSummary::of);
             let status = |error, namespace: Option<&Namespace>| match &identity {
-                Some((principal, grants)) => to_status_for(error, principal, grants, namespace),
+                Some(caller) => to_status_for(error, caller, namespace),
                 None => to_status(error),
             };
             let mut authenticated = match caller.and_then(|caller| layer.admit(caller, &head)) {

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_api::escape::{Visible, quoted};
+use approval_api::escape::{Sentence, Visible, quoted};
 use approval_client::{
     Error, Gate, Token, is_loopback, is_misplaced_token,
     proto::{
@@ -260,7 +260,17 @@ impl Authority {
 
     pub(super) async fn status(&self) -> Result<GetStatusResponse, CommandFailure> {
         let request = GetStatusRequest { namespace: self.namespace.clone() };
-        self.call(request, async |mut api, it| api.get_status(it).await).await
+        let status = self.gate.call(request, async |channel, it| {
+            ApprovalServiceClient::new(channel).get_status(it).await
+        });
+        status.await.map_err(|error| match error {
+            // Any role in any namespace permits this call, so `--namespace` cannot be the cause.
+            Error::Refused(status) if approval_client::reason(&status) == "ROLE_MISSING" => {
+                CommandFailure::new(Exit::Refused, Sentence(status.message()))
+                    .with_advice("ask the policy's maintainer")
+            }
+            error => CommandFailure::from(error).at(&self.server),
+        })
     }
 
     /// The failure of a request for approval. If a role is missing, it names the workspaces in

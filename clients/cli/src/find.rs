@@ -118,10 +118,9 @@ impl Authority {
         for (searched, limit) in [(states, all), (&[], MAX_SEARCHED_APPROVALS)] {
             let listed = self.in_states(searched, limit).await;
             let listed = listed.map_err(|failure| match failure.exit {
-                Exit::Refused => CommandFailure::new(
-                    Exit::Refused,
-                    "a workspace or a short id needs a role that can list approvals; use the \
-                     full id",
+                Exit::Refused => failure.with_advice(
+                    "if you may not list approvals, use the full id instead of a workspace or a \
+                     short id",
                 ),
                 _ => failure,
             })?;

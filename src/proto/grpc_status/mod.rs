@@ -7,7 +7,7 @@ use approval_api::{
     names::{Namespace, Principal},
 };
 use approval_core::error::{Error, ErrorKind, Violation};
-use approval_engine::auth::permissions::Grant;
+use approval_engine::auth::{Caller, permissions::Grant};
 use approval_runtime::telemetry::traces;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
@@ -25,24 +25,55 @@ pub fn to_status(error: Error) -> Status {
     with_message(&error, message(&error))
 }
 
-/// Like [`to_status`], for a caller, the grants of its method and the namespace of its request. A
-/// missing role is explained by these alone. The cause could reveal whether a workspace exists, or
-/// where it is.
+/// The facts about a caller that explain a missing role.
+pub(crate) struct CallerSummary {
+    principal: Principal,
+    /// The grants of the method that it calls.
+    grants: &'static [Grant],
+    /// See [`Caller::no_groups`].
+    no_groups: Option<String>,
+}
+
+impl CallerSummary {
+    pub(crate) fn of(caller: &Caller) -> Self {
+        Self {
+            principal: caller.principal().clone(),
+            grants: caller.grants(),
+            no_groups: caller.no_groups().map(str::to_owned),
+        }
+    }
+
+    /// `requester, viewer or admin`. `None` if no role permits the method.
+    fn needed_roles(&self) -> Option<String> {
+        let roles: Vec<&str> = self.grants.iter().map(|(role, _)| role.as_str()).collect();
+        match &roles[..] {
+            [] => None,
+            [only] => Some((*only).to_owned()),
+            [others @ .., last] => Some(format!("{} or {last}", others.join(", "))),
+        }
+    }
+}
+
+/// Like [`to_status`], for a caller and the namespace of its request. A missing role is explained
+/// by these alone. The cause could reveal whether a workspace exists, or where it is.
 pub(crate) fn to_status_for(
     error: Error,
-    principal: &Principal,
-    grants: &[Grant],
+    caller: &CallerSummary,
     namespace: Option<&Namespace>,
 ) -> Status {
-    let roles: Vec<&str> = grants.iter().map(|(role, _)| role.as_str()).collect();
-    let roles = match (&error, &roles[..]) {
-        (Error::RoleMissing, [only]) => (*only).to_owned(),
-        (Error::RoleMissing, [others @ .., last]) => format!("{} or {last}", others.join(", ")),
+    let place = namespace.map(|name| format!(" in the namespace \"{name}\"")).unwrap_or_default();
+    let no_groups = match &caller.no_groups {
+        Some(why) => format!("; your token has no groups, because {why}"),
+        None => String::new(),
+    };
+    let message = match (&error, caller.needed_roles()) {
+        (Error::RoleMissing, Some(roles)) => {
+            let principal = quoted(caller.principal.as_str());
+            format!("{error}: you are {principal}, and it needs the role {roles}{place}{no_groups}")
+        }
+        (Error::NotAnApprover, _) => format!("{error}{no_groups}"),
         _ => return to_status(error),
     };
-    let principal = quoted(principal.as_str());
-    let place = namespace.map(|name| format!(" in the namespace \"{name}\"")).unwrap_or_default();
-    let message = format!("{error}: you are {principal}, and it needs the role {roles}{place}");
     with_message(&error, message)
 }
 

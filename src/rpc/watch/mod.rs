@@ -30,7 +30,10 @@ pub use self::query::WatchQuery;
 use self::{ancestors::Ancestors, filter::EventFilter};
 use super::{ApprovalService, renewed_caller::RenewedCaller};
 use crate::{
-    proto::{convert, grpc_status::to_status_for},
+    proto::{
+        convert,
+        grpc_status::{CallerSummary, to_status_for},
+    },
     rpc::scope::selection,
     transport::{
         auth_layer::{self, AuthenticatedCall},
@@ -56,7 +59,7 @@ pub(super) async fn watch_approvals(
 ) -> Result<impl Stream<Item = Result<WatchApprovalsResponse, Status>>, Error> {
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
-    let (principal, grants) = (caller.principal().clone(), caller.grants());
+    let summary = CallerSummary::of(&caller);
     let namespace = slot.namespace.get().cloned();
     let write_timeout = service.write_timeout;
     let draining = service.draining.clone();
@@ -67,7 +70,7 @@ pub(super) async fn watch_approvals(
     let on_timeout = OnTimeout::Continue(Error::TimedOut);
     let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), on_timeout, start).await?;
     let messages = delivery::stream(watch, slot, write_timeout, draining);
-    Ok(messages.map_err(move |error| to_status_for(error, &principal, grants, namespace.as_ref())))
+    Ok(messages.map_err(move |error| to_status_for(error, &summary, namespace.as_ref())))
 }
 
 /// A message before its conversion. A converted context takes more memory.

@@ -19,6 +19,7 @@ use crate::{
     harness::{Caller, id, outcome_and_state, refusal, request},
     issuer::{JwksServer, Key, issuer, key_set, published},
     metrics::until_failing,
+    program::Person,
     server::{Process, ServerBuilder, TestServer, policy_text},
 };
 
@@ -451,4 +452,26 @@ async fn a_file_of_keys_is_reloaded_with_the_policy() {
     process.logs("reloaded the policy and the tokens").await;
     assert_eq!(asks(&process, &new_token).await, Ok(Outcome::Pending));
     assert_eq!(asks(&process, &old_token).await, Err(Code::Unauthenticated));
+}
+
+#[tokio::test]
+async fn refusal_explains_that_the_token_has_no_groups() {
+    let key = Key::ec();
+    let keys = JwksServer::new(&[key.jwk("k")]).await;
+    let process = serve(&keys).await;
+    let mut claims = claims("corp", "bob", &[]);
+    claims["groups"] = Value::Null;
+    claims["hasgroups"] = true.into();
+    let token = key.token("k", &claims);
+
+    let bob = Person::of("bob", process.address);
+    bob.token.replace(&token);
+    let ran = bob.runs(&["status"]).await;
+    assert_eq!(ran.code, Some(5), "{ran:?}");
+    assert!(ran.err.contains("too many groups") && !ran.err.contains("--namespace"), "{ran:?}");
+
+    let held = id(&process.caller("backend").await.require("w1", "secret_write").await);
+    let bob = Caller::with_token(process.address, &token).await;
+    let refused = bob.decide(&held, Decision::Approve).await.unwrap_err();
+    assert!(refused.message().contains("your token has no groups"), "{refused:?}");
 }
