@@ -1,6 +1,7 @@
 //! The commands that change an approval, with a reason: `revoke`, `withdraw`, `lift-denial` and
 //! `report-result`.
 
+use approval_api::escape::Visible;
 use approval_client::proto::{
     Approval, ApprovalState, GetApprovalResponse, LiftDenialRequest, OperationResult,
     ReportResultRequest, RevokeApprovalRequest, WithdrawApprovalRequest,
@@ -157,7 +158,10 @@ impl ApprovalChange {
         let reason = Reason::new(reason)?;
         let authority = common.connection.open().await?;
         for_each_approval(approvals, async |_, target| {
-            let found = authority.find(target, before).await?;
+            let found = match self {
+                Self::Revoke => find_to_revoke(&authority, target).await?,
+                _ => authority.find(target, before).await?,
+            };
             let reason = reason.or_ask(&format!("{}\n{question} ", describe::operation(&found)))?;
             let approval = self.call(&authority, found.id.clone(), reason).await?;
             let was_done = matches!(found.state(), Revoked | Withdrawn);
@@ -211,4 +215,27 @@ impl ApprovalChange {
             }
         })
     }
+}
+
+/// Finds an approval to revoke. For a pending request, the failure points to `deny`.
+async fn find_to_revoke(
+    authority: &Authority,
+    target: &ApprovalRef,
+) -> Result<Approval, CommandFailure> {
+    let found = match authority.find(target, &[ApprovalState::Approved]).await {
+        Err(unknown) if unknown.exit == Exit::Failure => {
+            authority.find(target, &[ApprovalState::Pending]).await.map_err(|_| unknown)?
+        }
+        found => found?,
+    };
+    if found.state() == ApprovalState::Pending {
+        let namespace = describe::after(" --namespace ", approval_display::namespace(&found));
+        let command = format!("approvalctl deny {}{namespace}", found.id);
+        let why = format!(
+            "the request is still pending, so it cannot be revoked. To refuse it, run:\n{}",
+            Visible(&command)
+        );
+        return Err(CommandFailure::new(Exit::StateChanged, why));
+    }
+    Ok(found)
 }

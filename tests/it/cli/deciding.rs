@@ -378,3 +378,14 @@ async fn a_person_stops_and_resumes_from_a_terminal() {
     let only = alice.runs(&["resume", "--reason", "it is off"]).await;
     assert_eq!(only.out, "resumed: everything\n", "{only:?}");
 }
+
+#[tokio::test]
+async fn revoking_a_pending_request_points_to_deny() {
+    let Fixture { server, .. } = Fixture::new().await;
+    let request = pending(&server, "w1").await;
+    for target in ["w1", &request.id] {
+        let ran = Person::of("alice", server.address).runs(&["revoke", target, "-r", "no"]).await;
+        assert_eq!(ran.code, Some(6), "{ran:?}");
+        assert!(ran.err.contains(&format!("approvalctl deny {}", request.id)), "{ran:?}");
+    }
+}

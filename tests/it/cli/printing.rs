@@ -142,13 +142,13 @@ async fn all_pages_of_a_list_are_read() {
         assert_eq!(listed.lines().count(), 510);
     }
 
-    // None is approved, so `revoke` looks among the newest of all.
+    // None is denied, so `lift-denial` looks among the newest of all.
     let listed = alice.runs(&["list", "--output", "json"]).await.out;
     let listed: serde_json::Value = serde_json::from_str(&listed).expect("JSON");
     let id = |at: usize| listed["approvals"][at]["id"].as_str().expect("an id")[28..].to_owned();
-    let found = alice.runs(&["revoke", &id(0), "--reason", "x"]).await;
+    let found = alice.runs(&["lift-denial", &id(0), "--reason", "x"]).await;
     assert!(found.err.contains("it is pending"), "{found:?}");
-    let too_old = alice.runs(&["revoke", &id(509), "--reason", "x"]).await;
+    let too_old = alice.runs(&["lift-denial", &id(509), "--reason", "x"]).await;
     assert!(too_old.err.contains("any of the newest 500"), "{too_old:?}");
 }
 

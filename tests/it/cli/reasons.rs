@@ -104,7 +104,6 @@ async fn each_error_reason_has_its_exit_code() {
         (Reason::SelfApproval, 5, "alice", &approve_own, "this was requested for you"),
         (Reason::LoginRequired, 4, "alice", &confirm, "run `approvalctl login --again`"),
         (Reason::HashMismatch, 6, "alice", &another, "request_hash does not match this approval"),
-        (Reason::NotApproved, 6, "alice", &revoke, "can be used or revoked; it is pending"),
         (Reason::NotDenied, 6, "alice", &lift, "was not denied; it is pending"),
         (Reason::NotConsumed, 6, "alice", &settle, "was not used; it is pending"),
         (Reason::TooManyPending, 7, "backend", &second, "1 pending"),
@@ -119,6 +118,7 @@ async fn each_error_reason_has_its_exit_code() {
     let reused = ["require", "w3", "delete_workspace", "--idempotency-key", "attempt"];
     runs.run_cases(&[
         (Reason::NotPending, 6, "bob", &approve, "not recorded: the request is already used"),
+        (Reason::NotApproved, 6, "alice", &revoke, "can be used or revoked; it is used"),
         (Reason::IdempotencyKeyReused, 2, "backend", &reused, "used for another operation"),
     ])
     .await;
