@@ -204,7 +204,7 @@ fn receiver(config: &NotifyConfig) -> Result<Receiver> {
             let from = config.from.clone().context("needs from")?;
             let url = url.trim();
             let to = config.to.clone();
-            Mailer::new(url, from, to, config.allow_plaintext).map(Channel::Email)
+            Mailer::new(&config.name, url, from, to, config.allow_plaintext).map(Channel::Email)
         }
     };
     receiver.map(Receiver::People).context("url_file")

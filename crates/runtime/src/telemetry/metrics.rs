@@ -74,6 +74,7 @@ pub struct Metrics {
     pub notify_attempts: IntCounterVec,
     pub notify_waiting_since: IntGaugeVec,
     pub notify_lost_cursors: IntCounterVec,
+    pub notify_missed_recipients: IntCounterVec,
     /// Has no labels. It is exported only once it has been set, so only on servers where
     /// checkpoints are signed.
     pub unsigned: GaugeVec,
@@ -244,6 +245,11 @@ impl Metrics {
             notify_lost_cursors: register_int_counter_vec!(
                 "approval_authority_notify_lost_cursors_total",
                 "Times that the events after the endpoint's cursor had been deleted",
+                &["endpoint"]
+            )?,
+            notify_missed_recipients: register_int_counter_vec!(
+                "approval_authority_notify_missed_recipients_total",
+                "Recipients who missed a mail that the mail server accepted for others",
                 &["endpoint"]
             )?,
             unsigned: register_gauge_vec!(

@@ -3,6 +3,7 @@
 use std::{fmt, time::Duration};
 
 use anyhow::{Result, bail};
+use approval_runtime::telemetry::metrics::METRICS;
 use approval_service::urls::is_loopback;
 use jiff::Timestamp;
 use lettre::{
@@ -14,6 +15,7 @@ use lettre::{
     },
     transport::smtp::{self, extension::ClientId},
 };
+use prometheus::IntCounter;
 use reqwest::Url;
 use tokio::time::timeout;
 
@@ -39,12 +41,14 @@ pub(crate) struct Mailer {
     from: Mailbox,
     to: Vec<Mailbox>,
     timeout: Duration,
+    missed_recipients: IntCounter,
 }
 
 impl Mailer {
     /// Reads the server's URL: `smtps://USER:PASSWORD@HOST`, or `smtp://...?tls=required` for
     /// STARTTLS. Plaintext only on this machine, or if it is allowed.
     pub(crate) fn new(
+        endpoint: &str,
         url: &str,
         from: Mailbox,
         to: Vec<Mailbox>,
@@ -65,31 +69,45 @@ impl Mailer {
         // Strict servers refuse an unqualified host name.
         let name = ClientId::Domain(from.email.domain().to_owned());
         let server = server.hello_name(name).timeout(Some(SEND_TIMEOUT)).build();
-        Ok(Self { server, from, to, timeout: SMTP_TIMEOUT })
+        let missed_recipients = METRICS.notify_missed_recipients.with_label_values(&[endpoint]);
+        Ok(Self { server, from, to, timeout: SMTP_TIMEOUT, missed_recipients })
     }
 
-    /// Sends a message to all addresses. If the server permanently rejects one, the others still
-    /// get it.
+    /// Sends a message to all addresses. If the server refuses some of them, even temporarily, the
+    /// others still get it, and the message counts as delivered.
     pub(crate) async fn send(&self, message: &Message) -> Result<(), SendError> {
         let mail = self.mail(message, Timestamp::now()).map_err(SendError::retryable)?;
-        let refused = match self.deliver(mail.envelope(), &mail).await {
-            Err(Some(error)) if error.is_permanent() && self.to.len() > 1 => error,
-            delivered => return delivered.map_err(failure),
-        };
-        let mut result = Err(failure(Some(refused)));
+        match self.deliver(mail.envelope(), &mail).await {
+            // The library gives up at the first refused recipient, and does not say which it was.
+            Err(Some(error)) if is_refusal(&error) && self.to.len() > 1 => {
+                self.send_separately(&mail).await
+            }
+            delivered => delivered.map_err(failure),
+        }
+    }
+
+    async fn send_separately(&self, mail: &lettre::Message) -> Result<(), SendError> {
+        let mut refusals = Vec::new();
         for to in &self.to {
             let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.email.clone()]);
-            match self.deliver(&envelope.map_err(SendError::retryable)?, &mail).await {
-                Ok(()) => result = Ok(()),
-                Err(Some(error)) if error.is_permanent() => {
-                    tracing::warn!(to = %to.email, %error, "the mail server rejected a recipient");
-                }
+            match self.deliver(&envelope.map_err(SendError::retryable)?, mail).await {
+                Ok(()) => {}
+                Err(Some(error)) if is_refusal(&error) => refusals.push((to, error)),
                 // The retry goes to all recipients, because a duplicate is better than a lost
                 // message.
                 Err(error) => return Err(failure(error)),
             }
         }
-        result
+        if refusals.len() == self.to.len() {
+            // Report a temporary error if there is one, because the same message may pass later.
+            let errors = refusals.into_iter().map(|(_, error)| error);
+            return Err(failure(errors.max_by_key(smtp::Error::is_transient)));
+        }
+        for (to, error) in refusals {
+            tracing::warn!(to = %to.email, %error, "a recipient was refused and missed a message");
+            self.missed_recipients.inc();
+        }
+        Ok(())
     }
 
     /// `Err(None)`: the server has not answered in time. The library limits only the time for
@@ -137,6 +155,12 @@ impl Mailer {
     }
 }
 
+/// Whether the server has refused a command, and may accept it for another recipient. Among the
+/// temporary errors, only 450 and 452 can be about one mailbox (RFC 5321 section 4.2.3).
+fn is_refusal(error: &smtp::Error) -> bool {
+    error.is_permanent() || error.status().is_some_and(|code| matches!(u16::from(code), 450 | 452))
+}
+
 fn failure(error: Option<smtp::Error>) -> SendError {
     match error {
         None => SendError::retryable("the mail server did not respond"),
@@ -158,7 +182,8 @@ mod tests {
     #[test]
     fn plaintext_has_to_be_allowed() {
         let person: Mailbox = "alice@example.com".parse().expect("an address");
-        let relay = |allow| Mailer::new("smtp://relay", person.clone(), Vec::new(), allow).is_ok();
+        let relay =
+            |allow| Mailer::new("mail", "smtp://relay", person.clone(), Vec::new(), allow).is_ok();
         assert_eq!([relay(false), relay(true)], [false, true]);
     }
 
@@ -167,7 +192,8 @@ mod tests {
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("smtp://{}", silent.local_addr().expect("bound"));
         let person: Mailbox = "alice@example.com".parse().expect("an address");
-        let mailer = Mailer::new(&url, person.clone(), vec![person], false).expect("a mailer");
+        let mailer =
+            Mailer::new("mail", &url, person.clone(), vec![person], false).expect("a mailer");
         let mailer = Mailer { timeout: Duration::from_millis(50), ..mailer };
         let failure = mailer.send(&Message::test("mail")).await.expect_err("no answer");
         assert_eq!(failure.to_string(), "the mail server did not respond");

@@ -13,6 +13,7 @@ use crate::{
     certificates::Authority,
     database::Database,
     harness::request,
+    metrics::until_page,
     notify::{Endpoint, until_followed},
     server::{Process, ServerBuilder},
     tool::tool,
@@ -104,4 +105,44 @@ async fn a_refused_recipient_does_not_stop_the_mail_to_others() {
     let mut site = Site::new(&["gone@example.com", "bob@example.com"]).await;
     site.server.caller("backend").await.require("w1", "delete_workspace").await;
     assert_eq!(site.mail.next().await["to"], serde_json::json!(["bob@example.com"]));
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn temporarily_refused_recipient_does_not_delay_the_others() {
+    let mut site = Site::new(&["ben@example.com", "moved@example.com"]).await;
+    let admin = site.server.admin().await;
+    site.server.caller("backend").await.require("w1", "delete_workspace").await;
+    let missed = "approval_authority_notify_missed_recipients_total{endpoint=\"mail\"}";
+    let attempts = |outcome| {
+        format!(
+            "approval_authority_notify_attempts_total{{endpoint=\"mail\",outcome=\"{outcome}\"}}"
+        )
+    };
+    until_page(admin, |page| {
+        [page[missed], page[&attempts("delivered")], page[&attempts("failed")]] == [1.0, 1.0, 0.0]
+    })
+    .await;
+    assert_eq!(site.mail.next().await["to"], serde_json::json!(["ben@example.com"]));
+    let log = site.server.logs("missed a message").await;
+    assert!(log.last().unwrap().contains("moved@example.com"), "{log:?}");
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn mail_is_retried_if_nobody_accepts_it_or_the_server_fails() {
+    for (people, expected) in [
+        (["busy@example.com", "gone@example.com"], vec!["busy@example.com"]),
+        (
+            ["ben@example.com", "unlucky@example.com"],
+            vec!["ben@example.com", "unlucky@example.com"],
+        ),
+    ] {
+        let mut site = Site::new(&people).await;
+        site.server.caller("backend").await.require("w1", "delete_workspace").await;
+        let received = site.mail.next().await;
+        assert_eq!(received["to"], serde_json::json!(expected));
+        let text = received["mail"].as_str().unwrap();
+        assert!(text.contains("Delete workspace w1"), "it was shortened: {text}");
+    }
 }

@@ -7,6 +7,7 @@ import asyncio
 import json
 import ssl
 import sys
+from collections import Counter
 
 from aiosmtpd.smtp import SMTP, AuthResult
 
@@ -16,9 +17,18 @@ def say(**said):
 
 
 class Mailbox:
+    def __init__(self):
+        self.attempts = Counter()
+
     async def handle_RCPT(self, server, session, envelope, address, options):
         if address.startswith("gone"):
             return "550 no such mailbox"
+        self.attempts[address] += 1
+        # One attempt is for all recipients together, and one for this address alone.
+        if address.startswith("moved") or (address.startswith("busy") and self.attempts[address] <= 2):
+            return "450 try again later"
+        if address.startswith("unlucky") and self.attempts[address] == 1:
+            return "451 local error"
         envelope.rcpt_tos.append(address)
         return "250 OK"
 
@@ -35,8 +45,10 @@ async def serve():
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(sys.argv[1], sys.argv[2])
 
+    mailbox = Mailbox()
+
     def session():
-        return SMTP(Mailbox(), tls_context=context, require_starttls=True, authenticator=log_in, auth_required=True)
+        return SMTP(mailbox, tls_context=context, require_starttls=True, authenticator=log_in, auth_required=True)
 
     server = await asyncio.get_running_loop().create_server(session, "127.0.0.1", 0)
     say(port=server.sockets[0].getsockname()[1])

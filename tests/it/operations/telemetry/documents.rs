@@ -21,8 +21,11 @@ async fn used_page() -> String {
     let database = Database::new().await;
     // Endpoints and proofs have metrics of their own.
     let endpoint = Endpoint::new("audit", "webhook", "http://127.0.0.1:1/", "");
+    let people = "from = 'approvals@example.com'\nto = ['alice@example.com']";
+    let mail = Endpoint::new("mail", "email", "smtp://127.0.0.1:1", people);
     let dir = tempfile::tempdir().expect("a directory");
-    write_deployment(dir.path(), &database.url, &format!("{}{CONFIG}", endpoint.config));
+    let config = format!("{}{}{CONFIG}", endpoint.config, mail.config);
+    write_deployment(dir.path(), &database.url, &config);
     new_key(dir.path()).await;
     // So does a token that expires.
     let tokens = tokens_text() + "expires = 2099-01-01T00:00:00Z\n";
