@@ -12,6 +12,7 @@ mod lifted_denials;
 mod managed_postgres;
 mod many_verdicts;
 mod no_self_approval;
+mod noisy_neighbours;
 mod nothing_is_lost;
 mod once;
 mod one_request;

@@ -12,14 +12,17 @@ use super::{
     job::{self, Job},
 };
 
-/// Looks up some calls. If their approvals are too large to read together, the halves run in turn.
+/// Looks up some calls. If their approvals are too large to read together, or one of them cannot be
+/// decoded, the halves run in turn. So a damaged row fails only the calls that need it.
 pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>) {
     let mut parts = vec![jobs];
     while let Some(jobs) = parts.pop() {
         let traces = jobs.iter().map(|job| &job.trace);
         match traces::batch("executor.lookup", traces, read(&shared.store, &jobs)).await {
             Ok(found) => jobs.into_iter().for_each(|job| answer(&shared, job, &found)),
-            Err(StoreError::TooLarge) if jobs.len() > 1 => batch::push_halves(&mut parts, jobs),
+            Err(StoreError::TooLarge | StoreError::Corrupt(_)) if jobs.len() > 1 => {
+                batch::push_halves(&mut parts, jobs)
+            }
             Err(failure) => batch::fail(jobs, failure),
         }
     }
