@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use approval_api::{
-    digest::Context,
-    names::{Namespace, OnBehalfOf, Text},
+    digest::{Context, RequestHash},
+    names::{Namespace, OnBehalfOf, Text, WorkspaceId},
 };
 use approval_core::{
     approval::{
         Approval, Decision, Operation, PartialApproval, State,
         gate::{Consumes, GateOutcome, Require},
+        series::Membership,
     },
     error::Error,
 };
@@ -137,13 +138,49 @@ async fn related_requests_count_towards_the_limit_unless_a_command_is_alone() {
     );
     service.database.execute(&duplicates).await;
     let named = vec![first.key(), (Namespace::default_namespace(), small)];
-    let two = Subjects { named, denied: vec![first.key()], ..subjects() };
+    let two = Subjects { named: named.clone(), denied: named, ..subjects() };
     let read = service.store.lock_and_read(&two, LockMode::Wait).await;
     assert!(matches!(read, Err(StoreError::TooLarge)));
 
-    let one = Subjects { named: vec![first.key()], ..two };
+    // The other command reads no related requests, so a half would need as many.
+    let one = Subjects { denied: vec![first.key()], ..two };
     let (_, reads) = service.store.lock_and_read(&one, LockMode::Wait).await.unwrap();
-    assert_eq!(reads.snapshot.approvals.len(), 1101);
+    assert_eq!(reads.snapshot.approvals.len(), 1102);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn calls_of_one_large_series_share_one_read() {
+    let service = Service::new().await;
+    let in_series = |series: u8, number: usize| {
+        let mut call = call();
+        let Operation { action, requested_by, .. } = call.operation;
+        let workspace = WorkspaceId::parse("w".repeat(512)).unwrap();
+        let context = Context::from_canonical(&format!(r#"{{"number":{number}}}"#));
+        call.operation = Operation::new(workspace, action, context, requested_by, None);
+        let series = RequestHash::parse(&format!("{series:064}")).unwrap();
+        call.terms.series = Some(Arc::new(Membership { series, title: String::new() }));
+        call.terms.max_pending = 10_000;
+        call
+    };
+    pending(&service, in_series(1, 0)).await;
+    let fill = "INSERT INTO approval_authority.approvals
+        SELECT copy.* FROM approval_authority.approvals AS a, generate_series(1, 9900) AS n,
+            jsonb_populate_record(a, jsonb_build_object(
+                'id', gen_random_uuid(), 'on_behalf_of', rpad(n::text, 256, 'p'))) AS copy";
+    service.database.execute(fill).await;
+
+    let mut calls: Vec<Require> = (1..=64).map(|number| in_series(1, number)).collect();
+    calls.push(call());
+    let one_series = Subjects { calls: jobs(&calls), ..subjects() };
+    let (tx, reads) = service.store.lock_and_read(&one_series, LockMode::Wait).await.unwrap();
+    tx.rollback().await.unwrap();
+    assert_eq!(reads.snapshot.approvals.len(), 9901);
+
+    calls.push(in_series(2, 65));
+    let two_series = Subjects { calls: jobs(&calls), ..subjects() };
+    let read = service.store.lock_and_read(&two_series, LockMode::Wait).await;
+    assert!(matches!(read, Err(StoreError::TooLarge)));
 }
 
 #[tokio::test]

@@ -71,6 +71,21 @@ impl Subjects<'_> {
         }
     }
 
+    /// How many commands read related requests. All calls of one series count as one, because they
+    /// need the same rows, which each half of the batch would only read again.
+    fn count_related_readers(&self) -> usize {
+        let mut series = BTreeSet::new();
+        let mut others = self.denied.len();
+        for call in self.calls.values().filter(|call| call.reads_other_approvals()) {
+            if let Some(membership) = &call.terms.series {
+                series.insert((&call.namespace, membership.series));
+            } else {
+                others += 1;
+            }
+        }
+        series.len() + others
+    }
+
     /// The approvals in `with_stops`, and those that a duplicate's denial may close.
     fn needing_stops<'a>(
         &self,
@@ -147,15 +162,16 @@ impl FirstReads {
         let calls = &subjects.calls;
         let logs = subjects.logs();
         let limit = ReadLimit::for_commands(subjects.named.len() + calls.len());
+        let related_limit = ReadLimit::for_commands(subjects.count_related_readers());
         // The time is read last: an approval that was counted as pending must not have expired
         // before it. Not `try_join!`, because only the first failure says why the others failed.
         let (named, related, of_calls, placements, series, heads, usages) = tokio::join!(
             biased;
             locks::lock_approvals(tx, &subjects.named, limit),
-            related::lock_related(tx, calls, &subjects.denied, limit),
+            related::lock_related(tx, calls, &subjects.denied, related_limit),
             inputs_of_calls(tx, calls),
             workspaces::placements_of_approvals(tx, &subjects.with_path),
-            KnownSeries::of_calls(tx, calls, limit),
+            KnownSeries::of_calls(tx, calls, related_limit),
             log::heads_and_time(tx, &logs),
             budgets::usages_of(tx, calls),
         );
