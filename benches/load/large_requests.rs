@@ -3,7 +3,7 @@
 use std::{
     path::Path,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use approval_client::proto::{
@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use tonic::Status;
 
 use crate::{
-    bench::{Bench, CURRENT_BINARY, Caller, Deployment, resources::counter},
+    bench::{Bench, CURRENT_BINARY, Caller, Deployment, percentile, resources::counter},
     counts::move_clock,
     remote::print_row,
 };
@@ -30,6 +30,9 @@ series_key = []
 fields = { n = "number" }
 max_pending = 10000
 cases = [{ when = "true", allow = true, budget = { name = "refunds", max_calls = 1, window = "24h" } }]
+
+[actions.release]
+series_key = []
 
 [actions.upload]
 max_pending = 10000
@@ -55,12 +58,14 @@ const CONTEXT_BYTES: usize = 65_000;
 /// The longest reason has this many characters.
 const REASON_CHARS: usize = 2_000;
 
-const ROWS: [&str; 9] = [
+const ROWS: [&str; 11] = [
     "MiB for 30 calls in series with 100 large contexts each",
     "MiB for 30 calls on a budget, with five long reasons",
     "MiB for the denial of an operation of 4,500 people",
     "transactions before a denial, beside 600 refused calls",
     "denials that fail beside those, of 11",
+    "ms for a denial beside 800 calls in full series, median",
+    "denials that fail beside those, of 7",
     "MiB for 400 waiting calls for the largest request",
     "MiB for a move with 256 of the largest requests",
     "MiB for the expiry of 256 of the largest requests",
@@ -86,6 +91,7 @@ async fn measure(program: &Path) -> Vec<f64> {
         denial_for_thousands(start().await).await,
     ];
     figures.extend(denials_beside_refused_calls(start().await).await);
+    figures.extend(denials_beside_full_series(start().await).await);
     figures.extend(largest_requests(start().await).await);
     figures
 }
@@ -241,6 +247,40 @@ async fn denials_beside_refused_calls(mut bench: Bench) -> [f64; 2] {
         [most_transactions as f64, failures as f64]
     };
     tokio::join!(join_all((0..600).map(|_| keep_calling())), deny_all).1
+}
+
+/// The median time of 7 denials, and how many of them fail. Within the default limits, a requester
+/// has filled a series in each of 128 workspaces, so each of its calls reads 100 requests.
+async fn denials_beside_full_series(bench: Bench) -> [f64; 2] {
+    ask_all(&bench, (0..128).map(|workspace| request(workspace, "release", 0, 0))).await;
+    copy_for_people(&bench, 100).await;
+    let others = ask_all(&bench, (0..7).map(|n| request(128, "upload", n, 0))).await;
+
+    let backend = bench.caller("backend").await;
+    let alice = bench.caller("alice").await;
+    let sent = AtomicUsize::new(0);
+    let is_over = AtomicBool::new(false);
+    let keep_calling = async || {
+        while !is_over.load(Ordering::Relaxed) {
+            let number = sent.fetch_add(1, Ordering::Relaxed) + 1;
+            ask(&backend, request(number % 128, "release", number, 0)).await.expect_err("refused");
+        }
+    };
+    let deny_all = async {
+        while sent.load(Ordering::Relaxed) < 1_000 {
+            sleep(Duration::from_millis(10)).await;
+        }
+        let mut times = Vec::new();
+        let mut failures = 0;
+        for id in &others {
+            let start = Instant::now();
+            failures += usize::from(decide(&alice, id, Decision::Deny).await.is_err());
+            times.push(start.elapsed());
+        }
+        is_over.store(true, Ordering::Relaxed);
+        [percentile(&mut times, 50).as_secs_f64() * 1e3, failures as f64]
+    };
+    tokio::join!(join_all((0..800).map(|_| keep_calling())), deny_all).1
 }
 
 /// Gives all requests the verdicts of nine people with two principals each. Returns their size in

@@ -3,15 +3,30 @@
 //! These tests run on one thread, so all their calls are queued before the executor takes the
 //! first.
 
-use approval_api::names::Namespace;
+use approval_api::{
+    digest::Context,
+    names::{Namespace, WorkspaceId},
+};
 use approval_core::{
-    approval::gate::{GateOutcome, Require},
+    approval::{
+        Decision, Operation,
+        gate::{GateOutcome, Require},
+    },
     error::Error,
 };
 use futures_util::future::join_all;
 use tokio::task::unconstrained;
 
 use crate::service::{Service, call};
+
+/// The usual call, in the workspace with this number.
+fn call_in(workspace: usize) -> Require {
+    let call = call();
+    let Operation { action, requested_by, .. } = call.operation.clone();
+    let workspace = WorkspaceId::parse(format!("other-{workspace}")).unwrap();
+    let context = Context::from_canonical("{}");
+    Require { operation: Operation::new(workspace, action, context, requested_by, None), ..call }
+}
 
 #[tokio::test]
 async fn unreadable_approval_fails_only_its_own_calls() {
@@ -32,4 +47,20 @@ async fn unreadable_approval_fails_only_its_own_calls() {
             _ => assert!(matches!(answer, Ok(GateOutcome::Pending { .. })), "{answer:?}"),
         }
     }
+}
+
+#[tokio::test]
+async fn denial_overtakes_queued_calls() {
+    let service = Service::new().await;
+    let held = service.pending().await;
+    let calls = join_all((0..640).map(|workspace| service.require(call_in(workspace))));
+    let (answers, denied) =
+        tokio::join!(biased; unconstrained(calls), service.decide(held, Decision::Deny));
+    assert!(denied.is_ok() && answers.iter().all(Result::is_ok));
+
+    let earlier_calls = "SELECT count(*) FROM approval_authority.events
+        WHERE workspace_id <> 'w1'
+            AND revision < (SELECT revision FROM approval_authority.events WHERE type = 'DENIED')";
+    let earlier_calls = service.database.count(earlier_calls).await;
+    assert!(earlier_calls <= 256, "{earlier_calls} calls committed first");
 }

@@ -144,6 +144,11 @@ impl Job {
         matches!(self.command(), Some(Command::Decide { decision: Decision::Deny, .. }))
     }
 
+    /// Whether the job skips the queue, because it may be about to prevent an operation.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.denies() || matches!(self.command(), Some(Command::Revoke { .. }))
+    }
+
     /// Whether it depends on the stops of the approval's workspace.
     pub(super) fn needs_stops(&self) -> bool {
         matches!(self.command(), Some(Command::Withdraw { .. } | Command::LiftDenial { .. }))

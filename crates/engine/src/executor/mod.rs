@@ -57,6 +57,10 @@ use seen_operations::SeenOperations;
 /// lock longer.
 const MAX_BATCH_SIZE: usize = 128;
 
+/// The maximum number of denials and revocations that skip the queue for one batch. The other half
+/// of the batch keeps the order of arrival, so that they cannot starve the other commands.
+const MAX_URGENT_JOBS: usize = MAX_BATCH_SIZE / 2;
+
 /// A batch costs the database about as much as this many commands. After a smaller one, waiting for
 /// its callers would save little, and delay the calls that have already arrived.
 const MIN_GATHER_SIZE: usize = 12;
@@ -320,14 +324,19 @@ async fn run(
 
 /// Splits the waiting jobs into a batch and the rest. Drops the jobs that nobody waits for.
 ///
+/// Denials and revocations go first, so that a requester cannot delay them with its own calls.
+///
 /// Two commands on one approval never share a batch, because the database refuses a row that skips
 /// a state. Calls to the gate share one with anything, because they are decided first, and each
 /// sees the effects of those before it.
-fn split_batch(waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>) {
+fn split_batch(mut waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>) {
+    waiting.retain(|job| !job.is_abandoned());
+    let urgent: Vec<Job> =
+        waiting.extract_if(.., |job| job.is_urgent()).take(MAX_URGENT_JOBS).collect();
     let mut batch = Vec::new();
     let mut rest = Vec::new();
     let mut claimed = HashSet::new();
-    for job in waiting.into_iter().filter(|job| !job.is_abandoned()) {
+    for job in urgent.into_iter().chain(waiting) {
         if batch.len() < MAX_BATCH_SIZE && job.named().is_none_or(|key| claimed.insert(key)) {
             batch.push(job);
         } else {
@@ -335,4 +344,47 @@ fn split_batch(waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>) {
         }
     }
     (batch, rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_api::names::{Principal, Text};
+
+    use super::*;
+
+    /// Splits a queue of revocations and other commands on numbered approvals. Returns the
+    /// positions that the jobs of the batch and the rest had in the queue.
+    fn split(queue: impl IntoIterator<Item = (bool, u128)>) -> (Vec<usize>, Vec<usize>) {
+        let mut jobs = Vec::new();
+        let mut receivers = Vec::new();
+        for (revokes, approval) in queue {
+            let approver = Principal::parse("tokens:alice").unwrap();
+            let revoke = Command::Revoke { approver, reason: Text::empty() };
+            let command = if revokes { revoke } else { Command::Recount };
+            let (reply, receiver) = Reply::new();
+            let task = Task::Command(Uuid::from_u128(approval), Box::new(command), reply);
+            let permissions = CommitPermissions::unchecked();
+            jobs.push(job(Namespace::default_namespace(), task, permissions, Default::default()));
+            receivers.push(receiver);
+        }
+        let ids: Vec<JobId> = jobs.iter().map(|job| job.id).collect();
+        let positions = |jobs: Vec<Job>| {
+            jobs.iter().map(|job| ids.iter().position(|id| *id == job.id).unwrap()).collect()
+        };
+        let (batch, rest) = split_batch(jobs);
+        (positions(batch), positions(rest))
+    }
+
+    #[test]
+    fn only_the_oldest_64_revocations_skip_the_queue() {
+        let (batch, rest) = split((0..300).map(|approval| (approval >= 200, approval)));
+        assert_eq!(batch, (200..264).chain(0..64).collect::<Vec<_>>());
+        assert_eq!(rest, (64..200).chain(264..300).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn revocation_overtakes_a_command_on_its_approval_but_does_not_share_its_batch() {
+        let (batch, rest) = split([(false, 1), (false, 2), (true, 1), (true, 1)]);
+        assert_eq!((batch, rest), (vec![2, 1], vec![3, 0]));
+    }
 }

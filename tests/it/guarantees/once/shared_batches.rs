@@ -81,10 +81,10 @@ async fn two_commands_on_one_approval_never_share_a_batch() {
     let namespace = Namespace::default_namespace();
     let run =
         |command| service.executor.command(&namespace, id, command, CommitPermissions::unchecked());
-    let revoke = Command::Revoke { approver: principal("bob"), reason: Text::empty() };
-    let (approved, revoked) =
-        tokio::join!(biased; run(verdict(principal("bob"), Decision::Approve)), run(revoke));
-    assert!(approved.is_ok() && revoked.is_ok(), "{approved:?} {revoked:?}");
+    let withdraw = Command::Withdraw { requester: principal("backend"), reason: Text::empty() };
+    let (approved, withdrawn) =
+        tokio::join!(biased; run(verdict(principal("bob"), Decision::Approve)), run(withdraw));
+    assert!(approved.is_ok() && withdrawn.is_ok(), "{approved:?} {withdrawn:?}");
     let batches = "SELECT count(DISTINCT batch_id) FROM approval_authority.events";
     assert_eq!(service.database.count(batches).await, 3);
 }
