@@ -40,23 +40,35 @@ pub mod changes;
 mod covering;
 pub mod restore;
 
-/// When the newest approval was requested. After a failover, the clock of the new primary can be
-/// behind that of the old one. Ids sort by time.
+/// When the newest approval was requested. A stop must not be earlier, because it cancels only
+/// older approvals. The clock can be behind after a failover or a correction. Ids sort by time.
 ///
 /// Forged approvals must not prevent a stop, however many they are and whatever their times. A stop
 /// in the future ends all idempotency keys until then, so a time more than a day after `$2` counts
-/// only while the approval can still allow a call. A new history ends that for forged ones.
+/// only while the approval can still allow a call. `migrate --new-history` closes forged approvals,
+/// so they no longer count.
+///
+/// Any number of closed approvals can be newer than an open one, so that has a lookup of its own.
 const NEWEST: &str = "\
-SELECT /* newest_approval() */
-    CASE WHEN a.create_time BETWEEN 'epoch' AND '9999-01-01' THEN a.create_time END AS create_time
-FROM (
-    SELECT n.id, n.create_time, n.state, n.consumed_key, n.result
-    FROM approval_authority.approvals AS n
-    WHERE n.namespace = $1 ORDER BY n.namespace DESC, n.id DESC LIMIT 100
-) AS a
-WHERE a.create_time < $2::timestamptz + approval_authority.max_future_offset()
-    OR a.state IN ('PENDING', 'APPROVED') OR a.consumed_key IS NOT NULL AND a.result IS NULL
-ORDER BY a.id DESC LIMIT 1";
+SELECT /* newest_approval() */ max(newest.create_time) AS create_time FROM (
+    (
+        SELECT a.create_time FROM (
+            SELECT n.id, n.create_time, n.state, n.consumed_key, n.result
+            FROM approval_authority.approvals AS n
+            WHERE n.namespace = $1 ORDER BY n.namespace DESC, n.id DESC LIMIT 100
+        ) AS a
+        WHERE a.create_time < $2::timestamptz + approval_authority.max_future_offset()
+            OR a.state IN ('PENDING', 'APPROVED') OR a.consumed_key IS NOT NULL AND a.result IS NULL
+        ORDER BY a.id DESC LIMIT 1
+    )
+    UNION ALL
+    SELECT a.create_time FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.id = (
+        SELECT o.approval_id FROM approval_authority.open_approvals AS o
+        WHERE o.namespace = $1 ORDER BY o.namespace DESC, o.approval_id DESC LIMIT 1
+    )
+) AS newest
+WHERE newest.create_time BETWEEN 'epoch' AND '9999-01-01'";
 
 pub(crate) const ALL: &str =
     concat!("SELECT /* all_stops() */ ", stop!(), " FROM approval_authority.stops AS s");

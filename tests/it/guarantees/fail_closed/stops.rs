@@ -286,3 +286,21 @@ async fn bulk_cancellation_reaches_every_page_and_spares_other_requesters() {
     let owner = Executor::new(service.database.owners_store());
     assert_eq!(owner.begin_histories(&[Namespace::default_namespace()]).await, Ok(125));
 }
+
+#[tokio::test]
+async fn stop_cancels_a_postdated_approval_behind_many_closed_ones() {
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    database.move_clock("2 days").await;
+    let approved = id(&backend.require("w1", "delete_workspace").await);
+    alice.approve(&approved).await;
+    for _cycle in 0..120 {
+        alice.approve(&id(&backend.require("w2", "delete_workspace").await)).await;
+        assert_eq!(backend.require("w2", "delete_workspace").await.outcome(), Outcome::Approved);
+    }
+    database.move_clock("0 days").await;
+
+    alice.resume(&alice.stop("", "").await.unwrap()).await.unwrap();
+    database.until_swept().await;
+    assert_eq!(backend.state(&approved).await, ApprovalState::Cancelled);
+    assert_eq!(until_allowed(&backend, "w1").await.outcome(), Outcome::Pending);
+}
