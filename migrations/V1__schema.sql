@@ -1129,11 +1129,12 @@ BEGIN
         SELECT o.denial_hash FROM approval_authority.budget_blocks AS o
         WHERE o.namespace = namespace_ AND o.start_time <= time_ - longest_window
         FOR UPDATE SKIP LOCKED));
+    -- By ctid, because a join on the key is quadratic if the planner takes the table for empty.
     DELETE FROM approval_authority.first_requests AS f
-    WHERE f.namespace = namespace_ AND (f.series_hash, f.denial_hash) IN (
-        SELECT o.series_hash, o.denial_hash FROM approval_authority.first_requests AS o
+    WHERE f.ctid = ANY (ARRAY(
+        SELECT o.ctid FROM approval_authority.first_requests AS o
         WHERE o.namespace = namespace_ AND o.update_time < horizon
-        FOR UPDATE SKIP LOCKED);
+        FOR UPDATE SKIP LOCKED));
     UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title'
     WHERE s.namespace = namespace_ AND s.series_hash = ANY (ARRAY(
         SELECT o.series_hash FROM approval_authority.series AS o

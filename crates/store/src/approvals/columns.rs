@@ -333,6 +333,9 @@ SELECT {arrays}"
 });
 
 /// Fails with a division by zero unless every approval still has the version that was read.
+///
+/// `= ANY (ARRAY[…])` means `=`, but the planner cannot turn it around. So it looks up each approval
+/// by its key, instead of scanning a table that was small when it made the plan.
 pub(crate) static UPDATE: LazyLock<String> = LazyLock::new(|| {
     let columns = names("", updated());
     let value = |Column { name, is_in_partial, .. }: &Column| {
@@ -346,7 +349,7 @@ WITH /* update_approvals() */ updated AS (
     UPDATE approval_authority.approvals AS a SET ({columns}) = ROW ({values})
     FROM (SELECT unnest($1::text[]), unnest($2::uuid[]), unnest($3::integer[]), {arrays})
         AS n (namespace, id, version_read, {columns})
-    WHERE a.namespace = n.namespace AND a.id = n.id AND a.version = n.version_read
+    WHERE a.namespace = ANY (ARRAY[n.namespace]) AND a.id = n.id AND a.version = n.version_read
     RETURNING a.id
 )
 SELECT 1 / (count(*) = cardinality($2::uuid[]))::integer FROM updated"

@@ -48,7 +48,10 @@ SELECT /* read_approvals() */ {approval}, {lifted}, {series_status},
         WHERE e.namespace = a.namespace AND e.approval_id = a.id AND e.version = a.version
     ) END AS follow_up
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
-JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id"
+CROSS JOIN LATERAL (
+    SELECT {approval} FROM approval_authority.approvals AS a
+    WHERE a.namespace = q.namespace AND a.id = q.id OFFSET 0
+) AS a"
     )
 });
 

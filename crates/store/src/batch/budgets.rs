@@ -51,10 +51,11 @@ LEFT JOIN LATERAL (
 ORDER BY q.ordinal";
 
 /// Ends the blocks of operations that have consumed an approval.
+/// [`UPDATE`](crate::approvals::columns::UPDATE) explains the `ANY`.
 pub(super) const END_BLOCKS: &str = "\
 DELETE /* end_budget_blocks() */ FROM approval_authority.budget_blocks AS b
 USING unnest($1::text[], $2::bytea[]) AS n (namespace, denial_hash)
-WHERE b.namespace = n.namespace AND b.denial_hash = n.denial_hash";
+WHERE b.namespace = ANY (ARRAY[n.namespace]) AND b.denial_hash = n.denial_hash";
 
 /// Never shortens a block.
 pub(super) const START_BLOCKS: &str = "\

@@ -52,7 +52,7 @@ LEFT JOIN LATERAL (
 ) AS f ON true";
 
 /// Records last runs and first requests. An entry without a time is deleted. No entry occurs twice,
-/// so the parts do not conflict.
+/// so the parts do not conflict. [`UPDATE`](crate::approvals::columns::UPDATE) explains the `ANY`.
 pub(super) const WRITE: &str = "\
 WITH /* write_series() */ runs AS (
     INSERT INTO approval_authority.series (namespace, series_hash, last_run, run_time)
@@ -71,8 +71,8 @@ WITH /* write_series() */ runs AS (
     )
 ), deleted AS (
     DELETE FROM approval_authority.first_requests AS f USING changed AS n
-    WHERE n.request_time IS NULL AND f.namespace = n.namespace AND f.series_hash = n.series_hash
-        AND f.denial_hash = n.denial_hash
+    WHERE n.request_time IS NULL AND f.namespace = ANY (ARRAY[n.namespace])
+        AND f.series_hash = n.series_hash AND f.denial_hash = n.denial_hash
 )
 INSERT INTO approval_authority.first_requests
     (namespace, series_hash, denial_hash, request_time, request_hash, preceding_run, update_time)
