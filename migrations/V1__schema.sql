@@ -436,7 +436,8 @@ CREATE TABLE approval_authority.first_requests (
 );
 COMMENT ON TABLE approval_authority.first_requests IS
     'The operations of a series that were requested and have not run since. '
-    'A new request inherits its staleness from here';
+    'A new request inherits its staleness from here. '
+    'The rows of namespace * are samples for the planner';
 COMMENT ON COLUMN approval_authority.first_requests.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.first_requests.series_hash IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.first_requests.denial_hash IS 'As in denials';
@@ -589,7 +590,8 @@ CREATE TABLE approval_authority.budget_uses (
 );
 COMMENT ON TABLE approval_authority.budget_uses IS
     'The operations that budgets have allowed. '
-    'A trigger on events writes them, so the service can neither forget nor remove one';
+    'A trigger on events writes them, so the service can neither forget nor remove one. '
+    'The rows of namespace * are samples for the planner';
 COMMENT ON COLUMN approval_authority.budget_uses.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.budget_uses.revision IS
     'Its event, which has the context and the reason';
@@ -1711,9 +1713,10 @@ $$;
 -- them and delete them again. The statistics stay until 4,000 rows have changed. The empty pages
 -- stay too, so that no table looks small.
 --
--- open_approvals, denials and workspaces are often empty later, too. If VACUUM found them empty,
--- the planner would take any index that begins with the namespace, and read all of its rows to find
--- one. So their sample rows stay, in a namespace whose name is invalid for real ones.
+-- open_approvals, denials, workspaces, budget_uses and first_requests are often empty later, too.
+-- If VACUUM found them empty, the planner would take any index that contains the namespace, and
+-- read a whole namespace to find one row. So their sample rows stay, in the namespace *, which is
+-- not a valid name for a real one.
 DO $$
 DECLARE
     table_ text;
@@ -1776,9 +1779,20 @@ FROM approval_authority.approvals AS a;
 INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
 SELECT '*', 'workspace-' || n, CASE WHEN n > 1 THEN 'workspace-1' END, ''
 FROM generate_series(1, 1000) AS n;
+INSERT INTO approval_authority.budget_uses (
+    namespace, revision, id, workspace_id, principal, budget, amount,
+    use_time, end_time, key, request_hash, total_amount, total_calls)
+SELECT '*', row_number() OVER (ORDER BY a.create_time), a.id, a.workspace_id, a.requested_by,
+    a.action, 0, a.create_time, a.expire_time, a.consumed_key, a.request_hash, 0, 1
+FROM approval_authority.approvals AS a;
+INSERT INTO approval_authority.first_requests (
+    namespace, series_hash, denial_hash, request_time, request_hash, update_time)
+SELECT '*', a.request_hash, a.request_hash, a.create_time, a.request_hash, a.create_time
+FROM approval_authority.approvals AS a;
 
 ANALYZE approval_authority.approvals, approval_authority.open_approvals, approval_authority.denials,
-    approval_authority.events, approval_authority.workspaces;
+    approval_authority.events, approval_authority.workspaces, approval_authority.budget_uses,
+    approval_authority.first_requests;
 
 DELETE FROM approval_authority.events;
 DELETE FROM approval_authority.open_approvals WHERE namespace = 'sample';

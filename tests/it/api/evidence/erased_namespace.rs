@@ -63,7 +63,8 @@ impl Tenant {
         owner.batch_execute("ANALYZE").await.unwrap();
         let hashes = "SELECT encode(hash, 'hex') FROM (
             SELECT unnest(ARRAY[request_hash, denial_hash, series_hash]) FROM approval_authority.approvals
-            UNION SELECT request_hash FROM approval_authority.budget_uses) AS h (hash) WHERE hash IS NOT NULL";
+            UNION SELECT request_hash FROM approval_authority.budget_uses WHERE namespace <> '*')
+            AS h (hash) WHERE hash IS NOT NULL";
         let rows = owner.query(hashes, &[]).await.unwrap();
         let mut private: Vec<String> = rows.iter().map(|row| row.get(0)).collect();
         private.extend(PRIVATE_TEXTS.map(str::to_owned));
@@ -124,6 +125,11 @@ impl Site {
     async fn assert_erased(&self, private: &[String]) {
         assert_eq!(self.stored_among(private).await, Vec::<String>::new());
         self.assert_every_leaf_verifies().await;
+        for table in ["budget_uses", "first_requests"] {
+            let samples =
+                format!("SELECT count(*) FROM approval_authority.{table} WHERE namespace = '*'");
+            assert!(self.database.count(&samples).await > 0, "{table} has lost its samples");
+        }
     }
 }
 

@@ -201,7 +201,7 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
     verified(&site, "a step of the clock").await;
 
     site.database.move_clock("1 hour").await;
-    let first_use = "SELECT id FROM approval_authority.budget_uses ORDER BY revision LIMIT 1";
+    let first_use = "SELECT id FROM approval_authority.budget_uses WHERE namespace <> '*' ORDER BY revision LIMIT 1";
     let first_use =
         site.database.connect().await.query_one(first_use, &[]).await.expect("a use").get(0);
     for id in [denied.parse().expect("an id"), first_use] {

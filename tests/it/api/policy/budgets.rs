@@ -22,7 +22,7 @@ use crate::{
     watch,
 };
 
-const USES: &str = "SELECT count(*) FROM approval_authority.budget_uses";
+const USES: &str = "SELECT count(*) FROM approval_authority.budget_uses WHERE namespace <> '*'";
 
 fn policy() -> String {
     policy_text() + &recipe("Budgets")
@@ -238,6 +238,8 @@ async fn only_retention_deletes_a_use_and_only_after_its_window() {
     assert_eq!(cut("3 days").await, (10, 10));
     assert_eq!(outcome(&backend, 10.0).await, Outcome::NotRequired);
     assert_eq!(cut("8 days").await, (1, 1));
+    let samples = "SELECT count(*) FROM approval_authority.budget_uses WHERE namespace = '*'";
+    assert!(database.count(samples).await > 0);
 }
 
 #[tokio::test]

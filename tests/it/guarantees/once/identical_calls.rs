@@ -43,7 +43,7 @@ async fn identical_calls_share_a_commit_and_stay_within_their_budget() {
     let count = async |query| service.database.count(query).await;
     assert!(count("SELECT count(DISTINCT batch_id) FROM approval_authority.events").await <= 2);
     assert_eq!(
-        count("SELECT max(total_calls)::bigint FROM approval_authority.budget_uses").await,
+        count("SELECT max(total_calls)::bigint FROM approval_authority.budget_uses WHERE namespace <> '*'").await,
         90
     );
     let stored = service.store.approval(&Namespace::default_namespace(), held[0]).await;

@@ -71,6 +71,8 @@ async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
             assert_eq!(usage, expected, "step {step}, within {window:#}");
         }
     }
-    let uses = database.count("SELECT count(*) FROM approval_authority.budget_uses").await;
+    let uses = database
+        .count("SELECT count(*) FROM approval_authority.budget_uses WHERE namespace <> '*'")
+        .await;
     assert!(deleted_events > 0 && uses < revision / 2, "retention has deleted too little");
 }

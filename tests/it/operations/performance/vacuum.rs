@@ -30,7 +30,8 @@ const MAX_EXTRA_BLOCKS: f64 = 3.0;
 
 const TAKEN_FOR_EMPTY: &str = "SELECT count(*) FROM pg_class
     WHERE relnamespace = 'approval_authority'::regnamespace AND reltuples < 1000
-        AND relname IN ('approvals', 'open_approvals', 'denials', 'events', 'workspaces')";
+        AND relname IN ('approvals', 'open_approvals', 'denials', 'events', 'workspaces', 'budget_uses',
+            'first_requests')";
 
 /// Reads of blocks so far, by table.
 async fn visits(database: &Database) -> BTreeMap<String, i64> {
@@ -107,7 +108,7 @@ async fn stale_empty_table_statistics_are_refreshed_soon() {
     assert_eq!(
         database.count(TAKEN_FOR_EMPTY).await,
         2,
-        "open_approvals, denials and workspaces keep sample rows"
+        "only approvals and events keep no sample rows"
     );
     client.batch_execute(&fill("default", 5_000, 5_000, 8)).await.expect("filled");
     let looked_again = async {

@@ -23,6 +23,7 @@ use crate::{
 };
 
 mod auto_explain;
+mod growth;
 mod proofs;
 mod tenants;
 mod uses;
