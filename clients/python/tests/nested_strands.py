@@ -12,7 +12,8 @@ import sys
 from strands import Agent, ToolContext, tool
 from strands.interrupt import Interrupt
 from strands.multiagent import GraphBuilder, Swarm
-from strands.session.file_session_manager import FileSessionManager
+from strands.session import SnapshotSessionManager
+from strands.storage import LocalFileStorage
 
 import models
 from approval_client import NOBODY, Operation
@@ -55,7 +56,7 @@ def swarm(session):
 
 async def resume_nested(build):
     async def step(message):
-        result = await build(FileSessionManager(session_id="1", storage_dir="sessions")).invoke_async(message)
+        result = await build(SnapshotSessionManager(session_id="1", storage=LocalFileStorage())).invoke_async(message)
         stored = json.dumps([one.to_dict() for one in result.interrupts or ()])
         return resume_answers([Interrupt(**one) for one in json.loads(stored)])
 

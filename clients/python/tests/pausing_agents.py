@@ -159,11 +159,12 @@ async def agent_framework(message, saved):
 async def strands(message, saved):
     from strands import Agent, tool
     from strands.interrupt import Interrupt
-    from strands.session.file_session_manager import FileSessionManager
+    from strands.session import SnapshotSessionManager
+    from strands.storage import LocalFileStorage
 
     from approval_client.strands import gated, resume_answers
 
-    sessions = FileSessionManager(session_id=message.replace("+", "-"), storage_dir="sessions")
+    sessions = SnapshotSessionManager(session_id=message.replace("+", "-"), storage=LocalFileStorage())
     tools = [gated(gate, operation)(delete), tool(other)]
     agent = Agent(models.strands(calls), tools=tools, session_manager=sessions, callback_handler=None)
     if saved:

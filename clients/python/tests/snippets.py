@@ -10,6 +10,7 @@ import ast
 import asyncio
 import inspect
 import sys
+import warnings
 
 import models
 import pages
@@ -18,6 +19,8 @@ from servers import Approver
 
 heading, framework, *during_wait = sys.argv[1:]
 calls = iter([{"c": ("delete_workspace", {"workspace": "w1"})}])
+# A snippet must not use a deprecated API.
+warnings.filterwarnings("error", category=DeprecationWarning, module="__main__")
 names = {"__name__": "__main__", "model": getattr(models, framework)(lambda _: next(calls, {}))}
 
 

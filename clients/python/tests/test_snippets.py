@@ -27,8 +27,7 @@ HEADINGS = {
 def run_snippets(framework, forks, directory, *during_wait):
     heading, program = HEADINGS[framework], Path(__file__).with_name("snippets.py")
     code = "".join(pages.snippets(pages.FRAMEWORKS, heading))
-    # Strands stores its session in the home directory.
-    with forks(framework).start(code, directory, program, heading, framework, *during_wait, HOME=directory) as lines:
+    with forks(framework).start(code, directory, program, heading, framework, *during_wait) as lines:
         return list(lines)
 
 
