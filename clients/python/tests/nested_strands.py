@@ -1,6 +1,6 @@
 """A gated tool inside another Strands agent, a graph or a swarm.
 
-usage: nested_strands.py SCENE
+usage: nested_strands.py SCENE [in_graph]
 
 Every step builds its agents again and reads the interrupts from JSON, as after a restart.
 """
@@ -8,10 +8,11 @@ Every step builds its agents again and reads the interrupts from JSON, as after 
 import asyncio
 import json
 import sys
+from contextlib import suppress
 
 from strands import Agent, ToolContext, tool
 from strands.interrupt import Interrupt
-from strands.multiagent import GraphBuilder, Swarm
+from strands.multiagent import GraphBuilder, Status, Swarm
 from strands.session import SnapshotSessionManager
 from strands.storage import LocalFileStorage
 
@@ -43,9 +44,9 @@ def agent_as_tool(session):
     return agent("outer", {"c": ("inner", {"input": "go"})}, [inner().as_tool()], session_manager=session)
 
 
-def graph(session):
+def graph(session, node=None):
     builder = GraphBuilder()
-    builder.add_node(inner(), "inner")
+    builder.add_node(node or inner(), "inner")
     builder.set_session_manager(session)
     return builder.build()
 
@@ -68,6 +69,21 @@ async def resume_nested(build):
     gate.approve(approval.id)
     assert await step(answers) == ([], [])
     assert executed == ["w1"]
+
+
+async def resume_in_graph(build):
+    def outer():
+        return graph(SnapshotSessionManager(session_id="1", storage=LocalFileStorage()), build(None))
+
+    original = outer()
+    answers, _ = resume_answers((await original.invoke_async("go")).interrupts)
+    gate.approve(gate.approvals[0].id)
+    # An inner graph raises the error, but an inner swarm only fails.
+    with suppress(ValueError):
+        assert (await outer().invoke_async(answers)).status == Status.FAILED
+    assert executed == []
+    await original.invoke_async(answers)
+    assert executed == ["w1"], "without a restart, the call runs"
 
 
 async def name_from_the_model():
@@ -94,4 +110,5 @@ async def name_from_the_model():
 
 if __name__ == "__main__":
     scene = globals()[sys.argv[1]]
-    asyncio.run(scene() if scene is name_from_the_model else resume_nested(scene))
+    resume = resume_in_graph if "in_graph" in sys.argv else resume_nested
+    asyncio.run(scene() if scene is name_from_the_model else resume(scene))

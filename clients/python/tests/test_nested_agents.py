@@ -3,6 +3,7 @@
 import ast
 import asyncio
 import json
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -73,15 +74,19 @@ def test_openai_agent_as_a_tool_resumes_unless_the_app_rejects(is_rejected):
     assert ("deleted w1" in asyncio.run(run())) != is_rejected
 
 
-def openai_agents_with_one_call_id(gate, tools, workspaces):
-    """An agent that calls two others. Each of those calls its tool, with the call id `c`."""
+def openai_agents_with_one_call_id(gate, tools, workspaces, parent_ids="ab"):
+    """An agent that calls two others, with the call ids `parent_ids`. Each of those calls its tool,
+    with the call id `c`.
+    """
     agents = pytest.importorskip("agents")
 
     def inner(name, tool, workspace):
         model = models.openai_agents(lambda _: {"c": ("delete", {"workspace": workspace})})
         return agents.Agent(name, model=model, tools=[tool]).as_tool(name, "Tidies up")
 
-    model = models.openai_agents(lambda _: {name: (name, {"input": "go"}) for name in "ab"})
+    model = models.openai_agents(
+        lambda _: {id: (name, {"input": "go"}) for id, name in zip(parent_ids, "ab", strict=True)}
+    )
     outer = agents.Agent("outer", model=model, tools=list(map(inner, "ab", tools, workspaces)))
 
     async def run(stored=None):
@@ -113,6 +118,25 @@ def test_openai_agents_that_reuse_a_call_id_each_resume_after_their_approval():
     gate.approve(gate.approvals[1].id)
     _, _, output = run(stored)
     assert "deleted w1" in output and "deleted w2" in output and states(gate) == ["CONSUMED"] * 2
+
+
+@pytest.mark.parametrize(
+    ("decisions", "is_lost"), [([["w1"], ["w2"]], True), ([["w2"], ["w1"]], False), ([["w1", "w2"]], False)]
+)
+def test_openai_parent_that_shares_a_call_id_cannot_resume_after_that_call(decisions, is_lost):
+    agents = pytest.importorskip("agents")
+    from approval_client.openai_agents import gated
+
+    gate = AsyncFakeGate()
+    run = openai_agents_with_one_call_id(gate, [gated(gate, deletion)(delete)] * 2, ["w1", "w2"], parent_ids="cd")
+    stored, _, _ = run()
+    ids = {one.workspace_id: one.id for one in gate.approvals}
+    with pytest.raises(agents.UserError, match="does not match a restored tool call") if is_lost else nullcontext():
+        for workspaces in decisions:
+            for workspace in workspaces:
+                gate.approve(ids[workspace])
+            stored, _, _ = run(stored)
+    assert sorted(states(gate)) == ["APPROVED" if is_lost else "CONSUMED", "CONSUMED"]
 
 
 def test_openai_agents_that_reuse_a_call_id_and_its_arguments_use_their_own_approvals():
@@ -187,4 +211,11 @@ def test_snippet_of_google_adk_resumes_all_parallel_agents():
 def test_strands_tells_the_pauses_of_nested_agents_from_the_apps(scene, forks, tmp_path):
     program = Path(__file__).with_name("nested_strands.py")
     with forks("strands").start(program.read_text(), tmp_path, program, scene) as lines:
+        assert list(lines)[-1] == "ended 0"
+
+
+@pytest.mark.parametrize("scene", ["graph", "swarm"])
+def test_strands_loses_a_call_that_is_nested_in_a_graph_only_after_a_restart(scene, forks, tmp_path):
+    program = Path(__file__).with_name("nested_strands.py")
+    with forks("strands").start(program.read_text(), tmp_path, program, scene, "in_graph") as lines:
         assert list(lines)[-1] == "ended 0"
