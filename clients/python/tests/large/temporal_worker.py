@@ -25,7 +25,7 @@ async def main() -> None:
     client = await Client.connect(sys.argv[1])
     workflows, activities = (
         [DeleteAll, deleting.DeleteWorkspace],
-        [deleting.prepare_approval, deleting.delete_workspace],
+        [deleting.prepare_approval, deleting.delete_workspace, deleting.withdraw_approval],
     )
     # With a cache, the server would offer each task to the killed worker for ten seconds.
     await Worker(client, task_queue="q", workflows=workflows, activities=activities, max_cached_workflows=0).run()

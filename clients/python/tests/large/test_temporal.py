@@ -10,7 +10,8 @@ from pathlib import Path
 from uuid import uuid4
 
 import pytest
-from temporalio.client import WorkflowFailureError
+from temporalio.api.workflowservice.v1 import UpdateActivityOptionsRequest
+from temporalio.client import WorkflowExecutionStatus, WorkflowFailureError
 from temporalio.testing import WorkflowEnvironment
 
 import pages
@@ -41,6 +42,11 @@ async def waits(approver, client, workspace, error="Pending"):
             if paused and paused[0].application_failure_info.type == error:
                 return
         await asyncio.sleep(0.05)
+
+
+async def with_server(steps):
+    async with await WorkflowEnvironment.start_local(dev_server_existing_path=os.environ["TEMPORAL"]) as server:
+        await asyncio.wait_for(steps(server.client), 180)
 
 
 def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, approver, tmp_path):
@@ -93,10 +99,40 @@ def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, 
         with worker(client, tmp_path):
             assert await both.result() == [f"deleted {first}", f"deleted {second}"]
 
-    async def main():
-        async with await WorkflowEnvironment.start_local(dev_server_existing_path=os.environ["TEMPORAL"]) as server:
-            await asyncio.wait_for(steps(server.client), 180)
-
-    asyncio.run(main())
+    asyncio.run(with_server(steps))
     assert approver.results(first) == approver.results(second) == [proto.OPERATION_RESULT_SUCCEEDED]
     assert len(approver.approvals(cancelled)) == 1, "nobody was asked again"
+
+
+def test_request_is_withdrawn_when_the_workflow_is_cancelled_or_times_out(approver, tmp_path):
+    (module,) = pages.snippets(pages.FRAMEWORKS, "Temporal")
+    (tmp_path / "deleting.py").write_text(module)
+    cancelled, timed_out = str(uuid4()), str(uuid4())
+
+    async def steps(client):
+        with worker(client, tmp_path):
+            for workspace in cancelled, timed_out:
+                await client.start_workflow("DeleteWorkspace", workspace, id=workspace, task_queue="q")
+                await waits(approver, client, workspace)
+
+            await client.get_workflow_handle(cancelled).cancel()
+            shorten_timeout = UpdateActivityOptionsRequest(
+                namespace=client.namespace,
+                execution={"workflow_id": timed_out},
+                type="delete_workspace",
+                activity_options={"schedule_to_close_timeout": {"seconds": 1}},
+                update_mask={"paths": ["schedule_to_close_timeout"]},
+            )
+            await client.workflow_service.update_activity_options(shorten_timeout)
+
+            for workspace, status in (
+                (cancelled, WorkflowExecutionStatus.CANCELED),
+                (timed_out, WorkflowExecutionStatus.FAILED),
+            ):
+                handle = client.get_workflow_handle(workspace)
+                with pytest.raises(WorkflowFailureError):
+                    await handle.result()
+                assert (await handle.describe()).status == status
+                assert [one.state for one in approver.approvals(workspace)] == [proto.APPROVAL_STATE_WITHDRAWN]
+
+    asyncio.run(with_server(steps))
