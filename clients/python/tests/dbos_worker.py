@@ -47,7 +47,7 @@ def run(workspace: str) -> None:
     try:
         handle.get_result()
         report(f"finished {workspace}")
-    except Exception as error:
+    except BaseException as error:
         report(f"{type(error).__name__} {workspace}")
 
 
