@@ -38,7 +38,7 @@ func (f *Fake) require(request *pb.RequireApprovalRequest) (proto.Message, error
 	case replayed && approval.Result != pb.OperationResult_OPERATION_RESULT_UNSPECIFIED:
 		return nil, refusal(codes.Aborted, "IDEMPOTENCY_KEY_SPENT")
 	case replayed || approval.State == approved:
-		approval.State = consumed
+		setState(approval, consumed)
 		f.keys[request.IdempotencyKey] = approval
 		response.Outcome = pb.Outcome_OUTCOME_APPROVED
 	case approval.State == pending:
@@ -123,7 +123,7 @@ func (f *Fake) decide(request *pb.DecideRequest) (proto.Message, error) {
 		return nil, refusal(codes.Aborted, "HASH_MISMATCH")
 	}
 	if approval.State == pending {
-		approval.State = state
+		setState(approval, state)
 		approval.Verdicts = []*pb.Verdict{{Decision: request.Decision, Reason: request.Reason}}
 		if state == denied {
 			f.applyDenial(approval, !request.AllowRetry)
@@ -143,9 +143,9 @@ func (f *Fake) applyDenial(denial *pb.Approval, hasCooldown bool) {
 		switch {
 		case !isDuplicate(approval, denial):
 		case approval.State == approved:
-			approval.State = revoked
+			setState(approval, revoked)
 		case approval.State == pending && hasCooldown:
-			approval.State = cancelled
+			setState(approval, cancelled)
 			approval.Cancellation = &pb.Cancellation{Cause: pb.CancellationCause_CANCELLATION_CAUSE_DENIAL, DenialId: denial.Id}
 		}
 	}
@@ -157,7 +157,7 @@ func (f *Fake) withdraw(request *pb.WithdrawApprovalRequest) (proto.Message, err
 		return nil, err
 	}
 	if isOpen(approval) {
-		approval.State = withdrawn
+		setState(approval, withdrawn)
 		approval.CloseReason = request.Reason
 	} else if approval.State != withdrawn {
 		return nil, wrongState("NOT_PENDING", approval)
@@ -193,7 +193,7 @@ func (f *Fake) approvalFor(request operation, id string) (*pb.Approval, error) {
 		Id: "fake-" + strconv.Itoa(len(f.approvals)+1), State: pending, ApprovalsRequired: 1,
 		Namespace: orDefault(request.GetNamespace()), WorkspaceId: request.GetWorkspaceId(), Action: request.GetAction(),
 		Context: request.GetContext(), RequestHash: hash, OnBehalfOf: request.GetOnBehalfOf(), Reason: request.GetReason(),
-		Title: defaultTitle(request),
+		Title: defaultTitle(request), DisplayHints: &pb.DisplayHints{MissingApprovers: 1},
 	}
 	if id != "" {
 		return f.named(requested, id)
@@ -236,6 +236,12 @@ func (f *Fake) find(namespace, id string) (*pb.Approval, error) {
 		}
 	}
 	return nil, refusal(codes.NotFound, "APPROVAL_NOT_FOUND")
+}
+
+// setState moves an approval to a state after pending, in which no approver is missing.
+func setState(approval *pb.Approval, state pb.ApprovalState) {
+	approval.State = state
+	approval.DisplayHints = &pb.DisplayHints{}
 }
 
 func isOpen(approval *pb.Approval) bool {

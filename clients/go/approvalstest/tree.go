@@ -106,7 +106,7 @@ func (f *Fake) deleteWorkspace(request *pb.DeleteWorkspaceRequest) (proto.Messag
 func (f *Fake) cancelSubtree(namespace, root string, cause pb.CancellationCause) {
 	for _, approval := range f.approvals {
 		if isOpen(approval) && approval.Namespace == orDefault(namespace) && f.tree(namespace).isInSubtree(approval.WorkspaceId, root) {
-			approval.State = cancelled
+			setState(approval, cancelled)
 			approval.Cancellation = &pb.Cancellation{Cause: cause}
 		}
 	}

@@ -121,6 +121,24 @@ def test_fake_has_what_a_page_shows():
     assert view.approve == view.deny == proto.ELIGIBILITY_NOT_PENDING
 
 
+@pytest.mark.parametrize(
+    "close",
+    [
+        lambda gate, approval: gate.approve(approval.id),
+        lambda gate, approval: gate.deny(approval.id, "still in use"),
+        lambda gate, approval: gate.withdraw_approval(approval.id),
+        lambda gate, approval: gate.delete_workspace(approval.workspace_id),
+    ],
+    ids=["approved", "denied", "withdrawn", "cancelled"],
+)
+def test_fake_reports_a_missing_approver_only_while_pending(close):
+    gate = FakeGate()
+    requested = gate.prepare_approval(deletion()).approval
+    assert requested.display_hints.missing_approvers == 1
+    close(gate, requested)
+    assert gate.get_approval(requested.id).display_hints.missing_approvers == 0
+
+
 def test_certificate_for_localhost_is_accepted(run):
     secure = run["secure"]
     tls = Tls(ca_certificates=secure["ca_certificates"].encode())

@@ -39,7 +39,7 @@ export class FakeAuthority {
       case ApprovalState.DENIED:
         return { outcome: Outcome.DENIED, approval };
       case ApprovalState.APPROVED:
-        approval.state = ApprovalState.CONSUMED;
+        setState(approval, ApprovalState.CONSUMED);
         if (request.idempotencyKey) this.#keys.set(request.idempotencyKey, approval);
         return { outcome: Outcome.APPROVED, approval };
       default:
@@ -80,14 +80,14 @@ export class FakeAuthority {
     if (approval.state !== ApprovalState.PENDING) throw refusal("NOT_PENDING", approval);
     approval.verdicts.push(create(proto.VerdictSchema, { decision, reason }));
     if (decision === Decision.APPROVE) {
-      approval.state = ApprovalState.APPROVED;
+      setState(approval, ApprovalState.APPROVED);
       return { approval };
     }
-    approval.state = ApprovalState.DENIED;
+    setState(approval, ApprovalState.DENIED);
     if (!allowRetry) this.#denials.push(approval);
     for (const other of this.#approvalsIn(approval.namespace).filter(isOpen)) {
       if (other.requestHash !== approval.requestHash) continue;
-      if (other.state === ApprovalState.APPROVED) other.state = ApprovalState.REVOKED;
+      if (other.state === ApprovalState.APPROVED) setState(other, ApprovalState.REVOKED);
       else if (!allowRetry) cancel(other, CancellationCause.DENIAL, approval.id);
     }
     return { approval };
@@ -97,7 +97,7 @@ export class FakeAuthority {
     const approval = this.#find(request);
     if (approval.state === ApprovalState.WITHDRAWN) return { approval };
     if (!isOpen(approval)) throw refusal("NOT_PENDING", approval);
-    approval.state = ApprovalState.WITHDRAWN;
+    setState(approval, ApprovalState.WITHDRAWN);
     approval.closeReason = request.reason;
     return { approval };
   }
@@ -177,6 +177,7 @@ export class FakeAuthority {
       state: ApprovalState.PENDING,
       title: `${action.replaceAll("_", " ").replace(/^./, (first) => first.toUpperCase())} in ${workspaceId}`,
       approvalsRequired: 1,
+      displayHints: { missingApprovers: 1 },
       createTime: timestampNow(),
     });
     this.approvals.push(approval);
@@ -248,8 +249,14 @@ function isOpen({ state }: Approval): boolean {
   return state === ApprovalState.PENDING || state === ApprovalState.APPROVED;
 }
 
+function setState(approval: Approval, state: ApprovalState): void {
+  approval.state = state;
+  const missingApprovers = state === ApprovalState.PENDING ? 1 : 0;
+  approval.displayHints = create(proto.DisplayHintsSchema, { missingApprovers });
+}
+
 function cancel(approval: Approval, cause: CancellationCause, denialId = ""): void {
-  approval.state = ApprovalState.CANCELLED;
+  setState(approval, ApprovalState.CANCELLED);
   approval.cancellation = create(proto.CancellationSchema, { cause, denialId });
 }
 

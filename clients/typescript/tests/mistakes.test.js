@@ -107,6 +107,21 @@ test("the fake has what a page shows", async () => {
   assert.deepEqual([readerView.approve, readerView.deny], [Eligibility.NOT_PENDING, Eligibility.NOT_PENDING]);
 });
 
+for (const [state, close] of Object.entries({
+  approved: (gate, { id }) => gate.approve(id),
+  denied: (gate, { id }) => gate.deny(id, "still in use"),
+  withdrawn: (gate, { id }) => gate.withdrawApproval({ approvalId: id }),
+  cancelled: (gate, { workspaceId }) => gate.deleteWorkspace({ workspaceId }),
+})) {
+  test(`the fake reports a missing approver until the request is ${state}`, async () => {
+    const gate = new FakeGate();
+    const { approval } = await gate.prepareApproval(deletion);
+    assert.equal(approval.displayHints.missingApprovers, 1);
+    await close(gate, approval);
+    assert.equal((await gate.getApproval({ approvalId: approval.id })).displayHints.missingApprovers, 0);
+  });
+}
+
 test("a certificate for localhost is accepted", async () => {
   const { url, ca_certificates: ca } = run.secure;
   const gate = new Gate(url.replace("127.0.0.1", "localhost"), run.tokens.backend, { tls: { ca }, deadline: 60 });

@@ -88,7 +88,7 @@ class _Namespace:
             case proto.APPROVAL_STATE_DENIED:
                 outcome = proto.OUTCOME_DENIED
             case proto.APPROVAL_STATE_APPROVED:
-                approval.state = proto.APPROVAL_STATE_CONSUMED
+                _set_state(approval, proto.APPROVAL_STATE_CONSUMED)
                 if request.idempotency_key:
                     self._consumed_by_key[request.idempotency_key] = approval
                 outcome = proto.OUTCOME_APPROVED
@@ -124,6 +124,7 @@ class _Namespace:
             on_behalf_of=request.on_behalf_of,
             reason=request.reason,
             approvals_required=1,
+            display_hints=proto.DisplayHints(missing_approvers=1),
         )
         approval.create_time.GetCurrentTime()
         self._approvals[approval.id] = approval
@@ -170,28 +171,29 @@ class _Namespace:
             raise _wrong_state(approval, "NOT_PENDING")
         approval.verdicts.add(decision=request.decision, reason=request.reason)
         if request.decision == proto.DECISION_APPROVE:
-            approval.state = proto.APPROVAL_STATE_APPROVED
+            _set_state(approval, proto.APPROVAL_STATE_APPROVED)
         else:
             self._deny(approval, request.allow_retry)
         return approval
 
     def _deny(self, approval: proto.Approval, allow_retry: bool) -> None:
-        approval.state = proto.APPROVAL_STATE_DENIED
+        _set_state(approval, proto.APPROVAL_STATE_DENIED)
         if not allow_retry:
             self._denials_by_hash[approval.request_hash] = approval
         for other in self._open_approvals():
             if other.request_hash != approval.request_hash:
                 continue
             if other.state == proto.APPROVAL_STATE_APPROVED:
-                other.state = proto.APPROVAL_STATE_REVOKED
+                _set_state(other, proto.APPROVAL_STATE_REVOKED)
             elif not allow_retry:
-                other.state = proto.APPROVAL_STATE_CANCELLED
+                _set_state(other, proto.APPROVAL_STATE_CANCELLED)
                 other.cancellation.cause, other.cancellation.denial_id = proto.CANCELLATION_CAUSE_DENIAL, approval.id
 
     def _withdraw(self, request: proto.WithdrawApprovalRequest) -> proto.Approval:
         approval = self._find(request.approval_id)
         if approval.state in OPEN_STATES:
-            approval.state, approval.close_reason = proto.APPROVAL_STATE_WITHDRAWN, request.reason
+            _set_state(approval, proto.APPROVAL_STATE_WITHDRAWN)
+            approval.close_reason = request.reason
         elif approval.state != proto.APPROVAL_STATE_WITHDRAWN:
             raise _wrong_state(approval, "NOT_PENDING")
         return approval
@@ -240,7 +242,8 @@ class _Namespace:
     def _cancel_subtree(self, workspace_id: str, cause: proto.CancellationCause) -> None:
         for approval in self._open_approvals():
             if workspace_id in self._path(approval.workspace_id):
-                approval.state, approval.cancellation.cause = proto.APPROVAL_STATE_CANCELLED, cause
+                _set_state(approval, proto.APPROVAL_STATE_CANCELLED)
+                approval.cancellation.cause = cause
 
     def _path(self, workspace_id: str) -> list[str]:
         """A workspace's id, and those of its ancestors."""
@@ -275,6 +278,11 @@ def _check_operation(request: _OperationRequest) -> None:
 
 def _is_printable(text: str, max_bytes: int) -> bool:
     return len(text.encode()) <= max_bytes and not CONTROL_CHARACTER.search(text)
+
+
+def _set_state(approval: proto.Approval, state: proto.ApprovalState) -> None:
+    approval.state = state
+    approval.display_hints.missing_approvers = int(state == proto.APPROVAL_STATE_PENDING)
 
 
 def _wrong_state(approval: proto.Approval, reason: str) -> Closed:

@@ -45,7 +45,7 @@ impl State {
                 return Err(refusal(Code::Aborted, "IDEMPOTENCY_KEY_SPENT"));
             }
             (Some(_), _) | (None, ApprovalState::Approved) => {
-                approval.set_state(ApprovalState::Consumed);
+                set_state(approval, ApprovalState::Consumed);
                 self.keys.insert(key.to_owned(), index);
                 Outcome::Approved
             }
@@ -118,7 +118,7 @@ impl State {
             return Err(refusal(Code::Aborted, "HASH_MISMATCH"));
         }
         if approval.state() == ApprovalState::Pending {
-            approval.set_state(state);
+            set_state(approval, state);
             approval.verdicts.push(proto::Verdict {
                 decision: request.decision,
                 reason: request.reason.clone(),
@@ -140,7 +140,7 @@ impl State {
         let index = self.find(&request.namespace, &request.approval_id)?;
         let approval = &mut self.approvals[index];
         if is_open(approval) {
-            approval.set_state(ApprovalState::Withdrawn);
+            set_state(approval, ApprovalState::Withdrawn);
             approval.close_reason.clone_from(&request.reason);
         } else if approval.state() != ApprovalState::Withdrawn {
             return Err(wrong_state("NOT_PENDING", approval));
@@ -196,7 +196,7 @@ impl State {
         });
         for duplicate in duplicates {
             if duplicate.state() == ApprovalState::Approved {
-                duplicate.set_state(ApprovalState::Revoked);
+                set_state(duplicate, ApprovalState::Revoked);
             } else if has_cooldown {
                 cancel_if_open(duplicate, CancellationCause::Denial, &denied.id);
             }
@@ -246,6 +246,7 @@ impl State {
             on_behalf_of: request.on_behalf_of,
             reason: request.reason,
             approvals_required: 1,
+            display_hints: Some(proto::DisplayHints { missing_approvers: 1, ..Default::default() }),
             ..Default::default()
         });
         Ok(self.approvals.len() - 1)
@@ -254,13 +255,19 @@ impl State {
 
 pub(super) fn cancel_if_open(approval: &mut Approval, cause: CancellationCause, denial_id: &str) {
     if is_open(approval) {
-        approval.set_state(ApprovalState::Cancelled);
+        set_state(approval, ApprovalState::Cancelled);
         approval.cancellation = Some(proto::Cancellation {
             cause: cause.into(),
             denial_id: denial_id.to_owned(),
             ..Default::default()
         });
     }
+}
+
+fn set_state(approval: &mut Approval, state: ApprovalState) {
+    let missing_approvers = i32::from(state == ApprovalState::Pending);
+    approval.set_state(state);
+    approval.display_hints = Some(proto::DisplayHints { missing_approvers, ..Default::default() });
 }
 
 /// The title of an action that has none in the policy, such as "Rotate keys in w1".

@@ -4,7 +4,10 @@ use std::time::{Duration, Instant};
 
 use approval_client::{
     Gate, Operation, Parent, User, Verdict, WorkspaceSpec, layer,
-    proto::{Eligibility, GetApprovalRequest, ListApprovalsRequest},
+    proto::{
+        Approval, DeleteWorkspaceRequest, Eligibility, GetApprovalRequest, ListApprovalsRequest,
+        WithdrawApprovalRequest,
+    },
     testing::FakeGate,
 };
 use futures_util::TryStreamExt;
@@ -227,4 +230,27 @@ async fn fake_has_what_a_page_shows() {
         let view = approver.get_approval(request).await.unwrap().reader_view.expect("a view");
         assert_eq!([view.approve(), view.deny()], [Eligibility::NotPending; 2]);
     }
+}
+
+#[tokio::test]
+async fn fake_reports_a_missing_approver_only_while_pending() {
+    let fake = FakeGate::default();
+    let gate = fake.gate();
+    let missing = |approval: &Approval| approval.display_hints.as_ref().unwrap().missing_approvers;
+    let request = async |workspace: &str| {
+        let operation = Operation::new(workspace, "add_note", User::nobody());
+        let requested = gate.prepare_approval(&operation).await.unwrap().approval.unwrap();
+        assert_eq!(missing(&requested), 1);
+        requested.id
+    };
+
+    fake.approve(&request("approved").await);
+    fake.deny(&request("denied").await, "still in use");
+    let approval_id = request("withdrawn").await;
+    let withdrawal = WithdrawApprovalRequest { approval_id, ..Default::default() };
+    gate.withdraw_approval(withdrawal).await.unwrap();
+    request("deleted").await;
+    let deletion = DeleteWorkspaceRequest { workspace_id: "deleted".into(), ..Default::default() };
+    gate.delete_workspace(deletion).await.unwrap();
+    assert_eq!(fake.approvals().iter().map(missing).collect::<Vec<_>>(), [0; 4]);
 }
