@@ -19,6 +19,10 @@ pub const DOMAIN: &str = "approvals.v1";
 /// When to try again after a transient failure.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// A message is in the trailers twice, once percent-encoded and once in base64. Most gRPC runtimes
+/// accept 8 KiB of trailers, and report more as a transport error without the reason.
+const MAX_MESSAGE_BYTES: usize = 1_000;
+
 /// The status has an `ErrorInfo`, a `RetryInfo` if a retry can succeed, and a `BadRequest` that
 /// names the invalid fields.
 pub fn to_status(error: Error) -> Status {
@@ -84,7 +88,11 @@ pub(crate) fn is_role_missing(status: &Status) -> bool {
         && status.get_details_error_info().is_some_and(|info| info.reason == reason)
 }
 
-fn with_message(error: &Error, message: String) -> Status {
+fn with_message(error: &Error, mut message: String) -> Status {
+    if message.len() > MAX_MESSAGE_BYTES {
+        message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES - '…'.len_utf8()));
+        message.push('…');
+    }
     let (kind, reason) = error.kind_and_reason();
     let mut details = ErrorDetails::new();
     let metadata = error.metadata().map(|(key, value)| (key.to_owned(), value));

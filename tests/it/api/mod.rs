@@ -2,6 +2,7 @@
 
 mod abuse;
 mod credentials;
+mod error_messages;
 mod evidence;
 mod extensions;
 mod permissions;
