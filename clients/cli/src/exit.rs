@@ -13,6 +13,8 @@ use tonic::{Code, Status};
 
 use super::output::wrap::wrapped;
 
+const KEY_ADVICE: &str = "use a new key for each execution, and the same key for its retries";
+
 /// Exit codes. 0 means done, or permitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
@@ -254,8 +256,8 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::HashMismatch | ErrorReason::ApprovalStale => {
             (Exit::StateChanged, "nothing was decided: review it again with `show`")
         }
-        ErrorReason::IdempotencyKeyReused => (Exit::Usage, "use a new key for each attempt"),
-        ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, "use a new key for each attempt"),
+        ErrorReason::IdempotencyKeyReused => (Exit::Usage, KEY_ADVICE),
+        ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, KEY_ADVICE),
         ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
         ErrorReason::ActionUnknown
         | ErrorReason::WorkspaceDeleted

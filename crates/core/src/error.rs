@@ -186,8 +186,8 @@ errors! {
     /// The idempotency key was used for another operation, or under another approval.
     #[error("the idempotency key was used for another operation or approval")]
     IdempotencyKeyReused => Aborted, "IDEMPOTENCY_KEY_REUSED";
-    /// The attempt that used this idempotency key has finished.
-    #[error("the idempotency key is spent: its attempt has finished or timed out")]
+    /// The execution that used this idempotency key has finished.
+    #[error("the idempotency key is spent: its execution has finished or timed out")]
     IdempotencyKeySpent => Aborted, "IDEMPOTENCY_KEY_SPENT";
     /// The action has too many pending approvals in the workspace.
     #[error("the workspace has reached the policy's limit of {limit} pending approvals for this action")]

@@ -119,7 +119,7 @@ async fn each_error_reason_has_its_exit_code() {
     runs.run_cases(&[
         (Reason::NotPending, 6, "bob", &approve, "not recorded: the request is already used"),
         (Reason::NotApproved, 6, "alice", &revoke, "can be used or revoked; it is used"),
-        (Reason::IdempotencyKeyReused, 2, "backend", &reused, "used for another operation"),
+        (Reason::IdempotencyKeyReused, 2, "backend", &reused, "the same key for its retries"),
     ])
     .await;
     backend.report(&one.id, proto::OperationResult::Succeeded, "").await.expect("reported");
