@@ -38,7 +38,7 @@ use super::{
     timeout_header,
 };
 use crate::{
-    proto::grpc_status::{CallerSummary, is_role_missing, to_status, to_status_for},
+    proto::grpc_status::{CallerSummary, error_about_namespace, to_status, to_status_for},
     transport::bodies,
 };
 
@@ -273,9 +273,9 @@ where
     }
 }
 
-/// Maps transport errors to the API's codes, and explains a missing role in the same way for every
-/// handler. The transport refuses malformed requests itself, with codes that have a different
-/// meaning in the API. Our own errors have details.
+/// Maps transport errors to the API's codes, and explains a missing role or approval in the same
+/// way for every handler. The transport refuses malformed requests itself, with codes that have a
+/// different meaning in the API. Our own errors have details.
 fn map_error(
     response: http::Response<Body>,
     status: impl Fn(Error) -> Status,
@@ -286,8 +286,10 @@ fn map_error(
             let why = "cannot be decoded, or exceeds the message size limit";
             status(Error::invalid("request", why)).into_http()
         }
-        _ if is_role_missing(&sent) => status(Error::RoleMissing).into_http(),
-        _ => response,
+        _ => match error_about_namespace(&sent) {
+            Some(error) => status(error).into_http(),
+            None => response,
+        },
     }
 }
 

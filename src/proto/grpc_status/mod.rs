@@ -26,7 +26,13 @@ const MAX_MESSAGE_BYTES: usize = 1_000;
 /// The status has an `ErrorInfo`, a `RetryInfo` if a retry can succeed, and a `BadRequest` that
 /// names the invalid fields.
 pub fn to_status(error: Error) -> Status {
-    with_message(&error, message(&error))
+    let message = match error {
+        Error::Unauthenticated => {
+            format!("{error}, such as the header \"authorization: Bearer TOKEN\"")
+        }
+        _ => message(&error),
+    };
+    with_message(&error, message)
 }
 
 /// The facts about a caller that explain a missing role.
@@ -58,8 +64,8 @@ impl CallerSummary {
     }
 }
 
-/// Like [`to_status`], for a caller and the namespace of its request. A missing role is explained
-/// by these alone. The cause could reveal whether a workspace exists, or where it is.
+/// Like [`to_status`], for a caller and the namespace of its request. A missing role or approval
+/// is explained by these alone. The cause could reveal whether a workspace exists, or where it is.
 pub(crate) fn to_status_for(
     error: Error,
     caller: &CallerSummary,
@@ -76,16 +82,20 @@ pub(crate) fn to_status_for(
             format!("{error}: you are {principal}, and it needs the role {roles}{place}{no_groups}")
         }
         (Error::NotAnApprover, _) => format!("{error}{no_groups}"),
+        (Error::ApprovalNotFound, _) => format!("{error}{place}"),
         _ => return to_status(error),
     };
     with_message(&error, message)
 }
 
-/// Whether a status is that of [`Error::RoleMissing`].
-pub(crate) fn is_role_missing(status: &Status) -> bool {
-    let (kind, reason) = Error::RoleMissing.kind_and_reason();
-    status.code() == code(kind)
-        && status.get_details_error_info().is_some_and(|info| info.reason == reason)
+/// The error of a status, if its message should name the call's namespace. Handlers don't add that
+/// themselves, so that it reads the same for all of them.
+pub(crate) fn error_about_namespace(status: &Status) -> Option<Error> {
+    [Error::RoleMissing, Error::ApprovalNotFound].into_iter().find(|error| {
+        let (kind, reason) = error.kind_and_reason();
+        status.code() == code(kind)
+            && status.get_details_error_info().is_some_and(|info| info.reason == reason)
+    })
 }
 
 fn with_message(error: &Error, mut message: String) -> Status {

@@ -125,7 +125,8 @@ fn every_status_has_a_message() {
     for error in examples() {
         assert!(!error.to_string().is_empty());
         if !matches!(error, Error::Internal(_)) {
-            assert_eq!(to_status(error.clone()).message(), error.to_string());
+            // Advice for gRPC callers may follow.
+            assert!(to_status(error.clone()).message().starts_with(&error.to_string()), "{error}");
         }
     }
 }

@@ -1,11 +1,14 @@
 //! Errors reach generated clients and grpcurl, and say enough to correct the call.
 
 use approval_client::proto::StopRequest;
+use tokio::process::Command;
 use tonic::{Code, transport::Endpoint};
 
 use crate::{
     fixture::Fixture,
-    harness::{Caller, refusal, request},
+    harness::{Caller, id, refusal, request},
+    program::run,
+    tool::tool,
 };
 
 #[tokio::test]
@@ -21,4 +24,30 @@ async fn longest_stop_reason_fits_the_usual_limit_of_trailers() {
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
     let message = refused.message();
     assert!(message.len() <= 1_000 && message.ends_with("止止…"), "{message}");
+}
+
+#[tokio::test]
+#[ignore = "needs grpcurl"]
+async fn grpcurl_says_how_to_send_a_token() {
+    let Fixture { server, .. } = Fixture::new().await;
+    for arguments in [
+        &["describe", "approvals.v1.ApprovalService"][..],
+        &["describe", "approvals.v1.WorkspaceService"],
+        &["approvals.v1.ApprovalService/GetStatus"],
+    ] {
+        let mut grpcurl = Command::new(tool("grpcurl"));
+        grpcurl.args(["-plaintext", &server.address.to_string()]).args(arguments);
+        let ran = run(grpcurl).await;
+        let printed = ran.out + &ran.err;
+        assert!(printed.contains("authorization: Bearer TOKEN"), "{arguments:?}: {printed}");
+    }
+}
+
+#[tokio::test]
+async fn missing_approval_names_the_namespace_of_the_call() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    let held = id(&backend.in_namespace("acme").require("w1", "delete_workspace").await);
+    for refused in [alice.get(&held).await, alice.revoke(&held, "a slip").await] {
+        assert_eq!(refused.unwrap_err().message(), "no such approval in the namespace \"default\"");
+    }
 }
