@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use approval_api::{
     digest::{Context, RequestHash},
-    names::{Namespace, Text},
+    names::{Namespace, Text, WorkspaceId},
     proto,
 };
 use approval_core::{
@@ -216,6 +216,15 @@ impl FieldParser {
         parse: impl Fn(&str) -> Result<T, E>,
     ) -> Option<Vec<T>> {
         self.names_up_to(1_000, field, texts, parse)
+    }
+
+    /// The filter of a list, a stream or statistics. Roles and stops use `*` for all workspaces, so
+    /// a caller who sends it here would take an empty result for the truth.
+    pub fn workspace_filter(&mut self, ids: &[String]) -> Option<Vec<WorkspaceId>> {
+        self.names("workspace_ids", ids, |id| match id {
+            "*" => Err("must not be \"*\"; leave the field empty for all workspaces".to_owned()),
+            id => WorkspaceId::parse(id).map_err(|error| error.to_string()),
+        })
     }
 
     /// As `names`, with at most `limit` names.

@@ -174,8 +174,7 @@ impl ApprovalService {
         let tokens = PageTokens::new(&request);
         let (namespace, search, before, size) = FieldParser::run(|fields| {
             let namespace = fields.namespace(&request.namespace);
-            let workspaces =
-                fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
+            let workspaces = fields.workspace_filter(&request.workspace_ids);
             let states = fields.states(&request.states);
             let parse = |name: &str| Action::parse(name);
             let actions =

@@ -30,8 +30,7 @@ impl ApprovalService {
     ) -> Result<v1alpha::GetStatsResponse, Error> {
         let (namespace, workspaces, period) = FieldParser::run(|fields| {
             let namespace = fields.namespace(&request.namespace);
-            let workspaces =
-                fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
+            let workspaces = fields.workspace_filter(&request.workspace_ids);
             let period = fields.period(request.start_time, request.end_time);
             Some((namespace?, workspaces?, period?))
         })?;

@@ -376,7 +376,8 @@ impl Authority {
         }
         let found = match approval.last_run() {
             Some(run) if !run.approval_id.is_empty() => self.get(&run.approval_id).await.map(Some),
-            None if rule.series.is_empty() => {
+            // A requester can name its workspace `*`, but a list cannot filter by that.
+            None if rule.series.is_empty() && approval.workspace_id != "*" => {
                 let request = ListApprovalsRequest {
                     workspace_ids: vec![approval.workspace_id.clone()],
                     actions: vec![approval.action.clone()],

@@ -35,8 +35,7 @@ impl WatchQuery {
     pub(super) fn parse(request: WatchApprovalsRequest) -> Result<Self, Error> {
         FieldParser::run(|fields| {
             let namespace = fields.namespace(&request.namespace);
-            let workspaces =
-                fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
+            let workspaces = fields.workspace_filter(&request.workspace_ids);
             let types = event_types(fields, &request.event_types);
             let from = match WatchStart::try_from(request.start) {
                 Ok(WatchStart::Unspecified) => Ok(WatchStart::Unspecified),

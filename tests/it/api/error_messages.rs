@@ -1,13 +1,14 @@
 //! Errors reach generated clients and grpcurl, and say enough to correct the call.
 
-use approval_client::proto::StopRequest;
+use approval_api::proto::v1alpha::GetStatsRequest;
+use approval_client::proto::{ListApprovalsRequest, StopRequest, WatchApprovalsRequest};
 use tokio::process::Command;
 use tonic::{Code, transport::Endpoint};
 
 use crate::{
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
-    program::run,
+    program::{Person, run},
     tool::tool,
 };
 
@@ -50,4 +51,30 @@ async fn missing_approval_names_the_namespace_of_the_call() {
     for refused in [alice.get(&held).await, alice.revoke(&held, "a slip").await] {
         assert_eq!(refused.unwrap_err().message(), "no such approval in the namespace \"default\"");
     }
+}
+
+#[tokio::test]
+async fn wildcard_is_refused_as_a_filter() {
+    let Fixture { mut alice, .. } = Fixture::new().await;
+    let all = || vec!["*".to_owned()];
+    let list = ListApprovalsRequest { workspace_ids: all(), ..Default::default() };
+    let watch = WatchApprovalsRequest { workspace_ids: all(), ..Default::default() };
+    let stats = GetStatsRequest { workspace_ids: all(), ..Default::default() };
+    for refused in [
+        alice.list(list).await.unwrap_err(),
+        alice.watch(watch).await.unwrap_err(),
+        alice.reports.get_stats(stats).await.unwrap_err(),
+    ] {
+        assert_eq!(refusal(&refused), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
+        assert!(refused.message().contains("leave the field empty"), "{refused:?}");
+    }
+}
+
+/// Otherwise a requester could keep approvers from reading and denying its request in a terminal.
+#[tokio::test]
+async fn request_in_a_workspace_named_like_the_wildcard_can_be_shown() {
+    let Fixture { server, backend, .. } = Fixture::new().await;
+    let held = id(&backend.require("*", "delete_workspace").await);
+    let ran = Person::of("alice", server.address).runs(&["show", &held]).await;
+    assert_eq!(ran.code, Some(0), "{ran:?}");
 }
