@@ -27,6 +27,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 mod aliases;
 pub mod approvals;
+#[cfg(test)]
+mod assembled_sql;
 pub mod batch;
 pub mod client;
 pub mod endpoints;

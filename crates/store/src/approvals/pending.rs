@@ -48,7 +48,7 @@ ORDER BY a.id";
 
 /// Some approvals as they were at a revision. An approval's state at a revision is its state after
 /// its last event up to that revision.
-static AS_OF: LazyLock<String> = LazyLock::new(|| {
+pub(crate) static AS_OF: LazyLock<String> = LazyLock::new(|| {
     let approval_after_event = columns::after_event();
     let beside_event = columns::beside_event();
     let copied = log::columns::list(&[Group::Approval]);

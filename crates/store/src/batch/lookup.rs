@@ -90,7 +90,7 @@ LEFT JOIN LATERAL (
     )
 }
 
-pub(super) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
+pub(crate) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
     let parts = parts_with_approvals("OFFSET 0");
     format!(
@@ -108,7 +108,7 @@ FROM {parts}"
 
 /// Like `LOOKUP`, but it [locks](crate::approvals::locks) the approvals. No row has one that it
 /// skips.
-pub(super) static LOCKING_LOOKUP: LazyLock<String> = LazyLock::new(|| {
+pub(crate) static LOCKING_LOOKUP: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
     let parts = parts_with_approvals("FOR UPDATE SKIP LOCKED");
     format!(

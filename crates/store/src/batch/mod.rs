@@ -38,7 +38,7 @@ mod counts;
 mod jobs;
 pub(super) mod lookup;
 mod reads;
-mod related;
+pub(super) mod related;
 pub(super) mod series;
 
 /// How long the shared batch waits for all its logs together. Another server's batch takes a few

@@ -56,7 +56,7 @@ const RELATED_KEYS: &str = "(
     ) AS o
 ) AS q";
 
-pub(super) static LOCK: LazyLock<String> =
+pub(crate) static LOCK: LazyLock<String> =
     LazyLock::new(|| locks::statement("/* lock_related() */", RELATED_KEYS, Extent::Partial));
 
 /// A set of open approvals.

@@ -37,7 +37,7 @@ ORDER BY e.namespace, e.approval_id, e.version"
 });
 
 /// The events without an approval. The same index finds them.
-pub(super) static PLAIN_EVENTS: LazyLock<String> = LazyLock::new(|| {
+pub(crate) static PLAIN_EVENTS: LazyLock<String> = LazyLock::new(|| {
     let columns = leaf_columns(Group::Plain, Group::Approval);
     format!(
         "\

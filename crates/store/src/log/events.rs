@@ -114,7 +114,7 @@ const MAX_OVERSIZED_BYTES: usize = 1024 * 1024;
 /// the same. Events about workspaces have no approval.
 ///
 /// Each log has its own byte limit, so a tenant with large events cannot shorten another's page.
-static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
+pub(crate) static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
     // The stored size of the event `e` in the log `q`.
     let approval_bytes = columns::text_bytes!("e");
     let bytes = format!(
