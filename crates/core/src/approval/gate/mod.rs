@@ -1,6 +1,5 @@
 //! The gate. A call consumes an approval, joins the pending request, finds a denial, uses a budget,
-//! or creates a new request. The order of the checks is: key, closed named approval, stop,
-//! refusal, denial, deleted workspace, open request, budget.
+//! or creates a new request. [`evaluate`] has the order of the checks.
 
 use std::sync::Arc;
 
@@ -8,17 +7,16 @@ use approval_api::names::Alias;
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
+use self::outdated::Outdated;
 pub use self::{
     allowance::Allowance,
     call::{Consumes, GateOutcome, Joined, Require, RequireInputs},
 };
 use super::{
-    Approval, ApprovalStatus, CancelCause, Consumption, Event, EventKind, Operation, Request,
-    State,
+    Approval, ApprovalStatus, Consumption, Event, EventKind, Operation, Request, State,
     people::{Actor, People},
-    series::revoke_stale,
     stop::Stop,
-    transition::{Transition, after, cancel, change, expire, revoke_uncounted},
+    transition::{Transition, after, change, expire},
 };
 use crate::{
     approval::deadlines::{escalate, first_step},
@@ -28,6 +26,7 @@ use crate::{
 mod allowance;
 mod call;
 mod cross_checks;
+mod outdated;
 
 /// How long the attempt that consumed an approval can retry its call. A key that is reused by
 /// mistake must not become a standing permission.
@@ -46,13 +45,10 @@ pub fn has_moved(call: &Require, inputs: &RequireInputs) -> bool {
     call.terms.placement.as_deref().is_some_and(|placement| *placement != inputs.placement)
 }
 
-/// Consumes, joins or creates. `new_id` is the id of a new approval or of a budget use.
+/// Decides a call to the gate. `new_id` is the id for a new request or a new use of a budget.
 ///
-/// An open approval with weaker terms than the call's is cancelled, and is never consumed or
-/// joined.
-///
-/// Verdicts are counted again before an approval is consumed: the policy may since have declared
-/// that two principals are one person, or that an approver is distrusted.
+/// The order of the steps matters: only the last one can consume an approval, so every earlier step
+/// overrides an approval.
 pub fn evaluate(
     call: &Require,
     inputs: &RequireInputs,
@@ -63,25 +59,17 @@ pub fn evaluate(
     if let Err(mismatch) = call.check_inputs(inputs) {
         return Transition::unchanged(Err(mismatch));
     }
-    let alias = call.requester_alias.as_ref();
-    let is_active = |stop: &&Arc<Stop>| !stop.is_resumed && applies_to(stop, call, alias, people);
-    let stop = inputs.stops.iter().find(is_active);
+
+    // 1. Replay: the call repeats an idempotency key, or names an approval that is closed.
     if let Some(answer) = answer_for_key(call, inputs, people, now) {
-        return Transition::unchanged(match (answer, stop, call.terms.refusal.clone()) {
-            (Err(Error::IdempotencyKeyReused), Some(stop), _) => Err(Error::stopped(stop)),
-            (Err(Error::IdempotencyKeyReused), None, Some(reason)) => {
-                Err(Error::Refused { reason })
-            }
-            (Ok(_) | Err(Error::IdempotencyKeySpent), _, Some(reason)) => {
-                Err(Error::RefusedAfterUse { reason })
-            }
-            (answer, _, _) => answer,
-        });
+        return Transition::unchanged(override_replay(answer, call, inputs, people));
     }
     if let Some(Transition { events, answer }) = answer_for_closed(call, inputs, now) {
         return Transition { events, answer: answer.map(GateOutcome::from) };
     }
-    if let Some(stop) = stop {
+
+    // 2. Refuse, even if the operation has an approval.
+    if let Some(stop) = active_stop(call, inputs, people) {
         return Transition::unchanged(Err(Error::stopped(stop)));
     }
     if let Some(reason) = call.terms.refusal.clone() {
@@ -93,50 +81,84 @@ pub fn evaluate(
     if inputs.is_workspace_deleted {
         return Transition::unchanged(Err(Error::WorkspaceDeleted));
     }
-    let mut events = Vec::new();
-    let mut pending = inputs.pending;
-    if let Some(open) = &inputs.open {
-        if open.has_expired(now) {
-            events.push(expire(open, now));
-        } else if let Some(stop) =
-            inputs.stops.iter().find(|stop| cancels(stop, open, call, people))
-        {
-            events.extend(cancel(open, CancelCause::Stop(stop.id), Some(&stop.stopped_by), now));
-        } else if missed_a_run(call, open, inputs) {
-            events.push(revoke_stale(open, now));
-        } else if call.terms.are_stricter_than(&open.request) {
-            events.extend(cancel(open, CancelCause::StricterPolicy, None, now));
-            // Its successor takes its place, even at the limit.
-            pending = pending.saturating_sub(u32::from(open.state() == State::Pending));
-        } else {
-            match open.state() {
-                State::Pending => return join_pending(call, open, inputs, now),
-                State::Approved if open.has_quorum(people) => {
-                    return match call.consumes {
-                        Consumes::Nothing | Consumes::NotYet(_) => {
-                            Transition::unchanged(Ok(GateOutcome::Unused(open.clone())))
-                        }
-                        Consumes::Any | Consumes::Only(_) => consume(call, open, now),
-                    };
-                }
-                State::Approved => events.push(revoke_uncounted(open, now)),
-                // Closed approvals do not matter here.
-                State::Denied
-                | State::Consumed
-                | State::Expired
-                | State::Withdrawn
-                | State::Revoked
-                | State::Cancelled => {}
+
+    // 3. Close an outdated approval, and continue as if the operation had none.
+    let Some(open) = &inputs.open else {
+        return allow_or_request(call, inputs, Vec::new(), inputs.pending, new_id, now);
+    };
+    if let Some(outdated) = Outdated::find(open, call, inputs, people, now) {
+        let events = outdated.close(open, now).into_iter().collect();
+        let pending = inputs.pending.saturating_sub(outdated.freed_places(open));
+        return allow_or_request(call, inputs, events, pending, new_id, now);
+    }
+
+    // 4. Consume the approval, join the pending request, or create a request.
+    match open.state() {
+        State::Approved => match call.consumes {
+            Consumes::Any | Consumes::Only(_) => consume(call, open, now),
+            Consumes::Nothing | Consumes::NotYet(_) => {
+                Transition::unchanged(Ok(GateOutcome::Unused(open.clone())))
             }
+        },
+        State::Pending => join_pending(call, open, inputs, now),
+        State::Denied
+        | State::Consumed
+        | State::Expired
+        | State::Withdrawn
+        | State::Revoked
+        | State::Cancelled => {
+            allow_or_request(call, inputs, Vec::new(), inputs.pending, new_id, now)
         }
     }
+}
+
+/// Lets a stop or a refusal of the policy replace the answer for a repeated idempotency key.
+fn override_replay(
+    answer: Result<GateOutcome, Error>,
+    call: &Require,
+    inputs: &RequireInputs,
+    people: &People,
+) -> Result<GateOutcome, Error> {
+    match (answer, active_stop(call, inputs, people), call.terms.refusal.clone()) {
+        // The key belongs to another operation, and a new key would not help this one.
+        (Err(Error::IdempotencyKeyReused), Some(stop), _) => Err(Error::stopped(stop)),
+        (Err(Error::IdempotencyKeyReused), None, Some(reason)) => Err(Error::Refused { reason }),
+        // The caller must learn that the operation may have run before the policy refused it.
+        (Ok(_) | Err(Error::IdempotencyKeySpent), _, Some(reason)) => {
+            Err(Error::RefusedAfterUse { reason })
+        }
+        (answer, _, _) => answer,
+    }
+}
+
+/// The first stop that applies to the call and has not been resumed.
+fn active_stop<'a>(
+    call: &Require,
+    inputs: &'a RequireInputs,
+    people: &People,
+) -> Option<&'a Arc<Stop>> {
+    let alias = call.requester_alias.as_ref();
+    inputs.stops.iter().find(|stop| !stop.is_resumed && applies_to(stop, call, alias, people))
+}
+
+/// Answers a call whose operation has no usable approval: a budget allows the operation, or the
+/// call creates a request. `events` has the event that closed an outdated approval, if there was
+/// one. `pending` is the number of requests that count towards `max_pending`.
+fn allow_or_request(
+    call: &Require,
+    inputs: &RequireInputs,
+    events: Vec<Event>,
+    pending: u32,
+    new_id: Uuid,
+    now: Timestamp,
+) -> Transition<GateOutcome> {
+    // A call that names an approval gets that approval or nothing, and it has just been closed.
     if call.consumes.named().is_some() {
-        // The approval has just been closed.
-        let closed = events.last().map(|event| unusable(&event.approval));
-        return Transition {
-            events,
-            answer: Err(closed.unwrap_or(Error::NotApproved(State::Expired))),
+        let error = match events.last() {
+            Some(closing) => unusable(&closing.approval),
+            None => Error::NotApproved(State::Expired),
         };
+        return Transition { events, answer: Err(error) };
     }
     if let Some(allowance) = allowance::allow(call, inputs, &events, new_id, now) {
         return Transition { events, answer: Ok(GateOutcome::Allowed(allowance)) };
@@ -238,15 +260,6 @@ fn applies_to_call_or_approval(
 ) -> bool {
     let aliases = [&approval.request.requester_alias, &call.requester_alias];
     aliases.into_iter().any(|alias| applies_to(stop, call, alias.as_ref(), people))
-}
-
-/// Whether an approval is stale without its approvers having been warned. Runs only mark the
-/// approvals of their series, and a reload may have changed the action's series since the request.
-fn missed_a_run(call: &Require, open: &Approval, inputs: &RequireInputs) -> bool {
-    let series = call.terms.series.as_ref().map(|membership| membership.series);
-    open.state() == State::Approved
-        && open.request.series != series
-        && inputs.stale_time().is_some()
 }
 
 /// Answers a call that names an approval which is closed or unknown. Later stops and denials do not
