@@ -1,5 +1,5 @@
-//! The rules of approvals: [`batch::decide`] and the modules that it calls. They do no I/O and read
-//! no clock.
+//! The rules of approvals: [`batch::apply_steps`] and the modules that it calls. They do no I/O and
+//! read no clock.
 
 pub mod batch;
 pub mod budget;

@@ -1,4 +1,5 @@
-//! Turns the jobs of a batch into steps for [the rules](decide), and their answers into replies.
+//! Turns the jobs of a batch into steps for [the rules](apply_steps), and their answers into
+//! replies.
 //! A job becomes a step only if the batch holds its locks, and its caller's permissions still hold.
 
 use std::{collections::BTreeMap, mem};
@@ -7,7 +8,7 @@ use approval_api::names::WorkspaceId;
 use approval_core::{
     approval::{
         ApprovalKey, State,
-        batch::{Changes, Snapshot, Step, decide},
+        batch::{Changes, Snapshot, Step, apply_steps},
         gate::RequireInputs,
     },
     error::Error,
@@ -55,7 +56,7 @@ pub(super) fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commi
             }
         }
     }
-    let (mut answers, changes) = decide(reads.snapshot, steps);
+    let (mut answers, changes) = apply_steps(reads.snapshot, steps);
 
     for job in jobs {
         match (exclusions.remove(&job.id), answers.remove(&job.id)) {

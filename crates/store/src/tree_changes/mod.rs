@@ -12,7 +12,7 @@ use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::{
     approval::{
         ApprovalKey, Entry, EventKind, NewEntry, PartialApproval,
-        batch::{Changes, Snapshot, Step, decide},
+        batch::{Changes, Snapshot, Step, apply_steps},
         gate::REPLAY_WINDOW,
         people::People,
         stop::Stop,
@@ -189,7 +189,7 @@ impl TreeTransaction<'_> {
                 }
                 snapshot => snapshot?,
             };
-            let (_, changes) = decide(snapshot, column(keys, |key| (key, step(key.clone()))));
+            let (_, changes) = apply_steps(snapshot, column(keys, |key| (key, step(key.clone()))));
             self.write(&changes).await?;
             let events = changes.entries.iter().filter_map(|(_, entry)| entry.of_approval());
             self.event_kinds.extend(events.map(|event| event.kind));

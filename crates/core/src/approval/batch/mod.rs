@@ -129,7 +129,7 @@ pub struct Changes {
 /// belongs to, and so does its answer.
 ///
 /// Calls to the gate are decided first, so that no call has to look for a denial in its own batch.
-pub fn decide<J: Ord>(
+pub fn apply_steps<J: Ord>(
     snapshot: Snapshot,
     mut steps: Vec<(J, Step<'_>)>,
 ) -> (BTreeMap<J, Answer>, Changes) {

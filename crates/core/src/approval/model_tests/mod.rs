@@ -1,4 +1,4 @@
-//! Model checks: each model explores every short sequence of commands through `batch::decide`.
+//! Model checks: each model explores every short sequence of commands through `batch::apply_steps`.
 
 use std::{
     collections::BTreeSet,

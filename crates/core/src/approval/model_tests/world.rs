@@ -1,5 +1,5 @@
 //! A namespace in memory, for tests. It stands in for the store: it reads the inputs of a batch and
-//! writes its changes. The rules are the real ones, in [`batch::decide`].
+//! writes its changes. The rules are the real ones, in [`batch::apply_steps`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -136,7 +136,7 @@ impl World {
             lifted_denials: self_approvable.map(|one| (one.key(), self.lifted_for(one))).collect(),
             now: self.now,
         };
-        let (answers, changes) = batch::decide(snapshot, steps.enumerate().collect());
+        let (answers, changes) = batch::apply_steps(snapshot, steps.enumerate().collect());
         (answers.into_values().collect(), self.write(changes))
     }
 

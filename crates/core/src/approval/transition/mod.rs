@@ -88,7 +88,7 @@ pub fn apply(
                 passkeys: passkeys.clone(),
                 signature: signature.clone(),
             };
-            verdict::decide(
+            verdict::record(
                 approval,
                 last_run,
                 verdict,

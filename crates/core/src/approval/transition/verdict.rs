@@ -15,7 +15,7 @@ use crate::{
 
 /// Records a verdict. Anyone who may decide may deny, even their own request, but a requester
 /// cannot choose a denial without a cooldown.
-pub(super) fn decide(
+pub(super) fn record(
     approval: &Approval,
     last_run: Option<&Run>,
     verdict: Verdict,
