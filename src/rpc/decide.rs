@@ -11,7 +11,7 @@ use approval_core::{
     approval::{Decision, signature::Signature},
     error::Error,
 };
-use approval_engine::auth::{Caller, permissions::Rpc};
+use approval_engine::auth::{Caller, VerdictInput, permissions::Rpc};
 use approval_evidence::passkey::Statement;
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -115,11 +115,10 @@ impl ApprovalService {
     ) -> Result<proto::Approval, Error> {
         let NewVerdict { decision, allow_retry, reason, request_hash, last_run, signature } =
             verdict;
-        let command = |caller: &Caller| {
-            let reason = reason.clone();
-            let signature = signature.clone();
-            caller.verdict(decision, reason, request_hash, last_run, allow_retry, signature)
-        };
+        let input =
+            VerdictInput { decision, reason, request_hash, last_run, allow_retry, signature };
+        // A reload can renew the caller, so each try builds the command again.
+        let command = |caller: &Caller| caller.verdict(input.clone());
         self.command(caller, Rpc::Decide, namespace, id, command).await
     }
 }

@@ -11,7 +11,7 @@ use approval_core::{
     },
     error::Error,
 };
-use approval_engine::auth::permissions::Rpc;
+use approval_engine::auth::{VerdictInput, permissions::Rpc};
 use jiff::Timestamp;
 
 use super::Reader;
@@ -62,8 +62,14 @@ impl Reader<'_> {
             return Eligibility::LiftedByCaller;
         }
         let last_run = approval.annotations.last_run.as_deref();
-        let seen_run = last_run.map(|run| run.time);
-        let command = caller.verdict(Decision::Approve, Text::empty(), None, seen_run, false, None);
+        let command = caller.verdict(VerdictInput {
+            decision: Decision::Approve,
+            reason: Text::empty(),
+            request_hash: None,
+            last_run: last_run.map(|run| run.time),
+            allow_retry: false,
+            signature: None,
+        });
         let effect = apply(approval, last_run, &command, None, people, self.now);
         match effect.answer {
             Err(Error::SelfApproval) => Eligibility::SelfApproval,

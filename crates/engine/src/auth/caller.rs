@@ -24,6 +24,17 @@ use super::{
 };
 use crate::call_state::CallState;
 
+/// The parts of a verdict that the approver chooses. [`Command::Decide`] describes the fields.
+#[derive(Clone, Debug)]
+pub struct VerdictInput {
+    pub decision: Decision,
+    pub reason: Text,
+    pub request_hash: Option<RequestHash>,
+    pub last_run: Option<Timestamp>,
+    pub allow_retry: bool,
+    pub signature: Option<Box<Signature>>,
+}
+
 /// Whether a login was in the last five minutes. An issuer's clock may be slightly ahead of ours.
 fn is_fresh(login: Timestamp, now: Timestamp) -> bool {
     let age = now.duration_since(login);
@@ -251,16 +262,11 @@ impl Caller {
         Actor { principal: self.principal.clone(), alias: self.alias.clone() }
     }
 
-    /// The caller's verdict. `request_hash` and `last_run` say what they were shown.
-    pub fn verdict(
-        &self,
-        decision: Decision,
-        reason: Text,
-        request_hash: Option<RequestHash>,
-        last_run: Option<Timestamp>,
-        allow_retry: bool,
-        signature: Option<Box<Signature>>,
-    ) -> Command {
+    /// The command for the caller's verdict. The approver and the groups come from the credential,
+    /// never from the input.
+    pub fn verdict(&self, input: VerdictInput) -> Command {
+        let VerdictInput { decision, reason, request_hash, last_run, allow_retry, signature } =
+            input;
         let approver = self.actor();
         let groups = self.groups.clone();
         Command::Decide {

@@ -9,7 +9,7 @@ use approval_runtime::{certificate::Certificate, token::TokenHash};
 use jiff::{SignedDuration, Timestamp};
 
 pub use self::{
-    caller::Caller,
+    caller::{Caller, VerdictInput},
     current_policy::CurrentPolicy,
     scope::{ReadScope, Scope},
     sign_in::SignIn,

@@ -88,15 +88,13 @@ pub fn apply(
                 passkeys: passkeys.clone(),
                 signature: signature.clone(),
             };
-            verdict::record(
-                approval,
-                last_run,
+            let submission = verdict::Submission {
                 verdict,
-                *request_hash,
-                *seen_run,
-                *allow_retry,
-                people,
-            )
+                request_hash: *request_hash,
+                seen_run: *seen_run,
+                allow_retry: *allow_retry,
+            };
+            verdict::record(approval, last_run, submission, people)
         }
         Command::Withdraw { requester, reason } => withdraw(approval, requester, reason, now),
         Command::Revoke { approver, reason } => revoke(approval, approver, reason, now),

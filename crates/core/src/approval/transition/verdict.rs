@@ -13,17 +13,26 @@ use crate::{
     model::series::Run,
 };
 
+/// A verdict, with the parts of its command that are checked but not stored in it.
+pub(super) struct Submission {
+    pub(super) verdict: Verdict,
+    /// The hash of the request that the approver was shown.
+    pub(super) request_hash: Option<RequestHash>,
+    /// The time of the last run that the approver was shown.
+    pub(super) seen_run: Option<Timestamp>,
+    /// Whether a denial has no cooldown.
+    pub(super) allow_retry: bool,
+}
+
 /// Records a verdict. Anyone who may decide may deny, even their own request, but a requester
 /// cannot choose a denial without a cooldown.
 pub(super) fn record(
     approval: &Approval,
     last_run: Option<&Run>,
-    verdict: Verdict,
-    request_hash: Option<RequestHash>,
-    seen_run: Option<Timestamp>,
-    allow_retry: bool,
+    submission: Submission,
     people: &People,
 ) -> Result<Option<Event>, Error> {
+    let Submission { verdict, request_hash, seen_run, allow_retry } = submission;
     let request = &approval.request;
     if verdict.decision == Decision::Approve || allow_retry {
         quorum::may_approve(request, &verdict.actor(), people)?;
