@@ -18,19 +18,30 @@ impl Charge {
     /// Why the charge exceeds the budget, or `None` if it does not.
     pub fn excess(&self, usage: &Usage) -> Option<Excess> {
         let Budget { name, max_sum, max_calls, .. } = &self.budget;
-        let [calls, used_calls, one] = &[*max_calls, usage.calls, 1].map(Amount::from);
-        let limits = [
-            usage.restore_time.map(|_| (ExcessCause::Restore, calls, one, calls)),
-            max_sum.as_ref().map(|max_sum| (ExcessCause::Sum, &usage.sum, &self.amount, max_sum)),
-            Some((ExcessCause::Calls, used_calls, one, calls)),
-        ];
-        let (cause, used, amount, max_total) = limits
-            .into_iter()
-            .flatten()
-            .find(|&(_, used, amount, max_total)| used + amount > *max_total)?;
-        let [used, amount, max_total] = [used, amount, max_total].map(Amount::clone);
-        let since = usage.restore_time.or(usage.since);
-        Some(Excess { budget: name.clone(), cause, used, max_total, amount, since })
+        let excess = |cause, used: &Amount, amount: &Amount, max_total: &Amount| Excess {
+            budget: name.clone(),
+            cause,
+            used: used.clone(),
+            amount: amount.clone(),
+            max_total: max_total.clone(),
+            since: usage.restore_time.or(usage.since),
+        };
+        let one_call = Amount::from(1);
+        let used_calls = Amount::from(usage.calls);
+        let max_calls = Amount::from(*max_calls);
+        // The uses after the backup are lost, so the budget counts as used up.
+        if usage.restore_time.is_some() {
+            return Some(excess(ExcessCause::Restore, &max_calls, &one_call, &max_calls));
+        }
+        if let Some(max_sum) = max_sum
+            && &usage.sum + &self.amount > *max_sum
+        {
+            return Some(excess(ExcessCause::Sum, &usage.sum, &self.amount, max_sum));
+        }
+        if &used_calls + &one_call > max_calls {
+            return Some(excess(ExcessCause::Calls, &used_calls, &one_call, &max_calls));
+        }
+        None
     }
 
     /// Describes a reason that does not depend on the usage.
