@@ -1,23 +1,26 @@
 //! The counts that determine whether a new request is accepted.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use approval_api::names::WorkspaceId;
-use approval_core::approval::Operation;
+use approval_core::approval::gate::Require;
 use tokio_postgres::types::ToSql;
 
 use super::jobs::{Calls, JobId};
 use crate::{
     Lease, StoreError,
-    client::rows::{Columns, ordinal_to_index},
+    client::rows::{Columns, column, ordinal_to_index},
 };
 
-/// The counts that a new request depends on. One row for each workspace and action. Under an old
-/// snapshot, a count also reads dead rows, so calls for the same pair share it. It stops at a
-/// thousand denials.
+/// The counts that a new request depends on, with one row for each workspace and action. While an
+/// old snapshot is open, a count also reads dead rows, so calls for the same pair share one count.
+/// Denials are counted up to a thousand.
 ///
-/// The states are read only if so many approvals are open that the limit may be reached. For an
-/// unlisted action, `listed` has the names of the listed ones, separated by spaces.
+/// With fewer than `safe_count` open approvals, the batch cannot reach `max_pending`. The statement
+/// then counts all of them as pending, instead of reading their states.
+///
+/// All unlisted actions share one limit. For such an action, `listed` has the names of the listed
+/// actions, separated by spaces.
 pub(super) const REQUEST_COUNTS: &str = "\
 SELECT /* request_counts() */ q.ordinal,
     (
@@ -25,7 +28,7 @@ SELECT /* request_counts() */ q.ordinal,
         WHERE w.namespace = q.namespace AND w.id = q.workspace_id
     ) AS parent_id,
     (
-        SELECT CASE WHEN open.count < q.few THEN open.count ELSE (
+        SELECT CASE WHEN open.count < q.safe_count THEN open.count ELSE (
             SELECT count(*) FROM (
                 SELECT p.state FROM approval_authority.open_approvals AS o
                 CROSS JOIN LATERAL (
@@ -46,7 +49,7 @@ SELECT /* request_counts() */ q.ordinal,
                 WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id
                     AND CASE WHEN q.listed IS NULL THEN o.action = q.action
                         ELSE o.action <> ALL (string_to_array(q.listed, ' ')) END
-                LIMIT q.few
+                LIMIT q.safe_count
             ) AS counted
         ) AS open
     ) AS pending,
@@ -60,62 +63,101 @@ SELECT /* request_counts() */ q.ordinal,
     ) AS recent_denials
 FROM (SELECT approval_authority.clock() AS now) AS i
 CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[], $6::text[])
-    WITH ORDINALITY AS q (namespace, workspace_id, action, max_pending, few, listed, ordinal)";
+    WITH ORDINALITY
+    AS q (namespace, workspace_id, action, max_pending, safe_count, listed, ordinal)";
+
+/// A workspace and an action, whose calls share one row of counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Target<'a> {
+    namespace: &'a str,
+    workspace_id: &'a str,
+    action: &'a str,
+}
+
+impl<'a> Target<'a> {
+    fn of(call: &'a Require) -> Self {
+        Self {
+            namespace: call.namespace.as_str(),
+            workspace_id: call.operation.workspace_id.as_str(),
+            action: call.operation.action.as_str(),
+        }
+    }
+}
+
+/// How far to count for the calls of one [`Target`]. Their limits can differ after a reload.
+struct CountQuery {
+    /// The highest `max_pending` of these calls. Counting further would change no answer.
+    max_pending: i64,
+    /// See [`REQUEST_COUNTS`].
+    safe_count: i64,
+    listed_actions: Option<String>,
+}
+
+fn count_queries<'a>(calls: &Calls<'a>) -> BTreeMap<Target<'a>, CountQuery> {
+    let mut calls_per_workspace: HashMap<(&str, &str), i64> = HashMap::new();
+    for target in calls.values().map(|call| Target::of(call)) {
+        *calls_per_workspace.entry((target.namespace, target.workspace_id)).or_default() += 1;
+    }
+    let mut queries = BTreeMap::new();
+    for call in calls.values() {
+        let target = Target::of(call);
+        let max_pending = i64::from(call.terms.max_pending);
+        // Each call of the batch in this workspace may add a request.
+        let new_requests = calls_per_workspace[&(target.namespace, target.workspace_id)];
+        let safe_count = (max_pending - new_requests).max(0);
+        let query = queries.entry(target).or_insert_with(|| CountQuery {
+            max_pending,
+            safe_count,
+            listed_actions: listed_actions(call),
+        });
+        query.max_pending = query.max_pending.max(max_pending);
+        query.safe_count = query.safe_count.min(safe_count);
+    }
+    queries
+}
+
+fn listed_actions(call: &Require) -> Option<String> {
+    let actions = call.terms.listed_actions.as_ref()?;
+    Some(actions.iter().map(|action| action.as_str()).collect::<Vec<_>>().join(" "))
+}
 
 /// The counts of each call.
 pub(super) async fn request_counts(
     tx: &Lease,
     calls: &Calls<'_>,
 ) -> Result<Vec<(JobId, RequestCounts)>, StoreError> {
-    let mut index_of: HashMap<[&str; 3], usize> = HashMap::new();
-    let mut in_workspace: HashMap<[&str; 2], i64> = HashMap::new();
-    // For each kind: the largest and the smallest limit.
-    let mut kinds: Vec<[&str; 3]> = Vec::new();
-    let mut limits: Vec<[i64; 2]> = Vec::new();
-    let mut listed: Vec<Option<String>> = Vec::new();
-    let mut indexes = Vec::with_capacity(calls.len());
-    for (job, call) in calls {
-        let Operation { workspace_id, action, .. } = &call.operation;
-        let kind = [call.namespace.as_str(), workspace_id.as_str(), action.as_str()];
-        let limit = i64::from(call.terms.max_pending);
-        let index = *index_of.entry(kind).or_insert(kinds.len());
-        if index == kinds.len() {
-            kinds.push(kind);
-            limits.push([limit; 2]);
-            listed.push(call.terms.listed_actions.as_ref().map(|actions| {
-                actions.iter().map(|action| action.as_str()).collect::<Vec<_>>().join(" ")
-            }));
-        }
-        let [max_limit, min_limit] = limits[index];
-        limits[index] = [max_limit.max(limit), min_limit.min(limit)];
-        *in_workspace.entry([kind[0], kind[1]]).or_default() += 1;
-        indexes.push((*job, index));
-    }
-    if kinds.is_empty() {
+    if calls.is_empty() {
         return Ok(Vec::new());
     }
-    let [namespaces, workspaces, actions] =
-        [0, 1, 2].map(|part| kinds.iter().map(|kind| kind[part]).collect::<Vec<&str>>());
-    let max_limit: Vec<i64> = limits.iter().map(|[max_limit, _]| *max_limit).collect();
-    // With fewer open approvals, the requests of this batch cannot reach the limit.
-    let few = kinds.iter().zip(&limits).map(|([namespace, workspace, _], [_, min_limit])| {
-        (min_limit - in_workspace[&[*namespace, *workspace]]).max(0)
-    });
-    let parameters: [&(dyn ToSql + Sync); 6] =
-        [&namespaces, &workspaces, &actions, &max_limit, &few.collect::<Vec<i64>>(), &listed];
-    let rows = tx.rows(REQUEST_COUNTS, &parameters).await?;
-    let mut counts = vec![None; kinds.len()];
-    for row in &rows {
+    let (targets, queries): (Vec<Target<'_>>, Vec<CountQuery>) =
+        count_queries(calls).into_iter().unzip();
+    let parameters: [&(dyn ToSql + Sync); 6] = [
+        &column(&targets, |target| target.namespace),
+        &column(&targets, |target| target.workspace_id),
+        &column(&targets, |target| target.action),
+        &column(&queries, |query| query.max_pending),
+        &column(&queries, |query| query.safe_count),
+        &column(&queries, |query| query.listed_actions.as_deref()),
+    ];
+    let mut counts_by_target = BTreeMap::new();
+    for row in &tx.rows(REQUEST_COUNTS, &parameters).await? {
         let columns = Columns::of(row);
-        let index = ordinal_to_index(columns.get("ordinal")?, kinds.len())?;
-        counts[index] = Some(RequestCounts {
+        let target = targets[ordinal_to_index(columns.get("ordinal")?, targets.len())?];
+        let counts = RequestCounts {
             parent: columns.parse_optional("parent_id", WorkspaceId::parse)?,
             pending: count(columns.get("pending")?)?,
             recent_denials: count(columns.get("recent_denials")?)?,
-        });
+        };
+        counts_by_target.insert(target, counts);
     }
-    let counts = indexes.into_iter().map(|(job, index)| Some((job, counts[index].clone()?)));
-    counts.collect::<Option<_>>().ok_or_else(|| StoreError::corrupt("a call without its counts"))
+    let mut counts_by_job = Vec::with_capacity(calls.len());
+    for (job, call) in calls {
+        let Some(counts) = counts_by_target.get(&Target::of(call)) else {
+            return Err(StoreError::corrupt("a call without its counts"));
+        };
+        counts_by_job.push((*job, counts.clone()));
+    }
+    Ok(counts_by_job)
 }
 
 /// As in [`RequireInputs`](approval_core::approval::gate::RequireInputs).
