@@ -18,135 +18,136 @@ use crate::{
     client::rows::{Array, column, milliseconds, parameters, unnest_list},
 };
 
+/// Turns a function of one approval into a function that builds the column for all approvals.
+macro_rules! each {
+    ($value:expr) => {
+        |approvals| array(approvals, $value)
+    };
+}
+
 static COLUMNS: &[Column] = &[
-    request("id", "uuid", |all| array(all, |a| a.request.id)).in_summary(),
-    request("namespace", "text", |all| array(all, |a| a.request.namespace.as_str())).in_summary(),
-    request("workspace_id", "text", |all| {
-        array(all, |a| a.request.operation.workspace_id.as_str())
-    })
-    .in_summary(),
-    request("action", "text", |all| array(all, |a| a.request.operation.action.as_str()))
+    request("id", "uuid", each!(|a| a.request.id)).in_summary(),
+    request("namespace", "text", each!(|a| a.request.namespace.as_str())).in_summary(),
+    request("workspace_id", "text", each!(|a| a.request.operation.workspace_id.as_str()))
         .in_summary(),
-    request("context", "text", |all| array(all, |a| a.request.operation.context.as_str())),
-    request("request_hash", "bytea", |all| {
-        array(all, |a| bytes(&a.request.operation.request_hash))
-    })
-    .in_summary(),
-    request("denial_hash", "bytea", |all| {
-        array(all, |a| a.request.operation.own_denial_hash().map(bytes))
-    })
-    .in_summary(),
-    request("display_digest", "text", |all| {
-        array(all, |a| a.request.operation.display_digest.as_deref())
-    }),
-    request("requested_by", "text", |all| {
-        array(all, |a| a.request.operation.requested_by.as_str())
-    })
-    .in_summary(),
-    request("on_behalf_of", "text", |all| {
-        array(all, |a| a.request.operation.on_behalf_of.as_ref().map_or("", OnBehalfOf::as_str))
-    })
-    .in_summary(),
-    request("requester_alias", "text", |all| {
-        array(all, |a| a.request.requester_alias.as_ref().map(Alias::as_str))
-    })
-    .in_summary(),
-    request("reason", "text", |all| array(all, |a| a.request.reason.as_str())),
-    request("approvals_required", "integer", |all| {
-        array(all, |a| a.request.approvals_required.cast_signed())
-    }),
-    request("approved_ttl_ms", "bigint", |all| {
-        array(all, |a| milliseconds(a.request.approved_ttl))
-    }),
-    request("deny_cooldown_ms", "bigint", |all| {
-        array(all, |a| milliseconds(a.request.deny_cooldown))
-    }),
-    request("escalate_after_ms", "jsonb", |all| {
-        array(all, |a| Json(column(&a.request.escalate_after, |delay| milliseconds(*delay))))
-    }),
-    request("self_approval", "boolean", |all| array(all, |a| a.request.self_approval)),
-    request("policy_digest", "text", |all| array(all, |a| &*a.request.policy_digest)),
-    request("recent_denials", "integer", |all| {
-        array(all, |a| a.request.recent_denials.cast_signed())
-    }),
-    request("create_time", "timestamptz", |all| array(all, |a| a.request.create_time)).in_summary(),
-    request("approvers_from", "jsonb", |all| array(all, |a| Json(&*a.request.approvers_from))),
-    request("tags", "jsonb", |all| {
-        array(all, |a| (!a.request.tags.is_empty()).then_some(Json(&a.request.tags)))
-    }),
-    request("condition", "text", |all| array(all, |a| a.request.condition.as_deref())),
-    request("series_hash", "bytea", |all| array(all, |a| a.request.series.as_ref().map(bytes)))
+    request("action", "text", each!(|a| a.request.operation.action.as_str())).in_summary(),
+    request("context", "text", each!(|a| a.request.operation.context.as_str())),
+    request("request_hash", "bytea", each!(|a| bytes(&a.request.operation.request_hash)))
         .in_summary(),
-    request("budget_excess", "jsonb", |all| array(all, |a| a.request.excess.as_ref().map(Json)))
+    request("denial_hash", "bytea", each!(|a| a.request.operation.own_denial_hash().map(bytes)))
         .in_summary(),
-    request("first_request_time", "timestamptz", |all| {
-        array(all, |a| a.request.first_request_time)
-    })
+    request("display_digest", "text", each!(|a| a.request.operation.display_digest.as_deref())),
+    request("requested_by", "text", each!(|a| a.request.operation.requested_by.as_str()))
+        .in_summary(),
+    request(
+        "on_behalf_of",
+        "text",
+        each!(|a| a.request.operation.on_behalf_of.as_ref().map_or("", OnBehalfOf::as_str)),
+    )
     .in_summary(),
-    status("state", "text", InEvents::Copied, |all| array(all, |a| a.status.state.as_str()))
+    request(
+        "requester_alias",
+        "text",
+        each!(|a| a.request.requester_alias.as_ref().map(Alias::as_str)),
+    )
+    .in_summary(),
+    request("reason", "text", each!(|a| a.request.reason.as_str())),
+    request("approvals_required", "integer", each!(|a| a.request.approvals_required.cast_signed())),
+    request("approved_ttl_ms", "bigint", each!(|a| milliseconds(a.request.approved_ttl))),
+    request("deny_cooldown_ms", "bigint", each!(|a| milliseconds(a.request.deny_cooldown))),
+    request(
+        "escalate_after_ms",
+        "jsonb",
+        each!(|a| Json(column(&a.request.escalate_after, |delay| milliseconds(*delay)))),
+    ),
+    request("self_approval", "boolean", each!(|a| a.request.self_approval)),
+    request("policy_digest", "text", each!(|a| &*a.request.policy_digest)),
+    request("recent_denials", "integer", each!(|a| a.request.recent_denials.cast_signed())),
+    request("create_time", "timestamptz", each!(|a| a.request.create_time)).in_summary(),
+    request("approvers_from", "jsonb", each!(|a| Json(&*a.request.approvers_from))),
+    request(
+        "tags",
+        "jsonb",
+        each!(|a| (!a.request.tags.is_empty()).then_some(Json(&a.request.tags))),
+    ),
+    request("condition", "text", each!(|a| a.request.condition.as_deref())),
+    request("series_hash", "bytea", each!(|a| a.request.series.as_ref().map(bytes))).in_summary(),
+    request("budget_excess", "jsonb", each!(|a| a.request.excess.as_ref().map(Json))).in_summary(),
+    request("first_request_time", "timestamptz", each!(|a| a.request.first_request_time))
+        .in_summary(),
+    status("state", "text", InEvents::Copied, each!(|a| a.status.state.as_str())).inserted(),
+    status("version", "integer", InEvents::Copied, each!(|a| a.status.version.cast_signed()))
         .inserted(),
-    status("version", "integer", InEvents::Copied, |all| {
-        array(all, |a| a.status.version.cast_signed())
-    })
-    .inserted(),
-    status("verdicts", "jsonb", InEvents::Copied, |all| array(all, |a| Json(&a.status.verdicts))),
+    status("verdicts", "jsonb", InEvents::Copied, each!(|a| Json(&a.status.verdicts))),
     Column {
         is_in_partial: false,
-        ..status("additional_reasons", "jsonb", InEvents::Current, |all| {
-            array(all, |a| a.additional_reasons().map(Json))
-        })
+        ..status(
+            "additional_reasons",
+            "jsonb",
+            InEvents::Current,
+            each!(|a| a.additional_reasons().map(Json)),
+        )
     },
-    status("expire_time", "timestamptz", InEvents::Copied, |all| {
-        array(all, |a| a.status.expire_time)
-    })
+    status("expire_time", "timestamptz", InEvents::Copied, each!(|a| a.status.expire_time))
+        .inserted(),
+    status("decide_time", "timestamptz", InEvents::Copied, each!(|a| a.status.decide_time)),
+    status(
+        "consume_time",
+        "timestamptz",
+        InEvents::Copied,
+        each!(|a| Some(a.status.consumption.as_ref()?.time)),
+    ),
+    status(
+        "consumed_by",
+        "text",
+        InEvents::Copied,
+        each!(|a| Some(a.status.consumption.as_ref()?.by.as_str())),
+    ),
+    status(
+        "consumed_key",
+        "text",
+        InEvents::Missing,
+        each!(|a| Some(a.status.consumption.as_ref()?.key.as_ref()?.as_str())),
+    ),
+    status("cooldown_end", "timestamptz", InEvents::Copied, each!(|a| a.status.cooldown_end)),
+    status(
+        "result",
+        "text",
+        InEvents::Copied,
+        each!(|a| a.status.result.map(OperationResult::as_str)),
+    ),
+    status(
+        "close_time",
+        "timestamptz",
+        InEvents::IfClosed("event_time"),
+        each!(|a| Some(a.status.closing.as_ref()?.time)),
+    ),
+    status(
+        "closed_by",
+        "text",
+        InEvents::IfClosed("actor"),
+        each!(|a| Some(a.status.closing.as_ref()?.by.as_ref()?.as_str())),
+    ),
+    status(
+        "close_reason",
+        "text",
+        InEvents::IfClosed("note"),
+        each!(|a| Some(a.status.closing.as_ref()?.reason.as_ref()?.as_str())),
+    ),
+    status("cancellation", "jsonb", InEvents::Copied, each!(|a| a.status.cancellation().map(Json))),
+    status(
+        "escalated_to",
+        "text",
+        InEvents::Missing,
+        each!(|a| a.status.escalated_to.as_ref().map(WorkspaceId::as_str)),
+    )
     .inserted(),
-    status("decide_time", "timestamptz", InEvents::Copied, |all| {
-        array(all, |a| a.status.decide_time)
-    }),
-    status("consume_time", "timestamptz", InEvents::Copied, |all| {
-        array(all, |a| Some(a.status.consumption.as_ref()?.time))
-    }),
-    status("consumed_by", "text", InEvents::Copied, |all| {
-        array(all, |a| Some(a.status.consumption.as_ref()?.by.as_str()))
-    }),
-    status("consumed_key", "text", InEvents::Missing, |all| {
-        array(all, |a| Some(a.status.consumption.as_ref()?.key.as_ref()?.as_str()))
-    }),
-    status("cooldown_end", "timestamptz", InEvents::Copied, |all| {
-        array(all, |a| a.status.cooldown_end)
-    }),
-    status("result", "text", InEvents::Copied, |all| {
-        array(all, |a| a.status.result.map(OperationResult::as_str))
-    }),
-    status("close_time", "timestamptz", InEvents::IfClosed("event_time"), |all| {
-        array(all, |a| Some(a.status.closing.as_ref()?.time))
-    }),
-    status("closed_by", "text", InEvents::IfClosed("actor"), |all| {
-        array(all, |a| Some(a.status.closing.as_ref()?.by.as_ref()?.as_str()))
-    }),
-    status("close_reason", "text", InEvents::IfClosed("note"), |all| {
-        array(all, |a| Some(a.status.closing.as_ref()?.reason.as_ref()?.as_str()))
-    }),
-    status("cancellation", "jsonb", InEvents::Copied, |all| {
-        array(all, |a| a.status.cancellation().map(Json))
-    }),
-    status("escalated_to", "text", InEvents::Missing, |all| {
-        array(all, |a| a.status.escalated_to.as_ref().map(WorkspaceId::as_str))
-    })
-    .inserted(),
-    status("escalate_time", "timestamptz", InEvents::Missing, |all| {
-        array(all, |a| a.status.escalate_time)
-    })
-    .inserted(),
-    status("stale_time", "timestamptz", InEvents::Copied, |all| {
-        array(all, |a| a.status.stale_time)
-    })
-    .inserted(),
+    status("escalate_time", "timestamptz", InEvents::Missing, each!(|a| a.status.escalate_time))
+        .inserted(),
+    status("stale_time", "timestamptz", InEvents::Copied, each!(|a| a.status.stale_time))
+        .inserted(),
     // Only `erase` writes it.
-    Column {
-        is_inserted: false,
-        ..request("erase_time", "timestamptz", |all| array(all, |a| a.erase_time))
-    },
+    Column { is_inserted: false, ..request("erase_time", "timestamptz", each!(|a| a.erase_time)) },
 ];
 
 struct Column {

@@ -11,57 +11,70 @@ use tokio_postgres::types::{Json, ToSql};
 use self::Group::{Approval, Common, Plain, Position, Proof};
 use crate::client::rows::{Array, column, sparse_column, unnest_list};
 
+/// Turns a function of one event into a function that builds the column for all events.
+macro_rules! each {
+    ($value:expr) => {
+        |rows| array(rows, $value)
+    };
+}
+
+/// Like `each`, for a column that is null in many events.
+macro_rules! optional {
+    ($value:expr) => {
+        |rows| sparse(rows, $value)
+    };
+}
+
 /// All columns except `private_hash`, which only erasure writes.
 static COLUMNS: &[Column] = &[
-    Position.column("namespace", "text", |all| array(all, |e| e.namespace.as_str())),
-    Position.column("revision", "bigint", |all| array(all, |e| e.revision)),
-    Position.column("batch_id", "uuid", |all| array(all, |e| e.plain.batch_id)),
-    Proof.column("salt", "bytea", |all| sparse(all, |e| Some(&e.seal?.salt[..]))),
-    Proof.column("leaf_hash", "bytea", |all| sparse(all, |e| Some(&e.seal?.leaf_hash[..]))),
-    Common.column("type", "text", |all| array(all, |e| e.plain.r#type)),
-    Common.column("workspace_id", "text", |all| array(all, |e| e.plain.workspace_id)),
-    Common.column("actor", "text", |all| array(all, |e| e.plain.actor)),
-    Common.column("note", "text", |all| sparse(all, |e| e.plain.note)),
-    Common.column("passkeys", "jsonb", |all| sparse(all, |e| e.plain.passkeys.as_ref().map(Json))),
-    Common.column("event_time", "timestamptz", |all| array(all, |e| e.plain.event_time)),
-    Approval.column("approval_id", "uuid", |all| {
-        sparse(all, |e| Some(e.entry.of_approval()?.approval.request.id))
-    }),
-    Approval.column("version", "integer", |all| {
-        sparse(all, |e| Some(e.status()?.version.cast_signed()))
-    }),
-    Approval.column("state", "text", |all| sparse(all, |e| Some(e.status()?.state.as_str()))),
-    Approval.column("verdicts", "jsonb", |all| sparse(all, |e| Some(Json(&e.status()?.verdicts)))),
-    Approval
-        .column("expire_time", "timestamptz", |all| sparse(all, |e| Some(e.status()?.expire_time))),
-    Approval.column("decide_time", "timestamptz", |all| sparse(all, |e| e.status()?.decide_time)),
-    Approval.column("consume_time", "timestamptz", |all| {
-        sparse(all, |e| Some(e.status()?.consumption.as_ref()?.time))
-    }),
-    Approval.column("consumed_by", "text", |all| {
-        sparse(all, |e| Some(e.status()?.consumption.as_ref()?.by.as_str()))
-    }),
-    Approval.column("cooldown_end", "timestamptz", |all| sparse(all, |e| e.status()?.cooldown_end)),
-    Approval.column("result", "text", |all| {
-        sparse(all, |e| e.status()?.result.map(OperationResult::as_str))
-    }),
-    Approval.column("stale_time", "timestamptz", |all| sparse(all, |e| e.status()?.stale_time)),
-    Approval.column("cancellation", "jsonb", |all| {
-        sparse(all, |e| e.status()?.cancellation().map(Json))
-    }),
-    Plain.column("parent_id", "text", |all| sparse(all, |e| e.plain.parent_id)),
-    Plain.column("moved_from", "text", |all| sparse(all, |e| e.plain.moved_from)),
-    Plain.column("move_paths", "jsonb", |all| sparse(all, |e| e.entry.move_paths().map(Json))),
-    Plain.column("tags", "jsonb", |all| sparse(all, |e| e.plain.tags.as_ref().map(Json))),
-    Plain.column("stop_id", "uuid", |all| sparse(all, |e| e.plain.stop_id)),
-    Plain.column("requester", "text", |all| sparse(all, |e| e.plain.requester)),
-    Plain.column("budget_use", "jsonb", |all| {
-        sparse(all, |e| e.plain.budget_use.as_ref().map(Json))
-    }),
-    Plain.column("stop_aliases", "jsonb", |all| {
-        sparse(all, |e| e.plain.stop_aliases.as_ref().map(Json))
-    }),
-    Plain.column("is_merged_stop", "boolean", |all| array(all, |e| e.plain.is_merged_stop)),
+    Position.column("namespace", "text", each!(|e| e.namespace.as_str())),
+    Position.column("revision", "bigint", each!(|e| e.revision)),
+    Position.column("batch_id", "uuid", each!(|e| e.plain.batch_id)),
+    Proof.column("salt", "bytea", optional!(|e| Some(&e.seal?.salt[..]))),
+    Proof.column("leaf_hash", "bytea", optional!(|e| Some(&e.seal?.leaf_hash[..]))),
+    Common.column("type", "text", each!(|e| e.plain.r#type)),
+    Common.column("workspace_id", "text", each!(|e| e.plain.workspace_id)),
+    Common.column("actor", "text", each!(|e| e.plain.actor)),
+    Common.column("note", "text", optional!(|e| e.plain.note)),
+    Common.column("passkeys", "jsonb", optional!(|e| e.plain.passkeys.as_ref().map(Json))),
+    Common.column("event_time", "timestamptz", each!(|e| e.plain.event_time)),
+    Approval.column(
+        "approval_id",
+        "uuid",
+        optional!(|e| Some(e.entry.of_approval()?.approval.request.id)),
+    ),
+    Approval.column("version", "integer", optional!(|e| Some(e.status()?.version.cast_signed()))),
+    Approval.column("state", "text", optional!(|e| Some(e.status()?.state.as_str()))),
+    Approval.column("verdicts", "jsonb", optional!(|e| Some(Json(&e.status()?.verdicts)))),
+    Approval.column("expire_time", "timestamptz", optional!(|e| Some(e.status()?.expire_time))),
+    Approval.column("decide_time", "timestamptz", optional!(|e| e.status()?.decide_time)),
+    Approval.column(
+        "consume_time",
+        "timestamptz",
+        optional!(|e| Some(e.status()?.consumption.as_ref()?.time)),
+    ),
+    Approval.column(
+        "consumed_by",
+        "text",
+        optional!(|e| Some(e.status()?.consumption.as_ref()?.by.as_str())),
+    ),
+    Approval.column("cooldown_end", "timestamptz", optional!(|e| e.status()?.cooldown_end)),
+    Approval.column(
+        "result",
+        "text",
+        optional!(|e| e.status()?.result.map(OperationResult::as_str)),
+    ),
+    Approval.column("stale_time", "timestamptz", optional!(|e| e.status()?.stale_time)),
+    Approval.column("cancellation", "jsonb", optional!(|e| e.status()?.cancellation().map(Json))),
+    Plain.column("parent_id", "text", optional!(|e| e.plain.parent_id)),
+    Plain.column("moved_from", "text", optional!(|e| e.plain.moved_from)),
+    Plain.column("move_paths", "jsonb", optional!(|e| e.entry.move_paths().map(Json))),
+    Plain.column("tags", "jsonb", optional!(|e| e.plain.tags.as_ref().map(Json))),
+    Plain.column("stop_id", "uuid", optional!(|e| e.plain.stop_id)),
+    Plain.column("requester", "text", optional!(|e| e.plain.requester)),
+    Plain.column("budget_use", "jsonb", optional!(|e| e.plain.budget_use.as_ref().map(Json))),
+    Plain.column("stop_aliases", "jsonb", optional!(|e| e.plain.stop_aliases.as_ref().map(Json))),
+    Plain.column("is_merged_stop", "boolean", each!(|e| e.plain.is_merged_stop)),
 ];
 
 struct Column {
