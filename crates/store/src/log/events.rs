@@ -114,37 +114,15 @@ const MAX_OVERSIZED_BYTES: usize = 1024 * 1024;
 /// the same. Events about workspaces have no approval.
 ///
 /// Each log has its own byte limit, so a tenant with large events cannot shorten another's page.
+///
+/// | alias | rows |
+/// |---|---|
+/// | `q` | each log, with its position and page size |
+/// | `s` | the log's next events, with their stored size `b`, and whether they fit in the page |
+/// | `p` | the events that fit, and a log's first event if that is too large |
+/// | `e`, `a` | the complete event and its approval, which are read only for the rows of `p` |
 pub(crate) static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
-    // The stored size of the event `e` in the log `q`.
     let approval_bytes = columns::text_bytes!("e");
-    let bytes = format!(
-        "CASE WHEN e.revision = q.revision THEN 0 ELSE coalesce(
-            (
-                SELECT {approval_bytes} FROM approval_authority.approvals AS a
-                WHERE a.namespace = q.namespace AND a.id = e.approval_id
-            ),
-            octet_length(concat(e.budget_use, e.move_paths, e.note))
-        ) END"
-    );
-    // The next events of the log `q`, and whether each fits in its page.
-    let sized = format!(
-        "SELECT e.revision, e.batch_id, e.revision > q.revision AS is_new, b.bytes,
-            sum(b.bytes) OVER (ORDER BY e.revision)
-                <= q.page_size * {MAX_AVERAGE_EVENT_BYTES} AS fits
-        FROM approval_authority.events AS e
-        CROSS JOIN LATERAL (SELECT {bytes} AS bytes OFFSET 0) AS b
-        WHERE e.namespace = q.namespace
-            AND e.revision BETWEEN q.revision AND q.revision + q.page_size"
-    );
-    // Of all logs, the events that fit, and the first events that are too large.
-    let candidates = format!(
-        "SELECT q.ordinal, q.namespace, s.revision, s.batch_id, s.is_new, s.bytes, s.fits,
-            sum(s.bytes) FILTER (WHERE NOT s.fits) OVER (ORDER BY random()) AS oversized_bytes
-        FROM unnest($1::text[], $2::bigint[], $3::bigint[])
-            WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
-        CROSS JOIN LATERAL ({sized}) AS s
-        WHERE s.fits OR s.revision = q.revision + 1"
-    );
     let approval_after_event = columns::after_event();
     let beside_event = columns::beside_event();
     let event = log::columns::list(&[Group::Common, Group::Approval, Group::Plain]);
@@ -153,7 +131,30 @@ pub(crate) static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
         "\
 SELECT /* read_pages() */ p.ordinal, p.revision, p.batch_id, {beside_approval},
     {approval_after_event}
-FROM ({candidates}) AS p
+FROM (
+    SELECT q.ordinal, q.namespace, s.revision, s.batch_id, s.is_new, s.bytes, s.fits,
+        sum(s.bytes) FILTER (WHERE NOT s.fits) OVER (ORDER BY random()) AS oversized_bytes
+    FROM unnest($1::text[], $2::bigint[], $3::bigint[])
+        WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
+    CROSS JOIN LATERAL (
+        SELECT e.revision, e.batch_id, e.revision > q.revision AS is_new, b.bytes,
+            sum(b.bytes) OVER (ORDER BY e.revision)
+                <= q.page_size * {MAX_AVERAGE_EVENT_BYTES} AS fits
+        FROM approval_authority.events AS e
+        CROSS JOIN LATERAL (
+            SELECT CASE WHEN e.revision = q.revision THEN 0 ELSE coalesce(
+                (
+                    SELECT {approval_bytes} FROM approval_authority.approvals AS a
+                    WHERE a.namespace = q.namespace AND a.id = e.approval_id
+                ),
+                octet_length(concat(e.budget_use, e.move_paths, e.note))
+            ) END AS bytes OFFSET 0
+        ) AS b
+        WHERE e.namespace = q.namespace
+            AND e.revision BETWEEN q.revision AND q.revision + q.page_size
+    ) AS s
+    WHERE s.fits OR s.revision = q.revision + 1
+) AS p
 LEFT JOIN LATERAL (
     SELECT {event} FROM approval_authority.events AS e
     WHERE e.namespace = p.namespace AND e.revision = p.revision AND p.is_new OFFSET 0
