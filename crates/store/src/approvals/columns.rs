@@ -333,7 +333,8 @@ SELECT {arrays}"
     )
 });
 
-/// Fails with a division by zero unless every approval still has the version that was read.
+/// Fails unless every approval still has the version that was read. Plain SQL cannot raise an error,
+/// so it casts the message to an integer.
 ///
 /// `= ANY (ARRAY[…])` means `=`, but the planner cannot turn it around. So it looks up each approval
 /// by its key, instead of scanning a table that was small when it made the plan.
@@ -353,7 +354,9 @@ WITH /* update_approvals() */ updated AS (
     WHERE a.namespace = ANY (ARRAY[n.namespace]) AND a.id = n.id AND a.version = n.version_read
     RETURNING a.id
 )
-SELECT 1 / (count(*) = cardinality($2::uuid[]))::integer FROM updated"
+SELECT CASE WHEN count(*) = cardinality($2::uuid[]) THEN '0'
+    ELSE 'version conflict: an approval has changed since it was read'
+END::integer FROM updated"
     )
 });
 

@@ -2,11 +2,14 @@
 //! database must accept the row that both have changed.
 
 use approval_api::names::{Namespace, Text};
-use approval_core::approval::{
-    CancelCause, Decision, OperationResult, State,
-    gate::{GateOutcome, Require},
-    people::Actor,
-    transition::Command,
+use approval_core::{
+    approval::{
+        CancelCause, Decision, OperationResult, State,
+        gate::{GateOutcome, Require},
+        people::Actor,
+        transition::Command,
+    },
+    error::Error,
 };
 use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 
@@ -87,4 +90,24 @@ async fn two_commands_on_one_approval_never_share_a_batch() {
     assert!(approved.is_ok() && withdrawn.is_ok(), "{approved:?} {withdrawn:?}");
     let batches = "SELECT count(DISTINCT batch_id) FROM approval_authority.events";
     assert_eq!(service.database.count(batches).await, 3);
+}
+
+/// The trigger skips the row, as if another transaction had changed its version.
+#[tokio::test]
+async fn version_conflict_fails_the_batch_and_is_named() {
+    let service = Service::new().await;
+    let held = service.pending().await;
+    let skip = "CREATE FUNCTION public.skip() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN RETURN NULL; END';
+        CREATE TRIGGER skip BEFORE UPDATE ON approval_authority.approvals
+            FOR EACH ROW EXECUTE FUNCTION public.skip()";
+    service.database.execute(skip).await;
+
+    let failure = service.decide(held, Decision::Approve).await.unwrap_err();
+    assert!(
+        matches!(&failure, Error::Internal(why) if why.contains("version conflict")),
+        "{failure}"
+    );
+    let events = "SELECT count(*) FROM approval_authority.events";
+    assert_eq!(service.database.count(events).await, 1);
 }
