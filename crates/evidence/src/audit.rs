@@ -295,48 +295,95 @@ impl Audit {
 
     /// Replays the states of an approval, and compares the last one with its row.
     fn replay(&mut self, approval: &Approval, events: &[StoredEvent<'_>]) {
-        let mut before = None;
-        for StoredEvent { revision, leaf, private, .. } in events {
-            let follows = match before {
-                // Retention may have deleted the earlier events.
-                None => {
-                    leaf.version == 1 && leaf.r#type.allows_transition(None, leaf.state)
-                        || self.log.floor > 0 && leaf.version > 1
-                }
-                Some((version, state)) => {
-                    leaf.version == version + 1
-                        && leaf.r#type.allows_transition(Some(state), leaf.state)
-                }
-            };
-            if !follows {
-                let kind = leaf.r#type.as_str();
-                let id = approval.id();
-                self.record_error(*revision, || format!("revision {revision}, {kind}, cannot follow the event before it of approval {id}"));
-            }
-            if leaf.r#type == EventKind::Approved && !has_enough_verdicts(events, private) {
-                let id = approval.id();
-                self.record_error(*revision, || {
-                    format!("revision {revision} approves {id} with too few verdicts")
-                });
-            }
-            before = Some((leaf.version, leaf.state));
+        let mut previous = None;
+        for event in events {
+            self.check_transition(approval, previous, event);
+            self.check_quorum(approval, event, events);
+            previous = Some(event);
         }
         let is_complete = events.first().is_some_and(|event| event.leaf.version == 1);
         self.counts.partial += u64::from(!is_complete);
+        self.check_first_events(approval, is_complete);
+        self.compare_with_events(approval, events, is_complete);
+        self.check_erased_denial(approval);
+        self.check_escalation(approval, events);
+    }
+
+    /// Checks that an event can follow the previous event of its approval.
+    fn check_transition(
+        &mut self,
+        approval: &Approval,
+        previous: Option<&StoredEvent<'_>>,
+        event: &StoredEvent<'_>,
+    ) {
+        let StoredEvent { revision, leaf, .. } = event;
+        let follows = match previous {
+            // Retention may have deleted the earlier events.
+            None => {
+                leaf.version == 1 && leaf.r#type.allows_transition(None, leaf.state)
+                    || self.log.floor > 0 && leaf.version > 1
+            }
+            Some(previous) => {
+                leaf.version == previous.leaf.version + 1
+                    && leaf.r#type.allows_transition(Some(previous.leaf.state), leaf.state)
+            }
+        };
+        if !follows {
+            let kind = leaf.r#type.as_str();
+            let id = approval.id();
+            self.record_error(*revision, || {
+                format!(
+                    "revision {revision}, {kind}, cannot follow the event before it of approval \
+                     {id}"
+                )
+            });
+        }
+    }
+
+    /// Checks that an `APPROVED` event has enough verdicts.
+    fn check_quorum(
+        &mut self,
+        approval: &Approval,
+        event: &StoredEvent<'_>,
+        all_events: &[StoredEvent<'_>],
+    ) {
+        let StoredEvent { revision, leaf, private, .. } = event;
+        if leaf.r#type == EventKind::Approved && !has_enough_verdicts(all_events, private) {
+            let id = approval.id();
+            self.record_error(*revision, || {
+                format!("revision {revision} approves {id} with too few verdicts")
+            });
+        }
+    }
+
+    /// Checks that an approval has its first events, unless retention may have deleted them.
+    fn check_first_events(&mut self, approval: &Approval, is_complete: bool) {
         if !is_complete && !self.log.may_lack_events(approval) {
             let id = approval.id();
             self.record_error(AFTER_EVENTS, || {
                 format!("the first events of approval {id} are missing")
             });
         }
+    }
+
+    /// Checks that an approval's row matches its events.
+    fn compare_with_events(
+        &mut self,
+        approval: &Approval,
+        events: &[StoredEvent<'_>],
+        is_complete: bool,
+    ) {
         if let Some(why) = difference(approval, events, is_complete) {
             self.record_error(AFTER_EVENTS, || {
                 format!("approval {} was altered: {why}", approval.id())
             });
         }
-        // The hash in `denials` cannot be checked after an erasure, so a forged one would hide that
-        // the denial was retargeted. `erase` waits for the end of the cooldown, or stops
-        // everything.
+    }
+
+    /// Checks that no denial was erased during its cooldown, unless its namespace is stopped for
+    /// good. After an erasure, the hash in `denials` cannot be checked, so a forged erasure could
+    /// hide that the denial now applies to another operation.
+    fn check_erased_denial(&mut self, approval: &Approval) {
         let is_erased = *approval.request.operation.request_hash.as_bytes() == [0; 32];
         let cooldown_end = approval.status.cooldown_end.map(Timestamp::as_microsecond);
         if is_erased && cooldown_end > Some(self.log.time + MAX_DELAY_MICROS) {
@@ -344,6 +391,9 @@ impl Audit {
                 format!("approval {} was erased while its denial is active", approval.id())
             });
         }
+    }
+
+    fn check_escalation(&mut self, approval: &Approval, events: &[StoredEvent<'_>]) {
         if !escalates_in_time(approval, events) {
             let id = approval.id();
             self.record_error(AFTER_EVENTS, || {
