@@ -9,7 +9,7 @@ use std::{
 
 use approval_api::escape::{Sentence, Visible, quoted};
 use approval_client::{
-    Error, Gate, Token, is_loopback, is_misplaced_token,
+    ConfigError, Error, Gate, Token, is_loopback, is_misplaced_token,
     proto::{
         ActionPolicy, Approval, ApprovalState, GetApprovalRequest, GetPolicyRequest,
         GetPolicyResponse, GetStatusRequest, GetStatusResponse, ListApprovalsRequest,
@@ -173,9 +173,12 @@ impl ConnectionArgs {
         if let (Some(certificate), Some(key)) = (self.cert, self.key) {
             gate = gate.identity_files(certificate, key);
         }
-        let gate = gate.connect().await.map_err(|error| {
-            // The gate's error names a method of its builder, not the option.
-            usage(error.to_string().replace("allow_plaintext", "--allow-plaintext"))
+        let gate = gate.connect().await.map_err(|error| match error {
+            // The gate's message names a method of its builder, not the option.
+            ConfigError::Plaintext { url } => usage(format!(
+                "{url}: is a remote address without TLS; use https, or set --allow-plaintext"
+            )),
+            error => usage(error.to_string()),
         })?;
         Ok(Authority { gate, server, namespace: self.namespace })
     }

@@ -152,10 +152,10 @@ impl Builder {
     /// Fails if a setting is invalid, or a file is unreadable or invalid.
     pub async fn connect(self) -> Result<Gate, ConfigError> {
         if self.deadline > MAX_DEADLINE {
-            return Err(ConfigError("deadline: must be at most an hour".into()));
+            return Err(ConfigError::Invalid("deadline: must be at most an hour".into()));
         }
         if self.wait >= self.deadline || self.wait > MAX_WAIT {
-            return Err(ConfigError(
+            return Err(ConfigError::Invalid(
                 "wait: must be less than the deadline, and at most 60 s".into(),
             ));
         }
@@ -177,9 +177,9 @@ impl Builder {
             fastrand::shuffle(&mut servers);
         }
         let token = match self.token_file {
-            Some(path) => {
-                Some(Token::open(path).await.map_err(|error| ConfigError(error.to_string()))?)
-            }
+            Some(path) => Some(
+                Token::open(path).await.map_err(|error| ConfigError::Invalid(error.to_string()))?,
+            ),
             None => self.token,
         };
         let servers = Arc::new(Servers::new(servers, token, self.deadline, self.wait));
@@ -192,9 +192,11 @@ impl Builder {
         url: &str,
     ) -> Result<(Endpoint, Option<ServerName<'static>>), ConfigError> {
         if is_misplaced_token(Path::new(url)) {
-            return Err(ConfigError("the URL looks like a token: pass the server's URL".into()));
+            return Err(ConfigError::Invalid(
+                "the URL looks like a token: pass the server's URL".into(),
+            ));
         }
-        let config_error = |why: &str| ConfigError(format!("{url}: {why}"));
+        let config_error = |why: &str| ConfigError::Invalid(format!("{url}: {why}"));
         let invalid = |_| config_error(EXPECTED_URL);
         let uri: Uri = url.parse().map_err(invalid)?;
         let endpoint = Endpoint::from(address(&uri).map_err(invalid)?)
@@ -213,9 +215,9 @@ impl Builder {
                     Some(name.map_err(|_| config_error("the server's name is invalid"))?),
                 ))
             }
-            (Some("http"), Some(host)) if !self.allow_plaintext && !is_loopback(host) => Err(
-                config_error("is a remote address without TLS; use https, or set allow_plaintext"),
-            ),
+            (Some("http"), Some(host)) if !self.allow_plaintext && !is_loopback(host) => {
+                Err(ConfigError::Plaintext { url: url.to_owned() })
+            }
             (Some("http"), Some(_)) if self.tls.is_set() => {
                 Err(config_error("is not an https URL"))
             }

@@ -92,8 +92,18 @@ pub struct Gate {
 
 /// An error in the gate's configuration.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct ConfigError(String);
+#[non_exhaustive]
+pub enum ConfigError {
+    /// The URL is `http` and not on this machine, so the token could be read in transit.
+    #[error("{url}: is a remote address without TLS; use https, or set allow_plaintext")]
+    Plaintext {
+        /// The URL as it was given.
+        url: String,
+    },
+    /// Any other setting, or a file that it names, is invalid.
+    #[error("{0}")]
+    Invalid(String),
+}
 
 impl Gate {
     /// Short for `Gate::builder(endpoint).token_file(file).connect()`.

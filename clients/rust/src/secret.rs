@@ -22,7 +22,9 @@ pub fn secret_digest(
     value: &[u8],
 ) -> Result<String, ConfigError> {
     if key.len() < MIN_KEY_BYTES {
-        return Err(ConfigError(format!("the key must have at least {MIN_KEY_BYTES} bytes")));
+        return Err(ConfigError::Invalid(format!(
+            "the key must have at least {MIN_KEY_BYTES} bytes"
+        )));
     }
     let namespace = if namespace.is_empty() { "default" } else { namespace };
     let mut mac = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key));

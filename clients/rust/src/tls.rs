@@ -58,12 +58,14 @@ impl Pem {
 
     fn error(&self, why: impl std::fmt::Display) -> ConfigError {
         match self {
-            Self::Fixed(_) => ConfigError(format!("TLS: {why}")),
+            Self::Fixed(_) => ConfigError::Invalid(format!("TLS: {why}")),
             // It may be a private key.
             Self::File(path) if path.to_string_lossy().contains("-----BEGIN") => {
-                ConfigError("TLS: expected the path of a file, but got its contents in PEM".into())
+                ConfigError::Invalid(
+                    "TLS: expected the path of a file, but got its contents in PEM".into(),
+                )
             }
-            Self::File(path) => ConfigError(format!("{}: {why}", path.display())),
+            Self::File(path) => ConfigError::Invalid(format!("{}: {why}", path.display())),
         }
     }
 }
@@ -90,11 +92,11 @@ impl TlsSettings {
             None => system_roots.clone(),
         };
         if roots.is_empty() {
-            return Err(ConfigError("TLS: found no usable CA certificate".into()));
+            return Err(ConfigError::Invalid("TLS: found no usable CA certificate".into()));
         }
         let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()
-            .map_err(|error| ConfigError(format!("TLS: {error}")))?
+            .map_err(|error| ConfigError::Invalid(format!("TLS: {error}")))?
             .with_root_certificates(roots);
         let mut config = match &self.identity {
             Some((chain, key)) => builder
