@@ -7,7 +7,7 @@ use crate::{
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
     program::Person,
-    requests::{with_key, with_wait},
+    requests::{for_person, with_key, with_wait},
     server::{policy_text, tokens_text},
 };
 
@@ -57,32 +57,56 @@ async fn new_refusal_overrides_approvals_and_replays() {
     assert_eq!(backend.require("sandbox", "delete_workspace").await.outcome(), Outcome::Pending);
 }
 
-#[tokio::test]
-async fn max_pending_counts_each_listed_action_and_all_unlisted_ones_together() {
+/// A backend whose policy gates every action, with two pending requests at most.
+async fn backend_with_limit() -> Caller {
     let policy = policy_text()
         .replace("max_pending = 100", "max_pending = 2")
         .replace("unlisted_actions = \"allow\"", "unlisted_actions = \"gate\"");
-    let Fixture { backend, .. } = Fixture::with_policy(&policy).await;
+    Fixture::with_policy(&policy).await.backend
+}
+
+/// A listed action and three unlisted ones, each call for another agent.
+fn mixed_calls() -> Vec<RequireApprovalRequest> {
     let actions = ["secret_write", "a", "secret_write", "b", "secret_write", "c"];
-    // One by one, the database counts. Together, the batch does.
-    for (workspace, batch_size) in [("w1", 1), ("w2", actions.len())] {
-        let calls: Vec<_> = actions.iter().enumerate().collect();
-        let mut pending = Vec::new();
-        for batch in calls.chunks(batch_size) {
-            let batch = batch.iter().map(|(number, action)| {
-                let mut call = request(workspace, action);
-                call.on_behalf_of = format!("agent-{number}");
-                outcome(&backend, call)
-            });
-            pending.extend(join_all(batch).await.iter().map(|one| one == "OUTCOME_PENDING"));
-        }
-        for first in [0, 1] {
-            let count =
-                pending[first..].iter().step_by(2).filter(|is_pending| **is_pending).count();
-            assert_eq!(count, 2, "{pending:?}");
-        }
-        assert_eq!(outcome(&backend, request(workspace, "d")).await, "TOO_MANY_PENDING");
-        let deletion = request(workspace, "delete_workspace");
-        assert_eq!(outcome(&backend, deletion).await, "OUTCOME_PENDING");
+    let calls = actions.into_iter().enumerate();
+    calls.map(|(n, action)| for_person(&format!("agent-{n}"), request("w1", action))).collect()
+}
+
+async fn check_only_other_listed_actions_have_room(backend: &Caller) {
+    assert_eq!(outcome(backend, request("w1", "d")).await, "TOO_MANY_PENDING");
+    assert_eq!(outcome(backend, request("w1", "delete_workspace")).await, "OUTCOME_PENDING");
+}
+
+#[tokio::test]
+async fn max_pending_counts_each_listed_action_and_all_unlisted_ones_together() {
+    let backend = backend_with_limit().await;
+    let mut outcomes = Vec::new();
+    for call in mixed_calls() {
+        outcomes.push(outcome(&backend, call).await);
     }
+    assert_eq!(outcomes[..4], ["OUTCOME_PENDING"; 4]);
+    assert_eq!(outcomes[4..], ["TOO_MANY_PENDING"; 2]);
+    check_only_other_listed_actions_have_room(&backend).await;
+}
+
+/// The database cannot count the requests of the same batch, so the rules must.
+#[tokio::test]
+async fn max_pending_also_counts_concurrent_calls() {
+    let backend = backend_with_limit().await;
+    let calls = mixed_calls().into_iter().map(async |call| {
+        let kind = if call.action == "secret_write" { "listed" } else { "unlisted" };
+        format!("{kind} {}", outcome(&backend, call).await)
+    });
+    let mut outcomes = join_all(calls).await;
+    outcomes.sort();
+    let expected = [
+        "listed OUTCOME_PENDING",
+        "listed OUTCOME_PENDING",
+        "listed TOO_MANY_PENDING",
+        "unlisted OUTCOME_PENDING",
+        "unlisted OUTCOME_PENDING",
+        "unlisted TOO_MANY_PENDING",
+    ];
+    assert_eq!(outcomes, expected);
+    check_only_other_listed_actions_have_room(&backend).await;
 }
