@@ -4,7 +4,7 @@
 //! | step | result |
 //! |---|---|
 //! | `ParsedRequire::parse` | the validated call |
-//! | `apply_policy` | a [`Requirement`]; an ungated call is only checked against the stops |
+//! | `apply_policy` | a [`Requirement`]. If no approval is needed, `not_required` checks the stops and answers, without the next steps |
 //! | [`submit_call`](approval_engine::executor::Executor::submit_call) | the [`GateOutcome`] of [`evaluate`](approval_core::approval::gate::evaluate), once it is durable |
 //! | `gate_response` | the response |
 
@@ -48,8 +48,7 @@ use crate::{
     },
 };
 
-/// Copies of its context that a waiting call holds: in its request, and in the approval that it
-/// waits for.
+/// How many copies of its context a call may hold: one in the request, and one in the approval.
 const CONTEXT_COPIES: usize = 2;
 
 /// `RequireApproval`: consumes an approval, or requests one.
@@ -84,12 +83,13 @@ pub(super) async fn prepare_approval(
             ..Default::default()
         }
     });
-    let only_request = |call| ParsedRequire { consumes: Consumes::Nothing, ..call };
+    let consume_nothing = |call| ParsedRequire { consumes: Consumes::Nothing, ..call };
     let proto::RequireApprovalResponse { approval, blocked_reason, url, .. } =
-        parse_and_answer(service, request, only_request).await?;
+        parse_and_answer(service, request, consume_nothing).await?;
     Ok(proto::PrepareApprovalResponse { approval, blocked_reason, url })
 }
 
+/// Handles both RPCs. `PrepareApproval` uses `adjust` to make the parsed call consume nothing.
 async fn parse_and_answer(
     service: &Arc<ApprovalService>,
     mut request: Request<proto::RequireApprovalRequest>,
@@ -98,20 +98,25 @@ async fn parse_and_answer(
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     let call = adjust(ParsedRequire::parse(request.into_inner(), &caller)?);
-    let expires = caller.certificate().map(|certificate| certificate.not_after);
+    let certificate_expiry = caller.certificate().map(|certificate| certificate.not_after);
     let response = service.answer_within_deadline(deadline, &slot, caller, call).await?;
-    let has_expired = expires.is_some_and(|expires| expires <= Timestamp::now());
-    if has_expired && response.outcome() == proto::Outcome::Pending {
-        // The client then waits for the rest of its time on a new connection. An extension gets the
-        // pending outcome, as during a shutdown, because only it knows whether its client retries.
+    let certificate_has_expired =
+        certificate_expiry.is_some_and(|expiry| expiry <= Timestamp::now());
+    if certificate_has_expired && response.outcome() == proto::Outcome::Pending {
+        // This error makes the client reconnect and wait for the rest of its time. Extensions use
+        // `ask_gate`, which returns PENDING instead, because only the extension knows whether its
+        // client retries.
         return Err(Error::CertificateExpired);
     }
+    // The response is ready, so start the time limit for the client to read it.
     slot.complete();
     Ok(response)
 }
 
-/// A parsed call to the gate. Its operation must come from [`Operation::new`], with the caller as
-/// its requester. Only the denial hash may differ.
+/// A parsed call to the gate.
+///
+/// `operation` must be what [`Operation::new`] returns with the caller as the requester, except
+/// that a proxy's route may set another [`Operation::denial_hash`].
 #[derive(Clone)]
 pub struct ParsedRequire {
     pub namespace: Namespace,
@@ -138,7 +143,7 @@ impl ParsedRequire {
             let key = fields.optional("idempotency_key", &request.idempotency_key, |key| {
                 IdempotencyKey::parse(key)
             });
-            let named = fields.optional("approval_id", &request.approval_id, |id| {
+            let approval_id = fields.optional("approval_id", &request.approval_id, |id| {
                 Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
             });
             let wait = fields.wait(request.wait);
@@ -157,14 +162,15 @@ impl ParsedRequire {
                 proxied: None,
                 reason: reason?,
                 key: key?,
-                consumes: named?.map_or(Consumes::Any, Consumes::Only),
+                consumes: approval_id?.map_or(Consumes::Any, Consumes::Only),
                 wait: wait?,
             })
         })
     }
 
-    /// An extension builds its own calls. It must not ask in somebody else's name, or show
-    /// approvers one context under the hash of another.
+    /// Checks a call that an extension, such as the check for proxies, has built without `parse`.
+    /// The extension must not ask in somebody else's name, or show approvers one context under the
+    /// hash of another.
     fn check_operation(&self, caller: &Caller) -> Result<(), Error> {
         let Operation { workspace_id, action, context, on_behalf_of, denial_hash, .. } =
             self.operation.clone();
@@ -177,8 +183,8 @@ impl ParsedRequire {
         }
     }
 
-    /// The command for the executor.
-    fn call(&self, caller: &Caller, terms: Terms) -> Require {
+    /// Builds the executor's input.
+    fn to_require(&self, caller: &Caller, terms: Terms) -> Require {
         let Self { namespace, operation, proxied, reason, key, consumes, .. } = self.clone();
         let requester_alias = caller.alias().cloned();
         Require { namespace, operation, proxied, requester_alias, reason, key, consumes, terms }
@@ -220,7 +226,8 @@ impl ApprovalService {
         let wait_slot = if call.wait.is_zero() { None } else { slot.begin_wait(&call.namespace) };
         let wait =
             if wait_slot.is_some() { deadline::wait(deadline, call.wait) } else { Duration::ZERO };
-        let contexts = slot.reserve(CONTEXT_COPIES * call.operation.context.as_str().len())?;
+        let reserved_memory =
+            slot.reserve(CONTEXT_COPIES * call.operation.context.as_str().len())?;
         // Cancelled when the client disconnects.
         let disconnected = CancellationToken::new();
         let _cancel_on_disconnect = disconnected.clone().drop_guard();
@@ -228,7 +235,8 @@ impl ApprovalService {
         let until = (!wait.is_zero()).then(|| Instant::now() + wait);
         let on_timeout = OnTimeout::Cancel(caller.call().clone());
         let work = Box::pin(async move {
-            let _contexts = contexts;
+            // Keep both reservations until the work ends.
+            let _reserved_memory = reserved_memory;
             let _wait_slot = wait_slot;
             let answer = |caller, _| service.answer(caller, &call, until, &disconnected);
             service.repeat_until_done(caller, answer).await
@@ -236,15 +244,18 @@ impl ApprovalService {
         with_deadline(deadline, wait, slot.clone(), on_timeout, work).await
     }
 
-    /// The approval that the call's key has consumed, or else the one that the call names. It only
-    /// explains a refusal, so a failed read returns `None`.
+    /// The approval that an earlier call with the same idempotency key consumed, or else the
+    /// approval in `approval_id` if it is for this operation.
+    ///
+    /// The check for proxies uses it only to explain why it rejects a repeated request, so a failed
+    /// read returns `None`.
     pub async fn earlier_approval(
         &self,
         caller: &Caller,
         parsed: &ParsedRequire,
     ) -> Option<Approval> {
         parsed.check_operation(caller).ok()?;
-        let call = parsed.call(caller, caller.policy().terms_of(&parsed.operation));
+        let call = parsed.to_require(caller, caller.policy().base_terms(&parsed.operation));
         let job = JobId::unique();
         let inputs = self.store.look_up(&[(job, &call)].into()).await.ok()?.inputs.remove(&job)?;
         let is_own = |named: &Approval| named.request.operation.is_same_as(&parsed.operation);
@@ -260,7 +271,8 @@ impl ApprovalService {
         until: Option<Instant>,
         disconnected: &CancellationToken,
     ) -> Result<Attempt<proto::RequireApprovalResponse>, Error> {
-        let stored = self.store.use_aliases(&caller.actor());
+        // Starts to save the caller's aliases in the background, unless this server already has.
+        let saving_aliases = self.store.use_aliases(&caller.actor());
         let terms = match self.apply_policy(&caller, parsed).await? {
             Requirement::Gated(terms) => terms,
             Requirement::Unlisted => {
@@ -270,15 +282,15 @@ impl ApprovalService {
                 return self.not_required(&caller, parsed, &METRICS.gate_exempt).await;
             }
         };
-        if let Some(stored) = stored {
-            // If it fails, the next call tries again.
-            let _ = stored.await;
+        if let Some(saving_aliases) = saving_aliases {
+            // If saving fails, the caller's next call tries again.
+            let _ = saving_aliases.await;
         }
         let outcome = match until {
             None => {
                 self.executor
                     .submit_call(
-                        parsed.call(&caller, terms),
+                        parsed.to_require(&caller, terms),
                         caller.commit_permissions(),
                         disconnected,
                     )
@@ -335,6 +347,8 @@ impl ApprovalService {
                 response.replayed = *replayed;
                 approval
             }
+            // `Unused` means that the request is approved, but this call may not consume it, as
+            // with `PrepareApproval`. The caller must not run the operation, so it gets PENDING.
             GateOutcome::Pending { approval, .. } | GateOutcome::Unused(approval) => {
                 response.set_outcome(proto::Outcome::Pending);
                 let page = page_of(&approval.request.namespace, &[approval.id()]);
@@ -360,7 +374,8 @@ impl ApprovalService {
     async fn blocked_reason(&self, caller: &Caller, outcome: &GateOutcome) -> Option<String> {
         let GateOutcome::Pending { approval, .. } = outcome else { return None };
         let workspace = &approval.request.operation.workspace_id;
-        // Ancestors only add approvers, so the tree is read only if there are too few without them.
+        // Ancestors only add approvers. If the workspace's own approvers are enough, `?` returns
+        // `None` (not blocked) without reading the tree.
         caller.policy().blocked_reason(approval, std::slice::from_ref(workspace))?;
         let path = self.store.path(&approval.request.namespace, workspace).await.ok()?;
         caller.policy().blocked_reason(approval, &path)
@@ -374,17 +389,20 @@ impl ApprovalService {
         until: Instant,
         disconnected: &CancellationToken,
     ) -> Result<Attempt<GateOutcome>, Error> {
-        let once = |caller: Caller, _| async move {
+        // Applies the policy and asks the gate. `None` means that no approval is needed any more.
+        let try_gate = |caller: Caller, _| async move {
             let terms = match self.apply_policy(&caller, parsed).await? {
                 Requirement::Gated(terms) => terms,
                 Requirement::Unlisted | Requirement::Exempt => return Ok(Attempt::Done(None)),
             };
-            let call = parsed.call(&caller, terms);
+            let call = parsed.to_require(&caller, terms);
             let permissions = caller.commit_permissions();
             Ok(self.executor.submit_call(call, permissions, disconnected).await?.map(Some))
         };
-        let ask = || async move { self.repeat_until_done(self.renewed(caller)?, once).await };
-        let released = async {
+        // Starts over if the policy is reloaded or the workspace moves during an attempt.
+        let ask_until_done =
+            || async move { self.repeat_until_done(self.renewed(caller)?, try_gate).await };
+        let stop_waiting = async {
             tokio::select! {
                 () = self.draining.cancelled() => {}
                 () = disconnected.cancelled() => {}
@@ -393,7 +411,7 @@ impl ApprovalService {
         };
         let ParsedRequire { namespace, operation, consumes, .. } = parsed;
         WaitingCall { namespace, operation, consumes: *consumes, until }
-            .ask(&self.feed, ask, released)
+            .ask(&self.feed, ask_until_done, stop_waiting)
             .await
     }
 
@@ -411,19 +429,21 @@ impl ApprovalService {
             people: caller.policy().people(),
         };
         self.stops.check(namespace, operation, proxied.as_ref(), &subject).await?;
-        // Nothing may wait between these two checks and the response.
-        Ok(caller.commit_permissions().check()?.map(|_| {
+        // No `.await` may follow the check of the stops, because a stop or a policy reload during
+        // it would be missed. If the policy was reloaded, `check` returns `Attempt::Again`.
+        let attempt = caller.commit_permissions().check()?;
+        Ok(attempt.map(|_| {
             count.inc();
             let outcome = proto::Outcome::NotRequired.into();
             proto::RequireApprovalResponse { outcome, ..Default::default() }
         }))
     }
 
-    /// Whether and how an operation is gated for a caller. Reads the workspace's placement if the
-    /// caller's role or the terms depend on it.
+    /// Whether and how an operation is gated for a caller. Reads the workspace's placement (its
+    /// ancestors and tags) if the caller's role or the terms depend on it.
     ///
-    /// If the call names an approval, that approval answers it, even if the policy no longer
-    /// requires one. Otherwise the approval would stay unused, and permit the same operation again
+    /// A call with an `approval_id` goes to the gate even if the policy no longer requires an
+    /// approval. Otherwise that approval would stay unused, and permit the same operation again
     /// later.
     async fn apply_policy(
         &self,
@@ -433,13 +453,13 @@ impl ApprovalService {
         let ParsedRequire { namespace, operation, proxied, reason, consumes, .. } = parsed;
         let Operation { workspace_id, action, .. } = operation;
         let scope = caller.scope_for(Rpc::RequireApproval, namespace).ok_or(Error::RoleMissing)?;
-        let names_workspace = scope.covers(std::slice::from_ref(workspace_id));
-        let placement = if !names_workspace || caller.policy().reads_placement(action) {
+        let role_covers_directly = scope.covers(std::slice::from_ref(workspace_id));
+        let placement = if !role_covers_directly || caller.policy().reads_placement(action) {
             Some(Arc::new(self.store.placement(namespace, workspace_id).await?))
         } else {
             None
         };
-        if !names_workspace
+        if !role_covers_directly
             && !placement.as_ref().is_some_and(|placement| scope.covers(&placement.path))
         {
             return Err(Error::RoleMissing);
@@ -452,16 +472,19 @@ impl ApprovalService {
         )? {
             Requirement::Gated(terms) => terms,
             Requirement::Unlisted | Requirement::Exempt if consumes.named().is_some() => {
-                // Every approval meets these terms, and a call that names one creates no request.
+                // Use the weakest terms, so that the gate doesn't cancel the named approval for a
+                // stricter policy. No request can get these terms, because a call with an
+                // `approval_id` never creates a request.
                 Terms {
                     approvals_required: 1,
                     approvers_from: [].into(),
                     self_approval: true,
-                    ..caller.policy().terms_of(operation)
+                    ..caller.policy().base_terms(operation)
                 }
             }
             ungated @ (Requirement::Unlisted | Requirement::Exempt) => return Ok(ungated),
         };
+        // Replace `{namespace}` in the names of the required groups.
         let approvers_from = groups_in(&terms.approvers_from, namespace);
         Ok(Requirement::Gated(Terms { placement, approvers_from, ..terms }))
     }

@@ -17,7 +17,8 @@ use approval_engine::{
 use jiff::SignedDuration;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// How long a call waits for the first reader of its log. Normally this takes one commit.
+/// How long a call waits for the feed to find the end of the namespace's log. From then on, the
+/// call misses no event.
 const TAIL_READY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A call that waits.
@@ -32,28 +33,29 @@ pub struct WaitingCall<'a> {
 
 impl WaitingCall<'_> {
     /// Asks the gate, and asks again after each change while the approval is pending. Returns after
-    /// a decision, at `until`, or when `released` is ready.
+    /// a decision, at `until`, or when `stop_waiting` is ready.
     ///
-    /// `ask` returns `None` if the policy requires no approval. That does not answer a call whose
-    /// request approvers have already seen, but any other call starts over.
+    /// `ask_gate` returns `None` if the policy no longer requires an approval. If that is its first
+    /// answer, the call starts over. If it is a later answer, a request is already pending, so the
+    /// call stops waiting and returns the pending outcome.
     pub async fn ask<F: Future<Output = Result<Option<GateOutcome>, Error>>>(
         self,
         feed: &Feed,
-        ask: impl Fn() -> F,
-        released: impl Future<Output = ()>,
+        ask_gate: impl Fn() -> F,
+        stop_waiting: impl Future<Output = ()>,
     ) -> Result<Attempt<GateOutcome>, Error> {
-        // Before the first call, so that no decision is missed.
+        // Subscribe before asking the gate, so that no decision is missed.
         let mut waiter = feed.wait_for(self.namespace, self.operation);
-        // Without the database, the call below fails at once.
+        // Ignore a timeout: if the database is down, `ask_gate` reports that.
         let _ = timeout(TAIL_READY_TIMEOUT, waiter.ready()).await;
-        tokio::pin!(released);
-        let Some(mut outcome) = ask().await? else {
+        tokio::pin!(stop_waiting);
+        let Some(mut outcome) = ask_gate().await? else {
             return Ok(Attempt::Again(RetryCause::NoLongerGated));
         };
         while let GateOutcome::Pending { approval: joined, .. } = &outcome {
             tokio::select! {
                 biased;
-                () = &mut released => break,
+                () = &mut stop_waiting => break,
                 () = waiter.wake() => {}
                 () = sleep_until(self.until) => break,
             }
@@ -62,12 +64,13 @@ impl WaitingCall<'_> {
             if self.consumes.named().is_none() && waiter.was_withdrawn(joined.id()) {
                 break;
             }
-            // Another call would repeat the request before its requester has read the denial.
+            // After a denial without a cooldown, asking again would create a new request, and the
+            // requester would never see the denial. So return the denial that the feed delivered.
             if let Some(approval) = waiter.denied_without_cooldown(joined.id()) {
                 outcome = GateOutcome::Denied { approval, retry_after: SignedDuration::ZERO };
                 break;
             }
-            let Some(next) = ask().await? else { break };
+            let Some(next) = ask_gate().await? else { break };
             outcome = next;
         }
         Ok(Attempt::Done(outcome))

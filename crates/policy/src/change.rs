@@ -59,7 +59,7 @@ impl Policy {
             Ok(Requirement::Gated(terms)) => {
                 // An ambiguous request gets the action's own terms. If it meets those, the gate may
                 // keep it, so approvers must be able to approve it.
-                let may_be_kept = is_proxied && !is_stricter(self.terms_of(operation));
+                let may_be_kept = is_proxied && !is_stricter(self.base_terms(operation));
                 (is_stricter(terms) && !may_be_kept).then_some(PolicyChange::Stricter)
             }
             // The routes decide what happens to the requests of a removed action.

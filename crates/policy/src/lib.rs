@@ -71,11 +71,12 @@ pub struct Rule {
     pub severity: Severity,
     /// The quorum; at least 1.
     pub approvals_required: u32,
-    /// Groups that must each provide at least one approval. No more than the quorum.
+    /// Each of these groups must have a member among the people who approve. There are at most as
+    /// many groups as the quorum.
     pub approvers_from: Vec<Principal>,
     /// The context fields that conditions read. Each request must have them.
     pub fields: FieldTypes,
-    /// The rules for its shell fields, which all actions share.
+    /// The rules that classify shell commands in context fields. All actions have the same rules.
     pub shell_rules: Arc<RuleSet>,
     /// Conditions under which the action is refused. They come before the cases.
     pub refusals: Vec<ActionRefusal>,
@@ -182,8 +183,9 @@ impl UnlistedActions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "the large one is usual, and is never stored")]
 pub enum Requirement {
-    /// The call goes to the gate with these terms. Even a [refused](Terms::refusal) call does,
-    /// because only the gate knows whether its idempotency key was allowed before.
+    /// The call goes to the gate with these terms, even if they [refuse](Terms::refusal) it. It may
+    /// be a retry of a call that was allowed earlier, and only the gate can tell that from the
+    /// idempotency key.
     Gated(Terms),
     /// No approval is required, because the policy allows the actions that it does not list.
     Unlisted,
@@ -211,7 +213,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Builds a policy from validated parts. [`file::parse`] adds what only the file can tell.
+    /// Builds a policy from validated parts. [`file::parse`] then fills in `digest` and `text`.
     fn new(
         actions: BTreeMap<Action, Rule>,
         defaults: Rule,
@@ -309,14 +311,15 @@ impl Policy {
         self.actions.iter().map(|(action, rule)| (action.clone(), names(rule))).collect()
     }
 
-    /// Whether each listed action has `confirm`, and under `None` whether all others do.
+    /// Maps each listed action to whether it has `confirm`. The key `None` stands for all unlisted
+    /// actions.
     pub fn confirmations(&self) -> BTreeMap<Option<Action>, bool> {
         let listed = self.actions.iter().map(|(name, rule)| (Some(name.clone()), rule));
         let all = listed.chain([(None, &self.defaults)]);
         all.map(|(name, rule)| (name, rule.confirm.is_some())).collect()
     }
 
-    /// Whether any action requires such a step.
+    /// Whether any action has `confirm`.
     pub fn has_confirmations(&self) -> bool {
         self.actions.values().chain([&self.defaults]).any(|rule| rule.confirm.is_some())
     }
@@ -366,6 +369,8 @@ impl Policy {
             let terms = Terms { refusal: Some(reason), ..self.terms(rule, operation) };
             return Requirement::Gated(terms);
         }
+        // `case` is the first matching case without a budget. `charges` are for the matching cases
+        // with budgets that come before it, and the gate checks those budgets.
         let (charges, case) = rule.case(operation, proxied, placement);
         let terms = Terms { charges, ..self.terms(rule, operation) };
         let Some(Case { when, terms: milder, .. }) = case else {
@@ -392,12 +397,13 @@ impl Policy {
         })
     }
 
-    /// The terms of an operation without the cases and refusals of its action.
-    pub fn terms_of(&self, operation: &Operation) -> Terms {
+    /// The action's own terms for an operation, before any case or refusal is applied.
+    pub fn base_terms(&self, operation: &Operation) -> Terms {
         self.terms(self.rule(&operation.action), operation)
     }
 
     fn terms(&self, rule: &Rule, operation: &Operation) -> Terms {
+        let is_listed = self.actions.contains_key(&operation.action);
         Terms {
             approvals_required: rule.approvals_required,
             approvers_from: rule.approvers_from.as_slice().into(),
@@ -407,8 +413,7 @@ impl Policy {
             deny_cooldown: rule.deny_cooldown,
             escalate_after: rule.escalate_after.as_slice().into(),
             max_pending: rule.max_pending,
-            listed_actions: (!self.actions.contains_key(&operation.action))
-                .then(|| self.action_names.clone()),
+            listed_actions: if is_listed { None } else { Some(self.action_names.clone()) },
             refusal: None,
             placement: None,
             self_approval: rule.self_approval,

@@ -276,23 +276,24 @@ fn rules(
 impl RuleTable {
     /// The rule. Unset keys are taken from `base`.
     fn rule(&self, base: &Rule, errors: &mut FileErrors) -> Rule {
-        let mut count = |key, written: &Option<Spanned<i64>>, base, max: u32| {
-            let Some(written) = written else { return base };
+        let mut read_count = |key, written: &Option<Spanned<i64>>, default, max: u32| {
+            let Some(written) = written else { return default };
             match u32::try_from(*written.get_ref()) {
                 Ok(count) if (1..=max).contains(&count) => count,
                 _ => {
                     errors.add(&written.span(), format!("{key} must be between 1 and {max}"));
-                    base
+                    default
                 }
             }
         };
-        let approvals_required = count(
+        let approvals_required = read_count(
             "approvals_required",
             &self.approvals_required,
             base.approvals_required,
             MAX_QUORUM,
         );
-        let max_pending = count("max_pending", &self.max_pending, base.max_pending, MAX_PENDING);
+        let max_pending =
+            read_count("max_pending", &self.max_pending, base.max_pending, MAX_PENDING);
         let approvers_from = match &self.approvers_from {
             Some(groups) => groups.get_ref().clone(),
             None => base.approvers_from.clone(),
@@ -303,31 +304,37 @@ impl RuleTable {
         cases::check_groups(&approvers_from, approvals_required, &span, errors);
         let severity = self.severity.unwrap_or(base.severity);
         let self_approval = self.self_approval.unwrap_or(base.self_approval);
-        let strictest = (approvals_required, &*approvers_from, severity, self_approval);
-        let cases = cases::cases(&self.cases, &self.fields, strictest, errors);
+        // Cases inherit these terms, and can only relax them.
+        let action_terms = (approvals_required, &*approvers_from, severity, self_approval);
+        let cases = cases::cases(&self.cases, &self.fields, action_terms, errors);
         let refusals = self
             .refuse
             .iter()
             .filter_map(|table| table.compile(&self.fields, &base.shell_rules, errors));
         let refusals: Vec<_> = refusals.collect();
         if refusals.iter().any(|refusal| refusal.when.reads_placement) {
+            // No case may have `allow = true`, because an admin could evade the refusal by moving
+            // the workspace or changing its tags.
             cases::check_none_allows(&self.cases, errors);
         }
-        let mut duration = |key, written: &Option<Spanned<HumanDuration>>, seconds, base| {
-            let Some(written) = written else { return base };
-            let HumanDuration(duration) = *written.get_ref();
-            let min = SignedDuration::from_secs(seconds);
-            if duration < min || duration > MAX_DURATION {
-                let message = format!("{key} must be between {min:#} and a year");
-                errors.add(&written.span(), message);
-            }
-            duration
-        };
-        let pending_ttl = duration("pending_ttl", &self.pending_ttl, 1, base.pending_ttl);
-        let approved_ttl = duration("approved_ttl", &self.approved_ttl, 1, base.approved_ttl);
-        let deny_cooldown = duration("deny_cooldown", &self.deny_cooldown, 0, base.deny_cooldown);
+        let mut read_duration =
+            |key, written: &Option<Spanned<HumanDuration>>, min_secs, default| {
+                let Some(written) = written else { return default };
+                let HumanDuration(duration) = *written.get_ref();
+                let min = SignedDuration::from_secs(min_secs);
+                if duration < min || duration > MAX_DURATION {
+                    let message = format!("{key} must be between {min:#} and a year");
+                    errors.add(&written.span(), message);
+                }
+                duration
+            };
+        let pending_ttl = read_duration("pending_ttl", &self.pending_ttl, 1, base.pending_ttl);
+        let approved_ttl = read_duration("approved_ttl", &self.approved_ttl, 1, base.approved_ttl);
+        let deny_cooldown =
+            read_duration("deny_cooldown", &self.deny_cooldown, 0, base.deny_cooldown);
         let required_context = self.required_context.as_ref().unwrap_or(&base.required_context);
-        let in_series =
+        // The fields of `series_key` are required, too. Add those that `required_context` lacks.
+        let series_fields =
             self.series_key.iter().flatten().filter(|path| !required_context.contains(path));
         if let Some(title) = &self.title
             && let Some(field) =
@@ -352,7 +359,7 @@ impl RuleTable {
             deny_cooldown,
             escalate_after: self.steps(errors).unwrap_or_else(|| base.escalate_after.clone()),
             max_pending,
-            required_context: required_context.iter().chain(in_series).cloned().collect(),
+            required_context: required_context.iter().chain(series_fields).cloned().collect(),
             series_key: self.series_key.clone(),
             series: self.series.clone(),
             require_reason: self.require_reason.unwrap_or(base.require_reason),
