@@ -33,7 +33,8 @@ pub struct FieldParser {
 }
 
 impl FieldParser {
-    /// Runs a parser, which checks every field before it applies `?` to any of them.
+    /// Runs `parse`, which should check all fields first and use `?` only at the end, so that the
+    /// error lists every invalid field.
     ///
     /// # Errors
     ///
@@ -141,7 +142,8 @@ impl FieldParser {
         self.optional("request_hash", text, RequestHash::parse)
     }
 
-    /// The time of the run that an approver was shown, if the request names one.
+    /// The id of the series' last run, as the approver saw it, if the request has one. A run is an
+    /// executed operation, and its id is its time in microseconds.
     pub fn last_run_id(&mut self, id: &str) -> Option<Option<jiff::Timestamp>> {
         self.optional("last_run_id", id, |id| {
             let time = id.parse().ok().and_then(|id| jiff::Timestamp::from_microsecond(id).ok());
@@ -267,7 +269,8 @@ impl FieldParser {
         self.check("wait", parsed)
     }
 
-    /// The last item of the previous page. `None` for the first page.
+    /// The last item of the previous page. Returns `Some(None)` for the first page, and `None` if
+    /// the token is invalid.
     pub fn page_token<T>(
         &mut self,
         token: &str,

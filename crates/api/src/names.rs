@@ -122,7 +122,8 @@ name!(
     check_tag
 );
 name!(
-    /// A gated operation: 1 to 64 characters of a-z, 0-9, '_', '.' and '-'.
+    /// The kind of an operation, such as `delete_workspace`: 1 to 64 characters of a-z, 0-9, '_',
+    /// '.' and '-'.
     Action,
     check_action
 );
@@ -144,7 +145,8 @@ name!(
     check_on_behalf_of
 );
 name!(
-    /// One attempt to execute an operation: 1 to 128 bytes, no control characters.
+    /// Identifies one execution of an operation, so retries of a call send the same key: 1 to 128
+    /// bytes, no control characters.
     IdempotencyKey,
     check_idempotency_key
 );
@@ -304,6 +306,7 @@ fn check_visible(text: &str) -> Result<(), NameError> {
     if text.trim() != text {
         return Err(NameError::SurroundingWhitespace);
     }
+    // `is_ordinary` accepts the few invisible characters that French, Persian and emoji need.
     if text.chars().any(|c| is_invisible(c) && !is_ordinary(c)) {
         return Err(NameError::InvisibleCharacter);
     }

@@ -40,8 +40,9 @@ pub enum ContextError {
     ValueSetTwice,
     #[error("cannot be decoded")]
     Malformed,
-    /// An error in a nested value, with a path such as `items[2].name`. The caller chooses the
-    /// names in it, so the message cuts it off.
+    /// An error in a nested value, with a path such as `items[2].name`. The client chooses the
+    /// field names, which can be very long, so the message shows at most 300 characters of the
+    /// path.
     #[error("{error}, at {path:.300}")]
     At { path: String, error: Box<Self> },
 }
@@ -280,7 +281,8 @@ pub(crate) fn check_level(level: usize) -> Result<(), ContextError> {
 
 /// Rejects a number that does not survive a JSON round trip. The error quotes `written`.
 pub(crate) fn check_number(number: f64, written: impl fmt::Display) -> Result<(), ContextError> {
-    // Above 2^53 - 1 every double is an integer, so the limit refuses all of them.
+    // The limit is meant for integers. It can apply to every number, because no double above 2^53 -
+    // 1 has a fraction.
     if number.is_finite() && number.abs() <= LARGEST_INTEGER {
         return Ok(());
     }

@@ -1,5 +1,5 @@
-//! Converts contexts between protobuf and canonical JSON without a tree of values. Clients and the
-//! server hash the canonical form.
+//! Converts contexts directly between protobuf bytes and canonical JSON, without building a
+//! `serde_json::Value`. Clients and the server hash the canonical form.
 
 use std::fmt;
 
@@ -45,7 +45,7 @@ const MIN_MEMBER_BYTES: usize = 5;
 /// As for [`Context::new`], and if the encoding is malformed or repeats a field.
 pub fn context(object: &Struct) -> Result<Context, ContextError> {
     let mut writer = CanonicalWriter(Vec::new());
-    writer.object(object.as_encoded(), 1)?;
+    writer.write_object(object.as_encoded(), 1)?;
     str::from_utf8(&writer.0).map(Context::from_canonical).map_err(undecodable)
 }
 
@@ -82,13 +82,14 @@ fn undecodable<E>(_: E) -> ContextError {
 struct CanonicalWriter(Vec<u8>);
 
 impl CanonicalWriter {
-    fn object(&mut self, mut encoded: &[u8], level: usize) -> Result<(), ContextError> {
+    fn write_object(&mut self, mut encoded: &[u8], level: usize) -> Result<(), ContextError> {
         check_level(level)?;
         let mut members: Vec<(&str, &[u8])> = Vec::new();
         while !encoded.is_empty() {
-            if let (FIELDS_TAG, WireType::LengthDelimited, content) = field(&mut encoded)? {
-                members.push(member(content)?);
-                check_name(members.last().map_or("", |(name, _)| name))?;
+            if let (FIELDS_TAG, WireType::LengthDelimited, content) = read_field(&mut encoded)? {
+                let (name, value) = read_member(content)?;
+                members.push((name, value));
+                check_name(name)?;
             }
             if members.len() > CONTEXT_BYTES / MIN_MEMBER_BYTES {
                 return Err(ContextError::TooLarge);
@@ -99,34 +100,33 @@ impl CanonicalWriter {
         if members.windows(2).any(|pair| pair[0].0 == pair[1].0) {
             return Err(ContextError::DuplicateField);
         }
-        self.delimited(b'{', b'}', members, |writer, (name, value)| {
-            writer.text(name)?;
+        self.write_delimited(b'{', b'}', members, |writer, (name, value)| {
+            writer.write_string(name)?;
             writer.0.push(b':');
-            writer.value(value, level).map_err(|why| prepend_path(&Visible(name).to_string(), why))
+            writer
+                .write_value(value, level)
+                .map_err(|why| prepend_path(&Visible(name).to_string(), why))
         })
     }
 
-    fn list(&mut self, mut encoded: &[u8], level: usize) -> Result<(), ContextError> {
+    fn write_list(&mut self, mut encoded: &[u8], level: usize) -> Result<(), ContextError> {
         check_level(level)?;
-        let mut index = 0;
-        let items = std::iter::from_fn(|| match encoded {
+        let fields = std::iter::from_fn(|| match encoded {
             [] => None,
-            _ => Some(field(&mut encoded)),
+            _ => Some(read_field(&mut encoded)),
         });
-        let items = items.filter(|field| !matches!(field, Ok((tag, ..)) if *tag != ITEMS_TAG));
-        self.delimited(b'[', b']', items, |writer, item| match item? {
-            (_, WireType::LengthDelimited, value) => {
-                index += 1;
-                writer
-                    .value(value, level)
-                    .map_err(|why| prepend_path(&format!("[{}]", index - 1), why))
-            }
+        // Skip unknown fields, but keep errors.
+        let items = fields.filter(|field| matches!(field, Ok((ITEMS_TAG, ..)) | Err(_)));
+        self.write_delimited(b'[', b']', items.enumerate(), |writer, (index, item)| match item? {
+            (_, WireType::LengthDelimited, value) => writer
+                .write_value(value, level)
+                .map_err(|why| prepend_path(&format!("[{index}]"), why)),
             _ => Err(undecodable(())),
         })
     }
 
     /// Writes items between brackets, with commas.
-    fn delimited<T>(
+    fn write_delimited<T>(
         &mut self,
         open: u8,
         close: u8,
@@ -145,42 +145,52 @@ impl CanonicalWriter {
     }
 
     /// Writes a value inside an object or list of this depth.
-    fn value(&mut self, mut encoded: &[u8], level: usize) -> Result<(), ContextError> {
-        let mut value = None;
+    fn write_value(&mut self, mut encoded: &[u8], level: usize) -> Result<(), ContextError> {
+        let mut value: Option<(u32, WireType, &[u8])> = None;
         while !encoded.is_empty() {
-            let field = field(&mut encoded)?;
-            if (NULL_TAG..=LIST_TAG).contains(&field.0) && value.replace(field).is_some() {
+            let field = read_field(&mut encoded)?;
+            let is_known = (NULL_TAG..=LIST_TAG).contains(&field.0);
+            if !is_known {
+                continue;
+            }
+            if value.is_some() {
                 return Err(ContextError::ValueSetTwice);
             }
+            value = Some(field);
         }
         match value {
-            Some((NULL_TAG, WireType::Varint, _)) => self.scalar(&()),
+            Some((NULL_TAG, WireType::Varint, _)) => self.write_scalar(&()),
             Some((NUMBER_TAG, WireType::SixtyFourBit, content)) => {
                 let number = f64::from_le_bytes(content.try_into().map_err(undecodable)?);
                 check_number(number, format_args!("{number:?}"))?;
-                self.scalar(&number)
+                self.write_scalar(&number)
             }
             Some((STRING_TAG, WireType::LengthDelimited, content)) => {
-                self.text(str::from_utf8(content).map_err(undecodable)?)
+                self.write_string(str::from_utf8(content).map_err(undecodable)?)
             }
             Some((BOOL_TAG, WireType::Varint, mut content)) => {
-                self.scalar(&(decode_varint(&mut content).map_err(undecodable)? != 0))
+                self.write_scalar(&(decode_varint(&mut content).map_err(undecodable)? != 0))
             }
             Some((STRUCT_TAG, WireType::LengthDelimited, content)) => {
-                self.object(content, level + 1)
+                self.write_object(content, level + 1)
             }
-            Some((LIST_TAG, WireType::LengthDelimited, content)) => self.list(content, level + 1),
+            Some((LIST_TAG, WireType::LengthDelimited, content)) => {
+                self.write_list(content, level + 1)
+            }
             Some(_) => Err(undecodable(())),
             None => Err(ContextError::ValueNotSet),
         }
     }
 
-    fn text(&mut self, text: &str) -> Result<(), ContextError> {
+    fn write_string(&mut self, text: &str) -> Result<(), ContextError> {
         self.check_length(text.len())?;
-        self.scalar(text)
+        self.write_scalar(text)
     }
 
-    fn scalar(&mut self, scalar: &(impl serde::Serialize + ?Sized)) -> Result<(), ContextError> {
+    fn write_scalar(
+        &mut self,
+        scalar: &(impl serde::Serialize + ?Sized),
+    ) -> Result<(), ContextError> {
         serde_json_canonicalizer::to_writer(&scalar, &mut self.0).map_err(undecodable)?;
         self.check_length(0)
     }
@@ -191,13 +201,15 @@ impl CanonicalWriter {
 }
 
 /// Reads the next field of a message: its number, type and content.
-fn field<'a>(encoded: &mut &'a [u8]) -> Result<(u32, WireType, &'a [u8]), ContextError> {
+fn read_field<'a>(encoded: &mut &'a [u8]) -> Result<(u32, WireType, &'a [u8]), ContextError> {
     let read = |encoded: &mut &'a [u8]| {
         let (tag, wire_type) = decode_key(encoded)?;
         let mut content = *encoded;
         skip_field(wire_type, tag, encoded, DecodeContext::default())?;
+        // The content is the bytes that `skip_field` has just passed.
         content = &content[..content.len() - encoded.len()];
         if wire_type == WireType::LengthDelimited {
+            // Drop the length prefix.
             decode_varint(&mut content)?;
         }
         Ok::<_, DecodeError>((tag, wire_type, content))
@@ -206,11 +218,11 @@ fn field<'a>(encoded: &mut &'a [u8]) -> Result<(u32, WireType, &'a [u8]), Contex
 }
 
 /// Reads the key and the encoded value of a map entry.
-fn member(mut encoded: &[u8]) -> Result<(&str, &[u8]), ContextError> {
+fn read_member(mut encoded: &[u8]) -> Result<(&str, &[u8]), ContextError> {
     let mut name = None;
     let mut value = None;
     while !encoded.is_empty() {
-        let (tag, wire_type, content) = field(&mut encoded)?;
+        let (tag, wire_type, content) = read_field(&mut encoded)?;
         let part = match tag {
             KEY_TAG => &mut name,
             VALUE_TAG => &mut value,
@@ -328,12 +340,14 @@ impl<'de> Visitor<'de> for ValueEncoder<'_> {
         write_field(self.0, LIST_TAG, |bytes| {
             loop {
                 let start = bytes.len();
-                let mut more = None;
+                let mut next_item = None;
                 write_field(bytes, ITEMS_TAG, |bytes| {
-                    more = items.next_element_seed(ValueEncoder(bytes))?;
+                    next_item = items.next_element_seed(ValueEncoder(bytes))?;
                     Ok(())
                 })?;
-                if more.is_none() {
+                if next_item.is_none() {
+                    // The list has ended, but `write_field` has already written the header of
+                    // another item. Remove that header.
                     bytes.truncate(start);
                     return Ok(());
                 }
