@@ -25,7 +25,7 @@ use super::{
 pub struct Terms {
     /// Distinct approvers needed; at least 1.
     pub approvals_required: u32,
-    /// Groups that must each provide at least one approval.
+    /// Each of these groups must have a member among the people who approve.
     pub approvers_from: Arc<[Principal]>,
     /// The condition that set these terms, or `None` for the action's own terms.
     pub condition: Option<Arc<str>>,
@@ -39,8 +39,9 @@ pub struct Terms {
     pub escalate_after: Arc<[SignedDuration]>,
     /// Maximum number of pending approvals of the action in the workspace.
     pub max_pending: u32,
-    /// Set if the policy does not list the action. All actions other than these then share
-    /// `max_pending`, because requesters can invent their names.
+    /// For an unlisted action: the names of all listed actions. The pending requests of all
+    /// unlisted actions count against one `max_pending`, because requesters can invent action
+    /// names. `None` for a listed action.
     pub listed_actions: Option<Arc<[Action]>>,
     /// Why the policy refuses the operation. If set, no call requests or uses an approval.
     pub refusal: Option<String>,
@@ -60,8 +61,8 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// Whether a request has a lower quorum, lacks a required group, or allows a self-approval
-    /// that these terms forbid. It may be stricter in another respect.
+    /// Whether these terms are stricter than the request's in at least one respect: a higher
+    /// quorum, another required group, or no self-approval. They may be weaker in other respects.
     pub fn are_stricter_than(&self, request: &Request) -> bool {
         request.approvals_required < self.approvals_required
             || self.approvers_from.iter().any(|group| !request.approvers_from.contains(group))
@@ -81,7 +82,7 @@ pub struct Request {
     pub reason: Text,
     /// Distinct approvers needed; at least 1.
     pub approvals_required: u32,
-    /// Groups that must each provide at least one approval.
+    /// Each of these groups must have a member among the people who approve.
     pub approvers_from: Arc<[Principal]>,
     /// The tags of [`Terms::placement`], for receipts. Empty if the request did not depend on it.
     pub tags: Tags,
@@ -99,12 +100,14 @@ pub struct Request {
     pub policy_digest: Arc<str>,
     /// Denials of the same workspace and action in the 24 hours before.
     pub recent_denials: u32,
-    /// Identifies its [series](Membership). `None`: its action has no `series_key`.
+    /// A hash that identifies the [series](Membership). Despite its type, it is not the hash of a
+    /// request. `None` if the action has no `series_key`.
     pub series: Option<RequestHash>,
     /// In a series: when the operation was first requested, if this request continues an earlier
-    /// one.
+    /// request for the same operation, such as one that recently expired.
     pub first_request_time: Option<Timestamp>,
-    /// Why no budget has allowed it. `None`: it has no budget.
+    /// Why no budget has allowed the operation, such as an exceeded limit. `None` if no budget
+    /// applies.
     pub excess: Option<Box<Excess>>,
     pub create_time: Timestamp,
 }
@@ -127,10 +130,11 @@ pub struct ApprovalStatus {
     pub cooldown_end: Option<Timestamp>,
     /// The operation's result, if it was reported.
     pub result: Option<OperationResult>,
-    /// How it expired, or was withdrawn, revoked or cancelled. [`Approval::closing`] has this for
-    /// all closed approvals.
+    /// Set only if the approval has expired, or was withdrawn, revoked or cancelled. The method
+    /// [`Approval::closing`] also covers denied and consumed approvals.
     pub closing: Option<Box<Closing>>,
-    /// The last workspace it was escalated to: an ancestor, or its own if that has none.
+    /// The workspace of the latest escalation: an ancestor, or the approval's own workspace if that
+    /// workspace has no parent.
     pub escalated_to: Option<WorkspaceId>,
     /// While pending: the time of the next escalation.
     pub escalate_time: Option<Timestamp>,
@@ -203,14 +207,15 @@ pub struct Verdict {
     pub decision: Decision,
     pub reason: Text,
     pub time: Timestamp,
-    /// The workspace that the approver's role names: the approval's own, or the nearest such
-    /// ancestor. `None` if the role is for all workspaces.
+    /// Where the approver has their role: in the approval's workspace, or else in the nearest
+    /// ancestor in which they have it. `None` if the role is for all workspaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role_workspace: Option<WorkspaceId>,
     /// The required groups that the approver belongs to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Principal>,
-    /// The passkey of the approver's session, and the one that signed if that is another.
+    /// The passkey of the approver's session, plus the passkey that signed the verdict if it is a
+    /// different one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passkeys: Vec<Uuid>,
     /// Set if the approver confirmed it with a passkey.
@@ -239,7 +244,7 @@ pub struct Approval {
     pub status: ApprovalStatus,
     /// Additional distinct reasons that the requester gave, oldest first.
     pub additional_reasons: Vec<Text>,
-    /// When the schema's owner erased its names, reasons and context.
+    /// When an operator erased this approval's names, reasons and context.
     pub erase_time: Option<Timestamp>,
 }
 

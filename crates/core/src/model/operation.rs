@@ -16,11 +16,13 @@ pub struct Operation {
     pub context: Context,
     /// Binds workspace, action and context together.
     pub request_hash: RequestHash,
-    /// A denial applies to all operations with this hash. It equals the request hash except for
-    /// proxied requests, where two variants of one request have different contexts.
+    /// A denial applies to all operations with this hash. Normally it equals the request hash. For
+    /// an HTTP request through a proxy it covers less, so that a slightly different HTTP request,
+    /// which has another context, does not evade the denial.
     pub denial_hash: RequestHash,
-    /// Identifies the settings with which its action was displayed when it was recorded. `None`
-    /// until the call is recorded.
+    /// A digest of the action's `title`, `money` and `diff` in the policy when the operation was
+    /// recorded. If those settings have changed since, people see raw values. `None` in an incoming
+    /// call.
     pub display_digest: Option<Arc<str>>,
     /// The calling principal.
     pub requested_by: Principal,
@@ -51,8 +53,8 @@ impl Operation {
         }
     }
 
-    /// The workspaces whose stops and refusals apply to it: its own first, then those of its path
-    /// variants.
+    /// The workspaces whose stops and refusals apply: first the operation's own workspace, then any
+    /// [others](Proxied::other_workspaces) that a backend could read from the same URL.
     pub fn workspaces<'a>(
         &'a self,
         proxied: Option<&'a Proxied>,
@@ -61,12 +63,14 @@ impl Operation {
         [&self.workspace_id].into_iter().chain(others)
     }
 
-    /// The denial hash, if it differs from the request hash.
+    /// The separate denial hash of an operation that came through a proxy. `None` if the denial
+    /// hash equals the request hash, as it does for a direct call.
     pub fn own_denial_hash(&self) -> Option<&RequestHash> {
         Some(&self.denial_hash).filter(|hash| **hash != self.request_hash)
     }
 
-    /// Whether the two are the same operation.
+    /// Whether both have the same workspace, action and request hash (which covers the context),
+    /// and also the same requester and `on_behalf_of`.
     pub fn is_same_as(&self, other: &Self) -> bool {
         self.request_hash == other.request_hash && self.key() == other.key()
     }
@@ -87,8 +91,8 @@ impl Operation {
 /// and is never stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Proxied {
-    /// Whether the route names every part of the request. If not, no case in the policy can allow
-    /// it.
+    /// Whether the route declares everything that the HTTP request contains. If not, a case in the
+    /// policy can still lower the quorum, but cannot allow the operation without an approval.
     pub is_fully_declared: bool,
     /// Whether the path, or an unknown part of a gRPC message, could mean more than the context
     /// says. If so, no case applies, not even one with a smaller quorum.
@@ -98,8 +102,9 @@ pub struct Proxied {
     /// Whether the workspace comes from the request. The backend may then ignore its case, so a
     /// stop of `Acme` applies to `acme`.
     pub may_ignore_case: bool,
-    /// The denial hashes of the request's path variants. No budget allows the operation while one
-    /// of them is denied or blocked.
+    /// The denial hashes of the other ways in which a backend could read the URL's path. No budget
+    /// allows the operation while one of these is in a cooldown, or was recently denied, revoked or
+    /// cancelled by a stop.
     pub other_denial_hashes: Vec<RequestHash>,
 }
 
