@@ -1,5 +1,5 @@
-//! One batch of commands: a transaction that locks, reads, calls [the rules](decide_jobs), writes
-//! and commits.
+//! One batch of jobs: a transaction that locks, reads, calls [the rules](decide_jobs), writes and
+//! commits.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -30,9 +30,9 @@ const MAX_ATTEMPTS: u32 = 2;
 
 /// Runs a batch and replies to its callers.
 ///
-/// If their approvals are too large to read together, the halves of the batch run in turn. If a
-/// single command may have caused a failure, each command is rerun on its own, so that it cannot
-/// fail the others.
+/// If the jobs' approvals are too large to read together, the halves of the batch run in turn. If a
+/// single job may have caused a failure, each job is rerun on its own, so that it cannot fail the
+/// others.
 pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, lane: Lane) {
     let mut parts = vec![jobs];
     while let Some(jobs) = parts.pop() {
@@ -47,7 +47,7 @@ pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, lane: Lane) {
     }
 }
 
-/// How to run the commands of a batch that has failed as a whole. There are at least two.
+/// How to run the jobs of a batch that has failed as a whole. There are at least two.
 enum Split {
     Halves(Vec<Job>),
     OneByOne(Vec<Job>),
@@ -59,7 +59,7 @@ pub(super) fn push_halves(stack: &mut Vec<Vec<Job>>, mut jobs: Vec<Job>) {
     stack.push(jobs);
 }
 
-/// Runs commands in one transaction and replies to their callers, unless they must be split.
+/// Runs jobs in one transaction and replies to their callers, unless they must be split.
 async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> Option<Split> {
     let mut attempts = 0;
     loop {
@@ -69,9 +69,11 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> 
             return None;
         }
         attempts += 1;
-        let calls: Vec<_> = jobs.iter().map(|job| job.trace.clone()).collect();
+        let job_traces: Vec<_> = jobs.iter().map(|job| job.trace.clone()).collect();
         let work = attempt(shared, &mut jobs, lane);
-        let result = traces::batch("executor.commit", calls.iter(), work).await;
+        let result = traces::batch("executor.commit", job_traces.iter(), work).await;
+        // Unless its outcome is unknown, a failed attempt has changed nothing. Record that in each
+        // call's state, so that a timeout can say so.
         if result.as_ref().is_err_and(|failure| !matches!(failure, StoreError::Unknown)) {
             jobs.iter().for_each(|job| job.permissions.call.roll_back());
         }
@@ -100,7 +102,8 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> 
                 failure.log("retrying a batch");
             }
             Err(StoreError::Unknown) => {
-                // The others were refused or postponed, so the commit has no effect on them.
+                // Only jobs with a prepared success are in doubt. The rest were refused, blocked or
+                // told to start over, so the commit has no effect on them.
                 for job in jobs {
                     let is_in_doubt = job.needs_commit();
                     job.fail(if is_in_doubt {
@@ -133,7 +136,7 @@ fn reply(shared: &Arc<Shared>, jobs: Vec<Job>, committed: Option<&Committed>) {
     for job in jobs {
         match job.effect {
             Effect::Blocked if job.may_be_looked_up() => to_look_up.push(job),
-            Effect::Blocked => shared.commit_in(Lane::Of(job.namespace.clone()), vec![job]),
+            Effect::Blocked => shared.queue_in_lane(Lane::Of(job.namespace.clone()), vec![job]),
             Effect::Decided => match committed {
                 Some(proof) => job.reply(proof),
                 None => job.reply_without_commit(),
@@ -151,11 +154,13 @@ struct Ended {
     changed: BTreeSet<Namespace>,
 }
 
-/// Decides all commands in one transaction.
+/// Decides all jobs in one transaction.
 async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended, StoreError> {
     let Shared { store, seen, .. } = shared;
     let (tx, reads) = begin(store, jobs, lane).await?;
     let heads = reads.heads.clone();
+    // `heads` has an entry for each log that the transaction has locked. Mark the other namespaces
+    // as stuck. Only a batch in the namespace's own lane clears that mark.
     for Job { namespace, .. } in &*jobs {
         if !heads.contains_key(namespace) {
             shared.stuck_logs.lock().insert(namespace.clone());
@@ -163,8 +168,10 @@ async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended
             shared.stuck_logs.lock().remove(namespace);
         }
     }
-    let (_commits, changes) = decide_jobs(jobs, reads);
+    // A policy reload waits for these guards, so keep them until the outcome of COMMIT is known.
+    let (_reload_guards, changes) = decide_jobs(jobs, reads);
     let events = &changes.entries;
+    // The approvals whose deadlines this batch has checked. The write stores when each is due next.
     let rescheduled: Vec<ApprovalKey> = jobs
         .iter()
         .filter(|job| job.is_deadline() && job.needs_commit())
@@ -215,8 +222,9 @@ fn count(event: &Event<PartialApproval>) {
     seconds.observe(after.as_secs_f64());
 }
 
-/// Begins a transaction that has locked and read what the batch depends on. The shared batch may
-/// lack some locks, and leaves their jobs to the namespace's own.
+/// Begins a transaction that has locked and read what the batch depends on. In the shared lane, it
+/// may fail to get some locks. The jobs that need those locks then go to a lookup or to their
+/// namespace's own lane.
 async fn begin(
     store: &Store,
     jobs: &[Job],
@@ -240,7 +248,7 @@ async fn begin(
             Lane::Of(_) => begin_own(store, &subjects).await,
         };
         match begun {
-            // This is the first command in a namespace.
+            // This is the first job in a namespace.
             Err(StoreError::NoLog) => store.create_logs(&subjects.namespaces).await?,
             begun => return begun,
         }
@@ -254,9 +262,11 @@ async fn begin_own(
     subjects: &Subjects<'_>,
 ) -> Result<(BatchTransaction, BatchReads), StoreError> {
     let deadline = Instant::now() + LOCK_RETRY_TIMEOUT;
-    let mut queued = store.lock_wait();
+    let mut permit_queue = store.lock_wait();
     loop {
-        let permit = queued.permit().await;
+        // Only a limited number of connections may wait for locks. If no permit arrives soon, try
+        // once to get the locks without waiting.
+        let permit = permit_queue.permit().await;
         let lock_mode = if permit.is_some() { LockMode::Wait } else { LockMode::SkipLocked };
         let (tx, reads) = store.lock_and_read(subjects, lock_mode).await?;
         let has_log = !reads.heads.is_empty();
@@ -265,7 +275,8 @@ async fn begin_own(
         }
         tx.rollback().await?;
         if Instant::now() >= deadline {
-            // After `Busy`, the commands that don't need that approval run on their own.
+            // `Busy` makes `run` retry each job alone, so that only the jobs that need the locked
+            // approval fail.
             return Err(if has_log {
                 StoreError::Busy("another session has locked an approval".to_owned())
             } else {

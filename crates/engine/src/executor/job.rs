@@ -1,4 +1,4 @@
-//! A command on its way through the executor, and the reply to its caller.
+//! A job on its way through the executor, and the reply to its caller.
 
 use approval_api::names::Namespace;
 use approval_core::{
@@ -25,14 +25,14 @@ use crate::{
     call_state::CallState,
 };
 
-/// A command, its caller and, once it is decided, its effect.
+/// A task, its caller's permissions and, once it is decided, its effect.
 pub(super) struct Job {
     pub(super) id: JobId,
     pub(super) namespace: Namespace,
     pub(super) task: Task,
     pub(super) permissions: CommitPermissions,
     pub(super) was_looked_up: bool,
-    /// The trace of the call that issued the command.
+    /// The trace of the call that submitted the job.
     pub(super) trace: Trace,
     /// Cancelled when the caller has disconnected.
     pub(super) cancelled: CancellationToken,
@@ -40,26 +40,26 @@ pub(super) struct Job {
     pub(super) effect: Effect,
 }
 
-/// The commands, each with its own kind of reply.
+/// The kinds of jobs, each with its own kind of reply.
 pub(super) enum Task {
     /// A call to the gate.
     Require(Box<Require>, Reply<GateOutcome>),
     /// A command on an approval that exists.
     Command(Uuid, Box<Command>, Reply<ApprovalView>),
-    /// From the deadlines job: expire or escalate an approval that is due.
+    /// From the background task for deadlines: expire or escalate an approval that is due.
     Deadlines(Uuid, Reply<()>),
 }
 
-/// The effect of a decided command.
+/// What the latest attempt did with a job: it prepared the reply, or could not get the locks.
 pub(super) enum Effect {
     /// The reply is prepared, and is sent once the batch is durable.
     Decided,
-    /// Another transaction has locked the log or an approval. The command goes into a batch that
-    /// waits, unless a lookup can answer it.
+    /// Another transaction has locked the log or an approval. The job goes into a batch that waits,
+    /// unless a lookup can answer it.
     Blocked,
 }
 
-/// The reply channel to a caller. The result is prepared when the command is decided, and sent when
+/// The reply channel to a caller. The result is prepared when the job is decided, and sent when
 /// it is durable.
 pub(super) struct Reply<T> {
     sender: oneshot::Sender<Result<Attempt<T>, Error>>,
@@ -91,8 +91,8 @@ impl<T> Reply<T> {
     }
 }
 
-/// The error for a job that is dropped because nobody waits for it. Only a call that has timed out
-/// can still report it.
+/// The error for a job that is dropped because nobody waits for it. It is always a timeout error,
+/// because a client that has disconnected never sees it.
 pub(super) fn abandoned(call: &CallState) -> Error {
     call.timeout_error().unwrap_or(Error::TimedOut)
 }
@@ -118,7 +118,8 @@ impl Job {
         }
     }
 
-    /// The approval that the command names, if it does.
+    /// The approval that a command or a deadline check acts on. Always `None` for a call to the
+    /// gate, even if the call has an `approval_id`.
     pub(super) fn named(&self) -> Option<ApprovalKey> {
         match &self.task {
             Task::Command(id, ..) | Task::Deadlines(id, _) => Some((self.namespace.clone(), *id)),
@@ -181,8 +182,8 @@ impl Job {
             || self.permissions.call.timeout_error().is_some()
     }
 
-    /// Begins to commit the command, unless its caller has disconnected or timed out, or the
-    /// caller's permissions have changed.
+    /// Admits the job to the commit, unless its caller has disconnected or timed out, or the
+    /// caller's permissions have changed. Returns a guard that a policy reload waits for.
     pub(super) fn begin_commit(&self) -> Result<Attempt<Commit>, Error> {
         // Acquiring the locks may have taken a long time.
         if self.is_abandoned() {
@@ -192,7 +193,7 @@ impl Job {
         }
     }
 
-    /// Sets an error as the reply. The command has no effect.
+    /// Prepares an error as the reply. The job changes nothing.
     pub(super) fn refuse(&mut self, error: Error) {
         self.effect = Effect::Decided;
         match &mut self.task {
@@ -202,7 +203,8 @@ impl Job {
         }
     }
 
-    /// Asks the handler to start over. The command has no effect.
+    /// Prepares `Attempt::Again` as the reply, so that the RPC handler starts over. The job changes
+    /// nothing.
     pub(super) fn send_back(&mut self, cause: RetryCause) {
         self.permissions.call.roll_back();
         self.effect = Effect::Decided;
@@ -213,12 +215,13 @@ impl Job {
         }
     }
 
-    /// Prepares the reply that the rules have decided on.
+    /// Prepares the rules' answer as the reply, even if it is an error or a denial.
     pub(super) fn accept(&mut self, answer: Answer) {
         self.effect = Effect::Decided;
         match (&mut self.task, answer) {
             (_, Answer::WorkspaceMoved) => self.send_back(RetryCause::WorkspaceMoved),
             (Task::Require(call, reply), Answer::Gate(result)) => {
+                // A consumed approval or a use of a budget must belong to this call.
                 let checked =
                     |outcome| call.check_answer(&outcome).map(|()| Attempt::Done(outcome));
                 reply.prepare(result.and_then(checked))
@@ -236,8 +239,9 @@ impl Job {
         }
     }
 
-    /// Whether the reply asserts some state. That state must be durable even if it was only read,
-    /// because the COMMIT that wrote it may not have been confirmed.
+    /// Whether the prepared reply is a success. A success needs a commit even if this batch wrote
+    /// nothing, because it may report data from an earlier transaction whose COMMIT was never
+    /// confirmed.
     pub(super) fn needs_commit(&self) -> bool {
         match &self.task {
             _ if matches!(self.effect, Effect::Blocked) => false,
@@ -266,8 +270,9 @@ impl Job {
         let Task::Require(_, reply) = self.task else {
             return self.fail(Error::internal("a command received a call's reply"));
         };
-        // The lookup may have been slow.
-        reply.send(self.permissions.check().map(|current| current.map(|_| joined.into())));
+        // During the lookup, the policy may have been reloaded or the credential may have expired.
+        // In those cases, the call starts over or fails instead of getting the answer.
+        reply.send(self.permissions.check().map(|attempt| attempt.map(|_| joined.into())));
     }
 
     fn send_prepared(self) {

@@ -43,11 +43,12 @@ fn answer(shared: &Arc<Shared>, mut job: Job, found: &Lookup) {
     job.was_looked_up = true;
     match join(&job, found) {
         Some(joined) => job.reply_without_locks(joined),
-        None => shared.commit(job),
+        None => shared.queue_for_batch(job),
     }
 }
 
-/// `None` if the call needs a batch.
+/// The answer that needs no write: pending or denied. `None` if the call needs a batch, as it does
+/// whenever a stop affects it.
 fn join(job: &Job, found: &Lookup) -> Option<Joined> {
     let call = job.call()?;
     let inputs = found.inputs.get(&job.id)?;

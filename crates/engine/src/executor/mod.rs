@@ -1,21 +1,26 @@
-//! Applies commands to approvals, and changes to the tree.
+//! Applies jobs to approvals, and changes to the tree. A *job* is a call to the gate, a command on
+//! an approval (such as a verdict or a withdrawal), or a deadline check.
 //!
 //! A change of the tree cancels approvals in its own transaction: see `tree`. Erasure bypasses the
 //! executor, and rewrites approvals in the store.
 //!
-//! Commands are applied in batches, each of which is one transaction. A call to the gate starts
-//! with a lookup, unless it is the first for its operation, or this server has just seen the
-//! approval. One read serves all waiting calls, and answers those that join a pending approval or
-//! find a denial. The others go into a batch.
+//! Jobs run in *batches*, and each batch is one transaction. A call to the gate may first go into a
+//! *lookup*: a read without locks that the queued calls share. A lookup can answer only "pending"
+//! or "denied", and passes the other calls on to a batch. A call skips the lookup if it will
+//! probably write: this server has not seen its operation before, or has just seen that the
+//! operation is approved.
 //!
 //! There is one lookup and one batch at a time, for all namespaces. Jobs that arrive meanwhile form
 //! the next batch, so a single caller does not wait and concurrent callers share one commit: see
 //! `queue`. If a batch hangs, the next one starts concurrently.
 //!
-//! The shared batch waits briefly for its logs, because another server's batch often has them. If a
-//! log stays locked, or an approval is, its commands go into another batch, which belongs to their
-//! namespace alone and waits longer. If the approvals of a batch or a lookup are too large to read
-//! together, its halves run in turn.
+//! Normally all namespaces share one queue, the shared *lane*. Its batches wait briefly for the
+//! lock on each namespace's log, because another server's batch often holds that lock. If a log
+//! stays locked, or an approval is locked, the jobs that need it move to a lane for their namespace
+//! alone, whose batches wait longer.
+//!
+//! If the approvals of a batch or a lookup are too large to read together, it is split into halves,
+//! which run in turn.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -53,27 +58,28 @@ use job::{Effect, Job, Reply, Task, abandoned};
 use queue::{ExpectedCallers, Lane, Queues};
 use seen_operations::SeenOperations;
 
-/// The maximum number of commands in one transaction. Larger batches gain little and hold the log's
+/// The maximum number of jobs in one transaction. Larger batches gain little and hold the log's
 /// lock longer.
 const MAX_BATCH_SIZE: usize = 128;
 
 /// The maximum number of denials and revocations that skip the queue for one batch. The other half
-/// of the batch keeps the order of arrival, so that they cannot starve the other commands.
+/// of the batch keeps the order of arrival, so that they cannot starve the other jobs.
 const MAX_URGENT_JOBS: usize = MAX_BATCH_SIZE / 2;
 
-/// A batch costs the database about as much as this many commands. After a smaller one, waiting for
-/// its callers would save little, and delay the calls that have already arrived.
+/// After a batch of at least this size, the next batch waits briefly for the same callers to send
+/// their next calls. A batch's fixed cost is about that of this many jobs, so after a smaller
+/// batch, waiting would save little and delay the calls that have already arrived.
 const MIN_GATHER_SIZE: usize = 12;
 
 /// After this time, the next batch or lookup begins, even if the last one has not finished. For
 /// example, its connection may be unresponsive. Only the namespaces in the last one keep waiting.
 const SLOW_BATCH_THRESHOLD: Duration = Duration::from_millis(200);
 
-/// The concurrency limit for lookups, for batches of the shared lane, and for the commands of a
+/// The concurrency limit for lookups, for batches of the shared lane, and for the jobs of a
 /// failed batch. Other work needs connections too.
 const MAX_CONCURRENCY: usize = 4;
 
-/// Applies commands to approvals. Cheap to clone.
+/// Applies jobs to approvals. Cheap to clone.
 #[derive(Clone)]
 pub struct Executor {
     shared: Arc<Shared>,
@@ -84,8 +90,9 @@ struct Shared {
     lookups: Queues<Job>,
     commits: Queues<Job>,
     seen: SeenOperations,
-    /// The logs that stayed locked at their last attempt. They keep out of the shared batch until
-    /// their own has had the lock, so the other namespaces wait for them only once.
+    /// The namespaces whose log could not be locked at the last attempt. Their jobs stay out of the
+    /// shared lane until a batch in their own lane gets the lock, so they delay the other
+    /// namespaces only once.
     stuck_logs: Mutex<HashSet<Namespace>>,
     tree_changes: tree::TreeQueues,
 }
@@ -128,23 +135,26 @@ impl Executor {
     ) -> Result<Attempt<GateOutcome>, Error> {
         let (reply, result) = Reply::new();
         let namespace = require.namespace.clone();
-        let call = permissions.call.clone();
-        // A namespace with its own lane is locked. A lookup does not wait for that lock.
+        let call_state = permissions.call.clone();
+        // Skip the lookup for a new operation, unless another transaction is holding up the
+        // namespace's log. A lookup needs no lock, so it may still be able to answer.
         let is_shared = self.shared.lane_of(&namespace) == Lane::Shared;
-        let is_first = self.shared.seen.insert(&require) && is_shared;
+        let skips_lookup = self.shared.seen.insert(&require) && is_shared;
         let task = Task::Require(Box::new(require), reply);
         let job = job(namespace, task, permissions, cancelled.clone());
-        if is_first {
-            self.shared.commit_in(Lane::Shared, vec![job]);
+        if skips_lookup {
+            self.shared.queue_in_lane(Lane::Shared, vec![job]);
         } else {
             self.shared.look_up(vec![job]);
         }
         let outcome = match result.await {
-            Err(_) if cancelled.is_cancelled() => Err(abandoned(&call)),
-            result => received(result, &call),
+            Err(_) if cancelled.is_cancelled() => Err(abandoned(&call_state)),
+            result => received(result, &call_state),
         };
         match &outcome {
-            Ok(Attempt::Done(GateOutcome::Pending { .. })) => call.hold(),
+            // Record that a request is pending, so that a later timeout can report it.
+            Ok(Attempt::Done(GateOutcome::Pending { .. })) => call_state.hold(),
+            // The next call will probably consume the approval, so let that call skip the lookup.
             Ok(Attempt::Done(GateOutcome::Unused(approval))) => {
                 let request = &approval.request;
                 self.shared.seen.forget(&request.namespace, &request.operation.key());
@@ -169,13 +179,13 @@ impl Executor {
         let (reply, result) = Reply::new();
         let task = Task::Command(id, Box::new(command), reply);
         let never_cancelled = CancellationToken::new();
-        let call = permissions.call.clone();
-        self.shared.commit(job(namespace.clone(), task, permissions, never_cancelled));
-        received(result.await, &call)
+        let call_state = permissions.call.clone();
+        self.shared.queue_for_batch(job(namespace.clone(), task, permissions, never_cancelled));
+        received(result.await, &call_state)
     }
 
-    /// Runs a command of the service itself. Its job is repeated after any error, so a reload of
-    /// the policy is one, too.
+    /// Runs a command that the service itself has issued. A policy reload is returned as an error
+    /// rather than as `Attempt::Again`, because background tasks retry after any error.
     pub(crate) async fn own_command(
         &self,
         namespace: &Namespace,
@@ -191,14 +201,14 @@ impl Executor {
         let (reply, result) = Reply::new();
         let permissions = CommitPermissions::unchecked();
         let never_cancelled = CancellationToken::new();
-        let call = permissions.call.clone();
-        self.shared.commit(job(
+        let call_state = permissions.call.clone();
+        self.shared.queue_for_batch(job(
             namespace.clone(),
             Task::Deadlines(id, reply),
             permissions,
             never_cancelled,
         ));
-        received(result.await, &call)?.or_fail()
+        received(result.await, &call_state)?.or_fail()
     }
 }
 
@@ -209,6 +219,7 @@ fn job(
     cancelled: CancellationToken,
 ) -> Job {
     let trace = Trace::current();
+    // A placeholder until an attempt to run the job's batch overwrites it.
     let effect = Effect::Blocked;
     Job {
         id: JobId::unique(),
@@ -224,10 +235,13 @@ fn job(
 
 fn received<T>(
     result: Result<Result<T, Error>, oneshot::error::RecvError>,
-    call: &CallState,
+    call_state: &CallState,
 ) -> Result<T, Error> {
-    let dropped =
-        || call.timeout_error().unwrap_or_else(|| Error::internal("a batch ended without a reply"));
+    let dropped = || {
+        call_state
+            .timeout_error()
+            .unwrap_or_else(|| Error::internal("a batch ended without a reply"))
+    };
     result.unwrap_or_else(|_| Err(dropped()))
 }
 
@@ -243,12 +257,14 @@ impl Shared {
         }
     }
 
-    fn commit(self: &Arc<Self>, job: Job) {
-        self.commit_in(self.lane_of(&job.namespace), vec![job]);
+    fn queue_for_batch(self: &Arc<Self>, job: Job) {
+        self.queue_in_lane(self.lane_of(&job.namespace), vec![job]);
     }
 
-    fn commit_in(self: &Arc<Self>, lane: Lane, jobs: Vec<Job>) {
-        if self.commits.push(&lane, jobs) {
+    /// Queues jobs for a batch, and starts the lane's worker if it has none.
+    fn queue_in_lane(self: &Arc<Self>, lane: Lane, jobs: Vec<Job>) {
+        let needs_worker = self.commits.push(&lane, jobs);
+        if needs_worker {
             tokio::spawn(self.clone().run_commits(lane));
         }
     }
@@ -277,14 +293,15 @@ impl Shared {
                 self.commits.gather(&lane, expected, MAX_BATCH_SIZE).await;
             }
             let Some(mut waiting) = self.commits.take(&lane) else { break };
-            // These were queued while the last batch waited for their log.
+            // Take out the jobs whose namespace became stuck while they were queued. Calls that
+            // have not had a lookup get one, and the other jobs move to the namespace's own lane.
             let is_stuck =
                 |job: &mut Job| is_shared && self.stuck_logs.lock().contains(&job.namespace);
             for job in waiting.extract_if(.., is_stuck) {
                 if job.may_be_looked_up() {
                     self.look_up(vec![job]);
                 } else {
-                    self.commit(job);
+                    self.queue_for_batch(job);
                 }
             }
             let (batch, rest) = split_batch(waiting);
@@ -292,8 +309,9 @@ impl Shared {
             let began = Instant::now();
             let answered = batch.len();
             run(&mut running, concurrency, batch::run(self.clone(), batch, lane.clone())).await;
-            // A slow batch may have answered nobody, and a namespace's own lane should be
-            // short-lived.
+            // Wait for returning callers only after a large, fast batch in the shared lane. A slow
+            // batch may not have answered anybody yet, and a namespace's own lane should end as
+            // soon as it is empty.
             if is_shared && answered >= MIN_GATHER_SIZE && began.elapsed() < SLOW_BATCH_THRESHOLD {
                 expected =
                     Some(ExpectedCallers::after(began, answered, self.commits.waiting(&lane)));
