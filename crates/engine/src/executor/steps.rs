@@ -1,6 +1,6 @@
-//! Turns the jobs of a batch into steps for [the rules](apply_steps), and their answers into
-//! replies.
-//! A job becomes a step only if the batch holds its locks, and its caller's permissions still hold.
+//! Turns the jobs of a batch into steps for [the rules](apply_steps), and the rules' answers into
+//! replies. A job becomes a step only if the batch holds the locks that the job needs, and the
+//! caller's permissions are still valid.
 
 use std::{collections::BTreeMap, mem};
 
@@ -26,19 +26,22 @@ use crate::{
 /// A job that the rules can decide.
 struct Ready<'a> {
     step: Step<'a>,
+    /// A guard that makes a policy reload wait until it is dropped.
     commit: Commit,
 }
 
 /// Why a job has no step in this batch.
 enum Exclusion {
-    /// Another transaction holds a lock that it needs.
+    /// Another transaction holds a lock that the job needs.
     Blocked,
+    /// Whoever submitted the job must repeat their checks and submit it again.
     SentBack(RetryCause),
     Refused(Error),
 }
 
-/// Lets the rules decide the jobs that are ready, and prepares the replies. The commits must be
-/// held until the outcome of COMMIT is known.
+/// Lets the rules decide the jobs that are ready, and prepares the replies. Returns the changes to
+/// write, and for each step a guard that makes a policy reload wait. Keep the guards until the
+/// outcome of COMMIT is known.
 pub(super) fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commit>, Changes) {
     let mut inputs = mem::take(&mut reads.inputs);
     let paths = mem::take(&mut reads.paths);
@@ -70,7 +73,8 @@ pub(super) fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commi
     (commits, changes)
 }
 
-/// `inputs` are those of a call, if the batch has locked its approvals.
+/// Turns a job into a step, or says why it is left out. `inputs` is `None` unless the job is a call
+/// to the gate and the batch has locked the call's approvals.
 fn admit<'a>(
     job: &'a Job,
     inputs: Option<RequireInputs>,
@@ -106,12 +110,14 @@ fn admit<'a>(
     }
 }
 
-/// Whether the batch lacks the lock of the job's log, of the approval that it names, or of one that
-/// may be related to it.
+/// Whether the batch lacks the lock of the namespace's log, or of the approval that the job names.
+/// A denial, or a call with a budget or a series, also depends on other approvals. Such a job waits
+/// if the batch failed to lock any approval in the namespace.
 fn is_blocked(job: &Job, reads: &BatchReads) -> bool {
     let named = job.named();
     let is_needed = |key: &ApprovalKey| {
-        named.as_ref() == Some(key) || job.needs_related() && key.0 == job.namespace
+        let (namespace, _) = key;
+        named.as_ref() == Some(key) || (job.needs_related() && *namespace == job.namespace)
     };
     !reads.heads.contains_key(&job.namespace) || reads.blocked.iter().any(is_needed)
 }
@@ -123,8 +129,9 @@ fn begin_commit(job: &Job) -> Result<Commit, Exclusion> {
     }
 }
 
-/// Checks the caller's permissions for the approval of a command, with its `path` as it is under
-/// the lock. Returns the workspace that their role names, or `None` if it applies everywhere.
+/// Checks that the caller's role covers the approval that a command names. `path` is the approval's
+/// workspace and its ancestors, as read under the lock. Returns the workspace on which the role was
+/// granted, or `None` if the role applies to all workspaces.
 fn check_scope<'a>(
     job: &Job,
     key: &ApprovalKey,
@@ -135,7 +142,9 @@ fn check_scope<'a>(
     check.check(&snapshot.whole(key)?, path, Timestamp::now())
 }
 
-/// Whether the job approves a request that its caller's policy may no longer let run.
+/// Whether the job approves a pending request that was made under an older policy, and the current
+/// policy may refuse the request or set stricter terms. Only approving verdicts have a
+/// `terms_check`.
 fn may_be_outdated(job: &Job, key: &ApprovalKey, snapshot: &Snapshot) -> bool {
     let Some(policy) = &job.permissions.terms_check else { return false };
     snapshot.whole(key).is_ok_and(|approval| {
