@@ -27,7 +27,7 @@ impl Batch {
         people: &People,
         new_id: Uuid,
     ) -> Result<GateOutcome, Error> {
-        // The gate checks this too, but a call with the wrong inputs must change nothing before.
+        // `evaluate` checks this too, but the statements before it can already record events.
         call.check_inputs(&inputs)?;
         self.cancel_stopped_for_others(call, &inputs.stops, people);
         if let Some(open) = &inputs.open {
@@ -36,11 +36,13 @@ impl Batch {
         self.update_inputs(call, &mut inputs);
         let Transition { events, answer } =
             gate::evaluate(call, &inputs, people, new_id, self.state.now);
-        // A lost approval may be from before a reload, and so unknown to the series.
-        let is_continued =
+        // The series must know the operation if the call creates a request, or if it revokes or
+        // cancels an approved approval. That approval may predate the policy reload that put its
+        // action into the series, and the next request must inherit its staleness.
+        let concerns_series =
             |event: &Event| event.is_request() || event.approval.status.has_lost_approval();
         if let Some(membership) = &call.terms.series
-            && events.iter().any(is_continued)
+            && events.iter().any(concerns_series)
         {
             let series = self.state.series.entry((call.namespace.clone(), membership.series));
             series.or_default().record_request(
@@ -52,6 +54,8 @@ impl Batch {
         self.record(events);
         match &answer {
             Ok(GateOutcome::Approved { approval, replayed: false }) => {
+                // A person has approved the operation and it runs, so budgets may allow it again. A
+                // proxied variant, such as a dry run, does not end the block.
                 if inputs.block_start.is_some() && call.is_plain() {
                     let block = (call.namespace.clone(), call.operation.denial_hash);
                     self.changes.started_blocks.remove(&block);
@@ -76,23 +80,26 @@ impl Batch {
         answer
     }
 
-    /// Cancels other requesters' stopped approvals for the call's operation, so that no budget
-    /// allows it before the sweep has started its block. The gate cancels the caller's own.
+    /// When a stop cancels an approval, that starts a budget block for the operation, whoever
+    /// requests it. The stop's sweep may not have reached the approval yet, so this cancels other
+    /// requesters' approvals now, before a budget can allow the call. The gate itself cancels the
+    /// caller's approval.
     fn cancel_stopped_for_others(&mut self, call: &Require, stops: &[Arc<Stop>], people: &People) {
         if stops.is_empty() || call.terms.charges.is_empty() {
             return;
         }
         let own = call.operation.key();
-        let others = open_approvals(&self.state.approvals, &call.namespace)
-            .filter(|open| call.may_be(&open.request.denial_hash) && open.request.operation != own);
-        let ended =
-            others.filter_map(|open| cancel_if_stopped(open, stops, people, self.state.now));
-        let ended = Vec::from_iter(ended);
-        self.record(ended);
+        let others = open_approvals(&self.state.approvals, &call.namespace).filter(|open| {
+            call.may_match(&open.request.denial_hash) && open.request.operation != own
+        });
+        let events: Vec<_> = others
+            .filter_map(|open| cancel_if_stopped(open, stops, people, self.state.now))
+            .collect();
+        self.record(events);
     }
 
-    /// Adds the effects of earlier calls to the inputs of a call, and the inputs that depend on
-    /// other approvals.
+    /// Updates a call's inputs with what the earlier calls of this batch did. Then computes the
+    /// inputs that depend on other approvals: `has_other_request_over_budget` and `continuation`.
     fn update_inputs(&self, call: &Require, inputs: &mut RequireInputs) {
         let Require { namespace, operation, terms, .. } = call;
         let own = operation.key();
@@ -117,23 +124,27 @@ impl Batch {
             inputs.other_block_start = inputs.other_block_start.max(started.copied());
         }
         let now = self.state.now;
-        let mut same: Vec<&PartialApproval> = open_approvals(&self.state.approvals, namespace)
-            .filter(|open| call.may_be(&open.request.denial_hash))
+        // The open approvals for the operation and for its path variants, from any requester.
+        let with_variants: Vec<&PartialApproval> = open_approvals(&self.state.approvals, namespace)
+            .filter(|open| call.may_match(&open.request.denial_hash))
             .collect();
-        inputs.has_other_request_over_budget = same.iter().any(|other| {
+        inputs.has_other_request_over_budget = with_variants.iter().any(|other| {
             let request = &other.request;
             request.is_over_budget
                 && request.operation.requested_by == operation.requested_by
                 && request.operation != own
                 && !other.status.has_expired(now)
         });
-        same.retain(|open| open.request.denial_hash == operation.denial_hash);
+        let same_denial_hash: Vec<&PartialApproval> = with_variants
+            .into_iter()
+            .filter(|open| open.request.denial_hash == operation.denial_hash)
+            .collect();
         inputs.continuation = terms.series.as_ref().and_then(|membership| {
             let series = self.state.series.get(&(namespace.clone(), membership.series));
             series.unwrap_or(&Series::default()).continuation(
                 membership.series,
                 operation,
-                &same,
+                &same_denial_hash,
                 now,
             )
         });
@@ -168,16 +179,19 @@ fn add_event(
     let approval = &event.approval;
     let PartialApproval { request, status, .. } = approval;
     if call.shares_limit_with(&request.operation) {
-        // Calls also close approved and expired approvals, but these do not count as pending.
-        let ends_request = event.kind == EventKind::Cancelled && status.decide_time.is_none();
+        // Only cancelling a pending request frees a place under `max_pending`. Calls also close
+        // approved and expired approvals, but those did not count towards the limit.
+        let is_undecided = status.decide_time.is_none();
+        let frees_place = event.kind == EventKind::Cancelled && is_undecided;
         inputs.pending += u32::from(event.is_request());
-        inputs.pending = inputs.pending.saturating_sub(ends_request.into());
+        inputs.pending = inputs.pending.saturating_sub(frees_place.into());
     }
     if request.operation == *own {
         inputs.open = if status.state.is_open() { approval.whole() } else { None };
     }
     if call.consumes.named() == Some(request.id) {
-        // If it is for another operation, only the inputs have all of it.
+        // If the named approval is for another operation, the event may carry only its summary. In
+        // that case, keep the complete copy from the inputs and update its status.
         let updated = inputs.named.take().map(|named| Approval { status: status.clone(), ..named });
         inputs.named = approval.whole().or(updated);
     }

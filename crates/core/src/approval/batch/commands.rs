@@ -5,8 +5,8 @@ use approval_api::names::WorkspaceId;
 use super::{Batch, Snapshot, cancel_if_stopped, open_approvals};
 use crate::{
     approval::{
-        Approval, ApprovalKey, ApprovalView, CancelCause, Decision, Event, EventKind,
-        PartialApproval, State, deadlines, lifted_denials,
+        Approval, ApprovalKey, ApprovalView, CancelCause, Decision, Event, EventKind, State,
+        deadlines, lifted_denials,
         people::People,
         transition::{self, Command, Transition},
     },
@@ -14,7 +14,9 @@ use crate::{
 };
 
 impl Batch {
-    /// A denial also closes the open approvals for the same operation, whoever requested them.
+    /// Applies a command. A denial also affects the other approvals for the same operation, whoever
+    /// requested them: it revokes the approved ones and, if it has a cooldown, cancels the pending
+    /// ones.
     pub(super) fn apply_command(
         &mut self,
         key: &ApprovalKey,
@@ -23,18 +25,21 @@ impl Batch {
         people: &People,
     ) -> Result<ApprovalView, Error> {
         let now = self.state.now;
-        // The caller's session was checked before the log was locked.
+        // The caller's passkey may have been removed since their session was checked.
         if command.passkeys().iter().any(|id| self.state.removed_passkeys.contains(id)) {
             return Err(Error::Unauthenticated);
         }
-        // Until a restore is complete, roles follow the backup's tree.
+        // A restore from a backup starts a stop. Until that stop is resumed, roles follow the
+        // backup's workspace tree, which may be outdated. So nobody may lift a denial yet.
         if let (Command::LiftDenial { .. }, Some(stops)) = (command, self.state.stops.get(key))
             && let Some(restore) = stops.iter().find(|s| s.is_from_restore() && !s.is_resumed)
         {
             return Err(Error::stopped(restore));
         }
         self.void_removed_passkeys(key, people);
-        // These commands start no block, so they must not overtake the sweep of a stop.
+        // If a stop is about to cancel the approval, record that cancellation first, because it
+        // starts a budget block. A withdrawal or another cancellation could close the approval
+        // without starting one.
         if let (Command::Withdraw { .. } | Command::Cancel { .. }, Some(stops)) =
             (command, self.state.stops.get(key))
         {
@@ -65,17 +70,20 @@ impl Batch {
         answer.map(|approval| self.with_last_run(approval))
     }
 
+    /// Closes the duplicates of a denied request: the other open approvals with its denial hash.
     fn close_duplicates(&mut self, denial: &Event, people: &People) {
         let Snapshot { approvals, stops, now, .. } = &self.state;
-        let close = |duplicate: &PartialApproval| {
-            let closed = transition::close_duplicate(duplicate, denial, *now)?;
-            // An earlier stop remains the cause, even if its sweep has not arrived yet.
-            let stops = stops.get(&duplicate.key()).map_or(&[][..], Vec::as_slice);
-            Some(cancel_if_stopped(duplicate, stops, people, *now).unwrap_or(closed))
-        };
-        let open = open_approvals(approvals, &denial.approval.request.namespace);
-        let closed = Vec::from_iter(open.filter_map(close));
-        self.record(closed);
+        let mut events = Vec::new();
+        for open in open_approvals(approvals, &denial.approval.request.namespace) {
+            let Some(closed_by_denial) = transition::close_duplicate(open, denial, *now) else {
+                continue;
+            };
+            // If a stop was about to cancel the approval, record the stop as the cause instead.
+            let own_stops = stops.get(&open.key()).map_or(&[][..], Vec::as_slice);
+            let closed_by_stop = cancel_if_stopped(open, own_stops, people, *now);
+            events.push(closed_by_stop.unwrap_or(closed_by_denial));
+        }
+        self.record(events);
     }
 
     /// Checks a verdict against the denials of other requests for the same operation.
@@ -95,7 +103,9 @@ impl Batch {
             }
             Decision::Deny => {
                 let Some(CancelCause::Denial(id)) = approval.cancellation() else { return Ok(()) };
-                // Success would tell the approver that the operation is refused.
+                // The denial of another request has cancelled this one, so denying it can succeed
+                // as a repeat. Permit that only during the cooldown. Afterwards, the approver would
+                // wrongly believe that the operation is still denied.
                 let denial = self.state.approvals.get(&(approval.request.namespace.clone(), id));
                 let is_in_force =
                     denial.is_some_and(|denial| denial.status.cooldown_end > Some(now));
@@ -114,7 +124,7 @@ impl Batch {
         self.approval(key)
     }
 
-    pub(super) fn register(
+    pub(super) fn apply_registration(
         &mut self,
         key: &ApprovalKey,
         parent: &WorkspaceId,
@@ -124,7 +134,8 @@ impl Batch {
         let now = self.state.now;
         let mut active =
             self.state.stops.get(key).into_iter().flatten().filter(|stop| !stop.is_resumed);
-        // The approval may be newer than the stop, which did not reach its workspace until now.
+        // The approval's workspace has just got a parent, and the parent's stops now cover it. So
+        // the approval is cancelled even if it was requested after the stop began.
         if let Some(stop) = active.find(|stop| stop.applies_to_request(&approval, people)) {
             let cancel = stop.cancel_command();
             self.record(transition::apply(&approval, None, &cancel, None, people, now).events);

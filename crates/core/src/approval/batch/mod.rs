@@ -1,10 +1,18 @@
-//! Decides a batch of commands. This is the only entry point to the rules that changes state: the
-//! executor calls it with the rows that it has locked, and the model checker with a namespace in
-//! memory.
+//! Decides a batch of commands. The rules change state only through [`apply_steps`]: the executor
+//! calls it with the rows that it has locked, and the model checker with a namespace in memory.
 //!
 //! [`gate`] and [`transition`] each handle one approval. The rules that span several are here: the
 //! order within a batch, the counts for limits and budgets, budget blocks, and the effects of
 //! denials, lifted denials, stops and runs on other approvals.
+//!
+//! Three terms recur:
+//!
+//! - An operation *runs* when it consumes an approval, or when a budget allows it.
+//! - A *budget block* keeps all budgets from allowing an operation, so that a person decides. It
+//!   starts when, for example, the operation is denied or its approval is revoked.
+//! - The *denial hash* identifies the operations that one denial covers. It equals the request
+//!   hash, except behind a proxy. A proxied call can also have *other denial hashes*, for the
+//!   variants of its path that a backend may treat alike.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,24 +44,28 @@ mod commands;
 /// The stored state that a batch depends on, read while nobody else can change it.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// The whole approvals that a step names, or that are a call's own, and at least a part of
-    /// these open ones:
+    /// The approvals that the steps depend on. An approval is complete if a step names it, or if it
+    /// is the one that a call would consume, join or replay. The following open approvals are all
+    /// present too, but may have only a summary of their request:
     ///
-    /// - for a denial, and for a call with a budget or a series: all with the same denial hash;
-    /// - for a call with a budget: all with one of its other denial hashes;
-    /// - for a call in a series: all of that series.
+    /// - for a denial, and for a call with a budget or a series: those with the same denial hash;
+    /// - for a call with a budget: those with one of the call's other denial hashes;
+    /// - for a call in a series: those of that series.
     ///
-    /// For the denial of a cancelled duplicate, it also has the denial that cancelled it.
+    /// If a step denies a request that an earlier denial has already cancelled, the map also has
+    /// the approval that was denied then.
     pub approvals: BTreeMap<ApprovalKey, PartialApproval>,
     /// The series of these approvals and of the calls. A missing one is empty.
     pub series: BTreeMap<SeriesKey, Series>,
-    /// For each approval that a step may close by a withdrawal, a duplicate's denial or a change of
-    /// the tree, and each denial that a step lifts: the stops that cover its workspace.
+    /// The stops that cover an approval's workspace. They are read only if a step may lift the
+    /// approval's denial, or may close the approval: by a withdrawal, by a change of the tree, or
+    /// by denying another request for the same operation.
     pub stops: BTreeMap<ApprovalKey, Vec<Arc<Stop>>>,
     /// Which passkeys of the steps, and of the open approvals' verdicts, were removed.
     pub removed_passkeys: BTreeSet<Uuid>,
-    /// For each request that a step may approve: as in [`Annotations::lifted_denials`]. No step
-    /// adds to these, because no request is pending while a denial of its operation is in force.
+    /// For each request that a step may approve: the [lifted denials](Annotations::lifted_denials)
+    /// of its operation. A denial that this batch lifts need not be added, because no request for
+    /// an operation is pending during a denial's cooldown.
     pub lifted_denials: BTreeMap<ApprovalKey, Vec<LiftedDenial>>,
     /// The time of all events of the batch.
     pub now: Timestamp,
@@ -79,8 +91,8 @@ pub enum Step<'a> {
     /// A call to the gate. `inputs` were read before the batch. `new_id` is the id for the request
     /// that it may create.
     Require { call: &'a Require, inputs: Box<RequireInputs>, people: &'a People, new_id: Uuid },
-    /// A command on an existing approval. A verdict records
-    /// [`role_workspace`](Verdict::role_workspace).
+    /// A command on an existing approval. `role_workspace` is the workspace on which the caller's
+    /// role was granted, and [is stored in a verdict](Verdict::role_workspace).
     Command {
         key: ApprovalKey,
         command: &'a Command,
@@ -111,7 +123,8 @@ pub type BlockKey = (Namespace, RequestHash);
 /// Everything that a batch writes. It is empty if there are no entries.
 #[derive(Debug, Default)]
 pub struct Changes {
-    /// The new entries of the logs, in order. The last event of an approval has its new row.
+    /// The new entries of the logs, in order. Each event carries the approval as it is afterwards,
+    /// and the store writes the last of these states to the approval's row.
     pub entries: Vec<(Namespace, NewEntry)>,
     /// The budget blocks to delete. Apply this before `started_blocks`.
     pub ended_blocks: BTreeSet<BlockKey>,
@@ -125,16 +138,17 @@ pub struct Changes {
     pub first_requests: Vec<(SeriesKey, RequestHash, Option<FirstRequest>)>,
 }
 
-/// Decides the steps. Each sees the effects of those before it. Each comes with the job that it
-/// belongs to, and so does its answer.
+/// Decides the calls to the gate first, and then the other steps. Each step sees the effects of
+/// those that were decided before it. `J` is a job id, which pairs a step with its answer.
 ///
-/// Calls to the gate are decided first, so that no call has to look for a denial in its own batch.
+/// The calls come first so that no call has to look for a denial in its own batch.
 pub fn apply_steps<J: Ord>(
     snapshot: Snapshot,
     mut steps: Vec<(J, Step<'_>)>,
 ) -> (BTreeMap<J, Answer>, Changes) {
     let series_before = snapshot.series.clone();
     let mut batch = Batch { state: snapshot, changes: Changes::default() };
+    // `false` sorts first, and the sort is stable.
     steps.sort_by_key(|(_, step)| !matches!(step, Step::Require { .. }));
     let mut answers = BTreeMap::new();
     for (job, step) in steps {
@@ -150,7 +164,7 @@ pub fn apply_steps<J: Ord>(
             }
             Step::Deadlines { key, path } => Answer::Command(batch.apply_deadlines(&key, path)),
             Step::Register { key, parent, people } => {
-                Answer::Command(batch.register(&key, parent, people))
+                Answer::Command(batch.apply_registration(&key, parent, people))
             }
         };
         answers.insert(job, answer);
@@ -194,6 +208,8 @@ impl Batch {
         ApprovalView { approval, annotations: Annotations { last_run, ..Annotations::default() } }
     }
 
+    /// Adds events to the changes and updates the batch's state, so that later steps see them. An
+    /// event can also start a budget block and update a series.
     fn record(&mut self, events: impl IntoIterator<Item: Into<Event<PartialApproval>>>) {
         for event in events {
             let event: Event<PartialApproval> = event.into();
@@ -237,7 +253,11 @@ impl Batch {
     }
 }
 
-/// Cancels an approval as the sweep would, if one of its workspace's stops applies to it.
+/// The event that cancels an approval because of one of `stops`, or that expires it if its time has
+/// run out. `None` if none of the stops cancels it.
+///
+/// A stop's approvals are normally cancelled after the stop has begun, in a separate pass called
+/// the sweep. Steps use this function if they cannot wait for the sweep.
 fn cancel_if_stopped(
     approval: &PartialApproval,
     stops: &[Arc<Stop>],

@@ -22,7 +22,7 @@ use crate::approval::{
 /// The approval that a call may consume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consumes {
-    /// None. The call only requests approval.
+    /// The call consumes nothing, and only requests approval.
     Nothing,
     /// Any approval for the operation. If there is none, the call requests one.
     #[default]
@@ -30,7 +30,8 @@ pub enum Consumes {
     /// Only this one. If it is closed, no new request is created, because the operation may already
     /// have run.
     Only(Uuid),
-    /// None. The call tracks this approval, and creates no new request if it is closed.
+    /// The call consumes nothing, and only asks for the state of this approval. If the approval is
+    /// closed, no new request is created.
     NotYet(Uuid),
 }
 
@@ -68,11 +69,12 @@ pub struct Require {
     pub operation: Operation,
     /// Set if the call comes from a proxy.
     pub proxied: Option<Proxied>,
-    /// The name that the requester's issuer vouches for.
+    /// A second name from the requester's credential, such as an email address. It helps to
+    /// recognise one person behind two principals.
     pub requester_alias: Option<Alias>,
     /// The reason, for approvers to read.
     pub reason: Text,
-    /// The idempotency key, which identifies the attempt.
+    /// The idempotency key. All calls for one execution of the operation have the same key.
     pub key: Option<IdempotencyKey>,
     /// The approval to consume.
     pub consumes: Consumes,
@@ -91,30 +93,34 @@ impl Require {
         self.proxied.as_ref().is_some_and(|proxied| proxied.may_ignore_case)
     }
 
-    /// Whether the backend may take it for an operation with this denial hash.
-    pub(crate) fn may_be(&self, denial_hash: &RequestHash) -> bool {
+    /// Whether the call's operation has this denial hash, or is a proxied request that the backend
+    /// may treat like an operation with this hash.
+    pub(crate) fn may_match(&self, denial_hash: &RequestHash) -> bool {
         self.operation.denial_hash == *denial_hash
             || self.other_denial_hashes().contains(denial_hash)
     }
 
-    /// Whether it contains nothing beyond what its denial hash covers. A proxied request with an
-    /// unnamed `?dry_run=true` shares the hash of the real one, but its run must not count as a run
-    /// of the real one.
+    /// Whether the denial hash describes the complete call. It does not if a proxied request has a
+    /// part that its route does not declare, such as `?dry_run=true`. That request has the same
+    /// denial hash as the one without the parameter, but must not count as a run of it.
     pub(crate) fn is_plain(&self) -> bool {
-        self.operation.own_denial_hash().is_none()
+        self.operation.denial_hash == self.operation.request_hash
             || self.proxied.as_ref().is_some_and(|proxied| proxied.is_fully_declared)
     }
 
-    /// Whether its answer or its effect depends on the open approvals of other callers.
+    /// Whether the call's answer or effect depends on the open approvals of other callers.
     pub fn reads_other_approvals(&self) -> bool {
         !self.terms.charges.is_empty() || self.terms.series.is_some()
     }
 
-    /// Whether a pending request in its namespace counts towards its `max_pending`.
+    /// Whether a pending request for `other`, in the same namespace, counts towards this call's
+    /// `max_pending`. In each workspace, every action that the policy lists has its own limit, and
+    /// all unlisted actions share one.
     pub fn shares_limit_with(&self, other: &OperationKey) -> bool {
         other.workspace_id == self.operation.workspace_id
             && match &self.terms.listed_actions {
                 None => other.action == self.operation.action,
+                // `listed_actions` is set only if the call's own action is unlisted.
                 Some(listed) => !listed.contains(&other.action),
             }
     }
@@ -126,9 +132,9 @@ impl Require {
 pub struct RequireInputs {
     /// The approval that this caller consumed with the same idempotency key.
     pub consumed_with_key: Option<Approval>,
-    /// The latest denial of the same operation, for any requester.
+    /// The latest denial with the call's denial hash, for any requester.
     pub denial: Option<Approval>,
-    /// The open approval for the same operation.
+    /// The open approval for this operation, this requester and this `on_behalf_of`.
     pub open: Option<Approval>,
     /// The approval that the call names.
     pub named: Option<Approval>,
@@ -137,8 +143,9 @@ pub struct RequireInputs {
     /// The current value of [`Terms::placement`]. It is read only if the call has one.
     pub placement: Placement,
     pub is_workspace_deleted: bool,
-    /// Attempts that were allowed until then cannot be replayed. It is the workspace's last
-    /// revival, or the start of a stop from whose subtree it has moved away.
+    /// A call that was allowed at or before this time cannot be replayed. It is the time when the
+    /// workspace was last registered again after a deletion, or the start of a stop that covered
+    /// the workspace before the workspace moved.
     pub replay_cutoff: Option<Timestamp>,
     /// The stops that cover one of [`Operation::workspaces`], including resumed ones if
     /// `consumed_with_key` predates them.
@@ -146,33 +153,37 @@ pub struct RequireInputs {
     /// The workspace's parent.
     pub parent: Option<WorkspaceId>,
     /// The number of unexpired pending approvals that [share the
-    /// limit](Require::shares_limit_with). Well below the limit, the count also includes approved
-    /// ones.
+    /// limit](Require::shares_limit_with). If there are too few open approvals to reach the limit,
+    /// the store skips the exact count and returns the number of all open ones.
     pub pending: u32,
     /// Denials of the same workspace and action in the last 24 hours.
     pub recent_denials: u32,
-    /// The usage of each budget in [`Terms::charges`]. A budget without one allows nothing.
+    /// The usage of each budget, in the order of [`Terms::charges`]. A budget whose usage is
+    /// missing allows nothing.
     pub usages: Vec<Usage>,
     /// The use of a budget by this caller with the same idempotency key.
     pub allowed_with_key: Option<EarlierUse>,
     /// The [start of the block](crate::approval::budget) that keeps budgets from allowing the
     /// operation. The block may have expired.
     pub block_start: Option<Timestamp>,
-    /// For a call with a budget: the latest such start among [`Proxied::other_denial_hashes`].
+    /// For a call with a budget: the start of the latest budget block of any [path
+    /// variant](Proxied::other_denial_hashes) of the operation.
     pub other_block_start: Option<Timestamp>,
-    /// For a call with a budget: the latest end of a denial's cooldown among these hashes.
+    /// For a call with a budget: the latest end of a denial's cooldown for any path variant of the
+    /// operation.
     pub other_cooldown_end: Option<Timestamp>,
     /// Whether the principal has an open over-budget request for any path variant of the operation,
     /// other than `open`. The batch derives this from its approvals.
     pub has_other_request_over_budget: bool,
-    /// The earlier request of the series that a new one would continue. The batch derives this,
-    /// too.
+    /// For a call in a series: what a new request would inherit from recent requests for the same
+    /// operation, such as being stale. The batch derives this from its approvals and series.
     pub continuation: Option<Continuation>,
 }
 
 impl RequireInputs {
-    /// Whether an attempt that was allowed at some time may still get that answer again. After a
-    /// revival, it would run on another workspace of the same id.
+    /// Whether a call that was allowed at the time `allowed` may still get that answer again. If
+    /// the workspace was deleted and registered again since, the operation would run on a different
+    /// workspace with the same id.
     pub(super) fn can_replay(&self, allowed: Timestamp, now: Timestamp) -> bool {
         now < after(allowed, REPLAY_WINDOW) && self.replay_cutoff.is_none_or(|time| time < allowed)
     }
@@ -186,7 +197,7 @@ impl RequireInputs {
 /// The answer to a call. A caller may execute on `Approved` and `Allowed` only.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GateOutcome {
-    /// The approval was consumed for this attempt.
+    /// The approval was consumed by this call, or by an earlier one with the same idempotency key.
     Approved {
         approval: Approval,
         /// Whether this replays a lost response.
@@ -201,7 +212,7 @@ pub enum GateOutcome {
         /// follows. A requester that polls never sees that denial itself.
         previous_denial: Option<Text>,
     },
-    /// There is an approval, and the call consumes nothing.
+    /// The approval is approved, but the call asked not to consume it. The caller must not execute.
     Unused(Approval),
     /// The operation was denied. The cooldown is not over, or the call names the denied approval.
     Denied {

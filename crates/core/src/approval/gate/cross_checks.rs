@@ -14,8 +14,8 @@ impl Require {
         }
         let Some(consumed) = &inputs.consumed_with_key else { return Ok(()) };
         let stored = &consumed.request.operation;
-        // Reusing a key for another operation or person is the caller's mistake, with its own
-        // error.
+        // If the caller has reused its key for another operation or person, the store has made no
+        // mistake. `replay` rejects such a call with `IdempotencyKeyReused`.
         if stored.request_hash != self.operation.request_hash
             || stored.on_behalf_of != self.operation.on_behalf_of
         {
@@ -28,7 +28,7 @@ impl Require {
         self.check_own(consumed)
     }
 
-    /// Checks that an answer which allows an operation allows that of this call.
+    /// If the answer permits execution, checks that its approval or budget use is for this call.
     ///
     /// # Errors
     ///

@@ -28,19 +28,20 @@ mod call;
 mod cross_checks;
 mod outdated;
 
-/// How long the attempt that consumed an approval can retry its call. A key that is reused by
-/// mistake must not become a standing permission.
+/// For how long after an operation was allowed a call with the same idempotency key gets the same
+/// answer. A key that is reused by mistake must not become a standing permission.
 pub const REPLAY_WINDOW: SignedDuration = SignedDuration::from_mins(10);
 
-/// A request within this time after a denial without a cooldown counts as its retry.
-const RETRY_WINDOW: SignedDuration = SignedDuration::from_hours(1);
+/// If a request is made within this time after a denial without a cooldown, the answers for that
+/// request include the denial's reason.
+const PREVIOUS_DENIAL_WINDOW: SignedDuration = SignedDuration::from_hours(1);
 
 /// Maximum number of reasons recorded for one request. Language models write a new one on each
 /// attempt.
 const MAX_REASONS: usize = 5;
 
-/// Whether the workspace's ancestors or tags have changed since the call's terms were chosen. Such
-/// a call needs new terms before it is [evaluated](evaluate).
+/// Whether the workspace's placement, which is its ancestors and tags, has changed since the policy
+/// chose the call's terms. Such a call needs new terms before it is [evaluated](evaluate).
 pub fn has_moved(call: &Require, inputs: &RequireInputs) -> bool {
     call.terms.placement.as_deref().is_some_and(|placement| *placement != inputs.placement)
 }
@@ -179,8 +180,10 @@ pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &Peop
     })
 }
 
-/// Answers a call that changes nothing and is not affected by a stop, with the pending request that
-/// it joins or the denial that it finds. `None`: the call needs [`evaluate`], with locks held.
+/// Answers a call without locks, if the answer is "pending" or "denied" and nothing has to be
+/// written. `None`: the call needs [`evaluate`], with locks held.
+///
+/// This does not look at stops, so first check that [`is_affected_by_stop`] is false.
 pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Joined> {
     let has_used_key = inputs.consumed_with_key.is_some() || inputs.allowed_with_key.is_some();
     if has_used_key || call.terms.refusal.is_some() || call.check_inputs(inputs).is_err() {
@@ -194,11 +197,12 @@ pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Jo
     }
     let open = inputs.open.as_ref().filter(|open| !call.terms.are_stricter_than(&open.request))?;
     let is_pending = open.state() == State::Pending && !open.has_expired(now);
-    (is_pending && !adds_reason(call, open)).then(|| held(open.clone(), inputs))
+    (is_pending && !adds_reason(call, open)).then(|| pending_answer(open.clone(), inputs))
 }
 
-/// The answer for a pending request, with the reason of the denial that allowed asking again.
-fn held(pending: Approval, inputs: &RequireInputs) -> Joined {
+/// The answer for a pending request. If the same requester was denied without a cooldown shortly
+/// before making the request, the answer includes the reason for that denial.
+fn pending_answer(pending: Approval, inputs: &RequireInputs) -> Joined {
     let request = &pending.request;
     let previous_denial = inputs
         .denial
@@ -206,8 +210,8 @@ fn held(pending: Approval, inputs: &RequireInputs) -> Joined {
         .filter(|denial| denial.allows_retry())
         .filter(|denial| denial.request.operation.is_same_as(&request.operation))
         .and_then(Approval::closing)
-        .filter(|denial| request.create_time < after(denial.time, RETRY_WINDOW))
-        .and_then(|denial| denial.reason);
+        .filter(|closing| request.create_time < after(closing.time, PREVIOUS_DENIAL_WINDOW))
+        .and_then(|closing| closing.reason);
     Joined::Pending { approval: pending, previous_denial }
 }
 
@@ -228,7 +232,7 @@ fn join_pending(
     now: Timestamp,
 ) -> Transition<GateOutcome> {
     if !adds_reason(call, pending) {
-        return Transition::unchanged(Ok(held(pending.clone(), inputs).into()));
+        return Transition::unchanged(Ok(pending_answer(pending.clone(), inputs).into()));
     }
     let requester = &call.operation.requested_by;
     let reason = &call.reason;
@@ -236,7 +240,7 @@ fn join_pending(
     event.approval.additional_reasons.push(reason.clone());
     let approval = event.approval.clone();
     let event = Event { note: Some(reason.clone()), ..event };
-    Transition { events: vec![event], answer: Ok(held(approval, inputs).into()) }
+    Transition { events: vec![event], answer: Ok(pending_answer(approval, inputs).into()) }
 }
 
 fn applies_to(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &People) -> bool {
@@ -265,7 +269,8 @@ fn applies_to_call_or_approval(
 /// Answers a call that names an approval which is closed or unknown. Later stops and denials do not
 /// change the answer: a caller must be able to learn that its operation has run already.
 ///
-/// `None`: the call names no approval, or the open one for its operation.
+/// Returns `None` if the call names no approval, or if it names its own open approval and that has
+/// not expired.
 fn answer_for_closed(
     call: &Require,
     inputs: &RequireInputs,
@@ -273,10 +278,11 @@ fn answer_for_closed(
 ) -> Option<Transition<Joined>> {
     let id = call.consumes.named()?;
     if let Some(open) = inputs.open.as_ref().filter(|open| open.id() == id) {
+        if !open.has_expired(now) {
+            return None;
+        }
         let answer = Err(Error::NotApproved(State::Expired));
-        return open
-            .has_expired(now)
-            .then(|| Transition { events: vec![expire(open, now)], answer });
+        return Some(Transition { events: vec![expire(open, now)], answer });
     }
     let Some(named) = &inputs.named else {
         return Some(Transition::unchanged(Err(Error::ApprovalNotFound)));
@@ -284,18 +290,19 @@ fn answer_for_closed(
     let operation = &named.request.operation;
     // During its cooldown, a denial is returned to anyone who requests the same operation, so any
     // of them may name it.
-    let is_same_operation = operation.denial_hash == call.operation.denial_hash;
-    let denial = if is_same_operation { in_cooldown(named, now) } else { None };
+    let has_same_denial_hash = operation.denial_hash == call.operation.denial_hash;
+    let denial = if has_same_denial_hash { answer_during_cooldown(named, now) } else { None };
     let answer = match denial {
         Some(denial) => Ok(denial),
         None if operation.requested_by != call.operation.requested_by => {
             Err(Error::ApprovalNotFound)
         }
         None if !operation.is_same_as(&call.operation) => Err(Error::OtherOperation),
-        // A paused run can resume long after the cooldown, and must still get the reason.
-        None if named.state() == State::Denied => Ok(denied(named, now)),
+        // An agent that was paused while it waited may ask long after the cooldown, and must still
+        // learn why it was denied.
+        None if named.state() == State::Denied => Ok(denied_answer(named, now)),
         None => match &inputs.denial_of_named {
-            Some(denial) => Ok(denied(denial, now)),
+            Some(denial) => Ok(denied_answer(denial, now)),
             None => Err(unusable(named)),
         },
     };
@@ -308,8 +315,8 @@ fn unusable(closed: &Approval) -> Error {
 }
 
 /// The answer for a denial, during or after its cooldown.
-fn denied(denial: &Approval, now: Timestamp) -> Joined {
-    in_cooldown(denial, now).unwrap_or_else(|| Joined::Denied {
+fn denied_answer(denial: &Approval, now: Timestamp) -> Joined {
+    answer_during_cooldown(denial, now).unwrap_or_else(|| Joined::Denied {
         approval: denial.clone(),
         retry_after: SignedDuration::ZERO,
     })
@@ -329,8 +336,9 @@ fn answer_for_key(
     Some(replayed.map(GateOutcome::Allowed))
 }
 
-/// Answers an attempt that has already consumed an approval. A stop invalidates all earlier
-/// attempts, even after it is resumed.
+/// Answers a call whose idempotency key has already consumed an approval. A stop forbids the replay
+/// while it is active. If it began after the approval was requested, it does so even after it is
+/// resumed.
 fn replay(
     call: &Require,
     consumed: &Approval,
@@ -342,11 +350,11 @@ fn replay(
     if names_another || !consumed.request.operation.is_same_as(&call.operation) {
         return Err(Error::IdempotencyKeyReused);
     }
-    let has_ended_it = |stop: &&Arc<Stop>| {
+    let forbids_replay = |stop: &&Arc<Stop>| {
         (!stop.is_resumed || stop.is_newer_than(consumed))
             && applies_to_call_or_approval(stop, consumed, call, people)
     };
-    if let Some(stop) = inputs.stops.iter().find(has_ended_it) {
+    if let Some(stop) = inputs.stops.iter().find(forbids_replay) {
         return Err(Error::stopped_after_use(stop));
     }
     let Some(consumption) = &consumed.status.consumption else {
@@ -361,12 +369,12 @@ fn replay(
     Ok(GateOutcome::Approved { approval: consumed.clone(), replayed: true })
 }
 
-/// The denial that still applies, if any.
+/// The answer for the operation's latest denial, if that denial is still in its cooldown.
 fn denial(inputs: &RequireInputs, now: Timestamp) -> Option<Joined> {
-    in_cooldown(inputs.denial.as_ref()?, now)
+    answer_during_cooldown(inputs.denial.as_ref()?, now)
 }
 
-fn in_cooldown(denial: &Approval, now: Timestamp) -> Option<Joined> {
+fn answer_during_cooldown(denial: &Approval, now: Timestamp) -> Option<Joined> {
     let retry_after = denial.status.cooldown_end?.duration_since(now);
     retry_after.is_positive().then(|| Joined::Denied { approval: denial.clone(), retry_after })
 }
@@ -435,7 +443,7 @@ fn create_request(
         approval = escalated.approval.clone();
         events.push(escalated);
     }
-    Transition { events, answer: Ok(held(approval, inputs).into()) }
+    Transition { events, answer: Ok(pending_answer(approval, inputs).into()) }
 }
 
 #[cfg(test)]

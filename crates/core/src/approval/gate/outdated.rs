@@ -75,8 +75,9 @@ impl<'a> Outdated<'a> {
     }
 }
 
-/// Whether an approval is stale although its approvers were not warned. A run marks only the
-/// approvals of its own series, and a reload may have changed the action's series since the request.
+/// Whether an approval is stale although its approvers were not warned. When an operation runs,
+/// only the approvals that are stored with its series become stale. A policy reload may have put
+/// the action into that series after this approval was requested.
 fn missed_a_run(call: &Require, open: &Approval, inputs: &RequireInputs) -> bool {
     let series = call.terms.series.as_ref().map(|membership| membership.series);
     open.state() == State::Approved

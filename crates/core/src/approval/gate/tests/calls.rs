@@ -50,9 +50,9 @@ fn a_call_starts_over_if_its_workspace_has_moved_since_its_terms_were_chosen() {
 #[test]
 fn a_proxied_call_may_be_any_of_its_path_variants() {
     let call = from_a_proxy(Proxied { other_denial_hashes: vec![hash(2)], ..Proxied::default() });
-    assert!(call.may_be(&hash(1)));
-    assert!(call.may_be(&hash(2)));
-    assert!(!call.may_be(&hash(3)));
+    assert!(call.may_match(&hash(1)));
+    assert!(call.may_match(&hash(2)));
+    assert!(!call.may_match(&hash(3)));
 }
 
 #[test]
