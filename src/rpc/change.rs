@@ -1,6 +1,5 @@
 //! Calls that change an existing approval: they check the caller, and pass a command to the
-//! executor.
-//! `Decide` is in [`super::decide`].
+//! executor. `Decide` is in [`super::decide`].
 
 use std::sync::Arc;
 
@@ -119,21 +118,22 @@ impl ApprovalService {
         self.command(caller, Rpc::ReportResult, namespace, id, |_| command.clone()).await
     }
 
-    /// Applies a command if the caller may call `rpc`. The permissions are checked on the locked
-    /// approval. If policy and tokens were reloaded meanwhile, they are checked again, and
-    /// `command` is called again with the caller as the new policy sees them.
+    /// Applies the command that `build_command` returns, if the caller may call `rpc`. The executor
+    /// checks the caller's permissions on the locked approval. If the policy and tokens were
+    /// reloaded meanwhile, this starts over, and builds the command for the caller as the new
+    /// policy sees them.
     ///
-    /// This stays private, because a command can name anybody as its actor.
+    /// This method must not become public, because a command can name anybody as its actor.
     pub(super) async fn command(
         &self,
         caller: Caller,
         rpc: Rpc,
         namespace: &Namespace,
         id: Uuid,
-        command: impl Fn(&Caller) -> Command,
+        build_command: impl Fn(&Caller) -> Command,
     ) -> Result<proto::Approval, Error> {
         let attempt = |caller: Caller, last_cause| {
-            let command = command(&caller);
+            let command = build_command(&caller);
             self.attempt_command(caller, namespace, id, command, last_cause)
         };
         self.repeat_until_done(caller.into_calling(rpc), attempt).await
@@ -147,19 +147,25 @@ impl ApprovalService {
         command: Command,
         last_cause: Option<RetryCause>,
     ) -> Result<Attempt<proto::Approval>, Error> {
+        // A command that can lead to an operation being allowed needs a credential that identifies
+        // the person. This is not the check of the caller's role.
         if command.can_permit() && !caller.may_approve() {
             tracing::info!(principal = %caller.principal(), "the token has no alias, so it cannot approve");
             return Err(Error::NotAnApprover);
         }
         let mut permissions = caller.command_permissions(namespace, &command);
         if permissions.has_scope_check() {
-            // Otherwise unauthorised callers could lock other people's approvals and create logs.
+            // Check that the caller may see the approval before the executor takes any lock.
+            // Otherwise an unauthorised caller could lock other people's approvals, or create the
+            // event log of a namespace.
             self.read_in_scope(&caller, namespace, id).await?;
         }
+        // An approving verdict must not be recorded if the policy has become stricter since the
+        // request. To save a read, the executor first looks at the locked approval, and answers
+        // `TermsUnchecked` if that may be so. Only then do we read the request and compare.
         if last_cause == Some(RetryCause::TermsUnchecked) {
-            self.check_can_run(&caller, namespace, id).await?;
+            self.check_current_terms(&caller, namespace, id).await?;
         } else if matches!(command, Command::Decide { decision: Decision::Approve, .. }) {
-            // The executor looks at the locked row, so only a doubtful request costs another read.
             permissions = permissions.with_terms_check(caller.policy().clone());
         }
         match self.executor.command(namespace, id, command, permissions).await? {
@@ -172,8 +178,9 @@ impl ApprovalService {
     }
 
     /// Fails if the policy now refuses a pending request, or sets stricter terms for it. This needs
-    /// no lock: a reload repeats the call, and a move cancels the request.
-    async fn check_can_run(
+    /// no lock: if the policy is reloaded after this check, the command starts over, and if the
+    /// workspace moves, the request is cancelled.
+    async fn check_current_terms(
         &self,
         caller: &Caller,
         namespace: &Namespace,
@@ -206,7 +213,8 @@ impl ApprovalService {
         Ok(approval)
     }
 
-    /// Like [`Self::visible`], for a command. The executor notices if the policy was reloaded.
+    /// Reads an approval if the caller may see it. Unlike [`Self::visible`], this does not check
+    /// for a policy reload afterwards, because the executor does that for a command.
     async fn read_in_scope(
         &self,
         caller: &Caller,

@@ -25,6 +25,8 @@ pub struct NewVerdict {
     allow_retry: bool,
     reason: Text,
     request_hash: Option<RequestHash>,
+    /// The last run of the series that the approver was shown. A run's id is its time in
+    /// microseconds.
     last_run: Option<Timestamp>,
     /// A verified signature of [`Self::statement`].
     pub signature: Option<Box<Signature>>,
@@ -54,6 +56,7 @@ impl NewVerdict {
             decision: decision?,
             allow_retry,
             reason: reason?,
+            // These two are optional: `?` returns only if a value was invalid.
             request_hash: request_hash?,
             last_run: last_run?,
             signature: None,
@@ -118,7 +121,7 @@ impl ApprovalService {
         let input =
             VerdictInput { decision, reason, request_hash, last_run, allow_retry, signature };
         // A reload can renew the caller, so each try builds the command again.
-        let command = |caller: &Caller| caller.verdict(input.clone());
-        self.command(caller, Rpc::Decide, namespace, id, command).await
+        let build_command = |caller: &Caller| caller.verdict(input.clone());
+        self.command(caller, Rpc::Decide, namespace, id, build_command).await
     }
 }
