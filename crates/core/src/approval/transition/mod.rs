@@ -35,9 +35,13 @@ impl<T> Transition<T> {
     }
 }
 
-/// Applies a command to an approval, using the people of the current policy. A verdict records
-/// [`role_workspace`](Verdict::role_workspace), and other commands ignore it. `last_run` is that of
-/// the approval's series: without it, a stale request cannot be approved.
+/// Applies a command to an approval, using the people of the current policy.
+///
+/// `role_workspace` is the workspace on which the caller's role was granted. It [is stored in a
+/// verdict](Verdict::role_workspace), and other commands ignore it.
+///
+/// `last_run` is the latest run of the approval's series. To approve a stale request, the approver
+/// must have been shown a recent enough run. With `None`, that check always fails.
 pub fn apply(
     approval: &Approval,
     last_run: Option<&Run>,
@@ -46,8 +50,9 @@ pub fn apply(
     people: &People,
     now: Timestamp,
 ) -> Transition<Approval> {
-    // A restored approval may have been used before it ran out, and only its cancellation warns
-    // approvers and callers of that.
+    // An expired approval is closed before the command applies, with one exception. An approval
+    // that was restored from a backup may have been used after the backup was taken. It is
+    // cancelled even if it has expired, because only the cause `Restore` warns people of that.
     let is_restore = matches!(command, Command::Cancel { cause: CancelCause::Restore, .. });
     if approval.has_expired(now) && !is_restore {
         let expired = expire(approval, now);
@@ -68,15 +73,15 @@ pub fn apply(
             signature,
         } => {
             let Actor { principal, alias } = approver.clone();
-            // A person's credentials can carry different groups. All groups that they have
-            // presented count.
+            // A principal's credentials can carry different groups. The verdict keeps each required
+            // group that the principal has now, or had in its earlier verdict with this decision.
             let earlier = approval.status.verdicts.iter();
-            let shown = earlier
+            let presented: Vec<&Principal> = earlier
                 .filter(|verdict| verdict.approver == principal && verdict.decision == *decision)
                 .flat_map(|verdict| &verdict.groups)
-                .chain(groups);
-            let shown: Vec<&Principal> = shown.collect();
-            let needed = approval.request.approvers_from.iter();
+                .chain(groups)
+                .collect();
+            let required = approval.request.approvers_from.iter();
             let verdict = Verdict {
                 approver: principal,
                 alias,
@@ -84,7 +89,7 @@ pub fn apply(
                 reason: reason.clone(),
                 time: now,
                 role_workspace: role_workspace.cloned(),
-                groups: needed.filter(|group| shown.contains(group)).cloned().collect(),
+                groups: required.filter(|group| presented.contains(group)).cloned().collect(),
                 passkeys: passkeys.clone(),
                 signature: signature.clone(),
             };
@@ -160,8 +165,8 @@ fn revoke(
     Ok(Some(revoke_by(approval, Some(approver), Some(reason), now)))
 }
 
-/// Neither the requester nor the person it acted for may do this, because they could then ask again
-/// immediately. The person it acted for may only take back their own denial.
+/// Ends a denial's cooldown. The requester may not do this, because it could then ask again
+/// immediately. Nor may the person it acted for, unless that person gave the denial.
 fn lift_denial(
     approval: &Approval,
     approver: &Actor,
@@ -174,7 +179,8 @@ fn lift_denial(
         checked => checked?,
     }
     match (approval.state(), approval.status.cooldown_end) {
-        // Only an erased namespace has erased denials in their cooldown, and it takes no new names.
+        // A denial whose personal data was erased is not lifted, because the event would store a
+        // name again. During a cooldown, that only happens if the entire namespace was erased.
         (State::Denied, Some(end)) if now < end && approval.erase_time.is_none() => {
             let by = Some(&approver.principal);
             let event = change(approval, EventKind::DenialLifted, by, now, |status| {
@@ -187,6 +193,10 @@ fn lift_denial(
     }
 }
 
+/// Records the result of a consumed approval's operation. Only the principal that consumed the
+/// approval may report the first result, and repeating the recorded result changes nothing. Anybody
+/// who may call `ReportResult` for the approval can replace `Unknown`, unless the approval was
+/// erased. Other results are final.
 fn report(
     approval: &Approval,
     reporter: &Principal,

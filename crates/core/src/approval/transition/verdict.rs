@@ -24,8 +24,9 @@ pub(super) struct Submission {
     pub(super) allow_retry: bool,
 }
 
-/// Records a verdict. Anyone who may decide may deny, even their own request, but a requester
-/// cannot choose a denial without a cooldown.
+/// Records a verdict. Anyone who may decide may deny, even their own request. But a denial with
+/// `allow_retry` lets the requester ask again immediately, so only somebody who may approve can
+/// give it.
 pub(super) fn record(
     approval: &Approval,
     last_run: Option<&Run>,
@@ -49,7 +50,7 @@ pub(super) fn record(
     match verdict.decision {
         Decision::Deny => Ok(Some(deny(approval, &verdict, allow_retry))),
         Decision::Approve => {
-            check_context(approval)?;
+            check_operation_matches_hash(approval)?;
             check_not_counted(approval, &verdict, people)?;
             check_last_run(approval, last_run, seen_run)?;
             approve(approval, &verdict, people).map(Some)
@@ -65,6 +66,7 @@ fn approve(pending: &Approval, verdict: &Verdict, people: &People) -> Result<Eve
     let by = Some(&verdict.approver);
     let now = verdict.time;
     if !quorum::is_met(request, &verdicts, people) {
+        // The verdict is recorded, but the request stays pending.
         return Ok(change(pending, EventKind::Reviewed, by, now, |status| {
             status.verdicts = verdicts;
         }));
@@ -101,12 +103,21 @@ fn verdicts_with(approval: &Approval, new: &Verdict) -> Vec<Verdict> {
 fn is_repeat(approval: &Approval, verdict: &Verdict, allow_retry: bool, people: &People) -> bool {
     let repeated = repeated_verdicts(approval, verdict, people);
     match verdict.decision {
-        Decision::Approve if !repeated.iter().any(|one| one.approver == verdict.approver) => false,
-        // A reload can complete a quorum, for example by trusting an approver again. Everybody may
-        // have approved by then, so a repeated approval has to settle the request.
-        Decision::Approve => approval.state() != State::Pending || !approval.has_quorum(people),
+        Decision::Approve => {
+            if !repeated.iter().any(|earlier| earlier.approver == verdict.approver) {
+                return false;
+            }
+            // A policy reload can complete the quorum of a pending request, for example by trusting
+            // an approver again. Everybody may have approved by then, so the verdict does not count
+            // as a repeat: it is recorded again, which approves the request.
+            let is_pending_with_quorum =
+                approval.state() == State::Pending && approval.has_quorum(people);
+            !is_pending_with_quorum
+        }
+        // Only a denial with a cooldown cancels other requests.
         Decision::Deny if has_denied_duplicate(approval, &verdict.approver) => !allow_retry,
-        // The other kind of denial is not a repeat: its caller would rely on the wrong cooldown.
+        // A denial is a repeat only if it agrees with the recorded one on whether there is a
+        // cooldown. Otherwise the approver would rely on the wrong cooldown.
         Decision::Deny => {
             !repeated.is_empty()
                 && approval.allows_retry() == cooldown(approval, allow_retry).is_zero()
@@ -114,9 +125,9 @@ fn is_repeat(approval: &Approval, verdict: &Verdict, allow_retry: bool, people: 
     }
 }
 
-/// Approvers read the stored operation, but calls find their approval by its hash. If the two
-/// differ, an approval would allow something that nobody has read.
-fn check_context(approval: &Approval) -> Result<(), Error> {
+/// Approvers read the stored operation, but calls find their approval by the stored hash. If the
+/// hash is not that of the operation, approvers would read one operation and allow another.
+fn check_operation_matches_hash(approval: &Approval) -> Result<(), Error> {
     let Operation { workspace_id, action, context, request_hash, .. } = &approval.request.operation;
     if RequestHash::of(workspace_id, action, context) == *request_hash {
         return Ok(());
@@ -125,7 +136,8 @@ fn check_context(approval: &Approval) -> Result<(), Error> {
     Err(Error::internal(format!("the stored operation of approval {id} does not match its hash")))
 }
 
-/// Refuses the approval of a person who has approved only with other principals.
+/// Rejects an approving verdict if the same person already counts under a different principal,
+/// unless the verdict adds a required group.
 fn check_not_counted(approval: &Approval, verdict: &Verdict, people: &People) -> Result<(), Error> {
     let repeated = repeated_verdicts(approval, verdict, people);
     match repeated.first() {
@@ -136,8 +148,9 @@ fn check_not_counted(approval: &Approval, verdict: &Verdict, people: &People) ->
     }
 }
 
-/// Whether this approver's denial of another request has cancelled this one. That happens when they
-/// deny a group of requests, one after the other. The batch checks that the denial is in force.
+/// Whether this request was cancelled because the same approver denied another request for the same
+/// operation. That happens when they deny several requests in a row. `check_other_denials`, in the
+/// batch, checks that the cooldown has not ended.
 fn has_denied_duplicate(approval: &Approval, approver: &Principal) -> bool {
     approval.status.closing.as_ref().is_some_and(|closing| {
         matches!(closing.cancellation, Some(CancelCause::Denial(_)))
@@ -145,25 +158,28 @@ fn has_denied_duplicate(approval: &Approval, approver: &Principal) -> bool {
     })
 }
 
-/// Checks that the approver of a stale request knew what ran. `seen` is the time of the
-/// last run that they were shown.
-///
-/// It must not be older than the run that made the request stale, because the approver then saw no
-/// warning. Later runs on a budget do not matter.
+/// Checks that the approver of a stale request knew what ran. `seen` is the time of the last run
+/// that they were shown. They may have missed later runs, but only ones that a budget allowed.
 fn check_last_run(
     approval: &Approval,
     last_run: Option<&Run>,
     seen: Option<Timestamp>,
 ) -> Result<(), Error> {
     let Some(stale_since) = approval.status.stale_time else { return Ok(()) };
-    let is_current = last_run.zip(seen).is_some_and(|(last, seen)| {
-        stale_since <= seen && last.last_consume_time <= Some(seen) && seen <= last.time
-    });
-    if is_current { Ok(()) } else { Err(Error::Stale) }
+    let (Some(last), Some(seen)) = (last_run, seen) else { return Err(Error::Stale) };
+    let saw_stale_warning = stale_since <= seen;
+    let saw_last_consumption = last.last_consume_time.is_none_or(|time| time <= seen);
+    let has_happened = seen <= last.time;
+    if saw_stale_warning && saw_last_consumption && has_happened {
+        Ok(())
+    } else {
+        Err(Error::Stale)
+    }
 }
 
-/// The same person's earlier verdicts with the same decision that still count. Empty if the new one
-/// adds a required group.
+/// The earlier verdicts that make `new` redundant: those of the same person, with the same
+/// decision, that still count. If `new` adds a required group to a pending request, it is not
+/// redundant, so the result is empty even if there are such verdicts.
 fn repeated_verdicts<'a>(
     approval: &'a Approval,
     new: &Verdict,
@@ -179,9 +195,10 @@ fn repeated_verdicts<'a>(
             && counts(verdict)
     });
     let earlier: Vec<&Verdict> = earlier.collect();
-    let is_new = |group: &Principal| !earlier.iter().any(|verdict| verdict.groups.contains(group));
-    let mut needed = approval.request.approvers_from.iter();
+    let is_new_group =
+        |group: &Principal| !earlier.iter().any(|verdict| verdict.groups.contains(group));
+    let mut required = approval.request.approvers_from.iter();
     let adds_group = approval.state() == State::Pending
-        && needed.any(|group| new.groups.contains(group) && is_new(group));
+        && required.any(|group| new.groups.contains(group) && is_new_group(group));
     if adds_group { Vec::new() } else { earlier }
 }
