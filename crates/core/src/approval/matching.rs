@@ -3,7 +3,8 @@
 /// How many groups are represented by distinct people. Each person counts for one group, so this is
 /// the size of a maximum matching. `persons` has the groups of each person.
 pub(super) fn count_represented<G: PartialEq>(groups: &[G], persons: &[Vec<&G>]) -> usize {
-    /// Finds a person for a group, reassigning others to different groups if necessary.
+    /// Assigns a person to a group, reassigning others if necessary, and returns whether that was
+    /// possible. `assigned` has the group that each person represents so far.
     fn assign<'a, G: PartialEq>(
         group: &'a G,
         persons: &[Vec<&G>],
@@ -16,7 +17,8 @@ pub(super) fn count_represented<G: PartialEq>(groups: &[G], persons: &[Vec<&G>])
             }
             tried[index] = true;
             let is_free = match assigned[index] {
-                Some(other) => assign(other, persons, assigned, tried),
+                // The person represents another group, so try to assign somebody else to that one.
+                Some(other_group) => assign(other_group, persons, assigned, tried),
                 None => true,
             };
             if is_free {
@@ -27,8 +29,14 @@ pub(super) fn count_represented<G: PartialEq>(groups: &[G], persons: &[Vec<&G>])
         false
     }
     let mut assigned = vec![None; persons.len()];
-    let mut fill = |group| assign(group, persons, &mut assigned, &mut vec![false; persons.len()]);
-    groups.iter().filter(|group| fill(group)).count()
+    let mut represented = 0;
+    for group in groups {
+        let mut tried = vec![false; persons.len()];
+        if assign(group, persons, &mut assigned, &mut tried) {
+            represented += 1;
+        }
+    }
+    represented
 }
 
 #[cfg(test)]

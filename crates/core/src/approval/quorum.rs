@@ -1,4 +1,4 @@
-//! Whose approvals count. Quorums count people, and nobody approves their own request.
+//! Whose verdicts count. Quorums count people, and nobody approves their own request.
 
 use approval_api::names::{Principal, Text};
 
@@ -9,8 +9,8 @@ use super::{
 };
 use crate::error::Error;
 
-/// The largest `approvals_required`. It bounds the size of an approval, because a request takes
-/// only the approvals that its quorum needs.
+/// The largest `approvals_required`. It bounds the size of an approval, because a request accepts
+/// only the verdicts that its quorum needs.
 pub const MAX_QUORUM: u32 = 10;
 
 /// Checks that an actor may approve a request.
@@ -29,7 +29,8 @@ pub(super) fn may_approve(
 }
 
 /// Checks that an approver is neither the person behind the calling principal, nor the one in
-/// `on_behalf_of`.
+/// `on_behalf_of`. Also rejects an approver whom the policy distrusts, or whose principal and alias
+/// it lists as different people.
 pub(super) fn check_not_requester(
     request: &Request,
     approver: &Actor,
@@ -54,15 +55,15 @@ pub(super) fn check_not_requester(
     }
 }
 
-/// The approvals that a quorum still lacks.
+/// The approving verdicts that a quorum still needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Missing {
     /// How many more people must approve.
     pub people: usize,
     /// How many of them must come from groups that are not yet represented.
     pub of_groups: usize,
-    /// The unrepresented groups. One of them may already have an approver who could count for
-    /// another.
+    /// The groups from which one more approver would help. There can be more than `of_groups`: if
+    /// the only approver so far is in both finance and security, the next may come from either.
     pub groups: Vec<Principal>,
 }
 
@@ -71,12 +72,13 @@ pub(super) fn is_met(request: &Request, verdicts: &[Verdict], people: &People) -
     request.approvals_required > 0 && missing(request, verdicts, people).people == 0
 }
 
-/// Refuses an approval that cannot help, because every event repeats all verdicts. `after` are the
-/// verdicts with the `new` one.
+/// Rejects an approving verdict that cannot help to reach the quorum. Every event stores a copy of
+/// all verdicts, so their number must stay small. `after` is the list of verdicts once `new` is
+/// recorded.
 ///
 /// A new person helps only by bringing the quorum closer, so no more people than the quorum are
-/// recorded. Somebody who counts already can also help with another credential, by showing a
-/// further group.
+/// recorded. Somebody who counts already can also help with another credential that has a further
+/// group.
 pub(super) fn check_helps(
     approval: &Approval,
     new: &Verdict,
@@ -85,22 +87,27 @@ pub(super) fn check_helps(
 ) -> Result<(), Error> {
     let request = &approval.request;
     let before = &approval.status.verdicts;
-    let lacked = missing(request, before, people);
-    let lacks = missing(request, after, people);
-    if lacks.people == 0 || lacks.people < lacked.people {
+    let missing_before = missing(request, before, people);
+    let missing_after = missing(request, after, people);
+    if missing_after.people == 0 || missing_after.people < missing_before.people {
         return Ok(());
     }
-    let shown = Vec::from_iter(counted(request, before, people).flat_map(|one| &one.groups));
-    if new.groups.iter().any(|group| !shown.contains(&group)) {
+    let known_groups: Vec<&Principal> =
+        counted(request, before, people).flat_map(|verdict| &verdict.groups).collect();
+    if new.groups.iter().any(|group| !known_groups.contains(&group)) {
         return Ok(());
     }
     let replaces_verdict = after.len() == before.len();
-    // If Bob can represent security too, Carol can take his place for finance. Neither brings the
-    // quorum closer without the other, so the first must be recorded.
-    let frees_group =
-        lacks.of_groups < lacked.of_groups || lacks.groups.len() > lacked.groups.len();
-    // An alias can show that two approvers are one person, which would make room for ever more.
-    let is_setback = lacks.people > lacked.people;
+    // A group that another approver has presented can still help: it may fill a required group, or
+    // widen the choice of groups for the next approver. Suppose that finance, security and legal
+    // are required. Alice has approved for security and legal, and Bob for finance, so Carol from
+    // finance cannot help. Now Bob approves with a second principal, which is in security. One
+    // person is still missing, but that person can now be Carol.
+    let frees_group = missing_after.of_groups < missing_before.of_groups
+        || missing_after.groups.len() > missing_before.groups.len();
+    // A verdict's alias can reveal that two recorded approvers are one person. Accepting such
+    // verdicts would reopen places in the quorum, so the list could grow without limit.
+    let is_setback = missing_after.people > missing_before.people;
     if (replaces_verdict || frees_group) && !is_setback {
         Ok(())
     } else {
@@ -120,17 +127,23 @@ fn counted<'a>(
     })
 }
 
+/// Merges the verdicts that count by person, and assigns each required group a person of its own.
+/// The number of missing people is at least the number of groups that are left without a person.
 fn missing(request: &Request, verdicts: &[Verdict], people: &People) -> Missing {
-    let (approvers, groups): (Vec<Actor>, Vec<&[Principal]>) =
+    let (approvers, groups_by_verdict): (Vec<Actor>, Vec<&[Principal]>) =
         counted(request, verdicts, people).map(|one| (one.actor(), &*one.groups)).unzip();
+    // For each person, the indices of their verdicts.
     let persons = people.persons(&approvers);
-    let groups_of = |person: &Vec<usize>| person.iter().flat_map(|index| groups[*index]).collect();
-    let groups_of_persons: Vec<Vec<&Principal>> = persons.iter().map(groups_of).collect();
+    let groups_by_person: Vec<Vec<&Principal>> = persons
+        .iter()
+        .map(|indices| indices.iter().flat_map(|index| groups_by_verdict[*index]).collect())
+        .collect();
     let required = &request.approvers_from;
-    let filled = count_represented(required, &groups_of_persons);
+    let filled = count_represented(required, &groups_by_person);
+    // A group would help if one more person, who is in only that group, fills one more group.
     let would_help = |group: &&Principal| {
-        let with_another = [&groups_of_persons[..], &[vec![*group]]].concat();
-        count_represented(required, &with_another) > filled
+        let with_new_person = [&groups_by_person[..], &[vec![*group]]].concat();
+        count_represented(required, &with_new_person) > filled
     };
     let of_groups = required.len() - filled;
     Missing {
@@ -147,7 +160,8 @@ impl Verdict {
 }
 
 impl Approval {
-    /// How many of these people can approve it, plus those who already have, capped at the quorum.
+    /// How many different people have approved the request, or are among `approvers` and may
+    /// approve it. The count stops at the quorum.
     pub fn count_eligible(&self, approvers: impl Iterator<Item = Actor>, people: &People) -> usize {
         let verdicts = self.status.verdicts.iter().map(Verdict::actor);
         let mut eligible: Vec<Actor> = Vec::new();
@@ -164,13 +178,13 @@ impl Approval {
         eligible.len()
     }
 
-    /// The approvals that it still lacks under the current policy.
+    /// The approving verdicts that the request still needs under the current policy.
     pub fn missing(&self, people: &People) -> Missing {
         missing(&self.request, &self.status.verdicts, people)
     }
 
-    /// Whether an approval by a member of `groups` would reduce the number of people who must still
-    /// approve.
+    /// Whether an approving verdict by a member of `groups` would reduce the number of people who
+    /// must still approve.
     pub fn would_count(&self, approver: &Actor, groups: &[Principal], people: &People) -> bool {
         let verdict = Verdict {
             approver: approver.principal.clone(),
@@ -198,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn approval_counts_only_if_it_brings_the_quorum_closer() {
+    fn verdict_counts_only_if_it_brings_the_quorum_closer() {
         let security = [Principal::parse("corp:security").unwrap()];
         for (required, groups, expected) in
             [(1, &security[..], true), (1, &[], false), (2, &[], true)]
