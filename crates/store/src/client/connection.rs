@@ -54,7 +54,8 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(6);
 /// lock, and 5 s for a statement.
 const PIPELINE_TIMEOUT: Duration = Duration::from_secs(9);
 
-/// A session with the database, and how many warnings the server has sent on it.
+/// A session with the database, and how many warnings PostgreSQL has sent on it. A warning is the
+/// only sign that a COMMIT has returned without the standby's acknowledgement.
 pub(crate) struct Connection {
     client: ClientWrapper,
     warnings: Arc<AtomicU64>,
@@ -65,15 +66,16 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// The number of warnings received so far. A notice that the server sends before a response is
+    /// The number of warnings received so far. A notice that PostgreSQL sends before a response is
     /// counted before the response is delivered, because one task reads both from the socket in
     /// order.
     pub(super) fn warnings(&self) -> u64 {
         self.warnings.load(Ordering::Acquire)
     }
 
-    /// Takes the session's `transaction_read_only`. A former primary can stay up as a read-only
-    /// database, and then shows no new stops, so all sessions have to leave it.
+    /// Fails unless `read_only`, the session's value of `transaction_read_only`, is `off`. A former
+    /// primary can stay up as a read-only database, where new stops never appear. So the failure
+    /// also discards the pool's other connections.
     pub(crate) fn check_writable(&self, read_only: &str) -> Result<(), StoreError> {
         if read_only == "off" {
             return Ok(());
@@ -319,7 +321,8 @@ impl Connector {
                     return Ok(session);
                 }
                 Err(failure) => {
-                    // Older sessions on this host don't see a setting of the database or the role.
+                    // The host that we were using is now read-only. If that was set with ALTER
+                    // DATABASE or ALTER ROLE, existing sessions don't notice, so discard them.
                     if index == first && failure.is_read_only() {
                         generation.retire();
                     }

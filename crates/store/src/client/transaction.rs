@@ -18,9 +18,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(9);
 /// Settings for this transaction only, so that they also work behind a pooler.
 /// `client_min_messages` lets the warning through that reports a COMMIT without its standby.
 ///
-/// PostgreSQL terminates the session of a server that hangs while it holds a lock, because other
-/// transactions, possibly a stop, are waiting for it. Time spent in a statement or a COMMIT does
-/// not count as idle, however slow the disk is.
+/// If this service hangs inside a transaction, PostgreSQL terminates the session, so that its locks
+/// don't hold up other transactions, such as an emergency stop. Time spent in a statement or a
+/// COMMIT does not count as idle, however slow the disk is.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; \
     SET LOCAL client_min_messages = warning; \
     SET LOCAL statement_timeout = '5s'; \
@@ -46,9 +46,11 @@ pub(crate) struct Transaction {
     lease: Lease,
     /// Whether it may write while `migrate --new-history` keeps servers from writing.
     pub(crate) writes_new_history: bool,
-    /// Whether new events get leaves.
+    /// Whether new events are hashed as leaves of the signed log.
     pub(crate) writes_leaves: bool,
+    /// Detects commits that a failover has lost.
     pub(crate) losses: Arc<LossDetector>,
+    /// The events that this transaction has seen and appended. The commit passes them to `losses`.
     pub(crate) progress: Mutex<LogProgress>,
 }
 
@@ -67,8 +69,8 @@ impl Store {
         Ok(lease)
     }
 
-    /// Begins a write transaction on the readers' share of the pool, so that any number of them
-    /// cannot delay a decision.
+    /// Begins a write transaction on a connection from the readers' share of the pool. It is for
+    /// sessions and passkeys, so that a flood of such writes cannot delay a decision.
     pub(crate) async fn begin_as_reader(&self) -> Result<Transaction, StoreError> {
         let lease = self.reading_connection().await?;
         lease.check_standby().await?;
@@ -93,6 +95,7 @@ impl Store {
     }
 
     fn unopened(&self, lease: Lease) -> Transaction {
+        // Until COMMIT or ROLLBACK succeeds, dropping the lease must close the connection.
         lease.mark_broken();
         let Self { writes_new_history, writes_leaves, .. } = *self;
         Transaction {
@@ -105,8 +108,9 @@ impl Store {
     }
 }
 
-/// Commits a migration, which has its own connection and no timeout. Nothing is allowed because of
-/// it: if a failover loses it, servers refuse to start until it is applied again.
+/// Commits a migration, which has its own connection and no timeout. It needs no check for
+/// warnings, because no answer of the gate depends on this commit: if a failover loses the
+/// migration, servers refuse to start until it is applied again.
 pub(crate) async fn commit_migration(client: &tokio_postgres::Client) -> Result<(), StoreError> {
     Ok(client.batch_execute("COMMIT").await?)
 }
@@ -123,7 +127,8 @@ impl Lease {
         self.send_confirmation(BEGIN).await
     }
 
-    /// Runs a last read and [confirms](Self::confirm) it, in one round trip.
+    /// Runs a last read and then waits for the standby like [`confirm`](Self::confirm), in one
+    /// round trip.
     pub(crate) async fn confirmed_rows(
         self,
         statement: &str,
@@ -137,8 +142,10 @@ impl Lease {
         Ok(rows)
     }
 
-    /// `begin` is empty if a transaction is open.
+    /// Commits a write to the WAL, and so waits for the standby. `begin` is empty if a transaction
+    /// is already open.
     async fn send_confirmation(&self, begin: &str) -> Result<(), StoreError> {
+        // Until the COMMIT succeeds, dropping the lease must close the connection.
         self.mark_broken();
         // One message, and so one round trip.
         let statements = format!("{begin}; {CONFIRM}; COMMIT");
@@ -178,9 +185,10 @@ impl Transaction {
     ///
     /// # Errors
     ///
-    /// [`StoreError::Unknown`] if the server did not confirm it: the connection died, it timed out,
-    /// or the response had a warning, as when the wait for the standby is cancelled. Never call
-    /// this after a failed statement: PostgreSQL answers such a COMMIT with ROLLBACK and no error.
+    /// [`StoreError::Unknown`] if PostgreSQL did not acknowledge the COMMIT: the connection died,
+    /// it timed out, or the response had a warning, as when the wait for the standby is cancelled.
+    /// Never call this after a failed statement: PostgreSQL answers such a COMMIT with ROLLBACK and
+    /// no error.
     pub(crate) async fn commit(self) -> Result<(), StoreError> {
         self.commit_with(std::future::ready(Ok(()))).await
     }
@@ -188,28 +196,31 @@ impl Transaction {
     /// Sends the last statements together with COMMIT, which saves a round trip. `writes` must send
     /// all of them when it is first polled.
     ///
-    /// If the server refuses one of them, that error is returned and nothing was changed, because
-    /// the server answers COMMIT with ROLLBACK. All other failures are those of
+    /// If PostgreSQL refuses one of them, that error is returned and nothing was changed, because
+    /// PostgreSQL then answers COMMIT with ROLLBACK. All other failures are those of
     /// [`commit`](Self::commit).
     pub(crate) async fn commit_with(
         &self,
         writes: impl Future<Output = Result<(), tokio_postgres::Error>>,
     ) -> Result<(), StoreError> {
-        let before = self.lease.warnings();
+        let warnings_before = self.lease.warnings();
         let mut writes = pin!(writes);
-        // If a statement could not be sent, COMMIT must not follow.
-        let are_answered = match poll_immediate(&mut writes).await {
+        // This first poll sends all the writes. If one could not be sent, COMMIT must not follow.
+        let has_finished = match poll_immediate(&mut writes).await {
             Some(Err(unsent)) => return Err(unsent.into()),
             Some(Ok(())) => true,
             None => false,
         };
-        let written = async { if are_answered { Ok(()) } else { writes.await } };
-        let commit = async { tokio::join!(biased; self.lease.batch_execute("COMMIT"), written) };
+        // A future that has finished must not be polled again.
+        let write_responses = async { if has_finished { Ok(()) } else { writes.await } };
+        let commit =
+            async { tokio::join!(biased; self.lease.batch_execute("COMMIT"), write_responses) };
         match tokio::time::timeout(COMMIT_TIMEOUT, commit).await {
+            // An error with an SQLSTATE came from PostgreSQL, so the transaction was rolled back.
             Ok((_, Err(refused))) if refused.code().is_some() => {
                 Err(self.mark_failed(refused.into()))
             }
-            Ok((Ok(()), Ok(()))) if self.lease.warnings() == before => {
+            Ok((Ok(()), Ok(()))) if self.lease.warnings() == warnings_before => {
                 self.lease.mark_healthy();
                 let progress = mem::take(&mut *self.progress.lock());
                 self.losses.confirmed.lock().record_commit(progress);
