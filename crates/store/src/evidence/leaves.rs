@@ -26,7 +26,7 @@ use crate::{
 
 /// The events of the approvals in a range of ids.
 pub(crate) static EVENTS: LazyLock<String> = LazyLock::new(|| {
-    let columns = leaf_columns(Group::Approval, Group::Plain);
+    let columns = leaf_columns(Group::Approval, Group::NonApproval);
     format!(
         "\
 SELECT /* events_to_check() */ {columns}
@@ -38,7 +38,7 @@ ORDER BY e.namespace, e.approval_id, e.version"
 
 /// The events without an approval. The same index finds them.
 pub(crate) static PLAIN_EVENTS: LazyLock<String> = LazyLock::new(|| {
-    let columns = leaf_columns(Group::Plain, Group::Approval);
+    let columns = leaf_columns(Group::NonApproval, Group::Approval);
     format!(
         "\
 SELECT /* plain_events_to_check() */ {columns}
@@ -47,7 +47,7 @@ FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id IS 
 });
 
 pub(crate) static PLAIN_EVENTS_BETWEEN: LazyLock<String> = LazyLock::new(|| {
-    let columns = leaf_columns(Group::Plain, Group::Approval);
+    let columns = leaf_columns(Group::NonApproval, Group::Approval);
     format!(
         "\
 SELECT /* plain_events_to_erase() */ {columns}
@@ -57,7 +57,7 @@ WHERE e.namespace = $1 AND e.revision BETWEEN $2 AND $3 AND e.state IS NULL"
 });
 
 pub(crate) static USE_EVENT: LazyLock<String> = LazyLock::new(|| {
-    let columns = leaf_columns(Group::Plain, Group::Approval);
+    let columns = leaf_columns(Group::NonApproval, Group::Approval);
     format!(
         "\
 SELECT /* event_of_use() */ {columns}
@@ -72,7 +72,7 @@ WHERE e.namespace = $1 AND e.revision = (
 /// be empty: see [`check_no_stray_column`].
 fn leaf_columns(own: Group, other: Group) -> String {
     let covered = log::columns::list(&[Group::Position, Group::Proof, Group::Common, own]);
-    let stray = log::columns::first_set(other);
+    let stray = log::columns::first_non_null_column(other);
     format!("{covered}, e.private_hash, {stray} AS stray_column")
 }
 

@@ -1,4 +1,5 @@
-//! The only way to append to a log: under its lock, after its head, with a leaf.
+//! The only way to append to a log: under its lock, with the next revisions and, if evidence is
+//! configured, with a hash for the signed log.
 
 use std::collections::BTreeMap;
 
@@ -28,9 +29,10 @@ pub struct NewEvents<'a> {
     pub(crate) batch_id: Uuid,
     pub(crate) entries: &'a [(Namespace, NewEntry)],
     revisions: Vec<i64>,
-    /// The last of these events in each log.
+    /// The last new event in each log. After the commit, the server remembers these events, so that
+    /// it notices if a failover loses them.
     ends: Vec<ConfirmedEvent>,
-    /// Empty without `[evidence]`.
+    /// Each event's salt and hash for the signed log. Empty unless evidence is configured.
     seals: Vec<Seal>,
 }
 
@@ -54,25 +56,29 @@ impl Committed {
 }
 
 impl<'a> NewEvents<'a> {
-    /// Numbers and seals events. `heads` has the last revision of each log that `tx` has locked.
+    /// Gives each event the next revision of its log and, if evidence is configured, a seal.
+    /// `heads` has the last revision of each log that `tx` has locked.
     pub(crate) fn new(
         tx: &Transaction,
         entries: &'a [(Namespace, NewEntry)],
         mut heads: BTreeMap<Namespace, i64>,
     ) -> Result<Self, StoreError> {
         let batch_id = Uuid::new_v4();
-        let starts = &tx.progress.lock().heads;
+        // Each log's last event as `heads_and_time` read it, which includes the log's epoch.
+        let old_ends = &tx.progress.lock().heads;
         let mut revisions = Vec::with_capacity(entries.len());
         let mut ends = BTreeMap::new();
         for (namespace, _) in entries {
-            let unlocked =
-                || StoreError::Internal("an event for a log that is not locked".to_owned());
-            let (head, start) =
-                heads.get_mut(namespace).zip(starts.get(namespace)).ok_or_else(unlocked)?;
+            let (Some(head), Some(old_end)) = (heads.get_mut(namespace), old_ends.get(namespace))
+            else {
+                return Err(StoreError::Internal(
+                    "an event for a log that is not locked".to_owned(),
+                ));
+            };
             *head += 1;
             revisions.push(*head);
             let position = Position { revision: *head, tag: log::tag(batch_id) };
-            ends.insert(namespace, ConfirmedEvent { position, ..start.clone() });
+            ends.insert(namespace, ConfirmedEvent { position, ..old_end.clone() });
         }
         let seals = if tx.writes_leaves {
             Seal::all(entries.iter().map(|(_, entry)| entry), batch_id)
@@ -125,7 +131,7 @@ pub(crate) struct LockedLog<'a> {
 }
 
 impl LockedLog<'_> {
-    /// Numbers and seals the events that follow the head.
+    /// Like [`NewEvents::new`], for events that follow this log's head.
     pub(crate) fn next_events<'e>(
         &self,
         entries: &'e [(Namespace, NewEntry)],
@@ -188,14 +194,16 @@ impl Store {
         Ok(())
     }
 
-    /// Looks for the transaction of some events in the log. `None`: it was rolled back.
+    /// After a COMMIT with an unknown outcome, finds out whether the batch of these events was
+    /// committed. `None`: it was rolled back.
     ///
-    /// Locking the log waits until the in-doubt transaction has ended. This transaction commits,
-    /// too, because a plain read would not wait for the standby.
+    /// Taking the log's lock waits until the batch's transaction has ended. The check then commits
+    /// its own transaction, so that it returns only once the standby has what it saw.
     ///
     /// # Errors
     ///
-    /// [`StoreError::Unknown`] without events.
+    /// [`StoreError::Unknown`] if the batch has no events, because it then left nothing to look
+    /// for.
     pub async fn find_commit(
         &self,
         events: &NewEvents<'_>,

@@ -8,7 +8,7 @@ use approval_core::approval::{ApprovalStatus, NewEntry, OperationResult};
 use approval_evidence::{leaf::PlainLeaf, seal::Seal};
 use tokio_postgres::types::{Json, ToSql};
 
-use self::Group::{Approval, Common, Plain, Position, Proof};
+use self::Group::{Approval, Common, NonApproval, Position, Proof};
 use crate::client::rows::{Array, column, sparse_column, unnest_list};
 
 /// Turns a function of one event into a function that builds the column for all events.
@@ -25,7 +25,8 @@ macro_rules! optional {
     };
 }
 
-/// All columns except `private_hash`, which only erasure writes.
+/// All columns except `private_hash`, which only erasure writes. Each entry has the column's group,
+/// its name, its SQL type, and how to get its value from an event `e`.
 static COLUMNS: &[Column] = &[
     Position.column("namespace", "text", each!(|e| e.namespace.as_str())),
     Position.column("revision", "bigint", each!(|e| e.revision)),
@@ -66,15 +67,19 @@ static COLUMNS: &[Column] = &[
     ),
     Approval.column("stale_time", "timestamptz", optional!(|e| e.status()?.stale_time)),
     Approval.column("cancellation", "jsonb", optional!(|e| e.status()?.cancellation().map(Json))),
-    Plain.column("parent_id", "text", optional!(|e| e.plain.parent_id)),
-    Plain.column("moved_from", "text", optional!(|e| e.plain.moved_from)),
-    Plain.column("move_paths", "jsonb", optional!(|e| e.entry.move_paths().map(Json))),
-    Plain.column("tags", "jsonb", optional!(|e| e.plain.tags.as_ref().map(Json))),
-    Plain.column("stop_id", "uuid", optional!(|e| e.plain.stop_id)),
-    Plain.column("requester", "text", optional!(|e| e.plain.requester)),
-    Plain.column("budget_use", "jsonb", optional!(|e| e.plain.budget_use.as_ref().map(Json))),
-    Plain.column("stop_aliases", "jsonb", optional!(|e| e.plain.stop_aliases.as_ref().map(Json))),
-    Plain.column("is_merged_stop", "boolean", each!(|e| e.plain.is_merged_stop)),
+    NonApproval.column("parent_id", "text", optional!(|e| e.plain.parent_id)),
+    NonApproval.column("moved_from", "text", optional!(|e| e.plain.moved_from)),
+    NonApproval.column("move_paths", "jsonb", optional!(|e| e.entry.move_paths().map(Json))),
+    NonApproval.column("tags", "jsonb", optional!(|e| e.plain.tags.as_ref().map(Json))),
+    NonApproval.column("stop_id", "uuid", optional!(|e| e.plain.stop_id)),
+    NonApproval.column("requester", "text", optional!(|e| e.plain.requester)),
+    NonApproval.column("budget_use", "jsonb", optional!(|e| e.plain.budget_use.as_ref().map(Json))),
+    NonApproval.column(
+        "stop_aliases",
+        "jsonb",
+        optional!(|e| e.plain.stop_aliases.as_ref().map(Json)),
+    ),
+    NonApproval.column("is_merged_stop", "boolean", each!(|e| e.plain.is_merged_stop)),
 ];
 
 struct Column {
@@ -92,14 +97,14 @@ type Values = for<'a> fn(&'a [NewRow<'a>]) -> Array<'a>;
 pub(crate) enum Group {
     /// The event's place in its log.
     Position,
-    /// Null without `[evidence]`.
+    /// Null unless the configuration has an `[evidence]` section.
     Proof,
     /// In events of every type.
     Common,
     /// Only in the event of an approval.
     Approval,
     /// Only in the event of a workspace, a stop or a budget.
-    Plain,
+    NonApproval,
 }
 
 impl Group {
@@ -113,6 +118,8 @@ pub(super) struct NewRow<'a> {
     pub(super) namespace: &'a Namespace,
     pub(super) revision: i64,
     pub(super) entry: &'a NewEntry,
+    /// The event's own values, which are not copied from an approval. Events of every type have
+    /// them.
     pub(super) plain: PlainLeaf<'a>,
     pub(super) seal: Option<&'a Seal>,
 }
@@ -164,7 +171,7 @@ pub(crate) fn list(groups: &[Group]) -> String {
 /// The columns of `events AS e` that are not copied from an approval. Two are renamed, because an
 /// approval has columns of the same name.
 pub(super) fn beside_approval() -> String {
-    let each = in_groups(&[Common, Plain]).map(|column| match column.name {
+    let each = in_groups(&[Common, NonApproval]).map(|column| match column.name {
         "workspace_id" => "e.workspace_id AS addressed_to".to_owned(),
         "tags" => "e.tags AS workspace_tags".to_owned(),
         name => format!("e.{name}"),
@@ -172,8 +179,9 @@ pub(super) fn beside_approval() -> String {
     Vec::from_iter(each).join(", ")
 }
 
-/// An expression for the name of the group's first column that is set in `events AS e`, or null.
-pub(crate) fn first_set(group: Group) -> String {
+/// SQL that gives the name of the group's first column in `events AS e` that is not null, or null
+/// if there is none. A boolean column counts only if it is true.
+pub(crate) fn first_non_null_column(group: Group) -> String {
     let groups = [group];
     let cases = in_groups(&groups).map(|Column { name, sql_type, .. }| {
         let test = if *sql_type == "boolean" { "IS TRUE" } else { "IS NOT NULL" };

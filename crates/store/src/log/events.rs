@@ -125,7 +125,7 @@ pub(crate) static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
     let approval_bytes = columns::text_bytes!("e");
     let approval_after_event = columns::after_event();
     let beside_event = columns::beside_event();
-    let event = log::columns::list(&[Group::Common, Group::Approval, Group::Plain]);
+    let event = log::columns::list(&[Group::Common, Group::Approval, Group::NonApproval]);
     let beside_approval = log::columns::beside_approval();
     format!(
         "\
