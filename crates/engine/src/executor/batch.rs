@@ -244,7 +244,7 @@ async fn begin(
     };
     loop {
         let begun = match lane {
-            Lane::Shared => store.lock_briefly_and_read(&subjects).await,
+            Lane::Shared => store.lock_and_read_with_short_wait(&subjects).await,
             Lane::Of(_) => begin_own(store, &subjects).await,
         };
         match begun {

@@ -41,8 +41,8 @@ mod reads;
 pub(super) mod related;
 pub(super) mod series;
 
-/// How long the shared batch waits for all its logs together. Another server's batch takes a few
-/// milliseconds.
+/// How long a batch with jobs of any namespace waits, in total, for the locks of its logs. Another
+/// server's batch takes a few milliseconds.
 const SHARED_LOCK_WAIT: Duration = Duration::from_millis(100);
 
 /// The transaction of a batch, which holds its locks. Dropping it closes its connection and changes
@@ -72,7 +72,8 @@ const SHARED_LOCK_WAIT: Duration = Duration::from_millis(100);
 pub struct BatchTransaction(Transaction);
 
 impl BatchTransaction {
-    /// Numbers and seals events. `heads` has the last revision of each log that is locked.
+    /// Gives each event the next revision of its log and, if evidence is configured, a salt and a
+    /// hash for the signed log. `heads` has the last revision of each log that is locked.
     ///
     /// # Errors
     ///
@@ -89,7 +90,7 @@ impl BatchTransaction {
     ///
     /// # Errors
     ///
-    /// [`StoreError::Unknown`] if the server did not confirm it.
+    /// [`StoreError::Unknown`] if PostgreSQL did not acknowledge the COMMIT.
     pub async fn commit(self) -> Result<(), StoreError> {
         self.0.commit().await
     }
@@ -106,10 +107,12 @@ impl BatchTransaction {
 
 impl Store {
     /// Begins a transaction: locks the logs in a fixed order, and then locks and reads what the
-    /// commands depend on. `lock_mode` is for the logs. It never waits for an approval.
+    /// commands depend on. `lock_mode` applies only to the logs. It never waits for an approval's
+    /// row lock: a locked row is reported in [`BatchReads::blocked`].
     ///
-    /// Every change to an approval appends to the log. So nothing that was read here can change
-    /// before the transaction ends, and limits, cooldowns and keys are exact.
+    /// Every change to an approval appends to the log, so nothing that was read here can change
+    /// before the transaction ends. The checks of limits, cooldowns and idempotency keys therefore
+    /// cannot race with another batch.
     ///
     /// # Errors
     ///
@@ -128,7 +131,7 @@ impl Store {
     }
 
     /// Like [`Self::lock_and_read`], but it waits up to 100 ms for the logs before it skips any.
-    pub async fn lock_briefly_and_read(
+    pub async fn lock_and_read_with_short_wait(
         &self,
         subjects: &Subjects<'_>,
     ) -> Result<(BatchTransaction, BatchReads), StoreError> {
@@ -150,33 +153,39 @@ impl Store {
         let [lock] = prepare(&tx, [log::LOCK]).await?;
         let logs = subjects.logs();
         let pipeline = async {
-            // Not `try_join!`: a timeout fails all later statements, and only its error says why.
+            // If the lock times out, the later statements fail with "transaction is aborted".
+            // `try_join!` could return one of those errors instead of the timeout.
             let (begun, locked, first) = tokio::join!(
                 biased;
                 tx.send_begin(timeout),
-                log::lock_all(&tx, &lock, &logs),
+                log::acquire_locks(&tx, &lock, &logs),
                 FirstReads::read(&tx, subjects),
             );
             begun?;
             let locked = locked.map_err(|failure| match failure {
-                // Every command needs that lock, so running them one by one would not help.
+                // Report `Unavailable`, so that the executor does not retry each command
+                // separately: they all need this lock.
                 StoreError::Busy(why) if timeout.is_none() => StoreError::unavailable(why),
                 failure => failure,
             })?;
             Ok::<_, StoreError>((locked, first?))
         };
         let failure = match tx.pipelined(pipeline).await {
+            // Success: every log exists and is locked.
             Ok((locked, first)) if locked.len() == logs.len() => return Ok((tx, locked, first)),
             Ok(_) => StoreError::NoLog,
             Err(failure @ (StoreError::Busy(_) | StoreError::TooLarge)) => failure,
+            // After any other error, drop the transaction, which closes its connection.
             Err(failure) => return Err(failure),
         };
-        // Dropping the transaction would close its connection.
+        // The connection is healthy, so roll back to return it to the pool.
         tx.rollback().await?;
         Err(failure)
     }
 
-    /// Takes a further round trip, because it may lock approvals only in the logs that it has got.
+    /// Locks the logs that are free, and reads. This takes one more round trip, because it must
+    /// first learn which logs it has locked: it is allowed to lock approvals only in those
+    /// namespaces.
     async fn skip_locked_logs(
         &self,
         subjects: &Subjects<'_>,
@@ -185,7 +194,7 @@ impl Store {
         let [lock] = prepare(&tx, [log::TRY_LOCK]).await?;
         let logs = subjects.logs();
         let pipeline = async {
-            tokio::try_join!(biased; tx.send_begin(None), log::lock_all(&tx, &lock, &logs))
+            tokio::try_join!(biased; tx.send_begin(None), log::acquire_locks(&tx, &lock, &logs))
         };
         let ((), locked) = tx.pipelined(pipeline).await?;
         let first = FirstReads::read(&tx, &subjects.within(&locked)).await?;
@@ -197,10 +206,13 @@ impl Store {
     async fn new_batch_transaction(&self) -> Result<Transaction, StoreError> {
         let tx = self.new_transaction().await?;
         if !tx.is_prepared_for_batches.load(Ordering::Relaxed) {
-            let statements = [log::LOCK, log::TRY_LOCK].into_iter();
-            let statements = statements.chain(reads::statements()).chain(write_statements());
-            let prepared = Vec::from_iter(statements.map(|text| tx.prepare_cached(text)));
-            tx.with_timeout(try_join_all(prepared)).await?;
+            let preparations: Vec<_> = [log::LOCK, log::TRY_LOCK]
+                .into_iter()
+                .chain(reads::statements())
+                .chain(write_statements())
+                .map(|text| tx.prepare_cached(text))
+                .collect();
+            tx.with_timeout(try_join_all(preparations)).await?;
             tx.is_prepared_for_batches.store(true, Ordering::Relaxed);
         }
         Ok(tx)
@@ -223,10 +235,12 @@ async fn finish_reads(
 
 /// Writes the changes of a batch and commits, even if there are none.
 ///
+/// `events` must be built from the entries of `changes`. `rescheduled` lists the approvals whose
+/// deadlines the batch has checked. Each of them gets a new `wake_time`.
+///
 /// # Errors
 ///
-/// [`StoreError::Unknown`] if the server did not confirm it. `events` are the entries of `changes`.
-/// `rescheduled` are the approvals whose deadlines were checked.
+/// [`StoreError::Unknown`] if PostgreSQL did not acknowledge the COMMIT.
 pub async fn write_and_commit(
     tx: BatchTransaction,
     events: &NewEvents<'_>,
@@ -249,8 +263,9 @@ pub(crate) async fn prepare_writes(
         prepare(tx, write_statements()).await?;
     let rows =
         approvals::rows_after(events.entries.iter().filter_map(|(_, entry)| entry.of_approval()))?;
-    // The events come first: the database compares the approvals with them. An expired approval has
-    // to leave the unique index before its successor enters it.
+    // The events come first, because a trigger checks each updated approval against its event.
+    // Updates precede inserts, because a requester can have only one open approval for an
+    // operation: an expired approval must be closed before its successor is inserted.
     Ok(async move {
         tokio::try_join!(
             biased;
@@ -259,6 +274,7 @@ pub(crate) async fn prepare_writes(
             columns::insert(tx, &insert, &rows.new),
             columns::update(tx, &update, &rows.changed_after_insert),
             due::reschedule(tx, &reschedule, rescheduled),
+            // A block keeps budgets from allowing an operation that somebody has refused.
             budgets::end_blocks(tx, &end_blocks, &changes.ended_blocks),
             budgets::start_blocks(tx, &start_blocks, &changes.started_blocks),
             series::write(tx, &write_series, changes),

@@ -36,17 +36,17 @@ pub const MAX_LOGS_PER_TRANSACTION: usize = 500;
 /// The state of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// The id of the log's history.
+    /// A random id that changes after a restore, so that older cursors are refused.
     pub epoch: Uuid,
     /// The last revision that retention has deleted; 0 if there is none.
     pub floor: i64,
-    /// The tag of that event.
+    /// The tag of the event at `floor`. See [`Position::tag`].
     pub floor_tag: i64,
-    /// The time of that event.
+    /// The time of the event at `floor`.
     pub floor_time: Option<jiff::Timestamp>,
     /// The newest revision, or the floor if there are no events.
     pub head: i64,
-    /// The tag of that event.
+    /// The tag of the event at `head`.
     pub head_tag: i64,
     /// How often `erase` has changed its events.
     pub erasures: i64,
@@ -57,13 +57,16 @@ pub struct Log {
 pub struct Position {
     /// The last revision that was read.
     pub revision: i64,
-    /// The tag of that event; 0 at the beginning.
+    /// The first eight bytes of that event's batch id; 0 at the beginning of the log. The tag tells
+    /// the event from another one that got the same revision after a restore or a failover.
     pub tag: i64,
 }
 
-/// Locks some logs until the transaction ends, in the order of the parameter. So only one
-/// transaction at a time appends to a log. Later statements get the usual timeout, even if this one
-/// has had a shorter one.
+/// Locks the logs in `$1`, in that order, until the transaction ends. Only the holder of a log's
+/// lock appends to the log.
+///
+/// `set_config` restores the usual statement timeout, which `send_begin` may have shortened for
+/// this statement.
 pub(super) const LOCK: &str = "\
 SELECT /* lock_logs() */ l.namespace, current_setting('fsync') AS fsync,
     current_setting('synchronous_commit') AS synchronous_commit,
@@ -87,6 +90,9 @@ CROSS JOIN LATERAL (
 
 /// The last revision of each log, the time, and whether anything is stopped. The statement begins
 /// after the locks were granted, and so sees all that was committed before.
+///
+/// `$4` lists the logs. `missing_event!` uses `$1` to `$3` to check that the database still has the
+/// events that this server saw committed.
 pub(super) const HEADS_AND_TIME: &str = concat!(
     "\
 SELECT /* heads_and_time() */ l.namespace, l.epoch, l.floor_revision, l.floor_tag, l.floor_time,
@@ -110,7 +116,8 @@ impl Log {
         Position { revision: self.head, tag: self.head_tag }
     }
 
-    /// Checks that a position without an event is the beginning of the log.
+    /// Checks a cursor for which no event was found, at its position or later. Such a cursor is
+    /// valid only if it stands exactly at the log's floor.
     fn begins_at(&self, position: Position) -> Result<(), Error> {
         if self.floor > position.revision {
             return Err(Error::CursorExpired);
@@ -168,10 +175,12 @@ pub(super) fn tag(batch_id: Uuid) -> i64 {
     i64::from_ne_bytes(first.to_ne_bytes())
 }
 
-/// Locks some logs with `LOCK` or `TRY_LOCK`, and returns the ones that it acquired. These are the
-/// first locks that a transaction takes. Every writing transaction takes them, so this also checks
-/// that writes are durable, and that `migrate --new-history` allows them.
-pub(super) async fn lock_all(
+/// Locks some logs with `LOCK` or `TRY_LOCK`, and returns the namespaces whose lock it acquired.
+/// These are the first locks that a transaction takes.
+///
+/// Every writing transaction comes through here. So this also fails if PostgreSQL's settings don't
+/// make commits durable, or if the recovery from a restore or from lost commits is unfinished.
+pub(super) async fn acquire_locks(
     tx: &Transaction,
     statement: &Statement,
     namespaces: &[&str],
@@ -195,15 +204,15 @@ pub(super) async fn lock_all(
 ///
 /// [`StoreError::NoLog`] if nothing was ever written in the namespace.
 async fn lock(tx: &Transaction, namespace: &Namespace) -> Result<(), StoreError> {
-    lock_each(tx, &[namespace.as_str()]).await
+    lock_all_or_fail(tx, &[namespace.as_str()]).await
 }
 
 /// Like [`lock`] for several logs. It sorts them, so that two such calls cannot deadlock.
-async fn lock_each(tx: &Transaction, namespaces: &[&str]) -> Result<(), StoreError> {
+async fn lock_all_or_fail(tx: &Transaction, namespaces: &[&str]) -> Result<(), StoreError> {
     let mut sorted = namespaces.to_vec();
     sorted.sort_unstable();
     let statement = tx.prepare_cached(LOCK).await?;
-    let locked = lock_all(tx, &statement, &sorted).await?;
+    let locked = acquire_locks(tx, &statement, &sorted).await?;
     if locked.len() < sorted.len() { Err(StoreError::NoLog) } else { Ok(()) }
 }
 
@@ -212,12 +221,16 @@ pub(super) struct HeadsAndTime {
     /// The last revision of each log.
     pub(super) heads: BTreeMap<Namespace, i64>,
     pub(super) now: Timestamp,
-    /// Whether one of the namespaces has a stop that is not over.
+    /// Whether one of the namespaces has a stop that is active, or that was resumed but may still
+    /// have older approvals to cancel.
     pub(super) has_stops: bool,
 }
 
-/// Runs `HEADS_AND_TIME`. Logs that do not exist are omitted. Every transaction that appends runs
-/// it, so it also checks that the database still has this server's [`confirmed`] events.
+/// Reads each log's last revision and the time. Logs that do not exist are omitted.
+///
+/// Every transaction that appends calls this function, so it has two more jobs. It fails if the
+/// database has lost an event that this server saw committed (see [`confirmed`]). And it stores
+/// each log's last event in `tx.progress`, which `NewEvents::new` and the commit need.
 pub(super) async fn heads_and_time(
     tx: &Transaction,
     namespaces: &[&str],
@@ -225,32 +238,34 @@ pub(super) async fn heads_and_time(
     let mut heads = BTreeMap::new();
     let mut now = Timestamp::MIN;
     let mut has_stops = false;
-    let mut ends = BTreeMap::new();
+    let mut last_events = BTreeMap::new();
     let after_restore = tx.losses.last_restore();
     let expected = tx.losses.confirmed.lock().expected(namespaces);
     let (logs, revisions, tags) = expected.parameters();
     for row in &tx.rows(HEADS_AND_TIME, &[&logs, &revisions, &tags, &namespaces]).await? {
         let columns = Columns::of(row);
         if let Some(event) = expected.missing(&columns)? {
-            // The next poll verifies the loss, because this transaction holds locks.
+            // Don't verify the loss while this transaction holds locks: the next poll of the stops
+            // does that. Discard the pool's connections, which may lead to the wrong primary.
             tx.losses.record_missing(event);
             tx.generation.retire();
             return Err(loss::missing_event_error());
         }
         let namespace = columns.parse("namespace", Namespace::parse)?;
         let log = from_columns(Columns::of(row))?;
-        let end = ConfirmedEvent {
+        let last_event = ConfirmedEvent {
             namespace: namespace.clone(),
             epoch: log.epoch,
             position: log.end(),
             after_restore,
         };
-        ends.insert(namespace.clone(), end);
+        last_events.insert(namespace.clone(), last_event);
         heads.insert(namespace, log.head);
         now = columns.get("now")?;
         has_stops |= columns.get::<bool>("has_stops")?;
     }
-    *tx.progress.lock() = LogProgress { found: expected, heads: ends, appended: Vec::new() };
+    // No expected event was missing, so all of them count as found.
+    *tx.progress.lock() = LogProgress { found: expected, heads: last_events, appended: Vec::new() };
     Ok(HeadsAndTime { heads, now, has_stops })
 }
 
@@ -271,7 +286,7 @@ pub(super) async fn lock_and_read_heads(
     // Not `try_join!`: a lock timeout fails both statements, and only the first error says why.
     let (locked, read) = tokio::join!(
         biased;
-        tx.with_timeout(lock_all(tx, &lock_logs, &sorted)),
+        tx.with_timeout(acquire_locks(tx, &lock_logs, &sorted)),
         heads_and_time(tx, &sorted),
     );
     let has_all_locks = locked?.len() == sorted.len();
@@ -326,7 +341,7 @@ impl Store {
     pub async fn begin_epochs(&self, namespaces: &[Namespace]) -> Result<(), StoreError> {
         let tx = self.begin().await?;
         let names = column(namespaces, Namespace::as_str);
-        tx.with_timeout(lock_each(&tx, &names)).await?;
+        tx.with_timeout(lock_all_or_fail(&tx, &names)).await?;
         tx.with_timeout(tx.execute(NEW_EPOCH, &[&names])).await?;
         tx.commit().await
     }
@@ -348,7 +363,8 @@ impl Store {
         read(&self.reading_connection().await?, namespace).await
     }
 
-    /// Like `log`, but its events survive a failover. Use it to publish the log's end.
+    /// Like `log`, but waits until the synchronous standby has everything that was read, so that a
+    /// failover cannot lose it. Use it before you tell anybody the log's last revision.
     pub async fn confirmed_log(&self, namespace: &Namespace) -> Result<Log, StoreError> {
         let lease = self.reading_connection().await?;
         let log = read(&lease, namespace).await?;
