@@ -11,7 +11,7 @@ use tokio_postgres::{Row, types::ToSql};
 
 use super::{
     Lease, Store, StoreError,
-    client::rows::{Columns, column, ordinal_to_index, parts, sql_limit},
+    client::rows::{Columns, column, namespaces_and_ids, ordinal_to_index, sql_limit},
 };
 
 /// A node of the tree.
@@ -202,7 +202,7 @@ pub(crate) async fn placements_of_approvals(
     if keys.is_empty() {
         return Ok(Vec::new());
     }
-    let (namespaces, ids) = parts(keys);
+    let (namespaces, ids) = namespaces_and_ids(keys);
     let rows = on.rows(PATHS_OF_APPROVALS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await?;
     let placements = keys.iter().zip(decode_placements(&rows, keys.len())?);
     placements.map(|(key, placement)| Ok((key.clone(), placement?))).collect()

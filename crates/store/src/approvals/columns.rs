@@ -25,32 +25,38 @@ macro_rules! each {
     };
 }
 
+/// Each entry has the column's name, its SQL type, and how to get its value from an approval `a`.
+///
+/// - A `request` column is inserted and never updated. A partial read includes it only if it is
+///   marked `in_partial`.
+/// - A `status` column is updated, and a partial read includes it. It is inserted only if it is
+///   marked `inserted`.
 static COLUMNS: &[Column] = &[
-    request("id", "uuid", each!(|a| a.request.id)).in_summary(),
-    request("namespace", "text", each!(|a| a.request.namespace.as_str())).in_summary(),
+    request("id", "uuid", each!(|a| a.request.id)).in_partial(),
+    request("namespace", "text", each!(|a| a.request.namespace.as_str())).in_partial(),
     request("workspace_id", "text", each!(|a| a.request.operation.workspace_id.as_str()))
-        .in_summary(),
-    request("action", "text", each!(|a| a.request.operation.action.as_str())).in_summary(),
+        .in_partial(),
+    request("action", "text", each!(|a| a.request.operation.action.as_str())).in_partial(),
     request("context", "text", each!(|a| a.request.operation.context.as_str())),
     request("request_hash", "bytea", each!(|a| bytes(&a.request.operation.request_hash)))
-        .in_summary(),
+        .in_partial(),
     request("denial_hash", "bytea", each!(|a| a.request.operation.own_denial_hash().map(bytes)))
-        .in_summary(),
+        .in_partial(),
     request("display_digest", "text", each!(|a| a.request.operation.display_digest.as_deref())),
     request("requested_by", "text", each!(|a| a.request.operation.requested_by.as_str()))
-        .in_summary(),
+        .in_partial(),
     request(
         "on_behalf_of",
         "text",
         each!(|a| a.request.operation.on_behalf_of.as_ref().map_or("", OnBehalfOf::as_str)),
     )
-    .in_summary(),
+    .in_partial(),
     request(
         "requester_alias",
         "text",
         each!(|a| a.request.requester_alias.as_ref().map(Alias::as_str)),
     )
-    .in_summary(),
+    .in_partial(),
     request("reason", "text", each!(|a| a.request.reason.as_str())),
     request("approvals_required", "integer", each!(|a| a.request.approvals_required.cast_signed())),
     request("approved_ttl_ms", "bigint", each!(|a| milliseconds(a.request.approved_ttl))),
@@ -63,7 +69,7 @@ static COLUMNS: &[Column] = &[
     request("self_approval", "boolean", each!(|a| a.request.self_approval)),
     request("policy_digest", "text", each!(|a| &*a.request.policy_digest)),
     request("recent_denials", "integer", each!(|a| a.request.recent_denials.cast_signed())),
-    request("create_time", "timestamptz", each!(|a| a.request.create_time)).in_summary(),
+    request("create_time", "timestamptz", each!(|a| a.request.create_time)).in_partial(),
     request("approvers_from", "jsonb", each!(|a| Json(&*a.request.approvers_from))),
     request(
         "tags",
@@ -71,10 +77,10 @@ static COLUMNS: &[Column] = &[
         each!(|a| (!a.request.tags.is_empty()).then_some(Json(&a.request.tags))),
     ),
     request("condition", "text", each!(|a| a.request.condition.as_deref())),
-    request("series_hash", "bytea", each!(|a| a.request.series.as_ref().map(bytes))).in_summary(),
-    request("budget_excess", "jsonb", each!(|a| a.request.excess.as_ref().map(Json))).in_summary(),
+    request("series_hash", "bytea", each!(|a| a.request.series.as_ref().map(bytes))).in_partial(),
+    request("budget_excess", "jsonb", each!(|a| a.request.excess.as_ref().map(Json))).in_partial(),
     request("first_request_time", "timestamptz", each!(|a| a.request.first_request_time))
-        .in_summary(),
+        .in_partial(),
     status("state", "text", InEvents::Copied, each!(|a| a.status.state.as_str())).inserted(),
     status("version", "integer", InEvents::Copied, each!(|a| a.status.version.cast_signed()))
         .inserted(),
@@ -153,24 +159,28 @@ static COLUMNS: &[Column] = &[
 struct Column {
     name: &'static str,
     sql_type: &'static str,
-    /// Otherwise a new approval has the default, and `grants.sql` allows no other value.
+    /// Whether `INSERT` writes the column. If not, a new approval gets the column's default, and
+    /// `grants.sql` does not let the service insert another value.
     is_inserted: bool,
-    /// Whether every [`PartialApproval`] has it. Otherwise null leaves it unchanged in `UPDATE`.
+    /// Whether every [`PartialApproval`] has the column. If not, `UPDATE` takes null to mean "keep
+    /// the stored value".
     is_in_partial: bool,
     in_events: InEvents,
     values: Values,
 }
 
-/// Where an event gets the value of a column from.
+/// Where a column's value comes from when [`after_event`] reads an approval as it was after an
+/// event.
 #[derive(Clone, Copy, PartialEq)]
 enum InEvents {
     /// From the approval as it is now.
     Current,
-    /// From its own column of the same name. See `log/columns.rs`.
+    /// From the column of the same name in `events`. See `log/columns.rs`.
     Copied,
-    /// From this column of its own, if the approval was closed without a denial or a use.
+    /// From this column of `events`, if the approval expired or was withdrawn, revoked or
+    /// cancelled.
     IfClosed(&'static str),
-    /// Events show null.
+    /// Nowhere: the value is null.
     Missing,
 }
 
@@ -212,7 +222,7 @@ impl Column {
         Self { is_inserted: true, ..self }
     }
 
-    const fn in_summary(self) -> Self {
+    const fn in_partial(self) -> Self {
         Self { is_in_partial: true, ..self }
     }
 }
@@ -258,8 +268,9 @@ pub(crate) fn beside_event() -> String {
 /// All columns as they were after an event, from `events AS e` and `approvals AS a`, followed by
 /// [`series_status`].
 ///
-/// The last run is the current one, but a later run is left out if the event does not show the
-/// request as stale: an approver who saw both would not have been warned.
+/// `last_run` is the series' latest run as of now. It is left out if it happened after the event
+/// and the event does not mark the request as stale. Otherwise an approver would see the newer run
+/// without the warning that the request is stale.
 pub(crate) fn after_event() -> String {
     const IS_CLOSED: &str = "e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')";
     const SHOWS_RUN: &str =
@@ -277,7 +288,8 @@ pub(crate) fn after_event() -> String {
 /// The last run in the series of `approvals AS a`, if the approval is open and `shows_run` holds.
 /// It is read in the same statement as the approval, so that the two agree on whether it is stale.
 ///
-/// The time of a restore after that run follows, if the approval is pending.
+/// A second column, `restore_time`, has the time of the latest restore since that run. It is set
+/// only for a pending approval.
 pub(crate) fn series_status(state: &str, shows_run: &str) -> String {
     format!(
         "CASE WHEN a.series_hash IS NOT NULL AND {state} IN ('PENDING', 'APPROVED') THEN (
@@ -333,11 +345,11 @@ SELECT {arrays}"
     )
 });
 
-/// Fails unless every approval still has the version that was read. Plain SQL cannot raise an error,
-/// so it casts the message to an integer.
+/// Fails unless every approval still has the version that was read. Plain SQL cannot raise an
+/// error, so it casts the message to an integer.
 ///
-/// `= ANY (ARRAY[…])` means `=`, but the planner cannot turn it around. So it looks up each approval
-/// by its key, instead of scanning a table that was small when it made the plan.
+/// `= ANY (ARRAY[…])` means `=`, but the planner cannot turn it around. So it looks up each
+/// approval by its key, instead of scanning a table that was small when it made the plan.
 pub(crate) static UPDATE: LazyLock<String> = LazyLock::new(|| {
     let columns = names("", updated());
     let value = |Column { name, is_in_partial, .. }: &Column| {
@@ -379,8 +391,8 @@ pub(crate) async fn insert(
     Ok(())
 }
 
-/// Runs `UPDATE` for approvals that are still at their expected version. If one is not, the
-/// statement fails, because COMMIT may already be on its way.
+/// Runs `UPDATE`. The statement itself must fail if an approval is not at its expected version:
+/// COMMIT is sent without waiting for the result, so checking the row count here would be too late.
 pub(crate) async fn update(
     connection: &Connection,
     statement: &Statement,

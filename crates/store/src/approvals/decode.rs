@@ -131,7 +131,10 @@ fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
     })
 }
 
-/// Reads a whole approval. No two rows give the same approval: an audit relies on that.
+/// Reads a whole approval.
+///
+/// Decoding must lose nothing: rows that differ must decode differently, or fail. Otherwise an
+/// audit of the decoded approval would miss a column that was tampered with.
 pub(crate) fn approval(columns: &Columns<'_>) -> Result<Approval, StoreError> {
     Ok(Approval {
         request: Arc::new(read_request(columns)?),
@@ -158,7 +161,9 @@ pub(crate) fn partial(columns: &Columns<'_>) -> Result<PartialApproval, StoreErr
     Ok(PartialApproval::new(Arc::new(request), read_status(columns)?))
 }
 
-/// Reads the columns of [`series_status`](super::columns::series_status).
+/// Reads the series' last run and the time of a later restore, which
+/// [`series_status`](super::columns::series_status) selects. `follow_up` and `lifted_denials` stay
+/// empty, for the callers that select them to fill in.
 pub(crate) fn annotations(columns: &Columns<'_>) -> Result<Annotations, StoreError> {
     Ok(Annotations {
         last_run: last_run(columns)?,

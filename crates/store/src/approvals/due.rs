@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::{
     Connection, Store, StoreError,
-    client::rows::{Columns, parts},
+    client::rows::{Columns, namespaces_and_ids},
 };
 
 /// How many open approvals one statement counts.
@@ -115,7 +115,7 @@ pub(crate) async fn reschedule(
     if keys.is_empty() {
         return Ok(());
     }
-    let (namespaces, ids) = parts(keys);
+    let (namespaces, ids) = namespaces_and_ids(keys);
     connection.execute(statement, &[&namespaces, &ids]).await?;
     Ok(())
 }

@@ -3,8 +3,9 @@
 //! The log's lock already excludes other batches, but `erase` and retention don't take it. So a
 //! transaction also locks its approvals: after the log, and only in namespaces whose log it holds.
 //!
-//! It never waits for one while it holds a log, because a stop would wait, too. It skips the row,
-//! rolls back, [waits](Store::wait_for_approval) for that row alone, and starts again.
+//! A transaction never waits for an approval's row lock while it holds a log's lock, because an
+//! emergency stop needs the log's lock and would be held up. Instead it skips the row, rolls back,
+//! [waits](Store::wait_for_approval) for that row alone, and starts again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +22,7 @@ use crate::{
     Lease, Store, StoreError,
     client::{
         read_limit::ReadLimit,
-        rows::{Columns, parts},
+        rows::{Columns, namespaces_and_ids},
     },
 };
 
@@ -46,14 +47,17 @@ WHERE a.namespace = $1 AND a.id = $2 FOR UPDATE";
 /// How much of each approval is read.
 #[derive(Clone, Copy)]
 pub(crate) enum Extent {
-    /// Everything, and the lifted denials that a verdict on it depends on.
+    /// All columns, and the lifted denials: see [`Locked::lifted_denials`].
     Whole,
     /// Only what commands on other approvals need.
     Partial,
 }
 
-/// Locks and reads the approvals with the `namespace` and `id` of a table `q`. A row that exists
-/// but is skipped has only its key, so that it never looks absent.
+/// Builds a statement that locks and reads approvals. `keys` is the SQL of a FROM item named `q`,
+/// with the columns `namespace` and `id`.
+///
+/// If another transaction has locked an approval, its row has only `key_namespace` and `key_id`. So
+/// a locked approval never looks absent.
 pub(crate) fn statement(label: &str, keys: &str, extent: Extent) -> String {
     let (approval, lifted) = match extent {
         Extent::Whole => (columns::all(), lifted_denials::COLUMN),
@@ -78,7 +82,8 @@ WHERE a.id IS NOT NULL OR EXISTS (
 #[derive(Default)]
 pub(crate) struct Locked {
     pub(crate) approvals: BTreeMap<ApprovalKey, PartialApproval>,
-    /// The lifted denials that restrict the self-approval of these approvals.
+    /// For each approval, who has lifted somebody else's denial of its operation. Such a person
+    /// cannot self-approve a request that was made before the cooldown would have ended.
     pub(crate) lifted_denials: BTreeMap<ApprovalKey, Vec<LiftedDenial>>,
     /// The approvals that another transaction has locked.
     pub(crate) blocked: BTreeSet<ApprovalKey>,
@@ -105,7 +110,7 @@ impl Locked {
         Ok(locked)
     }
 
-    /// If both have an approval, `other` has the one that is kept.
+    /// If both contain the same approval, the copy in `other` wins.
     pub(crate) fn merge(mut self, other: Self) -> Self {
         self.approvals.extend(other.approvals);
         self.lifted_denials.extend(other.lifted_denials);
@@ -123,12 +128,12 @@ pub(crate) async fn lock_approvals(
     if keys.is_empty() {
         return Ok(Locked::default());
     }
-    let (namespaces, ids) = parts(keys);
+    let (namespaces, ids) = namespaces_and_ids(keys);
     Locked::from_rows(&tx.rows_within(limit, &LOCK, &[&namespaces, &ids]).await?, Extent::Whole)
 }
 
-/// Locks existing approvals without reading them. Returns one that is blocked, unless it has locked
-/// all.
+/// Locks existing approvals without reading them. Returns `None` if it has locked them all, or else
+/// the first approval that another transaction has locked.
 pub(crate) async fn lock_ids(
     tx: &Lease,
     namespace: &Namespace,
@@ -142,7 +147,7 @@ pub(crate) async fn lock_ids(
 }
 
 impl Store {
-    /// Waits until no other transaction has locked an approval. The caller must hold no log.
+    /// Waits until this approval's row is unlocked. The caller must not hold a log's lock.
     /// [`StoreError::Busy`] if that takes longer than the lock timeout.
     pub async fn wait_for_approval(&self, (namespace, id): &ApprovalKey) -> Result<(), StoreError> {
         self.begin().await?.rollback_with(WAIT, &[&namespace.as_str(), id]).await

@@ -14,7 +14,7 @@ use super::{
     Lease, Store, StoreError,
     client::{
         read_limit::ReadLimit,
-        rows::{Columns, parts},
+        rows::{Columns, namespaces_and_ids},
     },
 };
 use crate::workspaces;
@@ -55,8 +55,9 @@ CROSS JOIN LATERAL (
     )
 });
 
-/// A chunk of the open approvals, and whether each has one of some verdicts.
-const APPROVED_BY: &str = "\
+/// A chunk of a namespace's open approvals. `is_match` is true if the approval's state is in `$5`
+/// and its verdicts contain one of the patterns in `$4`.
+const OPEN_WITH_VERDICT: &str = "\
 SELECT /* open_with_verdict() */ o.approval_id,
     a.state = ANY($5::text[]) AND a.verdicts @> ANY($4::jsonb[]) AS is_match
 FROM (
@@ -97,7 +98,8 @@ impl Store {
         }))
     }
 
-    /// The unused approvals of all namespaces that one of these principals has approved.
+    /// The approvals of all namespaces that are in the state `APPROVED`, and have an approving
+    /// verdict from one of these principals.
     pub async fn approved_by(
         &self,
         principals: &[Principal],
@@ -113,7 +115,7 @@ impl Store {
         verdicts: &[Value],
         states: &[&str],
     ) -> Result<Vec<ApprovalKey>, StoreError> {
-        let mut approved = Vec::new();
+        let mut matching = Vec::new();
         for namespace in self.namespaces().await? {
             let mut last = Uuid::nil();
             let mut is_complete = false;
@@ -121,18 +123,18 @@ impl Store {
                 let lease = self.reading_connection().await?;
                 let parameters: [&(dyn ToSql + Sync); 5] =
                     [&namespace.as_str(), &last, &CHUNK_SIZE, &verdicts, &states];
-                let rows = lease.rows(APPROVED_BY, &parameters).await?;
+                let rows = lease.rows(OPEN_WITH_VERDICT, &parameters).await?;
                 for row in &rows {
                     let columns = Columns::of(row);
                     last = columns.get("approval_id")?;
                     if columns.get("is_match")? {
-                        approved.push((namespace.clone(), last));
+                        matching.push((namespace.clone(), last));
                     }
                 }
                 is_complete = (rows.len() as i64) < CHUNK_SIZE;
             }
         }
-        Ok(approved)
+        Ok(matching)
     }
 }
 
@@ -152,7 +154,7 @@ pub(super) async fn find(
     if keys.is_empty() {
         return Ok(found);
     }
-    let (namespaces, ids) = parts(keys);
+    let (namespaces, ids) = namespaces_and_ids(keys);
     for row in &on.rows_within(limit, &READ, &[&namespaces, &ids]).await? {
         let columns = Columns::of(row);
         let mut view = decode::view(&columns)?;
@@ -164,6 +166,7 @@ pub(super) async fn find(
     Ok(found)
 }
 
+/// Reduces a batch's events to the rows to insert and update, with each approval's last state.
 pub(super) fn rows_after<'a>(
     events: impl Iterator<Item = &'a Event<PartialApproval>>,
 ) -> Result<Rows<'a>, StoreError> {
@@ -172,12 +175,19 @@ pub(super) fn rows_after<'a>(
     for event in events {
         let key = event.approval.key();
         let approval = &event.approval;
-        // A request in a workspace with a parent escalates at once.
-        if event.is_request() || event.kind == EventKind::Escalated && new.contains_key(&key) {
-            let partial = || StoreError::Internal("a part of a new request is missing".to_owned());
-            new.insert(key, (approval.whole().ok_or_else(partial)?, approval));
+        // In a workspace with a parent, a new request escalates in the batch that creates it. That
+        // escalation becomes part of the INSERT.
+        if event.is_request() || (event.kind == EventKind::Escalated && new.contains_key(&key)) {
+            let whole = approval.whole().ok_or_else(|| {
+                StoreError::Internal("a part of a new request is missing".to_owned())
+            })?;
+            new.insert(key, (whole, approval));
         } else {
-            changed.entry(key).or_insert((approval.status.version - 1, approval)).1 = approval;
+            // Keep the version from before the approval's first change in this batch, which UPDATE
+            // checks, and the state after its last change.
+            let version_before = approval.status.version - 1;
+            let (_, latest) = changed.entry(key).or_insert((version_before, approval));
+            *latest = approval;
         }
     }
     let (changed_after_insert, changed): (Vec<_>, Vec<_>) =
@@ -188,6 +198,7 @@ pub(super) fn rows_after<'a>(
 /// The rows that a batch writes, in this order. Each update has the version that it replaces.
 pub(super) struct Rows<'a> {
     pub(super) changed: Vec<(u32, &'a PartialApproval)>,
+    /// The same approval twice: whole for the request columns, and partial for the status columns.
     pub(super) new: Vec<(Approval, &'a PartialApproval)>,
     /// New requests that a later call of the batch has changed. An insert cannot set every column.
     pub(super) changed_after_insert: Vec<(u32, &'a PartialApproval)>,

@@ -14,15 +14,19 @@ use crate::{
     approvals::locks::{self, Extent, Locked},
     client::{
         read_limit::ReadLimit,
-        rows::{column, parts},
+        rows::{column, namespaces_and_ids},
     },
 };
 
-/// The open approvals of some operations and series. Each row of `$1` to `$5` has one of the three
-/// hashes. A denial hash is stored only if it differs from the request hash.
+/// The open approvals of some operations and series. Each row of `$1` to `$5` selects them by
+/// request hash, denial hash or series hash, and has null for the other two hashes.
+///
+/// A denial applies to all operations with the same denial hash. That hash differs from the request
+/// hash only for proxied requests, and is otherwise stored as null.
 ///
 /// `$6` and `$7` are approvals that are being denied. Each needs the open approvals of its
-/// operation, and the denial that has cancelled it as a duplicate, if there is one.
+/// operation. An approver may also deny a request that is already cancelled, because another
+/// request for the same operation was denied. Then that denied approval is selected, too.
 const RELATED_KEYS: &str = "(
     SELECT DISTINCT r.namespace, o.id FROM (
         SELECT r.namespace, r.workspace_id, r.request_hash, r.denial_hash, r.series_hash,
@@ -59,9 +63,9 @@ const RELATED_KEYS: &str = "(
 pub(crate) static LOCK: LazyLock<String> =
     LazyLock::new(|| locks::statement("/* lock_related() */", RELATED_KEYS, Extent::Partial));
 
-/// A set of open approvals.
+/// Selects open approvals by exactly one of the three hashes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Relation<'a> {
+struct Filter<'a> {
     namespace: &'a Namespace,
     workspace: &'a str,
     request_hash: Option<RequestHash>,
@@ -69,31 +73,33 @@ struct Relation<'a> {
     series: Option<RequestHash>,
 }
 
-/// The approvals of the call's operation, of its path variants and of its series.
-fn relations_of(call: &Require) -> Vec<Relation<'_>> {
+/// The filters for the open approvals of the call's operation, of its path variants and of its
+/// series.
+fn filters_of(call: &Require) -> Vec<Filter<'_>> {
     let operation = &call.operation;
-    let none = Relation {
+    let empty = Filter {
         namespace: &call.namespace,
         workspace: "",
         request_hash: None,
         denial_hash: None,
         series: None,
     };
-    let denied_with = |hash: &RequestHash| Relation { denial_hash: Some(*hash), ..none };
+    let by_denial_hash = |hash: &RequestHash| Filter { denial_hash: Some(*hash), ..empty };
+    // Select by denial hash if it differs from the request hash, because only then is it stored.
     let same_operation = match operation.own_denial_hash() {
-        Some(hash) => denied_with(hash),
-        None => Relation {
+        Some(hash) => by_denial_hash(hash),
+        None => Filter {
             workspace: operation.workspace_id.as_str(),
             request_hash: Some(operation.request_hash),
-            ..none
+            ..empty
         },
     };
-    let mut relations = vec![same_operation];
-    relations.extend(call.other_denial_hashes().iter().map(denied_with));
+    let mut filters = vec![same_operation];
+    filters.extend(call.other_denial_hashes().iter().map(by_denial_hash));
     if let Some(membership) = &call.terms.series {
-        relations.push(Relation { series: Some(membership.series), ..none });
+        filters.push(Filter { series: Some(membership.series), ..empty });
     }
-    relations
+    filters
 }
 
 /// Locks and reads the approvals that are related to some calls and to the `denied` approvals. The
@@ -105,21 +111,21 @@ pub(super) async fn lock_related(
     limit: ReadLimit,
 ) -> Result<Locked, StoreError> {
     let calls = calls.values().filter(|call| call.reads_other_approvals());
-    let relations: BTreeSet<_> = calls.flat_map(|call| relations_of(call)).collect();
-    if relations.is_empty() && denied.is_empty() {
+    let filters: BTreeSet<_> = calls.flat_map(|call| filters_of(call)).collect();
+    if filters.is_empty() && denied.is_empty() {
         return Ok(Locked::default());
     }
     fn bytes(hash: &Option<RequestHash>) -> Option<&[u8]> {
         hash.as_ref().map(|hash| hash.as_bytes().as_slice())
     }
-    let relations = Vec::from_iter(relations);
-    let (denied_namespaces, denied_ids) = parts(denied);
+    let filters = Vec::from_iter(filters);
+    let (denied_namespaces, denied_ids) = namespaces_and_ids(denied);
     let parameters: [&(dyn ToSql + Sync); 7] = [
-        &column(&relations, |relation| relation.namespace.as_str()),
-        &column(&relations, |relation| relation.workspace),
-        &column(&relations, |relation| bytes(&relation.request_hash)),
-        &column(&relations, |relation| bytes(&relation.denial_hash)),
-        &column(&relations, |relation| bytes(&relation.series)),
+        &column(&filters, |filter| filter.namespace.as_str()),
+        &column(&filters, |filter| filter.workspace),
+        &column(&filters, |filter| bytes(&filter.request_hash)),
+        &column(&filters, |filter| bytes(&filter.denial_hash)),
+        &column(&filters, |filter| bytes(&filter.series)),
         &denied_namespaces,
         &denied_ids,
     ];

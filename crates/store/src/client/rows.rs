@@ -31,7 +31,8 @@ pub(crate) struct Columns<'a> {
 
 impl<'a> Columns<'a> {
     pub(crate) fn of(row: &'a Row) -> Self {
-        // Statements are constant, so any test that runs one finds this mistake.
+        // Two columns of the same name would make a lookup ambiguous. Statements are constant, so a
+        // debug assertion is enough: it fails in any test that runs the statement.
         debug_assert_eq!(duplicate_name(row), None, "two columns have the same name");
         Self { row, search_start: Cell::new(0) }
     }
@@ -89,13 +90,13 @@ fn duplicate_name(row: &Row) -> Option<&str> {
 }
 
 /// The namespaces and ids of some approvals, as two parameters.
-pub(crate) fn parts<'a>(
+pub(crate) fn namespaces_and_ids<'a>(
     keys: impl IntoIterator<Item = &'a ApprovalKey>,
 ) -> (Vec<&'a str>, Vec<Uuid>) {
     keys.into_iter().map(|(namespace, id)| (namespace.as_str(), *id)).unzip()
 }
 
-/// One column of some rows, as a parameter for `unnest`.
+/// Collects one value from each item of `rows`, usually as an array parameter for `unnest`.
 pub(crate) fn column<'a, R, T>(rows: &'a [R], value: impl Fn(&'a R) -> T) -> Vec<T> {
     rows.iter().map(value).collect()
 }
