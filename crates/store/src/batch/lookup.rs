@@ -24,12 +24,26 @@ use crate::{
     stops,
 };
 
-/// The approvals that each call to the gate depends on. Up to seven index lookups for each call.
-/// Each part names all columns of its index, so that the plan suits every namespace. The parts from
-/// `use` onwards have a time instead of an approval.
+/// Finds what each call to the gate depends on, with up to seven index lookups. It returns one row
+/// for each thing that it finds, and the column `part` says what that is.
 ///
-/// The key's use of a budget is looked up even if the operation has no budget, because a reload may
-/// have removed it since.
+/// These parts have an approval's id:
+///
+/// - `open`: this requester's open approval for the operation.
+/// - `denial`: the operation's denied approval whose cooldown ends last.
+/// - `key`: the approval that was consumed with the call's idempotency key.
+/// - `named`: the approval whose id the call gave.
+///
+/// These parts have a time instead:
+///
+/// - `use`: a budget has allowed a call with this idempotency key.
+/// - `block`: the operation has a budget block, which keeps budgets from allowing it for a while.
+/// - `deleted`, `cutoff`: the workspace is deleted, or refuses to replay older calls.
+///
+/// Each branch uses all columns of its index, so that the plan suits every namespace.
+///
+/// `use` is looked up even if the operation has no budget now, because a policy reload may have
+/// removed the budget since the first attempt.
 const PARTS: &str = "\
 unnest(
     $1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::bytea[],
@@ -73,8 +87,9 @@ CROSS JOIN LATERAL (
         AND (w.is_deleted OR w.replay_cutoff IS NOT NULL)
 ) AS f";
 
-/// The parts as a table `f`, each with its approval `a`. Calls can share an approval, so only the
-/// first part that has its id reads it.
+/// The rows of [`PARTS`] as a table `f`, joined with their approvals `a`. Several rows can refer to
+/// one approval. Only the first of them carries the approval's columns, and
+/// [`CallInputs::from_rows`] shares them with the others.
 fn parts_with_approvals(locking_clause: &str) -> String {
     let approval = columns::all();
     format!(
@@ -92,6 +107,7 @@ LEFT JOIN LATERAL (
 
 pub(crate) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
+    // No lock. `OFFSET 0` keeps the planner from flattening the subquery, as a lock would.
     let parts = parts_with_approvals("OFFSET 0");
     format!(
         "\
@@ -106,8 +122,9 @@ FROM {parts}"
     )
 });
 
-/// Like `LOOKUP`, but it [locks](crate::approvals::locks) the approvals. No row has one that it
-/// skips.
+/// Like `LOOKUP`, but it [locks](crate::approvals::locks) the approvals. If another transaction has
+/// locked an approval, its rows still have `approval_id`, but the approval's columns are null.
+/// `CallInputs::from_rows` reports that approval as blocked.
 pub(crate) static LOCKING_LOOKUP: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
     let parts = parts_with_approvals("FOR UPDATE SKIP LOCKED");
@@ -131,8 +148,8 @@ pub struct Lookup {
 impl Store {
     /// Looks up the inputs of some calls, without locks.
     ///
-    /// If this answers a call, it also waits for the synchronous standby. So no failover removes an
-    /// approval after a caller has seen it.
+    /// If these reads are enough to answer a call as pending or denied, it also waits until the
+    /// synchronous standby has them. So no failover removes an approval after a caller has seen it.
     ///
     /// # Errors
     ///
@@ -153,9 +170,9 @@ impl Store {
             }
         }
         let has_standby = Columns::of(last).get("has_standby")?;
-        let mut joins =
+        let mut answers =
             calls.iter().filter_map(|(job, call)| gate::join(call, inputs.get(job)?, now));
-        if has_standby && joins.next().is_some() {
+        if has_standby && answers.next().is_some() {
             lease.confirm().await?;
         }
         Ok(Lookup { inputs, now: Some(now) })
@@ -197,6 +214,9 @@ pub(super) struct CallInputs {
 
 impl CallInputs {
     fn from_rows(calls: &Calls<'_>, rows: &[Row]) -> Result<Self, StoreError> {
+        // `approval_id` is the id that the lookup found. `id` is set only in the row that carries
+        // the approval's columns. If no row carries them, another transaction has locked the
+        // approval.
         let mut approvals = BTreeMap::new();
         for columns in rows.iter().map(Columns::of) {
             if columns.get::<Option<Uuid>>("id")?.is_some() {
@@ -232,11 +252,14 @@ pub(super) async fn look_up_and_lock(
     CallInputs::from_rows(calls, &rows_for(tx, &LOCKING_LOOKUP, calls, limit).await?)
 }
 
-/// The denials and blocks of the path variants of the calls that have a budget.
+/// A backend may treat several spellings of a proxied request's URL path as one operation. For each
+/// call that has a budget, finds the denials and budget blocks of the other spellings.
 pub(super) async fn path_variants(
     tx: &Lease,
     calls: &Calls<'_>,
 ) -> Result<Vec<(JobId, RequireInputs)>, StoreError> {
+    // Look up each spelling as a call of its own under a temporary id, and then map the results
+    // back to the real job.
     let mut variants = BTreeMap::new();
     for (&job, &call) in calls.iter().filter(|(_, call)| !call.terms.charges.is_empty()) {
         for &denial_hash in call.other_denial_hashes() {
@@ -286,7 +309,8 @@ fn add_time(
         "block" => inputs.block_start = Some(columns.get("time")?),
         "deleted" | "cutoff" => {
             inputs.is_workspace_deleted = part == "deleted";
-            // The epoch stands for never, and precedes every attempt.
+            // For a deleted workspace without a cutoff, the query returns 1970-01-01. That is
+            // before every attempt, so it forbids no replay.
             inputs.replay_cutoff = Some(columns.get("time")?);
         }
         other => return Err(StoreError::corrupt(format!("part {other}"))),

@@ -1,4 +1,4 @@
-//! Reads what the commands of a batch depend on, behind the lock of their logs.
+//! Reads what the commands of a batch depend on, after their logs were locked.
 //!
 //! Each read is a statement of its own, so it sees all that was committed while the lock was waited
 //! for. A statement is omitted only if the commands or the locked rows show that it is not needed.
@@ -29,17 +29,18 @@ use crate::{
     log, removed_passkeys, stops, workspaces,
 };
 
-/// The subjects of the commands in a batch.
+/// What a batch must lock and read for its commands.
 #[derive(Debug, Default)]
 pub struct Subjects<'a> {
     pub namespaces: BTreeSet<Namespace>,
-    /// The approvals that a command names.
+    /// The approvals that commands such as `Decide` and `Withdraw` act on. An approval whose id is
+    /// given in a call to the gate is not listed here.
     pub named: Vec<ApprovalKey>,
-    /// The named approvals that are being denied.
+    /// Those of `named` that are being denied.
     pub denied: Vec<ApprovalKey>,
-    /// The named approvals whose stops are needed.
+    /// Those of `named` whose command depends on the stops that cover their workspace.
     pub with_stops: Vec<ApprovalKey>,
-    /// The named approvals whose workspace ancestors are needed.
+    /// Those of `named` whose command depends on their workspace's ancestors.
     pub with_path: Vec<ApprovalKey>,
     /// The calls to the gate.
     pub calls: Calls<'a>,
@@ -53,7 +54,8 @@ impl Subjects<'_> {
         self.namespaces.iter().map(Namespace::as_str).collect()
     }
 
-    /// Only the approvals and calls of some namespaces.
+    /// Drops the approvals and calls outside the `locked` namespaces. `namespaces` stays complete,
+    /// so that `has_all_logs` can tell a missing log from a busy one.
     pub(super) fn within(&self, locked: &BTreeSet<Namespace>) -> Self {
         let keys = |keys: &[ApprovalKey]| {
             keys.iter().filter(|(namespace, _)| locked.contains(namespace)).cloned().collect()
@@ -86,13 +88,18 @@ impl Subjects<'_> {
         series.len() + others
     }
 
-    /// The approvals in `with_stops`, and those that a duplicate's denial may close.
+    /// The approvals to look up stops for: those in `with_stops`. If the batch has a denial, it is
+    /// all locked approvals, because a denial also closes the other approvals for its operation.
     fn needing_stops<'a>(
         &self,
         locked: &'a BTreeMap<ApprovalKey, PartialApproval>,
     ) -> Vec<&'a PartialApproval> {
-        let needs_stops = |key| !self.denied.is_empty() || self.with_stops.contains(key);
-        locked.iter().filter(|(key, _)| needs_stops(key)).map(|(_, approval)| approval).collect()
+        let has_denial = !self.denied.is_empty();
+        locked
+            .iter()
+            .filter(|(key, _)| has_denial || self.with_stops.contains(key))
+            .map(|(_, approval)| approval)
+            .collect()
     }
 
     /// The passkeys of the commands, and of the verdicts of some approvals.
@@ -112,7 +119,8 @@ pub struct BatchReads {
     pub snapshot: Snapshot,
     /// The approvals that are needed, but that another transaction has locked.
     pub blocked: BTreeSet<ApprovalKey>,
-    /// A call has no inputs if the batch lacks the lock of its log, or of one of its own approvals.
+    /// The inputs of each call. A call is left out if its log was not locked, or if another
+    /// transaction has locked an approval that the call's lookup found.
     pub inputs: Inputs,
     /// For each locked approval in `with_path`, its workspace and ancestors, nearest first.
     pub paths: BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
@@ -142,13 +150,13 @@ pub(super) fn statements() -> [&'static str; 14] {
 pub(super) struct FirstReads {
     heads: BTreeMap<Namespace, i64>,
     now: Timestamp,
-    /// Whether one of the namespaces has a stop that is not over.
+    /// As in [`log::HeadsAndTime`].
     has_stops: bool,
     locked: Locked,
     inputs: Inputs,
     /// The calls whose inputs are incomplete.
     blocked_calls: BTreeSet<JobId>,
-    /// Of the approvals in `with_path`.
+    /// For each approval in `with_path`, its workspace's ancestors and tags.
     placements: Vec<(ApprovalKey, Placement)>,
     series: KnownSeries,
 }
@@ -163,8 +171,11 @@ impl FirstReads {
         let logs = subjects.logs();
         let limit = ReadLimit::for_commands(subjects.named.len() + calls.len());
         let related_limit = ReadLimit::for_commands(subjects.count_related_readers());
-        // The time is read last: an approval that was counted as pending must not have expired
-        // before it. Not `try_join!`, because only the first failure says why the others failed.
+        // The batch's time is read after the count of pending requests, which reads the clock
+        // itself. So a request that the count left out as expired is expired for the batch, too. If
+        // budgets are read, their later time becomes the batch's time.
+        //
+        // Not `try_join!`, because only the first failure says why the others failed.
         let (named, related, of_calls, placements, series, heads, usages) = tokio::join!(
             biased;
             locks::lock_approvals(tx, &subjects.named, limit),
@@ -176,10 +187,16 @@ impl FirstReads {
             budgets::usages_of(tx, calls),
         );
         let named = named?;
+        // Related approvals were read only in part, so whole copies replace them: first the `named`
+        // approvals, then each call's open approval and the one that its idempotency key consumed.
         let mut locked = related?.merge(named);
         let CallInputs { mut inputs, blocked } = of_calls?;
-        for own in inputs.values().flat_map(|one| [&one.open, &one.consumed_with_key]).flatten() {
-            locked.approvals.insert(own.key(), own.clone().into());
+        for call_inputs in inputs.values() {
+            for approval in
+                [&call_inputs.open, &call_inputs.consumed_with_key].into_iter().flatten()
+            {
+                locked.approvals.insert(approval.key(), approval.clone().into());
+            }
         }
         let mut blocked_calls = BTreeSet::new();
         for (job, key) in blocked {
@@ -222,15 +239,15 @@ impl FirstReads {
         } = self;
         let Locked { approvals, lifted_denials, blocked } = locked;
         let subjects = all_subjects.within(locked_logs);
-        let stopped_calls = if has_stops { &subjects.calls } else { &Calls::new() };
-        let stopped_approvals =
+        let calls_to_check = if has_stops { &subjects.calls } else { &Calls::new() };
+        let approvals_to_check =
             if has_stops { subjects.needing_stops(&approvals) } else { Vec::new() };
         let denial_keys = Vec::from_iter(inputs.values().filter_map(denial_of_named));
         let (call_stops, retry_stops, stops, removed_passkeys, denials, ()) = tokio::try_join!(
             biased;
-            stops::of_calls(tx, stopped_calls),
+            stops::of_calls(tx, calls_to_check),
             stops::of_retries(tx, &subjects.calls, &inputs),
-            stops::of_approvals(tx, &stopped_approvals),
+            stops::of_approvals(tx, &approvals_to_check),
             removed_passkeys::among(tx, subjects.passkeys(&approvals)),
             approvals::find(tx, &denial_keys, ReadLimit::for_commands(denial_keys.len())),
             series.read_for_approvals(tx, &approvals),
@@ -286,7 +303,8 @@ async fn inputs_of_calls(tx: &Lease, calls: &Calls<'_>) -> Result<CallInputs, St
     Ok(CallInputs { inputs, blocked })
 }
 
-/// Reads the placements again that the calls' terms were chosen for.
+/// If the policy's terms for a call depended on its workspace's ancestors or tags, reads these
+/// again under the lock, so that the gate notices a change.
 async fn placements_of_calls(
     tx: &Lease,
     calls: &Calls<'_>,
@@ -298,7 +316,8 @@ async fn placements_of_calls(
     Ok(jobs.into_iter().zip(workspaces::placements(tx, &keys).await?).collect())
 }
 
-/// The denial that has cancelled the request which a call names.
+/// A call can give the id of an approval that was cancelled because another request for the same
+/// operation was denied. Returns the key of that denied approval.
 fn denial_of_named(inputs: &RequireInputs) -> Option<ApprovalKey> {
     let named = inputs.named.as_ref()?;
     Some((named.request.namespace.clone(), named.cancellation()?.denial_id()?))
