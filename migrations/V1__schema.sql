@@ -27,8 +27,9 @@ CREATE TABLE approval_authority.new_history (
     CONSTRAINT new_history_one_row_check CHECK (id)
 );
 COMMENT ON TABLE approval_authority.new_history IS
-    'Has a row after a server has found lost commits, and until `restore` or '
-    '`migrate --new-history` has finished. Servers then refuse to start and to allow anything';
+    'Has a row while the recovery from lost commits or from a restore is unfinished. '
+    'Until `restore` or `migrate --new-history` finishes it, servers refuse to start and to allow '
+    'anything';
 COMMENT ON COLUMN approval_authority.new_history.begin_time IS
     'When the loss was found, or the command began';
 
@@ -39,7 +40,8 @@ CREATE TABLE approval_authority.restores (
     CONSTRAINT restores_pkey PRIMARY KEY (restore_time)
 );
 COMMENT ON TABLE approval_authority.restores IS
-    'Each new history. A backup lacks the last events, uses of budgets and runs of series';
+    'One row for each recovery from a restore or from lost commits. '
+    'The last events, budget uses and runs of series before it may be missing';
 COMMENT ON COLUMN approval_authority.restores.restore_time IS 'As begin_time in new_history';
 COMMENT ON COLUMN approval_authority.restores.revisions IS
     'The last revision of each log in the backup, by namespace';
@@ -72,7 +74,8 @@ COMMENT ON COLUMN approval_authority.logs.floor_time IS
     'Time of the event at floor_revision, '
     'so that an export can warn about a period that is incomplete; null while the log is complete';
 COMMENT ON COLUMN approval_authority.logs.revisit_time IS
-    'When retention can next remove something that has outlived its event; null: nothing is left';
+    'When retention should return for rows that it had to keep after deleting their events, such '
+    'as budget uses; null: there are none';
 COMMENT ON COLUMN approval_authority.logs.erasures IS
     'How often `erase` has changed events of this log. '
     'Servers drop their cached events when it changes';
@@ -189,7 +192,9 @@ COMMENT ON COLUMN approval_authority.approvals.context IS
 COMMENT ON COLUMN approval_authority.approvals.request_hash IS
     'SHA-256(workspace_id || 0x00 || action || 0x00 || context)';
 COMMENT ON COLUMN approval_authority.approvals.denial_hash IS
-    'A denial holds for all requests with this hash; null: with the same request_hash';
+    'A denial applies to all requests with this hash. '
+    'It is set only for proxied requests, whose variants have different contexts; null: '
+    'request_hash is used';
 COMMENT ON COLUMN approval_authority.approvals.requested_by IS 'The principal that called';
 COMMENT ON COLUMN approval_authority.approvals.requester_alias IS
     'The name that the issuer of the requester''s token vouches for; null: none';
@@ -201,7 +206,7 @@ COMMENT ON COLUMN approval_authority.approvals.approvals_required IS
 COMMENT ON COLUMN approval_authority.approvals.self_approval IS
     'Whether the person in on_behalf_of may approve';
 COMMENT ON COLUMN approval_authority.approvals.approved_ttl_ms IS
-    'Milliseconds from the approval until it expires unused';
+    'How many milliseconds it stays usable once the quorum is reached';
 COMMENT ON COLUMN approval_authority.approvals.deny_cooldown_ms IS
     'Milliseconds for which a denial refuses the same request';
 COMMENT ON COLUMN approval_authority.approvals.escalate_after_ms IS
@@ -209,8 +214,8 @@ COMMENT ON COLUMN approval_authority.approvals.escalate_after_ms IS
 COMMENT ON COLUMN approval_authority.approvals.policy_digest IS
     'SHA-256 (hex) of the policy at the request';
 COMMENT ON COLUMN approval_authority.approvals.display_digest IS
-    'Identifies the title, money and diff of its action at the request. '
-    'After a change, it is shown with raw values';
+    'Identifies the action''s display settings (title, money and diff) at the request. '
+    'If the policy has changed them since, the request is shown with raw values';
 COMMENT ON COLUMN approval_authority.approvals.recent_denials IS
     'Denials of the same workspace and action in the 24 hours before the request';
 COMMENT ON COLUMN approval_authority.approvals.create_time IS 'Time of the request';
@@ -226,9 +231,9 @@ COMMENT ON COLUMN approval_authority.approvals.series_hash IS
 COMMENT ON COLUMN approval_authority.approvals.first_request_time IS
     'When its operation was first requested, if it continues an earlier request of its series';
 COMMENT ON COLUMN approval_authority.approvals.budget_excess IS
-    'Why no budget has allowed it; null: it has none';
+    'Why a budget did not allow the operation; null: no budget applies';
 COMMENT ON COLUMN approval_authority.approvals.stale_time IS
-    'The run of its series since which it is stale; null: it is not stale';
+    'When another operation of its series ran and made it stale; null: it is not stale';
 COMMENT ON COLUMN approval_authority.approvals.state IS
     'PENDING and APPROVED are open, all others final';
 COMMENT ON COLUMN approval_authority.approvals.version IS 'Number of its events';
@@ -247,7 +252,8 @@ COMMENT ON COLUMN approval_authority.approvals.consumed_by IS 'The principal tha
 COMMENT ON COLUMN approval_authority.approvals.consumed_key IS
     'The idempotency key of that call; null: none';
 COMMENT ON COLUMN approval_authority.approvals.cooldown_end IS
-    'Once denied: until then, the same is refused to everybody. An approver can end it earlier';
+    'After a denial: until this time, the same operation is denied for every requester. '
+    'An approver can end the cooldown earlier';
 COMMENT ON COLUMN approval_authority.approvals.result IS 'The operation''s result, as reported';
 COMMENT ON COLUMN approval_authority.approvals.close_time IS
     'When it expired, or was withdrawn, revoked or cancelled';
@@ -288,8 +294,8 @@ CREATE UNIQUE INDEX approvals_idempotency_key
     ON approval_authority.approvals (namespace, requested_by, consumed_key)
     WHERE consumed_key IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_idempotency_key IS
-    'An idempotency key of a principal consumes one approval. '
-    'Only its requester consumes an approval';
+    'A principal can consume only one approval with each idempotency key. '
+    'The index can use requested_by, because consumed_by always equals it';
 
 CREATE TABLE approval_authority.open_approvals (
     namespace    text COLLATE "C" NOT NULL,
@@ -397,13 +403,15 @@ CREATE TABLE approval_authority.budget_blocks (
     CONSTRAINT budget_blocks_pkey PRIMARY KEY (namespace, denial_hash)
 );
 COMMENT ON TABLE approval_authority.budget_blocks IS
-    'The operations that were denied, revoked or cancelled by a stop or a stricter policy, '
-    'and have not consumed an approval since. No budget allows them';
+    'Operations that no budget allows for a while, so that a person must decide. '
+    'They were denied, revoked, or cancelled by a stop or a stricter policy. '
+    'Consuming an approval for the operation ends the block';
 COMMENT ON COLUMN approval_authority.budget_blocks.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.budget_blocks.denial_hash IS 'As in denials';
 COMMENT ON COLUMN approval_authority.budget_blocks.start_time IS
-    'The end of the cooldown, or the time of the revocation. '
-    'The block ends one budget window later, and after 24 hours at the earliest';
+    'The time from which the block''s duration counts: the end of the cooldown, or the time of '
+    'the revocation or cancellation. The block already applies before this time. '
+    'It ends one budget window or 24 hours later, whichever is longer';
 
 CREATE TABLE approval_authority.series (
     namespace   text COLLATE "C" NOT NULL,
@@ -443,9 +451,10 @@ COMMENT ON COLUMN approval_authority.first_requests.series_hash IS 'As in approv
 COMMENT ON COLUMN approval_authority.first_requests.denial_hash IS 'As in denials';
 COMMENT ON COLUMN approval_authority.first_requests.request_time IS
     'When the operation was first requested';
-COMMENT ON COLUMN approval_authority.first_requests.request_hash IS 'That of the first request';
+COMMENT ON COLUMN approval_authority.first_requests.request_hash IS
+    'The request_hash of the first request';
 COMMENT ON COLUMN approval_authority.first_requests.preceding_run IS
-    'The time of the last run that does not make it stale; null: every run does';
+    'Runs of the series after this time make the operation stale; null: any run does';
 COMMENT ON COLUMN approval_authority.first_requests.update_time IS
     'When a request for it was last made or closed';
 
@@ -527,7 +536,8 @@ COMMENT ON COLUMN approval_authority.events.stop_aliases IS
 COMMENT ON COLUMN approval_authority.events.is_merged_stop IS
     'For STOPPED: as stops.is_merged, so that an audit can check it';
 COMMENT ON COLUMN approval_authority.events.requester IS
-    'As in stops; or the person for whom a budget was used';
+    'For STOPPED and RESUMED: whom the stop applies to, as in stops. '
+    'For BUDGET_USED: the call''s on_behalf_of';
 COMMENT ON COLUMN approval_authority.events.budget_use IS
     'For BUDGET_USED: the use''s id, the budget, the amount and the operation with its context. '
     'The reason is in note';
@@ -662,8 +672,9 @@ COMMENT ON COLUMN approval_authority.workspaces.tags IS
 COMMENT ON COLUMN approval_authority.workspaces.is_deleted IS
     'A tombstone keeps its place for roles and events, but takes no requests or children';
 COMMENT ON COLUMN approval_authority.workspaces.replay_cutoff IS
-    'Attempts that were allowed until then cannot be replayed: '
-    'its last revival, or the start of a resumed stop that it has moved away from';
+    'A call that was allowed at or before this time is not allowed again when it is retried. '
+    'Set when a deleted workspace is created again, or to the start of a resumed stop when the '
+    'workspace moves out of that stop''s subtree';
 COMMENT ON COLUMN approval_authority.workspaces.revision IS 'Its last event; 0: none';
 
 CREATE INDEX workspaces_parent_idx
@@ -834,8 +845,8 @@ CREATE TABLE approval_authority.endpoint_cursors (
 COMMENT ON TABLE approval_authority.endpoint_cursors IS 'The position of each endpoint in each log';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.endpoint IS 'The endpoint';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.namespace IS
-    'The log. The row "*" marks an endpoint for all: '
-    'a log without a cursor is newer than it, and is read from the beginning';
+    'The log. A row with * means that the endpoint follows all namespaces. '
+    'A log without its own row was then created later, and is read from its beginning';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.revision IS
     'The last revision delivered to the endpoint';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.tag IS
@@ -903,7 +914,8 @@ CREATE TABLE approval_authority.used_aliases (
 );
 COMMENT ON TABLE approval_authority.used_aliases IS
     'The names that issuers have vouched for. '
-    'A token can leave its name out, and a stop of the name still reaches its principal';
+    'They let a stop of a person''s name apply to their principal, even if a later token omits '
+    'the name';
 COMMENT ON COLUMN approval_authority.used_aliases.name IS
     'The name in lower case; or its part up to the @, for any domain';
 COMMENT ON COLUMN approval_authority.used_aliases.principal IS 'The principal that has used it';
@@ -983,19 +995,24 @@ COMMENT ON COLUMN approval_authority.stops.workspace_id IS
     'The workspace, with all below it; * stands for all';
 COMMENT ON COLUMN approval_authority.stops.requester IS
     'A principal, or a name in on_behalf_of; null: everybody';
-COMMENT ON COLUMN approval_authority.stops.aliases IS 'The names in used_aliases that it means';
+COMMENT ON COLUMN approval_authority.stops.aliases IS
+    'The keys under which the stop''s requester is looked up in used_aliases.name';
 COMMENT ON COLUMN approval_authority.stops.reason IS 'Why operations were stopped';
 COMMENT ON COLUMN approval_authority.stops.stopped_by IS 'The principal that has stopped them';
 COMMENT ON COLUMN approval_authority.stops.stop_time IS
-    'When it began. It ends older approvals even if it is resumed first';
+    'When the stop began. '
+    'Open approvals from before this time are cancelled, even if the stop is resumed before that '
+    'is done';
 COMMENT ON COLUMN approval_authority.stops.resume_time IS 'When it was resumed; null: it is active';
 COMMENT ON COLUMN approval_authority.stops.is_swept IS
-    'Whether all approvals that are older have ended. A stop that is resumed and swept is over';
+    'Whether all approvals that the stop cancels have been closed. '
+    'A stop that is resumed and swept is over';
 COMMENT ON COLUMN approval_authority.stops.is_merged IS
-    'Whether a move has created it for everybody, in place of stops of single requesters';
+    'A moved workspace takes along the active stops that it would otherwise escape. '
+    'True if there were too many, so that this one stop for everybody replaces them';
 CREATE INDEX stops_recent_idx ON approval_authority.stops (namespace, stop_time);
 COMMENT ON INDEX approval_authority.stops_recent_idx IS
-    'Finds the stops that may have ended an idempotency key';
+    'Finds the stops since a call''s first attempt, which can forbid replaying its answer';
 CREATE INDEX stops_effective_idx ON approval_authority.stops (namespace)
     WHERE resume_time IS NULL OR NOT is_swept;
 COMMENT ON INDEX approval_authority.stops_effective_idx IS 'Finds the few stops that matter';
@@ -1027,7 +1044,7 @@ CREATE FUNCTION approval_authority.clock() RETURNS timestamptz
     LANGUAGE sql VOLATILE PARALLEL SAFE
     AS 'SELECT clock_timestamp()';
 COMMENT ON FUNCTION approval_authority.clock() IS
-    'The time. A transaction reads it once, after it has its locks';
+    'The time. A transaction uses one reading, taken after it has its locks, for all its events';
 
 CREATE FUNCTION approval_authority.max_future_offset() RETURNS interval
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
@@ -1176,9 +1193,9 @@ COMMENT ON FUNCTION approval_authority.prune_leftovers(text, bigint, timestamptz
     'The part of prune_log that removes what has outlived its event. '
     'It takes the last deleted revision, the time, and the time before which events may be deleted';
 
--- Stops at the first event of an open approval or of a denial in its cooldown. Writers do not wait
--- for it: inserting a row references its log, which FOR NO KEY UPDATE allows, and an approval that
--- is locked is not deleted.
+-- Deletes old events up to the first one that belongs to an open approval or to a denial in its
+-- cooldown. Writers do not wait for it: its lock on logs is FOR NO KEY UPDATE, which permits their
+-- foreign key checks, and it does not delete an approval that is locked.
 CREATE FUNCTION approval_authority.prune_log(namespace_ text, age_ms bigint, chunk integer)
     RETURNS bigint
     LANGUAGE plpgsql VOLATILE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -1252,7 +1269,8 @@ COMMENT ON FUNCTION approval_authority.prune_log(text, bigint, integer) IS
     'Deletes at most a chunk of the events older than an age from the start of a log, '
     'each approval with its last event; returns how many events';
 
--- After a deletion, only events about its approvals and stops can still name a workspace.
+-- Once a workspace is deleted, only events about its approvals and stops can still mention it. So
+-- its tombstone can go when retention has removed those events and the event of the deletion.
 CREATE FUNCTION approval_authority.prune_workspaces(chunk integer) RETURNS bigint
     LANGUAGE plpgsql VOLATILE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -1424,8 +1442,9 @@ CREATE TRIGGER approvals_closed AFTER UPDATE ON approval_authority.approvals
     REFERENCING NEW TABLE AS new_approvals
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.delete_open_approvals();
 
--- An approval often expires later than its next escalation would have been.
--- Then the hint stays as it is.
+-- When a request is approved, it gets a new expire_time. If that is earlier than both the old
+-- expire_time and the next escalation, this moves wake_time earlier. Otherwise wake_time is already
+-- early enough.
 CREATE FUNCTION approval_authority.advance_wake_time() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -1437,7 +1456,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION approval_authority.advance_wake_time() IS
-    'Moves the time at which the deadlines job looks at an approval';
+    'Moves an open approval''s wake_time earlier';
 CREATE TRIGGER approvals_expire_earlier AFTER UPDATE ON approval_authority.approvals
     FOR EACH ROW
     WHEN (NEW.state = 'APPROVED' AND NEW.expire_time < least(OLD.expire_time, OLD.escalate_time))
@@ -1449,10 +1468,6 @@ CREATE TRIGGER approvals_expire_earlier AFTER UPDATE ON approval_authority.appro
 -- attacker could break them and leave no trace. An event is written before its approval is updated.
 -- Otherwise the order of statements does not matter.
 
--- Verdicts change while an approval is pending. Once approved, it can only be consumed or closed.
--- Once consumed, it only gets its result, and an unknown result can be replaced once. The cooldown
--- of a denial can end earlier. All other states are final. The WHEN clause checks this, so a valid
--- update calls no function.
 CREATE FUNCTION approval_authority.refuse_change() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -1462,6 +1477,16 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION approval_authority.refuse_change() IS 'Refuses to change an approval';
+
+-- The WHEN clause lists the allowed changes and negates the list, so a valid update calls no
+-- function, and any other update raises an error:
+--
+-- - A pending approval can change in any way, except to CONSUMED. Afterwards, only erasure changes
+--   its verdicts and additional reasons.
+-- - An approved one can only be consumed or closed.
+-- - A consumed one can only get its result. An unknown result can be replaced once.
+-- - The cooldown of a denied one can end earlier.
+-- - An approval in any final state can be erased once.
 CREATE TRIGGER approvals_final_states AFTER UPDATE ON approval_authority.approvals
     FOR EACH ROW WHEN ((
         OLD.state = 'PENDING' AND NEW.state <> 'CONSUMED'
@@ -1482,8 +1507,9 @@ CREATE TRIGGER approvals_final_states AFTER UPDATE ON approval_authority.approva
     ) IS NOT TRUE)
     EXECUTE FUNCTION approval_authority.refuse_change();
 
--- An earlier version would bring back the verdicts of an earlier event. The times change only once,
--- with a decision before the request expires. Neither rule reads the clock, which can step back.
+-- The version never decreases, because that would bring back the verdicts of an earlier event.
+-- expire_time and decide_time can change only when a pending request is decided before it expires.
+-- Neither rule reads the clock, which can step back.
 CREATE TRIGGER approvals_version_and_times AFTER UPDATE ON approval_authority.approvals
     FOR EACH ROW WHEN ((
         NEW.version >= OLD.version AND (
@@ -1526,8 +1552,10 @@ CREATE TRIGGER approvals_denial_lifted AFTER UPDATE ON approval_authority.approv
     FOR EACH ROW WHEN (OLD.state = 'DENIED' AND NEW.cooldown_end <> OLD.cooldown_end)
     EXECUTE FUNCTION approval_authority.lift_denial();
 
--- The service can neither change the event nor delete it within a day. A quorum counts principals,
--- because only the policy knows which of them are one person.
+-- Every updated approval must match the event that has its version. That leaves a trace, because
+-- the service can never change an event, and cannot delete it for a day.
+--
+-- The quorum counts principals here, because only the policy knows which of them are one person.
 CREATE FUNCTION approval_authority.check_verdicts() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -1565,8 +1593,9 @@ BEGIN
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
-    -- A forged or missing event must not keep the owner from cancelling an approval, from ending
-    -- its idempotency key, or from erasing it.
+    -- The schema's owner must be able to clean up despite a forged or missing event. So the owner
+    -- is exempt if every updated approval is erased, is cancelled by a restore, or has the result
+    -- UNKNOWN, which keeps its idempotency key from being replayed.
     IF pg_has_role(
             current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER')
         AND NOT EXISTS (
@@ -1803,7 +1832,7 @@ DELETE FROM approval_authority.logs;
 -- rows, which have no events.
 --
 -- The tree determines who may decide, so each change of it must have an event of its own. A new
--- name and a later cutoff need none, because they allow nothing.
+-- display_name or a later replay_cutoff needs no event, because neither allows anything.
 CREATE FUNCTION approval_authority.check_workspace() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -1867,7 +1896,8 @@ BEGIN
         RAISE EXCEPTION 'only the schema''s owner can stop a namespace permanently'
             USING ERRCODE = 'insufficient_privilege';
     END IF;
-    -- A new history adds no stop to a namespace that already has this one.
+    -- The recovery from a restore adds no stop to a namespace that already has a restore's stop. So
+    -- the service must not be able to forge such a stop, or to resume one.
     IF NEW.stopped_by LIKE 'database:%' AND NEW.workspace_id = '*' AND NEW.requester IS NULL
         AND NOT pg_has_role(
             current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER')
@@ -1907,7 +1937,8 @@ DECLARE
 BEGIN
     PERFORM pg_advisory_xact_lock(1937010544);
     SELECT coalesce(max(c.number), 0) INTO newest FROM approval_authority.stop_changes AS c;
-    -- A server whose last change is deleted reads all stops again.
+    -- Pruning is safe: a server that no longer finds the last row it has seen reads all stops
+    -- again.
     IF newest % 1000 = 0 THEN
         DELETE FROM approval_authority.stop_changes AS c WHERE c.number <= newest - 10000;
     END IF;
