@@ -21,6 +21,8 @@ jobs:
           - make fuzz
           - make mutants
           - make bench
+          # The newest PostgreSQL. All other jobs use 15, the oldest that we support.
+          - postgres=$(scripts/tool postgres-conda) && make test PG_BIN="$(dirname "$postgres")"
           # The query plans, on ten million approvals.
           - export BENCH_DATABASE=/tmp/full && make bench ARGS="-- full 10000000" && make test ARGS=no_statement_reads_too_much_of_millions
           # The memory limits, with the allocator of releases.
