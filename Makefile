@@ -122,8 +122,9 @@ fmt: ## check the formatting of the Rust code
 clippy: linker ## check the code with clippy; warnings are errors
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 
+# With the examples, dependencies get the same features as for clippy, so they are checked once.
 rustdoc: linker ## build the documentation of the crates; warnings are errors
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --locked --lib --no-deps --keep-going
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --locked --lib --examples --no-deps --keep-going
 
 deploy: ## validate the files in deploy/ against their schemas
 	scripts/check-deploy

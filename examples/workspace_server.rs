@@ -1,8 +1,10 @@
 //! A backend that deletes workspaces, and asks before it does.
 //!
-//!     make run            # in another terminal: the authority, with a token for this backend
-//!     cargo run --example workspace_server -- http://127.0.0.1:50051 TOKEN_FILE
-//!     curl -X DELETE -H 'authorization: Bearer sam-secret' http://127.0.0.1:8081/workspaces/w1
+//! ```sh
+//! make run            # in another terminal: the authority, with a token for this backend
+//! cargo run --example workspace_server -- http://127.0.0.1:50051 TOKEN_FILE
+//! curl -X DELETE -H 'authorization: Bearer sam-secret' http://127.0.0.1:8081/workspaces/w1
+//! ```
 
 use std::{collections::BTreeSet, sync::Arc};
 
