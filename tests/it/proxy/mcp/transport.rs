@@ -91,8 +91,9 @@ async fn calls_beyond_the_backlog_are_refused_until_others_end() {
 #[tokio::test]
 async fn lines_for_a_server_that_does_not_read_are_limited() {
     let token = Token::of("backend");
-    // It ends with the wrapper, which closes the pipe.
-    let server = ["sh", "-c", "while echo; do sleep 1; done 2>/dev/null"];
+    // It ends up to a second after the wrapper, which closes the pipe. With a redirection of only
+    // the loop, the shell would keep a copy of the test's stderr open until then.
+    let server = ["sh", "-c", "exec 2>/dev/null; while echo; do sleep 1; done"];
     let mut client = Peer::start(wrapper(NO_AUTHORITY, &token, &[], &server));
     let params = json!({ "a": "x".repeat(1536 * 1024) });
     for id in 1..=3 {
