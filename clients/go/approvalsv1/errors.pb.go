@@ -63,7 +63,7 @@ const (
 	ErrorReason_ERROR_REASON_OPERATION_MISMATCH ErrorReason = 15
 	// The idempotency key was used for another operation or approval.
 	ErrorReason_ERROR_REASON_IDEMPOTENCY_KEY_REUSED ErrorReason = 16
-	// The idempotency key's attempt has finished or timed out.
+	// The idempotency key's execution has finished or timed out.
 	ErrorReason_ERROR_REASON_IDEMPOTENCY_KEY_SPENT ErrorReason = 17
 	// The workspace has reached the policy's limit of pending approvals for the
 	// action; metadata "limit".
@@ -72,7 +72,7 @@ const (
 	ErrorReason_ERROR_REASON_ACTION_UNKNOWN ErrorReason = 19
 	// A stop blocks the operation; the message says who stopped it, and why.
 	ErrorReason_ERROR_REASON_STOPPED ErrorReason = 20
-	// A stop refuses the retry of an attempt that was allowed before it. The
+	// A stop refuses the retry of an execution that was allowed before it. The
 	// operation may have run.
 	ErrorReason_ERROR_REASON_STOPPED_AFTER_USE ErrorReason = 21
 	// The caller cannot resume a stop that applies to them.
@@ -119,7 +119,7 @@ const (
 	// The policy refuses the operation, and nobody is asked; the message has the
 	// policy's reason.
 	ErrorReason_ERROR_REASON_REFUSED_BY_POLICY ErrorReason = 40
-	// The policy refuses the retry of an attempt that was allowed before. The
+	// The policy refuses the retry of an execution that was allowed before. The
 	// operation may have run.
 	ErrorReason_ERROR_REASON_REFUSED_AFTER_USE ErrorReason = 41
 	// The workspace has children. Delete or move them first, or set force.

@@ -32,6 +32,10 @@ const (
 	WatchStart_WATCH_START_OLDEST WatchStart = 1
 	// Every matching pending approval, then a bookmark with pending_complete, then
 	// new events.
+	//
+	// This includes requests that escalated to workspace_ids, but their later
+	// events need include_descendants. After WORKSPACE_MOVED, list the pending
+	// approvals again. After a change of the caller's roles, start again.
 	WatchStart_WATCH_START_PENDING WatchStart = 2
 )
 
@@ -230,6 +234,10 @@ type WatchApprovalsRequest struct {
 	// Where to start without a cursor. Must be unset with one.
 	Start WatchStart `protobuf:"varint,3,opt,name=start,proto3,enum=approvals.v1.WatchStart" json:"start,omitempty"`
 	// Only events addressed to these workspaces. Empty: all the caller may see.
+	// "*" is refused.
+	//
+	// To mirror pending requests, also set include_descendants. Only ESCALATED is
+	// addressed to an ancestor, so you would miss the event that closes a request.
 	WorkspaceIds []string `protobuf:"bytes,4,rep,name=workspace_ids,json=workspaceIds,proto3" json:"workspace_ids,omitempty"`
 	// Also those addressed to their descendants.
 	IncludeDescendants bool `protobuf:"varint,5,opt,name=include_descendants,json=includeDescendants,proto3" json:"include_descendants,omitempty"`

@@ -103,9 +103,9 @@ type RequireApprovalRequest struct {
 	// form and 32 levels deep; numbers must be finite, and integers within
 	// +/-(2^53 - 1): send larger ones as strings.
 	Context *structpb.Struct `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`
-	// Identifies one attempt to execute the operation, and is scoped to the
-	// calling principal; at most 128 bytes. Generate a new key for each attempt,
-	// and never derive it from the operation.
+	// Identifies one execution of the operation, and is scoped to the calling
+	// principal; at most 128 bytes. Generate a random key for each execution, and
+	// send the same key with all of its retries. Never derive it from the operation.
 	IdempotencyKey string `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// How long to wait for a decision before returning PENDING; at most 60 s.
 	// Unset means no wait. The server ignores it while too many calls are waiting,
