@@ -202,7 +202,7 @@ COMMENT ON COLUMN approval_authority.approvals.on_behalf_of IS
     'The person for whom it asked; empty: nobody';
 COMMENT ON COLUMN approval_authority.approvals.reason IS 'The requester''s reason, for approvers';
 COMMENT ON COLUMN approval_authority.approvals.approvals_required IS
-    'The quorum, fixed at the request';
+    'The quorum: how many people must give an approving verdict. Fixed when the request is created';
 COMMENT ON COLUMN approval_authority.approvals.self_approval IS
     'Whether the person in on_behalf_of may approve';
 COMMENT ON COLUMN approval_authority.approvals.approved_ttl_ms IS
@@ -271,9 +271,9 @@ COMMENT ON COLUMN approval_authority.approvals.erase_time IS
 ALTER TABLE approval_authority.approvals SET (fillfactor = 70);
 -- Not compressed, so that pg_column_size() tells a reader their size without reading them.
 ALTER TABLE approval_authority.approvals ALTER COLUMN verdicts SET STORAGE EXTERNAL;
--- The predicate holds for every row, but only statements that filter by workspace imply it. Without
--- it, after a VACUUM of the empty table, the planner would use this index to find an id, and read
--- a whole namespace.
+-- The WHERE clause excludes no row. It only restricts this index to statements that filter by
+-- workspace. Without it, after a VACUUM of the empty table, the planner would use this index for a
+-- lookup by id, and read a whole namespace.
 CREATE INDEX approvals_workspace_idx ON approval_authority.approvals (namespace, workspace_id, id)
     WHERE workspace_id IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_workspace_idx IS 'Lists a workspace, newest first';
@@ -314,8 +314,8 @@ CREATE TABLE approval_authority.open_approvals (
 );
 COMMENT ON TABLE approval_authority.open_approvals IS
     'The approvals that are pending, or approved and unused. Triggers on approvals add and delete '
-    'them, so the service can neither hide one nor open two for an operation. The rows of '
-    'namespace * are samples for the planner';
+    'them, so the service cannot hide one, or open two for the same operation, requester and '
+    'on_behalf_of. The rows of namespace * are samples for the planner';
 COMMENT ON COLUMN approval_authority.open_approvals.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.open_approvals.approval_id IS
     'The approval. Its state is in approvals';
@@ -333,7 +333,8 @@ CREATE INDEX open_approvals_denial_hash_idx
     ON approval_authority.open_approvals (namespace, denial_hash)
     WHERE denial_hash IS NOT NULL;
 COMMENT ON INDEX approval_authority.open_approvals_denial_hash_idx IS
-    'Finds the approvals that a denial revokes. The others are found by their request_hash';
+    'Finds the open approvals that a denial closes. Approvals without a denial_hash are found by '
+    'their request_hash';
 CREATE INDEX open_approvals_series_idx ON approval_authority.open_approvals (namespace, series_hash)
     WHERE series_hash IS NOT NULL;
 COMMENT ON INDEX approval_authority.open_approvals_series_idx IS
@@ -846,7 +847,8 @@ COMMENT ON TABLE approval_authority.endpoint_cursors IS 'The position of each en
 COMMENT ON COLUMN approval_authority.endpoint_cursors.endpoint IS 'The endpoint';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.namespace IS
     'The log. A row with * means that the endpoint follows all namespaces. '
-    'A log without its own row was then created later, and is read from its beginning';
+    'For such an endpoint, a log without a row is newer than the * row, and is read from its '
+    'beginning';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.revision IS
     'The last revision delivered to the endpoint';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.tag IS
@@ -1437,7 +1439,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION approval_authority.delete_open_approvals() IS
-    'Deletes closed approvals from open_approvals';
+    'Deletes approvals from open_approvals when they reach a final state';
 CREATE TRIGGER approvals_closed AFTER UPDATE ON approval_authority.approvals
     REFERENCING NEW TABLE AS new_approvals
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.delete_open_approvals();
@@ -1465,8 +1467,8 @@ CREATE TRIGGER approvals_expire_earlier AFTER UPDATE ON approval_authority.appro
 -- Guards against an attacker who has the service's password.
 --
 -- The service checks these rules itself, in crates/core/src/approval. Without the triggers, an
--- attacker could break them and leave no trace. An event is written before its approval is updated.
--- Otherwise the order of statements does not matter.
+-- attacker could break them and leave no trace. An event must be inserted before its approval is
+-- updated. Apart from that, these triggers accept statements in any order.
 
 CREATE FUNCTION approval_authority.refuse_change() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -1481,9 +1483,9 @@ COMMENT ON FUNCTION approval_authority.refuse_change() IS 'Refuses to change an 
 -- The WHEN clause lists the allowed changes and negates the list, so a valid update calls no
 -- function, and any other update raises an error:
 --
--- - A pending approval can change in any way, except to CONSUMED. Afterwards, only erasure changes
---   its verdicts and additional reasons.
--- - An approved one can only be consumed or closed.
+-- - A pending approval can change in any way, except to CONSUMED. Once it is no longer pending,
+--   only erasure can change its verdicts and additional reasons.
+-- - An approved one can only become CONSUMED, EXPIRED, WITHDRAWN, REVOKED or CANCELLED.
 -- - A consumed one can only get its result. An unknown result can be replaced once.
 -- - The cooldown of a denied one can end earlier.
 -- - An approval in any final state can be erased once.
@@ -1612,9 +1614,9 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION approval_authority.check_verdicts() IS
-    'Checks that the last event of a changed approval shows the same state, verdicts and '
-    'cooldown, and that enough different principals, other than the requester, have approved, '
-    'with every required group among them';
+    'Checks that each updated approval has the same state, verdicts, cooldown_end, stale_time and '
+    'cancellation as the event with its version. An APPROVED one also needs approving verdicts '
+    'from enough principals other than the requester, including every required group';
 CREATE TRIGGER approvals_verdicts AFTER UPDATE ON approval_authority.approvals
     REFERENCING NEW TABLE AS new_approvals
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.check_verdicts();
@@ -1925,9 +1927,10 @@ CREATE CONSTRAINT TRIGGER stops_changes AFTER INSERT OR UPDATE ON approval_autho
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.check_stop();
 
--- The lock puts the numbers in commit order. All namespaces share it, so the triggers are deferred:
--- it is held only during COMMIT, where a frozen server cannot keep it. A GIN index needs a
--- bitmap scan, which the service's sessions switch off.
+-- The advisory lock puts stop_changes.number in commit order. All namespaces share it, so the
+-- triggers are deferred: it is held only during COMMIT, where a frozen server cannot keep it. The
+-- function enables bitmap scans, because the GIN index of aliases needs them and the service's
+-- sessions disable them.
 CREATE FUNCTION approval_authority.record_stop_change() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_bitmapscan = on

@@ -220,8 +220,8 @@ impl FieldParser {
         self.names_up_to(1_000, field, texts, parse)
     }
 
-    /// The filter of a list, a stream or statistics. Roles and stops use `*` for all workspaces, so
-    /// a caller who sends it here would take an empty result for the truth.
+    /// The filter of a list, a stream or statistics. Roles and stops use `*` for all workspaces,
+    /// but here it would give a misleading empty result, so it is rejected.
     pub fn workspace_filter(&mut self, ids: &[String]) -> Option<Vec<WorkspaceId>> {
         self.names("workspace_ids", ids, |id| match id {
             "*" => Err("must not be \"*\"; leave the field empty for all workspaces".to_owned()),

@@ -337,6 +337,8 @@ impl ApprovalService {
         let blocked_reason = blocked_reason.unwrap_or_default();
         let mut response = proto::RequireApprovalResponse { blocked_reason, ..Default::default() };
         let approval = match outcome {
+            // `Allowance::Unused` gets NOT_REQUIRED too. Code that makes a call with
+            // `Consumes::Nothing` must not take that for a permission.
             GateOutcome::Allowed(allowance) => {
                 response.set_outcome(proto::Outcome::NotRequired);
                 response.replayed = *allowance == Allowance::Replayed;
@@ -430,7 +432,8 @@ impl ApprovalService {
         };
         self.stops.check(namespace, operation, proxied.as_ref(), &subject).await?;
         // No `.await` may follow the check of the stops, because a stop or a policy reload during
-        // it would be missed. If the policy was reloaded, `check` returns `Attempt::Again`.
+        // it would be missed. If the policy was reloaded, the check of the permissions returns
+        // `Attempt::Again`.
         let attempt = caller.commit_permissions().check()?;
         Ok(attempt.map(|_| {
             count.inc();

@@ -134,13 +134,15 @@ name!(
     check_principal
 );
 name!(
-    /// The person or agent a backend acts for: 1 to 256 bytes, no control characters.
+    /// The person or agent a backend acts for: 1 to 256 bytes, without control characters,
+    /// surrounding whitespace, or invisible characters other than those that some languages need.
     OnBehalfOf,
     check_on_behalf_of
 );
 name!(
-    /// Another name of a person, from the policy or from an issuer: 1 to 256 bytes, no control
-    /// characters.
+    /// Another name of a person, from the policy or from an issuer: 1 to 256 bytes, without control
+    /// characters, surrounding whitespace, or invisible characters other than those that some
+    /// languages need.
     Alias,
     check_on_behalf_of
 );

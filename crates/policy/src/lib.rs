@@ -86,7 +86,7 @@ pub struct Rule {
     pub pending_ttl: SignedDuration,
     /// How long an approval may stay unused.
     pub approved_ttl: SignedDuration,
-    /// How long the same request is refused after a denial.
+    /// How long after a denial calls for the same operation are answered with that denial.
     pub deny_cooldown: SignedDuration,
     /// When a pending request escalates to the next ancestor, counted from its creation.
     pub escalate_after: Vec<SignedDuration>,

@@ -61,7 +61,7 @@ async fn denial_neither_reads_nor_changes_the_context_and_reasons_of_a_duplicate
     let duplicate = pending(&service, again).await;
     assert_eq!(duplicate.additional_reasons.len(), 1);
 
-    let denial = Subjects { named: vec![denied.key()], denied: vec![denied.key()], ..subjects() };
+    let denial = Subjects { targets: vec![denied.key()], denied: vec![denied.key()], ..subjects() };
     let (tx, reads) = service.store.lock_and_read(&denial, LockMode::Wait).await.unwrap();
     tx.rollback().await.unwrap();
     assert_eq!(reads.snapshot.whole(&denied.key()).as_ref(), Ok(&denied));
@@ -137,8 +137,8 @@ async fn related_requests_count_towards_the_limit_unless_a_command_is_alone() {
         first.id()
     );
     service.database.execute(&duplicates).await;
-    let named = vec![first.key(), (Namespace::default_namespace(), small)];
-    let two = Subjects { named: named.clone(), denied: named, ..subjects() };
+    let keys = vec![first.key(), (Namespace::default_namespace(), small)];
+    let two = Subjects { targets: keys.clone(), denied: keys, ..subjects() };
     let read = service.store.lock_and_read(&two, LockMode::Wait).await;
     assert!(matches!(read, Err(StoreError::TooLarge)));
 

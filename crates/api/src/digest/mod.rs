@@ -79,7 +79,7 @@ impl Context {
         Ok(Self(text.into()))
     }
 
-    /// Wraps JSON that `new` has already canonicalised, such as a stored context.
+    /// Wraps JSON that is already canonical, such as a stored context.
     pub fn from_canonical(text: &str) -> Self {
         Self(text.into())
     }

@@ -75,7 +75,7 @@ pub(super) fn block_start(event: &Event<impl HasStatus>) -> Option<Timestamp> {
                 status.cancellation(),
                 Some(CancelCause::Stop(_) | CancelCause::StricterPolicy)
             );
-            (always_blocks || status.has_lost_approval()).then_some(event.time)
+            (always_blocks || status.was_overturned()).then_some(event.time)
         }
         EventKind::Requested
         | EventKind::Escalated

@@ -33,7 +33,7 @@ pub struct Terms {
     pub pending_ttl: SignedDuration,
     /// How long an approval may stay unused.
     pub approved_ttl: SignedDuration,
-    /// How long the same request is refused after a denial.
+    /// How long after a denial calls for the same operation are answered with that denial.
     pub deny_cooldown: SignedDuration,
     /// When a pending request escalates to the next ancestor: ascending offsets from its creation.
     pub escalate_after: Arc<[SignedDuration]>,
@@ -90,7 +90,7 @@ pub struct Request {
     pub condition: Option<Arc<str>>,
     /// How long the approval may stay unused.
     pub approved_ttl: SignedDuration,
-    /// How long the same request is refused after a denial.
+    /// How long after a denial calls for the same operation are answered with that denial.
     pub deny_cooldown: SignedDuration,
     /// When it escalates to the next ancestor while pending: ascending offsets from its creation.
     pub escalate_after: Arc<[SignedDuration]>,
@@ -126,7 +126,7 @@ pub struct ApprovalStatus {
     /// When it was approved or denied.
     pub decide_time: Option<Timestamp>,
     pub consumption: Option<Consumption>,
-    /// Once denied: until when the same request is refused.
+    /// Once denied: until when calls for the same operation are answered with this denial.
     pub cooldown_end: Option<Timestamp>,
     /// The operation's result, if it was reported.
     pub result: Option<OperationResult>,
@@ -172,7 +172,7 @@ impl ApprovalStatus {
     }
 
     /// Whether it was approved, and then revoked or cancelled.
-    pub fn has_lost_approval(&self) -> bool {
+    pub fn was_overturned(&self) -> bool {
         matches!(self.state, State::Revoked | State::Cancelled) && self.decide_time.is_some()
     }
 }

@@ -175,7 +175,7 @@ async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended
     let rescheduled: Vec<ApprovalKey> = jobs
         .iter()
         .filter(|job| job.is_deadline() && job.needs_commit())
-        .filter_map(Job::named)
+        .filter_map(Job::target)
         .collect();
     if events.is_empty() && !jobs.iter().any(Job::needs_commit) {
         tx.rollback().await?;
@@ -231,11 +231,11 @@ async fn begin(
     lane: &Lane,
 ) -> Result<(BatchTransaction, BatchReads), StoreError> {
     let keys = |which: fn(&Job) -> bool| {
-        jobs.iter().filter(move |job| which(job)).filter_map(Job::named).collect()
+        jobs.iter().filter(move |job| which(job)).filter_map(Job::target).collect()
     };
     let subjects = Subjects {
         namespaces: jobs.iter().map(|job| job.namespace.clone()).collect(),
-        named: jobs.iter().filter_map(Job::named).collect(),
+        targets: jobs.iter().filter_map(Job::target).collect(),
         denied: keys(Job::denies),
         with_stops: keys(Job::needs_stops),
         with_path: keys(Job::needs_path),

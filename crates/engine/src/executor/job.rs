@@ -120,7 +120,7 @@ impl Job {
 
     /// The approval that a command or a deadline check acts on. Always `None` for a call to the
     /// gate, even if the call has an `approval_id`.
-    pub(super) fn named(&self) -> Option<ApprovalKey> {
+    pub(super) fn target(&self) -> Option<ApprovalKey> {
         match &self.task {
             Task::Command(id, ..) | Task::Deadlines(id, _) => Some((self.namespace.clone(), *id)),
             Task::Require(..) => None,

@@ -121,8 +121,9 @@ impl Executor {
 
     /// Consumes a matching approval, or joins or creates the pending one.
     ///
-    /// Nothing is consumed once `cancelled` fires or the call has timed out: the caller would not
-    /// act on the approval.
+    /// If `cancelled` fires or the call times out before the batch decides the call, nothing is
+    /// consumed, because the caller would not act on the approval. After that, the commit goes
+    /// ahead.
     ///
     /// # Errors
     ///
@@ -345,8 +346,8 @@ async fn run(
 /// Denials and revocations go first, so that a requester cannot delay them with its own calls.
 ///
 /// Two commands on one approval never share a batch, because the database refuses a row that skips
-/// a state. Calls to the gate share one with anything, because they are decided first, and each
-/// sees the effects of those before it.
+/// a state. A call to the gate can share a batch with any job, because calls are decided first, and
+/// each sees the effects of those before it.
 fn split_batch(mut waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>) {
     waiting.retain(|job| !job.is_abandoned());
     let urgent: Vec<Job> =
@@ -355,7 +356,7 @@ fn split_batch(mut waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>) {
     let mut rest = Vec::new();
     let mut claimed = HashSet::new();
     for job in urgent.into_iter().chain(waiting) {
-        if batch.len() < MAX_BATCH_SIZE && job.named().is_none_or(|key| claimed.insert(key)) {
+        if batch.len() < MAX_BATCH_SIZE && job.target().is_none_or(|key| claimed.insert(key)) {
             batch.push(job);
         } else {
             rest.push(job);

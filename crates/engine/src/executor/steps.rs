@@ -27,7 +27,7 @@ use crate::{
 struct Ready<'a> {
     step: Step<'a>,
     /// A guard that makes a policy reload wait until it is dropped.
-    commit: Commit,
+    reload_guard: Commit,
 }
 
 /// Why a job has no step in this batch.
@@ -46,13 +46,13 @@ pub(super) fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commi
     let mut inputs = mem::take(&mut reads.inputs);
     let paths = mem::take(&mut reads.paths);
     let mut steps = Vec::new();
-    let mut commits = Vec::new();
+    let mut reload_guards = Vec::new();
     let mut exclusions = BTreeMap::new();
     for job in &*jobs {
         match admit(job, inputs.remove(&job.id), &reads, &paths) {
-            Ok(Ready { step, commit }) => {
+            Ok(Ready { step, reload_guard }) => {
                 steps.push((job.id, step));
-                commits.push(commit);
+                reload_guards.push(reload_guard);
             }
             Err(exclusion) => {
                 exclusions.insert(job.id, exclusion);
@@ -70,7 +70,7 @@ pub(super) fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commi
             (None, None) => job.refuse(Error::internal("a step without an answer")),
         }
     }
-    (commits, changes)
+    (reload_guards, changes)
 }
 
 /// Turns a job into a step, or says why it is left out. `inputs` is `None` unless the job is a call
@@ -91,21 +91,21 @@ fn admit<'a>(
         Task::Require(call, _) => {
             let inputs = Box::new(inputs.ok_or(Exclusion::Blocked)?);
             let step = Step::Require { call, inputs, people, new_id: new_id(reads.snapshot.now) };
-            Ok(Ready { step, commit: begin_commit(job)? })
+            Ok(Ready { step, reload_guard: begin_commit(job)? })
         }
         Task::Command(id, command, _) => {
-            let commit = begin_commit(job)?;
+            let reload_guard = begin_commit(job)?;
             let key = key_of(id);
             let role_workspace =
                 check_scope(job, &key, path_of(id), &reads.snapshot).map_err(Exclusion::Refused)?;
             if may_be_outdated(job, &key, &reads.snapshot) {
                 return Err(Exclusion::SentBack(RetryCause::TermsUnchecked));
             }
-            Ok(Ready { step: Step::Command { key, command, role_workspace, people }, commit })
+            Ok(Ready { step: Step::Command { key, command, role_workspace, people }, reload_guard })
         }
         Task::Deadlines(id, _) => {
             let step = Step::Deadlines { key: key_of(id), path: path_of(id) };
-            Ok(Ready { step, commit: begin_commit(job)? })
+            Ok(Ready { step, reload_guard: begin_commit(job)? })
         }
     }
 }
@@ -114,17 +114,17 @@ fn admit<'a>(
 /// A denial, or a call with a budget or a series, also depends on other approvals. Such a job waits
 /// if the batch failed to lock any approval in the namespace.
 fn is_blocked(job: &Job, reads: &BatchReads) -> bool {
-    let named = job.named();
+    let target = job.target();
     let is_needed = |key: &ApprovalKey| {
         let (namespace, _) = key;
-        named.as_ref() == Some(key) || (job.needs_related() && *namespace == job.namespace)
+        target.as_ref() == Some(key) || (job.needs_related() && *namespace == job.namespace)
     };
     !reads.heads.contains_key(&job.namespace) || reads.blocked.iter().any(is_needed)
 }
 
 fn begin_commit(job: &Job) -> Result<Commit, Exclusion> {
     match job.begin_commit().map_err(Exclusion::Refused)? {
-        Attempt::Done(commit) => Ok(commit),
+        Attempt::Done(reload_guard) => Ok(reload_guard),
         Attempt::Again(cause) => Err(Exclusion::SentBack(cause)),
     }
 }

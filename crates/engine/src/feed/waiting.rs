@@ -90,7 +90,7 @@ fn change(approval: &Approval) -> WakeReason {
         State::Cancelled if approval.cancellation() == Some(CancelCause::StricterPolicy) => {
             WakeReason::AskAgain
         }
-        State::Cancelled if approval.status.has_lost_approval() => WakeReason::Withdrawn,
+        State::Cancelled if approval.status.was_overturned() => WakeReason::Withdrawn,
         State::Approved | State::Expired | State::Cancelled => WakeReason::AskAgain,
         State::Withdrawn | State::Revoked => WakeReason::Withdrawn,
         State::Pending | State::Consumed => WakeReason::Nothing,

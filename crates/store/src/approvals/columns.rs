@@ -348,8 +348,9 @@ SELECT {arrays}"
 /// Fails unless every approval still has the version that was read. Plain SQL cannot raise an
 /// error, so it casts the message to an integer.
 ///
-/// `= ANY (ARRAY[…])` means `=`, but the planner cannot turn it around. So it looks up each
-/// approval by its key, instead of scanning a table that was small when it made the plan.
+/// `= ANY (ARRAY[…])` means `=`, but the planner cannot swap its two sides. That makes PostgreSQL
+/// look up each approval by its primary key, even if the table was small enough to scan when the
+/// plan was made.
 pub(crate) static UPDATE: LazyLock<String> = LazyLock::new(|| {
     let columns = names("", updated());
     let value = |Column { name, is_in_partial, .. }: &Column| {

@@ -57,7 +57,7 @@ pub(crate) enum Extent {
 /// with the columns `namespace` and `id`.
 ///
 /// If another transaction has locked an approval, its row has only `key_namespace` and `key_id`. So
-/// a locked approval never looks absent.
+/// a skipped approval is never mistaken for one that does not exist.
 pub(crate) fn statement(label: &str, keys: &str, extent: Extent) -> String {
     let (approval, lifted) = match extent {
         Extent::Whole => (columns::all(), lifted_denials::COLUMN),

@@ -107,7 +107,8 @@ LEFT JOIN LATERAL (
 
 pub(crate) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
-    // No lock. `OFFSET 0` keeps the planner from flattening the subquery, as a lock would.
+    // `FOR UPDATE` keeps the planner from flattening a subquery. This statement takes no lock, so
+    // it uses `OFFSET 0` for that.
     let parts = parts_with_approvals("OFFSET 0");
     format!(
         "\

@@ -41,8 +41,8 @@ mod reads;
 pub(super) mod related;
 pub(super) mod series;
 
-/// How long a batch with jobs of any namespace waits, in total, for the locks of its logs. Another
-/// server's batch takes a few milliseconds.
+/// How long a shared batch, which can have jobs of several namespaces, waits in total for the locks
+/// of its logs. Another server's batch takes a few milliseconds.
 const SHARED_LOCK_WAIT: Duration = Duration::from_millis(100);
 
 /// The transaction of a batch, which holds its locks. Dropping it closes its connection and changes
@@ -108,11 +108,12 @@ impl BatchTransaction {
 impl Store {
     /// Begins a transaction: locks the logs in a fixed order, and then locks and reads what the
     /// commands depend on. `lock_mode` applies only to the logs. It never waits for an approval's
-    /// row lock: a locked row is reported in [`BatchReads::blocked`].
+    /// row lock: a row that another transaction has locked is reported in [`BatchReads::blocked`].
     ///
-    /// Every change to an approval appends to the log, so nothing that was read here can change
-    /// before the transaction ends. The checks of limits, cooldowns and idempotency keys therefore
-    /// cannot race with another batch.
+    /// No other batch can change what was read here before the transaction ends, because it would
+    /// need the log's lock. Row locks keep `erase` and retention away from the approvals that were
+    /// read. The checks of limits, cooldowns and idempotency keys therefore cannot race with
+    /// another batch.
     ///
     /// # Errors
     ///
@@ -274,7 +275,8 @@ pub(crate) async fn prepare_writes(
             columns::insert(tx, &insert, &rows.new),
             columns::update(tx, &update, &rows.changed_after_insert),
             due::reschedule(tx, &reschedule, rescheduled),
-            // A block keeps budgets from allowing an operation that somebody has refused.
+            // A budget block keeps budgets from allowing an operation for a while after it was
+            // denied, revoked or cancelled.
             budgets::end_blocks(tx, &end_blocks, &changes.ended_blocks),
             budgets::start_blocks(tx, &start_blocks, &changes.started_blocks),
             series::write(tx, &write_series, changes),

@@ -35,12 +35,12 @@ pub struct Subjects<'a> {
     pub namespaces: BTreeSet<Namespace>,
     /// The approvals that commands such as `Decide` and `Withdraw` act on. An approval whose id is
     /// given in a call to the gate is not listed here.
-    pub named: Vec<ApprovalKey>,
-    /// Those of `named` that are being denied.
+    pub targets: Vec<ApprovalKey>,
+    /// Those of `targets` that are being denied.
     pub denied: Vec<ApprovalKey>,
-    /// Those of `named` whose command depends on the stops that cover their workspace.
+    /// Those of `targets` whose command depends on the stops that cover their workspace.
     pub with_stops: Vec<ApprovalKey>,
-    /// Those of `named` whose command depends on their workspace's ancestors.
+    /// Those of `targets` whose command depends on their workspace's ancestors.
     pub with_path: Vec<ApprovalKey>,
     /// The calls to the gate.
     pub calls: Calls<'a>,
@@ -64,7 +64,7 @@ impl Subjects<'_> {
         calls.retain(|_, call| locked.contains(&call.namespace));
         Self {
             namespaces: self.namespaces.clone(),
-            named: keys(&self.named),
+            targets: keys(&self.targets),
             denied: keys(&self.denied),
             with_stops: keys(&self.with_stops),
             with_path: keys(&self.with_path),
@@ -73,8 +73,9 @@ impl Subjects<'_> {
         }
     }
 
-    /// How many commands read related requests. All calls of one series count as one, because they
-    /// need the same rows, which each half of the batch would only read again.
+    /// How many commands read related approvals. If there are several, the read has a size limit,
+    /// and a batch that exceeds it is split. Calls of one series count as one: they need the same
+    /// rows, so splitting them would not make the read smaller.
     fn count_related_readers(&self) -> usize {
         let mut series = BTreeSet::new();
         let mut others = self.denied.len();
@@ -169,16 +170,16 @@ impl FirstReads {
     ) -> Result<Self, StoreError> {
         let calls = &subjects.calls;
         let logs = subjects.logs();
-        let limit = ReadLimit::for_commands(subjects.named.len() + calls.len());
+        let limit = ReadLimit::for_commands(subjects.targets.len() + calls.len());
         let related_limit = ReadLimit::for_commands(subjects.count_related_readers());
         // The batch's time is read after the count of pending requests, which reads the clock
         // itself. So a request that the count left out as expired is expired for the batch, too. If
         // budgets are read, their later time becomes the batch's time.
         //
         // Not `try_join!`, because only the first failure says why the others failed.
-        let (named, related, of_calls, placements, series, heads, usages) = tokio::join!(
+        let (targets, related, of_calls, placements, series, heads, usages) = tokio::join!(
             biased;
-            locks::lock_approvals(tx, &subjects.named, limit),
+            locks::lock_approvals(tx, &subjects.targets, limit),
             related::lock_related(tx, calls, &subjects.denied, related_limit),
             inputs_of_calls(tx, calls),
             workspaces::placements_of_approvals(tx, &subjects.with_path),
@@ -186,10 +187,11 @@ impl FirstReads {
             log::heads_and_time(tx, &logs),
             budgets::usages_of(tx, calls),
         );
-        let named = named?;
-        // Related approvals were read only in part, so whole copies replace them: first the `named`
-        // approvals, then each call's open approval and the one that its idempotency key consumed.
-        let mut locked = related?.merge(named);
+        let targets = targets?;
+        // Related approvals were read only in part, so whole copies replace them: first the targets
+        // of commands, then each call's open approval and the one that its idempotency key
+        // consumed.
+        let mut locked = related?.merge(targets);
         let CallInputs { mut inputs, blocked } = of_calls?;
         for call_inputs in inputs.values() {
             for approval in

@@ -16,7 +16,8 @@ use crate::{
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Settings for this transaction only, so that they also work behind a pooler.
-/// `client_min_messages` lets the warning through that reports a COMMIT without its standby.
+/// `client_min_messages` ensures that we get PostgreSQL's warning when a COMMIT returns before the
+/// standby has confirmed it.
 ///
 /// If this service hangs inside a transaction, PostgreSQL terminates the session, so that its locks
 /// don't hold up other transactions, such as an emergency stop. Time spent in a statement or a

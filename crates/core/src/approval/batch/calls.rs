@@ -36,11 +36,11 @@ impl Batch {
         self.update_inputs(call, &mut inputs);
         let Transition { events, answer } =
             gate::evaluate(call, &inputs, people, new_id, self.state.now);
-        // The series must know the operation if the call creates a request, or if it revokes or
-        // cancels an approved approval. That approval may predate the policy reload that put its
-        // action into the series, and the next request must inherit its staleness.
+        // Record the operation in its series if the call creates a request, or revokes or cancels
+        // an approval that was approved. That approval may be older than the policy reload that put
+        // its action into the series, and the next request must still inherit its staleness.
         let concerns_series =
-            |event: &Event| event.is_request() || event.approval.status.has_lost_approval();
+            |event: &Event| event.is_request() || event.approval.status.was_overturned();
         if let Some(membership) = &call.terms.series
             && events.iter().any(concerns_series)
         {

@@ -1,4 +1,4 @@
-//! Decides a batch of commands. The rules change state only through [`apply_steps`]: the executor
+//! Decides a batch of steps. The rules change state only through [`apply_steps`]: the executor
 //! calls it with the rows that it has locked, and the model checker with a namespace in memory.
 //!
 //! [`gate`] and [`transition`] each handle one approval. The rules that span several are here: the
@@ -84,7 +84,7 @@ impl Snapshot {
     }
 }
 
-/// One command in a batch. `people` comes from the policy under which the caller was authorised.
+/// One step of a batch. `people` comes from the policy under which the caller was authorised.
 #[derive(Debug)]
 #[allow(missing_docs)]
 pub enum Step<'a> {

@@ -21,7 +21,7 @@ pub enum Allowance {
     Used(Box<BudgetUseEvent>),
     /// The same attempt has used it before.
     Replayed,
-    /// The budget has room, but the call consumes nothing.
+    /// The budget has room, but the call asked not to use it. The caller must not execute.
     Unused,
 }
 

@@ -194,7 +194,8 @@ impl RequireInputs {
     }
 }
 
-/// The answer to a call. A caller may execute on `Approved` and `Allowed` only.
+/// The answer to a call. Only `Approved` and `Allowed` permit execution, with one exception:
+/// `Allowed(Allowance::Unused)` only says that a budget has room.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GateOutcome {
     /// The approval was consumed by this call, or by an earlier one with the same idempotency key.
@@ -203,7 +204,7 @@ pub enum GateOutcome {
         /// Whether this replays a lost response.
         replayed: bool,
     },
-    /// A budget allows the operation.
+    /// A budget allows the operation, or would allow it if the call could use the budget.
     Allowed(Allowance),
     /// The request waits for a decision.
     Pending {
@@ -223,8 +224,8 @@ pub enum GateOutcome {
     },
 }
 
-/// The answer to a call that changes nothing. It cannot allow anything, so it needs no locks. The
-/// variants are those of [`GateOutcome`].
+/// The two variants of [`GateOutcome`] that a lookup may return. Neither permits execution, so
+/// finding them needs no locks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Joined {
     Pending { approval: Approval, previous_denial: Option<Text> },

@@ -28,7 +28,8 @@ impl Require {
         self.check_own(consumed)
     }
 
-    /// If the answer permits execution, checks that its approval or budget use is for this call.
+    /// Checks that a consumed approval, or a new use of a budget, belongs to this call. A replayed
+    /// use of a budget is not checked, because the answer has no record to compare.
     ///
     /// # Errors
     ///

@@ -61,7 +61,8 @@ pub fn evaluate(
         return Transition::unchanged(Err(mismatch));
     }
 
-    // 1. Replay: the call repeats an idempotency key, or names an approval that is closed.
+    // 1. Replay or repeat an earlier result: the call's idempotency key was used before, or the
+    // call names an approval that it can no longer get.
     if let Some(answer) = answer_for_key(call, inputs, people, now) {
         return Transition::unchanged(override_replay(answer, call, inputs, people));
     }
@@ -83,7 +84,7 @@ pub fn evaluate(
         return Transition::unchanged(Err(Error::WorkspaceDeleted));
     }
 
-    // 3. Close an outdated approval, and continue as if the operation had none.
+    // 3. Close an outdated approval. Without a usable one, use a budget or create a request.
     let Some(open) = &inputs.open else {
         return allow_or_request(call, inputs, Vec::new(), inputs.pending, new_id, now);
     };
@@ -93,7 +94,7 @@ pub fn evaluate(
         return allow_or_request(call, inputs, events, pending, new_id, now);
     }
 
-    // 4. Consume the approval, join the pending request, or create a request.
+    // 4. Consume the approval, or join the pending request.
     match open.state() {
         State::Approved => match call.consumes {
             Consumes::Any | Consumes::Only(_) => consume(call, open, now),
@@ -102,6 +103,7 @@ pub fn evaluate(
             }
         },
         State::Pending => join_pending(call, open, inputs, now),
+        // `inputs.open` is never closed. If it were, it would count as absent.
         State::Denied
         | State::Consumed
         | State::Expired
@@ -113,7 +115,9 @@ pub fn evaluate(
     }
 }
 
-/// Lets a stop or a refusal of the policy replace the answer for a repeated idempotency key.
+/// Adjusts the answer for a repeated idempotency key. A refusal of the policy overrides a replay.
+/// If the key belongs to another operation, a stop or a refusal is reported instead of that error.
+/// Whether a stop forbids the replay itself has already been checked.
 fn override_replay(
     answer: Result<GateOutcome, Error>,
     call: &Require,
@@ -153,7 +157,8 @@ fn allow_or_request(
     new_id: Uuid,
     now: Timestamp,
 ) -> Transition<GateOutcome> {
-    // A call that names an approval gets that approval or nothing, and it has just been closed.
+    // A call that names an approval may use no other. If such a call gets here, the named approval
+    // has just been closed, so the call fails.
     if call.consumes.named().is_some() {
         let error = match events.last() {
             Some(closing) => unusable(&closing.approval),
@@ -336,9 +341,8 @@ fn answer_for_key(
     Some(replayed.map(GateOutcome::Allowed))
 }
 
-/// Answers a call whose idempotency key has already consumed an approval. A stop forbids the replay
-/// while it is active. If it began after the approval was requested, it does so even after it is
-/// resumed.
+/// Answers a call whose idempotency key has already consumed an approval. An active stop forbids
+/// the replay. So does a resumed stop that began after the approval was requested.
 fn replay(
     call: &Require,
     consumed: &Approval,

@@ -65,8 +65,8 @@ impl<'a> Outdated<'a> {
         }
     }
 
-    /// How many places under `max_pending` the closing frees. A request with stricter terms takes
-    /// the place of the pending request that it replaces, even at the limit.
+    /// How many places under `max_pending` this call may reuse. Only a request that replaces a
+    /// pending one with weaker terms takes over its place, even at the limit.
     pub(super) fn freed_places(&self, open: &Approval) -> u32 {
         match self {
             Self::WeakerTerms => u32::from(open.state() == State::Pending),

@@ -126,7 +126,7 @@ impl PolicyState {
         for event in events.iter().filter(|event| event.approval.cancellation() == Some(cause)) {
             self.needs_person = true;
             self.check(KEEPS_STRICTER, !policy.accepts(&event.approval.request));
-            self.note(CANCELS_APPROVED, event.approval.status.has_lost_approval());
+            self.note(CANCELS_APPROVED, event.approval.status.was_overturned());
             let is_expected = match consumes.named() {
                 Some(_) => events.last() == Some(event) && answer == Err(Error::Cancelled(cause)),
                 None => matches!(answer, Ok(GateOutcome::Pending { .. })),
