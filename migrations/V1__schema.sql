@@ -1651,12 +1651,14 @@ DECLARE
     oldest timestamptz;
 BEGIN
     -- Two lookups for each log. NOT EXISTS can become a scan of all events. Finding the newest
-    -- revision is also slower, because a backward scan reads a whole index page.
+    -- revision is also slower, because a backward scan reads a whole index page. With `=` instead
+    -- of BETWEEN, the planner would ignore the ORDER BY, which makes it choose the primary key.
     SELECT min(n.oldest), min(n.first) FILTER (
         WHERE n.last - n.first + 1 <> n.events
             OR (
                 SELECT e.revision FROM approval_authority.events AS e
-                WHERE e.namespace = n.namespace AND e.revision = n.first - 1
+                WHERE e.namespace = n.namespace AND e.revision BETWEEN n.first - 1 AND n.first - 1
+                ORDER BY e.namespace, e.revision LIMIT 1
             ) IS NULL
                 AND (
                     SELECT l.floor_revision FROM approval_authority.logs AS l
@@ -1856,8 +1858,9 @@ BEGIN
     END IF;
     SELECT e.type, e.workspace_id, e.parent_id, e.tags INTO event
     FROM approval_authority.events AS e
-    WHERE e.namespace = NEW.namespace AND e.revision = NEW.revision
-        AND e.revision > coalesce(OLD.revision, 0);
+    WHERE e.namespace = NEW.namespace AND e.revision BETWEEN NEW.revision AND NEW.revision
+        AND e.revision > coalesce(OLD.revision, 0)
+    ORDER BY e.namespace, e.revision LIMIT 1;
     IF (
         event.workspace_id = NEW.id AND coalesce(event.tags, '[]') = NEW.tags AND keeps_cutoff
         AND CASE event.type

@@ -6,6 +6,10 @@
 //!
 //! `OFFSET 0` in a lateral subquery is an optimisation fence that keeps it one index lookup for
 //! each key. Without it, PostgreSQL may reorder the join so that it starts from the large table.
+//!
+//! An event is looked up with `revision BETWEEN x AND x` and an `ORDER BY`, which only the primary
+//! key satisfies. With `=`, PostgreSQL ignores the order. If its statistics then have only one
+//! event, it may choose another index that starts with `namespace`, and read the whole log.
 
 use std::{
     collections::{HashMap, HashSet},

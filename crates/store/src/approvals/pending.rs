@@ -76,7 +76,8 @@ CROSS JOIN LATERAL (
 ) AS a
 CROSS JOIN LATERAL (
     SELECT e.event_time, e.actor, e.note, {copied} FROM approval_authority.events AS e
-    WHERE e.namespace = $1 AND e.revision = q.revision OFFSET 0
+    WHERE e.namespace = $1 AND e.revision BETWEEN q.revision AND q.revision
+    ORDER BY e.namespace, e.revision LIMIT 1
 ) AS e
 WHERE q.total_bytes <= cardinality($2) * {MAX_AVERAGE_EVENT_BYTES} OR q.ordinal = 1
 ORDER BY q.ordinal"

@@ -37,7 +37,8 @@ const CHUNK: &str = "\
 SELECT /* stats() */ r.id, r.workspace_id, r.time,
     coalesce(r.action, (
         SELECT e.budget_use ->> 'action' FROM approval_authority.events AS e
-        WHERE e.namespace = $1 AND e.revision = r.revision
+        WHERE e.namespace = $1 AND e.revision BETWEEN r.revision AND r.revision
+        ORDER BY e.namespace, e.revision LIMIT 1
     )) AS action,
     r.state, r.decide_time, r.result
 FROM (

@@ -36,7 +36,8 @@ FROM (",
 CROSS JOIN LATERAL (
     SELECT e.workspace_id, e.budget_use, e.event_time, e.note, e.actor, e.requester
     FROM approval_authority.events AS e
-    WHERE e.namespace = $1 AND e.revision = u.revision OFFSET 0
+    WHERE e.namespace = $1 AND e.revision BETWEEN u.revision AND u.revision
+    ORDER BY e.namespace, e.revision LIMIT 1
 ) AS e
 ORDER BY u.id DESC"
         )
@@ -71,7 +72,8 @@ CROSS JOIN LATERAL (
 CROSS JOIN LATERAL (
     SELECT e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use
     FROM approval_authority.events AS e
-    WHERE e.namespace = $1 AND e.revision = u.revision OFFSET 0
+    WHERE e.namespace = $1 AND e.revision BETWEEN u.revision AND u.revision
+    ORDER BY e.namespace, e.revision LIMIT 1
 ) AS e
 ORDER BY q.id DESC";
 

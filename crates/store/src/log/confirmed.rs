@@ -27,7 +27,8 @@ macro_rules! missing_event {
         (
             SELECT substring(uuid_send(e.batch_id) FOR 8) = int8send(c.tag)
             FROM approval_authority.events AS e
-            WHERE e.namespace = c.namespace AND e.revision = c.revision
+            WHERE e.namespace = c.namespace AND e.revision BETWEEN c.revision AND c.revision
+            ORDER BY e.namespace, e.revision LIMIT 1
         ),
         (
             SELECT f.floor_revision > c.revision

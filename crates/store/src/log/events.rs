@@ -157,7 +157,8 @@ FROM (
 ) AS p
 LEFT JOIN LATERAL (
     SELECT {event} FROM approval_authority.events AS e
-    WHERE e.namespace = p.namespace AND e.revision = p.revision AND p.is_new OFFSET 0
+    WHERE e.namespace = p.namespace AND e.revision BETWEEN p.revision AND p.revision AND p.is_new
+    ORDER BY e.namespace, e.revision LIMIT 1
 ) AS e ON true
 LEFT JOIN LATERAL (
     SELECT {beside_event} FROM approval_authority.approvals AS a

@@ -157,7 +157,8 @@ LEFT JOIN LATERAL (
 /// Which transaction wrote a revision.
 pub(super) const EVENT_AT: &str = "\
 SELECT /* event_at() */ e.batch_id FROM approval_authority.events AS e
-WHERE e.namespace = $1 AND e.revision = $2";
+WHERE e.namespace = $1 AND e.revision BETWEEN $2 AND $2
+ORDER BY e.namespace, e.revision LIMIT 1";
 
 const CREATE_LOGS: &str = "\
 INSERT /* create_logs() */ INTO approval_authority.logs (namespace, epoch)

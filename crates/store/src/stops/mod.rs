@@ -152,7 +152,8 @@ const BUDGET_USERS: &str = "\
 SELECT /* has_budget_use() */ u.revision, u.principal, u.on_behalf_of,
     (
         SELECT e.workspace_id FROM approval_authority.events AS e
-        WHERE e.namespace = u.namespace AND e.revision = u.revision
+        WHERE e.namespace = u.namespace AND e.revision BETWEEN u.revision AND u.revision
+        ORDER BY e.namespace, e.revision LIMIT 1
     ) AS workspace_id
 FROM approval_authority.budget_uses AS u
 WHERE u.namespace = $1 AND u.revision < $2 ORDER BY u.namespace DESC, u.revision DESC LIMIT 500";
