@@ -16,7 +16,7 @@ if [ "$(id -u)" = 0 ]; then as_owner=(runuser -u nobody --); fi
 bin=$dir/env/bin
 trap '"${as_owner[@]}" "$bin/pg_ctl" -D "$dir/db/data" -m immediate stop >/dev/null; rm -rf "$dir"' EXIT
 cd "$dir"
-micromamba create -q -y --prefix "$dir/env" --override-channels --channel conda-forge postgresql=18.6 >/dev/null
+micromamba create -q -y --prefix "$dir/env" --override-channels --channel conda-forge postgresql==18.6 >/dev/null
 chmod 755 "$dir"
 install -d -m 777 db
 "${as_owner[@]}" "$bin/initdb" -D db/data -U postgres -A trust >/dev/null

@@ -3,7 +3,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`approval`] | what a command or the time does to approvals. [`approval::batch::apply_steps`] is the entry |
+//! | [`approval`] | the rules that change approvals, for commands and deadlines. [`approval::batch::apply_steps`] is the entry |
 //! | `model` | the plain types below those rules, which [`approval`] re-exports |
 //! | [`stats`] | counts of requests and times to a decision, per day and per action |
 //! | [`traffic`] | counts of the requests that proxies ask about |

@@ -1,5 +1,5 @@
-//! Who must still approve a pending request. The page, the terminal and notifications share these
-//! words.
+//! Describes the approvers that a pending request still needs. The page, the terminal and
+//! notifications share these words.
 
 use approval_api::{
     escape::quoted,

@@ -1,5 +1,5 @@
-//! Snapshots of the statements that are assembled at run time. `snapshots/LABEL.snap` has each
-//! exactly as PostgreSQL gets it, so that reviewers can read it, and see when it changes.
+//! Snapshots of the statements that are assembled at run time. `snapshots/LABEL.snap` has the exact
+//! text that PostgreSQL gets, so reviewers can read each statement and see its changes.
 
 use std::{fs, path::Path};
 

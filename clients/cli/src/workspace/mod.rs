@@ -165,7 +165,8 @@ fn describe_change(old: Option<&Workspace>, new: &Workspace) -> String {
         Some(_) => ("unchanged", ""),
     };
     let place = match new.parent_id.as_str() {
-        // A revived workspace loses its old parent, and with it the approvers of its ancestors.
+        // A revived workspace loses its old parent, so the approvers of its former ancestors can no
+        // longer decide.
         "" if old.is_none() => " as a root".to_owned(),
         "" => String::new(),
         parent => format!(" under {}", quoted(parent)),

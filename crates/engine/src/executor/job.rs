@@ -25,7 +25,7 @@ use crate::{
     call_state::CallState,
 };
 
-/// A task, its caller's permissions and, once it is decided, its effect.
+/// A task with the permissions of its caller. A decided job also has an effect.
 pub(super) struct Job {
     pub(super) id: JobId,
     pub(super) namespace: Namespace,
@@ -50,7 +50,7 @@ pub(super) enum Task {
     Deadlines(Uuid, Reply<()>),
 }
 
-/// What the latest attempt did with a job: it prepared the reply, or could not get the locks.
+/// The outcome of a job's latest attempt: a prepared reply, or a lock that was not available.
 pub(super) enum Effect {
     /// The reply is prepared, and is sent once the batch is durable.
     Decided,

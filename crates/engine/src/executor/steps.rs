@@ -34,7 +34,7 @@ struct Ready<'a> {
 enum Exclusion {
     /// Another transaction holds a lock that the job needs.
     Blocked,
-    /// Whoever submitted the job must repeat their checks and submit it again.
+    /// The caller must repeat its checks and submit the job again.
     SentBack(RetryCause),
     Refused(Error),
 }

@@ -184,9 +184,8 @@ impl Store {
         Err(failure)
     }
 
-    /// Locks the logs that are free, and reads. This takes one more round trip, because it must
-    /// first learn which logs it has locked: it is allowed to lock approvals only in those
-    /// namespaces.
+    /// Locks the logs that are free, and reads. This takes one more round trip, because a batch may
+    /// lock approvals only in the namespaces whose logs it has locked.
     async fn skip_locked_logs(
         &self,
         subjects: &Subjects<'_>,

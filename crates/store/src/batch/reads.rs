@@ -29,7 +29,7 @@ use crate::{
     log, removed_passkeys, stops, workspaces,
 };
 
-/// What a batch must lock and read for its commands.
+/// The logs and rows that a batch must lock and read for its commands.
 #[derive(Debug, Default)]
 pub struct Subjects<'a> {
     pub namespaces: BTreeSet<Namespace>,
@@ -74,8 +74,8 @@ impl Subjects<'_> {
     }
 
     /// How many commands read related approvals. If there are several, the read has a size limit,
-    /// and a batch that exceeds it is split. Calls of one series count as one: they need the same
-    /// rows, so splitting them would not make the read smaller.
+    /// and a batch over that limit is split. The calls of one series count as one command, because
+    /// they need the same rows, and a split would not make the read smaller.
     fn count_related_readers(&self) -> usize {
         let mut series = BTreeSet::new();
         let mut others = self.denied.len();

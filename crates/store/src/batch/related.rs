@@ -118,7 +118,7 @@ pub(super) async fn lock_related(
     fn bytes(hash: &Option<RequestHash>) -> Option<&[u8]> {
         hash.as_ref().map(|hash| hash.as_bytes().as_slice())
     }
-    let filters = Vec::from_iter(filters);
+    let filters: Vec<_> = filters.into_iter().collect();
     let (denied_namespaces, denied_ids) = namespaces_and_ids(denied);
     let parameters: [&(dyn ToSql + Sync); 7] = [
         &column(&filters, |filter| filter.namespace.as_str()),

@@ -198,7 +198,8 @@ impl Store {
     /// committed. `None`: it was rolled back.
     ///
     /// Taking the log's lock waits until the batch's transaction has ended. The check then commits
-    /// its own transaction, so that it returns only once the standby has what it saw.
+    /// its own transaction, and so returns only after the standby has received the events that the
+    /// check saw.
     ///
     /// # Errors
     ///

@@ -25,8 +25,8 @@ macro_rules! optional {
     };
 }
 
-/// All columns except `private_hash`, which only erasure writes. Each entry has the column's group,
-/// its name, its SQL type, and how to get its value from an event `e`.
+/// All columns except `private_hash`, which only erasure writes. Each entry has a column's group,
+/// name and SQL type, and a closure that reads the value from an event `e`.
 static COLUMNS: &[Column] = &[
     Position.column("namespace", "text", each!(|e| e.namespace.as_str())),
     Position.column("revision", "bigint", each!(|e| e.revision)),
@@ -179,8 +179,8 @@ pub(super) fn beside_approval() -> String {
     Vec::from_iter(each).join(", ")
 }
 
-/// SQL that gives the name of the group's first column in `events AS e` that is not null, or null
-/// if there is none. A boolean column counts only if it is true.
+/// An SQL expression for `events AS e`: the name of the group's first non-null column, or null if
+/// all are null. A boolean column counts only if it is true.
 pub(crate) fn first_non_null_column(group: Group) -> String {
     let groups = [group];
     let cases = in_groups(&groups).map(|Column { name, sql_type, .. }| {

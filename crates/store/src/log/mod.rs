@@ -179,9 +179,9 @@ pub(super) fn tag(batch_id: Uuid) -> i64 {
 /// Locks some logs with `LOCK` or `TRY_LOCK`, and returns the namespaces whose lock it acquired.
 /// These are the first locks that a transaction takes.
 ///
-/// Every transaction that appends to a log calls this function, so it also fails if PostgreSQL's
-/// settings don't make commits durable, or if the recovery from a restore or from lost commits is
-/// unfinished.
+/// Every transaction that appends to a log calls this function. So the function also fails if
+/// PostgreSQL's settings don't make commits durable, or if the recovery from a restore or from lost
+/// commits is unfinished.
 pub(super) async fn acquire_locks(
     tx: &Transaction,
     statement: &Statement,

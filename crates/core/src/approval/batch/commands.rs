@@ -14,9 +14,9 @@ use crate::{
 };
 
 impl Batch {
-    /// Applies a command. A denial also affects the other approvals for the same operation, whoever
-    /// requested them: it revokes the approved ones and, if it has a cooldown, cancels the pending
-    /// ones.
+    /// Applies a command. A denial also affects the other approvals for the same operation, from
+    /// any requester. Every denial revokes the approved ones. A denial with a cooldown also cancels
+    /// the pending ones.
     pub(super) fn apply_command(
         &mut self,
         key: &ApprovalKey,

@@ -138,8 +138,8 @@ pub struct Changes {
     pub first_requests: Vec<(SeriesKey, RequestHash, Option<FirstRequest>)>,
 }
 
-/// Decides the calls to the gate first, and then the other steps. Each step sees the effects of
-/// those that were decided before it. `J` is a job id, which pairs a step with its answer.
+/// Decides the calls to the gate first, and then the other steps. Each step sees the effects of the
+/// earlier steps. `J` is a job id, which pairs a step with its answer.
 ///
 /// The calls come first so that no call has to look for a denial in its own batch.
 pub fn apply_steps<J: Ord>(
@@ -253,8 +253,8 @@ impl Batch {
     }
 }
 
-/// The event that cancels an approval because of one of `stops`, or that expires it if its time has
-/// run out. `None` if none of the stops cancels it.
+/// The event that closes an approval because of one of `stops`: a cancellation, or an expiry if the
+/// approval's time has run out. `None` if no stop cancels the approval.
 ///
 /// A stop's approvals are normally cancelled after the stop has begun, in a separate pass called
 /// the sweep. Steps use this function if they cannot wait for the sweep.

@@ -175,8 +175,9 @@ pub struct RequireInputs {
     /// Whether the principal has an open over-budget request for any path variant of the operation,
     /// other than `open`. The batch derives this from its approvals.
     pub has_other_request_over_budget: bool,
-    /// For a call in a series: what a new request would inherit from recent requests for the same
-    /// operation, such as being stale. The batch derives this from its approvals and series.
+    /// For a call in a series: the state, such as staleness, that a new request would inherit from
+    /// recent requests for the same operation. The batch derives this from its approvals and
+    /// series.
     pub continuation: Option<Continuation>,
 }
 
