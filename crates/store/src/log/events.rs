@@ -132,14 +132,14 @@ pub(crate) static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
 SELECT /* read_pages() */ p.ordinal, p.revision, p.batch_id, {beside_approval},
     {approval_after_event}
 FROM (
-    SELECT q.ordinal, q.namespace, s.revision, s.batch_id, s.is_new, s.bytes, s.fits,
-        sum(s.bytes) FILTER (WHERE NOT s.fits) OVER (ORDER BY random()) AS oversized_bytes
+    SELECT q.ordinal, q.namespace, s.revision, s.batch_id, s.is_new, s.bytes, s.fits_in_page,
+        sum(s.bytes) FILTER (WHERE NOT s.fits_in_page) OVER (ORDER BY random()) AS oversized_bytes
     FROM unnest($1::text[], $2::bigint[], $3::bigint[])
         WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
     CROSS JOIN LATERAL (
         SELECT e.revision, e.batch_id, e.revision > q.revision AS is_new, b.bytes,
             sum(b.bytes) OVER (ORDER BY e.revision)
-                <= q.page_size * {MAX_AVERAGE_EVENT_BYTES} AS fits
+                <= q.page_size * {MAX_AVERAGE_EVENT_BYTES} AS fits_in_page
         FROM approval_authority.events AS e
         CROSS JOIN LATERAL (
             SELECT CASE WHEN e.revision = q.revision THEN 0 ELSE coalesce(
@@ -153,7 +153,7 @@ FROM (
         WHERE e.namespace = q.namespace
             AND e.revision BETWEEN q.revision AND q.revision + q.page_size
     ) AS s
-    WHERE s.fits OR s.revision = q.revision + 1
+    WHERE s.fits_in_page OR s.revision = q.revision + 1
 ) AS p
 LEFT JOIN LATERAL (
     SELECT {event} FROM approval_authority.events AS e
@@ -164,7 +164,7 @@ LEFT JOIN LATERAL (
     SELECT {beside_event} FROM approval_authority.approvals AS a
     WHERE a.namespace = p.namespace AND a.id = e.approval_id OFFSET 0
 ) AS a ON true
-WHERE p.fits OR p.oversized_bytes - p.bytes < {MAX_OVERSIZED_BYTES}"
+WHERE p.fits_in_page OR p.oversized_bytes - p.bytes < {MAX_OVERSIZED_BYTES}"
     )
 });
 
