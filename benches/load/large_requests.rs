@@ -220,22 +220,15 @@ async fn denials_beside_refused_calls(mut bench: Bench) -> [f64; 2] {
     let relay = bench.restart_behind_relay(Duration::from_millis(2)).await;
     let backend = bench.caller("backend").await;
     let alice = bench.caller("alice").await;
-    let sent = AtomicUsize::new(0);
-    let is_over = AtomicBool::new(false);
-    let keep_calling = async || {
-        while !is_over.load(Ordering::Relaxed) {
-            let call = RequireApprovalRequest {
-                approval_id: approval_id.clone(),
-                idempotency_key: large.idempotency_key.clone(),
-                ..request(2, "upload", sent.fetch_add(1, Ordering::Relaxed), 0)
-            };
-            ask(&backend, call).await.expect_err("refused");
-        }
+    let refused_call = async |number| {
+        let call = RequireApprovalRequest {
+            approval_id: approval_id.clone(),
+            idempotency_key: large.idempotency_key.clone(),
+            ..request(2, "upload", number, 0)
+        };
+        ask(&backend, call).await.expect_err("refused");
     };
     let deny_all = async {
-        while sent.load(Ordering::Relaxed) < 1_200 {
-            sleep(Duration::from_millis(10)).await;
-        }
         let mut most_transactions = 0;
         let mut failures = 0;
         for id in &others {
@@ -243,10 +236,9 @@ async fn denials_beside_refused_calls(mut bench: Bench) -> [f64; 2] {
             failures += usize::from(decide(&alice, id, Decision::Deny).await.is_err());
             most_transactions = most_transactions.max(relay.transactions() - before);
         }
-        is_over.store(true, Ordering::Relaxed);
         [most_transactions as f64, failures as f64]
     };
-    tokio::join!(join_all((0..600).map(|_| keep_calling())), deny_all).1
+    under_load(Load { callers: 600, warm_up_calls: 1_200 }, refused_call, deny_all).await
 }
 
 /// The median time of 7 denials, and how many of them fail. Within the default limits, a requester
@@ -258,18 +250,11 @@ async fn denials_beside_full_series(bench: Bench) -> [f64; 2] {
 
     let backend = bench.caller("backend").await;
     let alice = bench.caller("alice").await;
-    let sent = AtomicUsize::new(0);
-    let is_over = AtomicBool::new(false);
-    let keep_calling = async || {
-        while !is_over.load(Ordering::Relaxed) {
-            let number = sent.fetch_add(1, Ordering::Relaxed) + 1;
-            ask(&backend, request(number % 128, "release", number, 0)).await.expect_err("refused");
-        }
+    let refused_call = async |index: usize| {
+        let number = index + 1;
+        ask(&backend, request(number % 128, "release", number, 0)).await.expect_err("refused");
     };
     let deny_all = async {
-        while sent.load(Ordering::Relaxed) < 1_000 {
-            sleep(Duration::from_millis(10)).await;
-        }
         let mut times = Vec::new();
         let mut failures = 0;
         for id in &others {
@@ -277,10 +262,39 @@ async fn denials_beside_full_series(bench: Bench) -> [f64; 2] {
             failures += usize::from(decide(&alice, id, Decision::Deny).await.is_err());
             times.push(start.elapsed());
         }
-        is_over.store(true, Ordering::Relaxed);
         [percentile(&mut times, 50).as_secs_f64() * 1e3, failures as f64]
     };
-    tokio::join!(join_all((0..800).map(|_| keep_calling())), deny_all).1
+    under_load(Load { callers: 800, warm_up_calls: 1_000 }, refused_call, deny_all).await
+}
+
+struct Load {
+    callers: usize,
+    warm_up_calls: usize,
+}
+
+/// Runs `measurement` after the warm-up, while all callers repeat `call`. Calls are numbered from
+/// zero.
+async fn under_load<T>(
+    load: Load,
+    call: impl AsyncFn(usize),
+    measurement: impl Future<Output = T>,
+) -> T {
+    let sent = AtomicUsize::new(0);
+    let is_over = AtomicBool::new(false);
+    let keep_calling = async || {
+        while !is_over.load(Ordering::Relaxed) {
+            call(sent.fetch_add(1, Ordering::Relaxed)).await;
+        }
+    };
+    let measure = async {
+        while sent.load(Ordering::Relaxed) < load.warm_up_calls {
+            sleep(Duration::from_millis(10)).await;
+        }
+        let result = measurement.await;
+        is_over.store(true, Ordering::Relaxed);
+        result
+    };
+    tokio::join!(join_all((0..load.callers).map(|_| keep_calling())), measure).1
 }
 
 /// Gives all requests the verdicts of nine people with two principals each. Returns their size in

@@ -48,7 +48,7 @@ use crate::{
     },
 };
 
-/// How many copies of its context a call may hold: one in the request, and one in the approval.
+/// A call may hold two copies of the context: the request's and the approval's.
 const CONTEXT_COPIES: usize = 2;
 
 /// `RequireApproval`: consumes an approval, or requests one.

@@ -1,4 +1,4 @@
-//! One row or one requester does not fail or delay the calls that share its lookup or its queue.
+//! One row or one requester cannot fail or delay other calls in the same lookup or queue.
 //!
 //! These tests run on one thread, so all their calls are queued before the executor takes the
 //! first.

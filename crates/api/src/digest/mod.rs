@@ -281,8 +281,8 @@ pub(crate) fn check_level(level: usize) -> Result<(), ContextError> {
 
 /// Rejects a number that does not survive a JSON round trip. The error quotes `written`.
 pub(crate) fn check_number(number: f64, written: impl fmt::Display) -> Result<(), ContextError> {
-    // The limit is meant for integers. It can apply to every number, because no double above 2^53 -
-    // 1 has a fraction.
+    // The limit is meant for integers. It can apply to every number, because no double above
+    // 2^53 - 1 has a fraction.
     if number.is_finite() && number.abs() <= LARGEST_INTEGER {
         return Ok(());
     }

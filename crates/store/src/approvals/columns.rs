@@ -27,10 +27,9 @@ macro_rules! each {
 
 /// Each entry has the column's name, its SQL type, and how to get its value from an approval `a`.
 ///
-/// - A `request` column is inserted and never updated. A partial read includes it only if it is
-///   marked `in_partial`.
-/// - A `status` column is updated, and a partial read includes it. It is inserted only if it is
-///   marked `inserted`.
+/// - Inserts write all `request` columns, and the `status` columns marked `inserted`.
+/// - Updates write only `status` columns.
+/// - Partial reads return all `status` columns, and the `request` columns marked `in_partial`.
 static COLUMNS: &[Column] = &[
     request("id", "uuid", each!(|a| a.request.id)).in_partial(),
     request("namespace", "text", each!(|a| a.request.namespace.as_str())).in_partial(),
