@@ -110,9 +110,12 @@ impl Service {
 
     /// A verdict of alice's.
     pub async fn decide(&self, id: Uuid, decision: Decision) -> Result<ApprovalView, Error> {
-        let verdict = verdict(principal("alice"), decision);
+        self.command(id, verdict(principal("alice"), decision)).await
+    }
+
+    pub async fn command(&self, id: Uuid, command: Command) -> Result<ApprovalView, Error> {
         let namespace = Namespace::default_namespace();
         let permissions = CommitPermissions::unchecked();
-        self.executor.command(&namespace, id, verdict, permissions).await?.or_fail()
+        self.executor.command(&namespace, id, command, permissions).await?.or_fail()
     }
 }

@@ -145,9 +145,13 @@ impl Job {
         matches!(self.command(), Some(Command::Decide { decision: Decision::Deny, .. }))
     }
 
-    /// Whether the job skips the queue, because it may be about to prevent an operation.
-    pub(super) fn is_urgent(&self) -> bool {
-        self.denies() || matches!(self.command(), Some(Command::Revoke { .. }))
+    /// Whether it is an approving verdict.
+    pub(super) fn approves(&self) -> bool {
+        matches!(self.command(), Some(Command::Decide { decision: Decision::Approve, .. }))
+    }
+
+    pub(super) fn revokes(&self) -> bool {
+        matches!(self.command(), Some(Command::Revoke { .. }))
     }
 
     /// Whether it depends on the stops of the approval's workspace.

@@ -12,7 +12,7 @@
 //!
 //! There is one lookup and one batch at a time, for all namespaces. Jobs that arrive meanwhile form
 //! the next batch, so a single caller does not wait and concurrent callers share one commit: see
-//! `queue`. If a batch hangs, the next one starts concurrently.
+//! `queue` and `scheduling`. If a batch hangs, the next one starts concurrently.
 //!
 //! Normally all namespaces share one queue, the shared *lane*. Its batches wait briefly for the
 //! lock on each namespace's log, because another server's batch often holds that lock. If a log
@@ -50,21 +50,19 @@ mod job;
 mod lookup;
 mod queue;
 mod removals;
+mod scheduling;
 mod seen_operations;
 mod steps;
 mod tree;
 
 use job::{Effect, Job, Reply, Task, abandoned};
 use queue::{ExpectedCallers, Lane, Queues};
+use scheduling::Scheduler;
 use seen_operations::SeenOperations;
 
-/// The maximum number of jobs in one transaction. Larger batches gain little and hold the log's
-/// lock longer.
+/// The maximum number of jobs in one transaction, apart from the denials and revocations that skip
+/// the queue. Larger batches gain little and hold the log's lock longer.
 const MAX_BATCH_SIZE: usize = 128;
-
-/// The maximum number of denials and revocations that skip the queue for one batch. The other half
-/// of the batch keeps the order of arrival, so that they cannot starve the other jobs.
-const MAX_URGENT_JOBS: usize = MAX_BATCH_SIZE / 2;
 
 /// After a batch of at least this size, the next batch waits briefly for the same callers to send
 /// their next calls. A batch's fixed cost is about that of this many jobs, so after a smaller
@@ -288,6 +286,7 @@ impl Shared {
         let is_shared = lane == Lane::Shared;
         let concurrency = if is_shared { MAX_CONCURRENCY } else { 1 };
         let mut running = JoinSet::new();
+        let mut scheduler = Scheduler::new(MAX_BATCH_SIZE);
         let mut expected = None;
         loop {
             if let Some(expected) = expected.take() {
@@ -305,7 +304,7 @@ impl Shared {
                     self.queue_for_batch(job);
                 }
             }
-            let (batch, rest) = split_batch(waiting);
+            let (batch, rest) = scheduler.split_batch(waiting);
             self.commits.put_back(&lane, rest);
             let began = Instant::now();
             let answered = batch.len();
@@ -338,72 +337,5 @@ async fn run(
     };
     if let Some(Err(panic)) = ended {
         tracing::error!(%panic, "a batch or a lookup panicked");
-    }
-}
-
-/// Splits the waiting jobs into a batch and the rest. Drops the jobs that nobody waits for.
-///
-/// Denials and revocations go first, so that a requester cannot delay them with its own calls.
-///
-/// Two commands on one approval never share a batch, because the database refuses a row that skips
-/// a state. A call to the gate can share a batch with any job, because calls are decided first, and
-/// each sees the effects of those before it.
-fn split_batch(mut waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>) {
-    waiting.retain(|job| !job.is_abandoned());
-    let urgent: Vec<Job> =
-        waiting.extract_if(.., |job| job.is_urgent()).take(MAX_URGENT_JOBS).collect();
-    let mut batch = Vec::new();
-    let mut rest = Vec::new();
-    let mut claimed = HashSet::new();
-    for job in urgent.into_iter().chain(waiting) {
-        if batch.len() < MAX_BATCH_SIZE && job.target().is_none_or(|key| claimed.insert(key)) {
-            batch.push(job);
-        } else {
-            rest.push(job);
-        }
-    }
-    (batch, rest)
-}
-
-#[cfg(test)]
-mod tests {
-    use approval_api::names::{Principal, Text};
-
-    use super::*;
-
-    /// Splits a queue of revocations and other commands on numbered approvals. Returns the
-    /// positions that the jobs of the batch and the rest had in the queue.
-    fn split(queue: impl IntoIterator<Item = (bool, u128)>) -> (Vec<usize>, Vec<usize>) {
-        let mut jobs = Vec::new();
-        let mut receivers = Vec::new();
-        for (revokes, approval) in queue {
-            let approver = Principal::parse("tokens:alice").unwrap();
-            let revoke = Command::Revoke { approver, reason: Text::empty() };
-            let command = if revokes { revoke } else { Command::Recount };
-            let (reply, receiver) = Reply::new();
-            let task = Task::Command(Uuid::from_u128(approval), Box::new(command), reply);
-            let permissions = CommitPermissions::unchecked();
-            jobs.push(job(Namespace::default_namespace(), task, permissions, Default::default()));
-            receivers.push(receiver);
-        }
-        let ids: Vec<JobId> = jobs.iter().map(|job| job.id).collect();
-        let positions = |jobs: Vec<Job>| {
-            jobs.iter().map(|job| ids.iter().position(|id| *id == job.id).unwrap()).collect()
-        };
-        let (batch, rest) = split_batch(jobs);
-        (positions(batch), positions(rest))
-    }
-
-    #[test]
-    fn only_the_oldest_64_revocations_skip_the_queue() {
-        let (batch, rest) = split((0..300).map(|approval| (approval >= 200, approval)));
-        assert_eq!(batch, (200..264).chain(0..64).collect::<Vec<_>>());
-        assert_eq!(rest, (64..200).chain(264..300).collect::<Vec<_>>());
-    }
-
-    #[test]
-    fn revocation_overtakes_a_command_on_its_approval_but_does_not_share_its_batch() {
-        let (batch, rest) = split([(false, 1), (false, 2), (true, 1), (true, 1)]);
-        assert_eq!((batch, rest), (vec![2, 1], vec![3, 0]));
     }
 }

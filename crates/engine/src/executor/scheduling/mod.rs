@@ -1,0 +1,91 @@
+//! Chooses the jobs for a lane's next batch.
+//!
+//! Jobs run in order of arrival, except that denials and revocations are *promoted*: they skip the
+//! queue, because they may be about to prevent an operation. The order has three properties:
+//!
+//! 1. Later arrivals can only about double the number of batches that a job waits. Promoted jobs
+//!    take no other job's place in a batch, and overtake the other commands on their approval at
+//!    most in every second batch.
+//! 2. A revocation never overtakes an approving verdict on its approval. It would find nothing to
+//!    revoke, and the verdict would then allow the operation.
+//! 3. Within these limits, a requester cannot delay a denial or a revocation with its own calls,
+//!    and a denial overtakes an approving verdict.
+
+use std::{collections::HashSet, mem};
+
+use approval_core::approval::ApprovalKey;
+
+use super::job::Job;
+
+pub(super) struct Scheduler {
+    /// Excludes the promoted jobs, of which there can be half as many again.
+    max_batch_size: usize,
+    /// The approvals on which the previous batch ran a promoted job ahead of an older command.
+    overtaken: HashSet<ApprovalKey>,
+}
+
+impl Scheduler {
+    pub(super) fn new(max_batch_size: usize) -> Self {
+        Self { max_batch_size, overtaken: HashSet::new() }
+    }
+
+    /// Splits the waiting jobs into a batch and the rest, which stays in order of arrival. Drops
+    /// the jobs that nobody waits for.
+    ///
+    /// Two commands on one approval never share a batch, because the database refuses a row that
+    /// skips a state. A call to the gate can share a batch with any job, because calls are decided
+    /// first, and each sees the effects of those before it.
+    pub(super) fn split_batch(&mut self, mut waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>) {
+        waiting.retain(|job| !job.is_abandoned());
+        let (mut batch, others) = self.promote(waiting);
+        let mut claimed: HashSet<ApprovalKey> = batch.iter().filter_map(Job::target).collect();
+        let capacity = batch.len() + self.max_batch_size;
+        let mut rest = Vec::new();
+        for job in others {
+            let has_room = batch.len() < capacity;
+            if has_room && job.target().is_none_or(|approval| claimed.insert(approval)) {
+                batch.push(job);
+            } else {
+                rest.push(job);
+            }
+        }
+        (batch, rest)
+    }
+
+    /// Returns the jobs that skip the queue, at most one for each approval, and all other jobs.
+    fn promote(&mut self, waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>) {
+        let overtaken_last_time = mem::take(&mut self.overtaken);
+        let mut promoted = Vec::new();
+        let mut others = Vec::new();
+        // The approvals of the jobs that the loop has seen so far.
+        let mut with_promoted_job = HashSet::new();
+        let mut with_older_command = HashSet::new();
+        let mut with_older_approving_verdict = HashSet::new();
+        for job in waiting {
+            let Some(approval) = job.target() else {
+                others.push(job);
+                continue;
+            };
+            let is_urgent = job.denies()
+                || (job.revokes() && !with_older_approving_verdict.contains(&approval));
+            let is_fair = promoted.len() < self.max_batch_size / 2
+                && !overtaken_last_time.contains(&approval);
+            if is_urgent && is_fair && with_promoted_job.insert(approval.clone()) {
+                if with_older_command.contains(&approval) {
+                    self.overtaken.insert(approval);
+                }
+                promoted.push(job);
+            } else {
+                if job.approves() {
+                    with_older_approving_verdict.insert(approval.clone());
+                }
+                with_older_command.insert(approval);
+                others.push(job);
+            }
+        }
+        (promoted, others)
+    }
+}
+
+#[cfg(test)]
+mod fuzz_tests;
