@@ -228,3 +228,9 @@ pub fn cluster_dir() -> PathBuf {
     let dir = tempfile::Builder::new().prefix("aa-test-").tempdir().expect("a directory");
     dir.keep()
 }
+
+/// The label in a statement such as `SELECT /* lock_logs() */`, without its parentheses.
+pub fn label(statement: &str) -> Option<&str> {
+    let (_, rest) = statement.split_once("/* ")?;
+    Some(rest.split_once("() */")?.0)
+}

@@ -41,10 +41,15 @@ pub fn principal(subject: &str) -> Principal {
 
 /// A call of the backend's to delete "w1", under the tests' policy.
 pub fn call() -> Require {
-    let policy = file::parse(crate::server::ACTIONS).expect("a policy");
-    let action = Action::parse("delete_workspace").expect("a name");
+    call_under(crate::server::ACTIONS, "delete_workspace", "{}")
+}
+
+/// A call of the backend's in "w1". `context` is canonical JSON.
+pub fn call_under(policy: &str, action: &str, context: &str) -> Require {
+    let policy = file::parse(policy).expect("a policy");
+    let action = Action::parse(action).expect("a name");
     let workspace = WorkspaceId::parse("w1").expect("a name");
-    let context = Context::from_canonical("{}");
+    let context = Context::from_canonical(context);
     let operation = Operation::new(workspace, action, context, principal("backend"), None);
     let reason = Text::empty();
     let Ok(Requirement::Gated(terms)) = policy.requirement(&operation, None, &reason, None) else {
@@ -102,7 +107,11 @@ impl Service {
 
     /// Makes a request that is held.
     pub async fn pending(&self) -> Uuid {
-        match self.require(call()).await.expect("an answer") {
+        self.hold(call()).await
+    }
+
+    pub async fn hold(&self, call: Require) -> Uuid {
+        match self.require(call).await.expect("an answer") {
             GateOutcome::Pending { approval, .. } => approval.id(),
             other => panic!("{other:?}"),
         }

@@ -7,3 +7,4 @@ mod pauses;
 mod races;
 mod restored_backups;
 mod shared_batches;
+mod write_order;

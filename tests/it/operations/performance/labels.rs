@@ -3,16 +3,10 @@
 use approval_store::postgres::{Cluster, Keep};
 
 use crate::{
-    database::{Database, cluster_dir, deploy, installation},
+    database::{Database, cluster_dir, deploy, installation, label},
     harness::id,
     server::ServerBuilder,
 };
-
-/// The label in a statement, without its parentheses.
-pub(super) fn label(statement: &str) -> Option<&str> {
-    let (_, rest) = statement.split_once("/* ")?;
-    Some(rest.split_once("() */")?.0)
-}
 
 #[tokio::test]
 async fn pg_stat_statements_keeps_the_labels() {

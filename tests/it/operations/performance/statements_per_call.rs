@@ -10,9 +10,8 @@ use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Exe
 use futures_util::future::join_all;
 use tokio_postgres::Client;
 
-use super::labels::label;
 use crate::{
-    database::Database,
+    database::{Database, label},
     harness::{Caller, id},
     server::ServerBuilder,
     service::call,

@@ -4,7 +4,7 @@ use std::{fs::File, path::PathBuf};
 
 use serde_json::Value;
 
-use crate::{database::Database, operations::performance::labels::label};
+use crate::database::{Database, label};
 
 /// Statements without a plan: they run only in `migrate` or at a server's start, or read no table.
 /// Or they are of `audit`, which reads everything, of `erase` and of `passkeys remove`.

@@ -14,9 +14,8 @@ use jiff::SignedDuration;
 use serde_json::Value;
 
 use crate::{
-    database::{Database, installation},
+    database::{Database, installation, label},
     documents::{root, texts},
-    operations::performance::labels::label,
     poll::eventually,
     server::{RETENTION, ServerBuilder},
     service::{Service, call, jobs},

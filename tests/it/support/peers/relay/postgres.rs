@@ -1,7 +1,8 @@
-//! Faults in PostgreSQL's protocol: the relay can lose a COMMIT, its response, or a LISTEN.
+//! Faults in PostgreSQL's protocol: the relay can lose a COMMIT, its response, or a LISTEN. It also
+//! records the statements that it passes.
 
 use std::{
-    collections::VecDeque,
+    collections::{HashMap, VecDeque},
     io,
     path::Path,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -17,6 +18,7 @@ use tokio::{
 use tokio_postgres::{Config, config::Host};
 
 use super::{Relay, Upstream};
+use crate::database::label;
 
 /// The length of a message's header. The first message of a session has no type (PostgreSQL
 /// documentation, "Message Formats").
@@ -25,6 +27,8 @@ const HEADER: usize = 5;
 
 /// Types of messages.
 const QUERY: u8 = b'Q';
+const PARSE: u8 = b'P';
+const BIND: u8 = b'B';
 const UNLISTEN: &[u8] = b"Q\0\0\0\x0fUNLISTEN *\0";
 const ERROR_RESPONSE: u8 = b'E';
 const COMMAND_COMPLETE: u8 = b'C';
@@ -48,6 +52,28 @@ pub(super) struct Faults {
     swallows: AtomicBool,
     unlistens: AtomicBool,
     statement_timeouts: AtomicUsize,
+    sessions: Mutex<Vec<SessionLog>>,
+}
+
+/// The statements of one session. Each is recorded by its label, or by its text if it has none.
+#[derive(Default)]
+struct SessionLog {
+    prepared: HashMap<String, String>,
+    executed: Vec<String>,
+}
+
+impl SessionLog {
+    fn record(&mut self, message: &[u8]) {
+        let mut strings = message[HEADER..].split(|byte| *byte == 0).map(String::from_utf8_lossy);
+        match (message[0], strings.next(), strings.next()) {
+            (QUERY, Some(text), _) => self.executed.push(text.into_owned()),
+            (PARSE, Some(name), Some(text)) => {
+                self.prepared.insert(name.into_owned(), label(&text).unwrap_or(&text).to_owned());
+            }
+            (BIND, _portal, Some(name)) => self.executed.push(self.prepared[&*name].clone()),
+            _ => {}
+        }
+    }
 }
 
 impl Default for Faults {
@@ -58,6 +84,7 @@ impl Default for Faults {
             swallows: AtomicBool::new(false),
             unlistens: AtomicBool::new(false),
             statement_timeouts: AtomicUsize::new(0),
+            sessions: Mutex::default(),
         }
     }
 }
@@ -115,6 +142,11 @@ impl Relay {
         self.shared.faults.statement_timeouts.load(Ordering::Relaxed)
     }
 
+    /// The statements that each session has run, in order: their labels, or else their texts.
+    pub fn statements(&self) -> Vec<Vec<String>> {
+        self.shared.faults.sessions.lock().iter().map(|log| log.executed.clone()).collect()
+    }
+
     /// Waits until `disrupted` has reached a number.
     pub async fn until_disrupted(&self, times: usize) {
         let mut disrupted = self.shared.faults.disrupted.subscribe();
@@ -146,7 +178,13 @@ async fn client_to_server(
 ) -> io::Result<()> {
     // The service does not use TLS here, so a session begins with its startup message.
     let mut message = read(&mut from, STARTUP_HEADER).await?;
+    let session = {
+        let mut sessions = faults.sessions.lock();
+        sessions.push(SessionLog::default());
+        sessions.len() - 1
+    };
     loop {
+        faults.sessions.lock()[session].record(&message);
         if message[0] == QUERY && message.ends_with(b"COMMIT\0") {
             let chosen = faults.actions.lock()();
             *action.lock() = chosen;

@@ -1,0 +1,92 @@
+//! A write that followed COMMIT would succeed without the log's lock, and report no error. So this
+//! checks the order of the statements on the wire.
+
+use std::collections::BTreeSet;
+
+use approval_api::names::{Namespace, Text};
+use approval_core::approval::{Decision, people::Actor, transition::Command};
+use approval_engine::executor::Executor;
+
+use crate::{
+    database::store,
+    documents::recipe,
+    relay::Relay,
+    service::{Service, call_under, principal},
+};
+
+const WRITES: [&str; 8] = [
+    "append_events",
+    "update_approvals",
+    "insert_approvals",
+    "reschedule",
+    "end_budget_blocks",
+    "start_budget_blocks",
+    "write_series",
+    "insert_lifted_denials",
+];
+
+/// Causes every kind of write. `before_batch` runs before each batch.
+async fn write_everything(service: &mut Service, before_batch: impl Fn(&mut Service)) {
+    let budget = recipe("Budgets").replace("max_calls = 50", "max_calls = 1");
+    let refund = call_under(&budget, "refund", r#"{"amount":1,"currency":"EUR"}"#);
+    let deploy = call_under(&recipe("Series"), "deploy", r#"{"service":"api","version":1}"#);
+    for call in [deploy, refund.clone()] {
+        before_batch(service);
+        service.require(call).await.unwrap();
+    }
+    // The second refund exceeds the budget, so its denial starts a budget block.
+    before_batch(service);
+    let id = service.hold(refund.clone()).await;
+    before_batch(service);
+    service.executor.apply_deadlines(&Namespace::default_namespace(), id).await.unwrap();
+    before_batch(service);
+    service.decide(id, Decision::Deny).await.unwrap();
+    before_batch(service);
+    let approver = Actor { principal: principal("bob"), alias: None };
+    let lift = Command::LiftDenial { approver, reason: Text::empty(), passkeys: Vec::new() };
+    service.command(id, lift).await.unwrap();
+
+    // An approved run ends the block.
+    before_batch(service);
+    let id = service.hold(refund.clone()).await;
+    before_batch(service);
+    service.decide(id, Decision::Approve).await.unwrap();
+    before_batch(service);
+    service.require(refund).await.unwrap();
+}
+
+fn assert_writes_are_locked(relay: &Relay) {
+    let mut seen = BTreeSet::new();
+    for session in relay.statements() {
+        let mut has_lock = false;
+        for statement in &session {
+            if let Some(write) = WRITES.into_iter().find(|write| write == statement) {
+                assert!(has_lock, "{write} ran without the lock: {session:?}");
+                seen.insert(write);
+            } else if statement.ends_with("lock_logs") {
+                has_lock = true;
+            } else if statement == "COMMIT" || statement == "ROLLBACK" {
+                has_lock = false;
+            }
+        }
+    }
+    assert_eq!(seen, WRITES.into());
+}
+
+#[tokio::test]
+async fn every_write_lies_between_the_lock_and_commit() {
+    let mut service = Service::new().await;
+    let relay = Relay::to_database(&service.database.url).await;
+    service.executor = Executor::new(store(&relay.url));
+    write_everything(&mut service, |_| {}).await;
+    assert_writes_are_locked(&relay);
+}
+
+#[tokio::test]
+async fn every_write_lies_between_the_lock_and_commit_on_a_new_connection() {
+    let mut service = Service::new().await;
+    let relay = Relay::to_database(&service.database.url).await;
+    write_everything(&mut service, |service| service.executor = Executor::new(store(&relay.url)))
+        .await;
+    assert_writes_are_locked(&relay);
+}
