@@ -13,9 +13,9 @@ use tokio_postgres::{
     types::{Json, ToSql},
 };
 
-use crate::{
-    Connection,
-    client::rows::{Array, column, milliseconds, parameters, unnest_list},
+use crate::client::{
+    rows::{Array, column, milliseconds, unnest_list},
+    write::Write,
 };
 
 /// Turns a function of one approval into a function that builds the column for all approvals.
@@ -191,7 +191,7 @@ enum Values {
     Status(ArrayOf<PartialApproval>),
 }
 
-type ArrayOf<A> = for<'a> fn(&'a [&'a A]) -> Array<'a>;
+type ArrayOf<A> = for<'a> fn(&[&'a A]) -> Array<'a>;
 
 /// A column that no event changes.
 const fn request(name: &'static str, sql_type: &'static str, values: ArrayOf<Approval>) -> Column {
@@ -227,7 +227,7 @@ impl Column {
 }
 
 fn array<'a, A, T: ToSql + Send + Sync + 'a>(
-    approvals: &'a [&'a A],
+    approvals: &[&'a A],
     value: fn(&'a A) -> T,
 ) -> Array<'a> {
     Box::new(column(approvals, |approval| value(approval)))
@@ -372,14 +372,13 @@ END::integer FROM updated"
     )
 });
 
-/// Runs `INSERT`.
-pub(crate) async fn insert(
-    connection: &Connection,
+/// Binds `INSERT`, unless there is nothing to insert.
+pub(crate) fn insert<'a>(
     statement: &Statement,
-    new: &[(Approval, &PartialApproval)],
-) -> Result<(), tokio_postgres::Error> {
+    new: &'a [(Approval, &PartialApproval)],
+) -> Option<Write<'a>> {
     if new.is_empty() {
-        return Ok(());
+        return None;
     }
     let whole = column(new, |(whole, _)| whole);
     let partial = column(new, |(_, partial)| *partial);
@@ -387,19 +386,18 @@ pub(crate) async fn insert(
         Values::Request(values) => values(&whole),
         Values::Status(values) => values(&partial),
     }));
-    connection.execute(statement, &parameters(&arrays)).await?;
-    Ok(())
+    Some(Write::new(statement, arrays))
 }
 
-/// Runs `UPDATE`. The statement itself must fail if an approval is not at its expected version:
-/// COMMIT is sent without waiting for the result, so checking the row count here would be too late.
-pub(crate) async fn update(
-    connection: &Connection,
+/// Binds `UPDATE`, unless there is nothing to update. The statement itself must fail if an approval
+/// is not at its expected version: COMMIT is sent without waiting for the result, so checking the
+/// row count would be too late.
+pub(crate) fn update<'a>(
     statement: &Statement,
-    changed: &[(u32, &PartialApproval)],
-) -> Result<(), tokio_postgres::Error> {
+    changed: &[(u32, &'a PartialApproval)],
+) -> Option<Write<'a>> {
     if changed.is_empty() {
-        return Ok(());
+        return None;
     }
     let approvals = column(changed, |(_, approval)| *approval);
     let mut arrays = vec![
@@ -411,8 +409,7 @@ pub(crate) async fn update(
         Values::Request(_) => None,
         Values::Status(values) => Some(values(&approvals)),
     }));
-    connection.execute(statement, &parameters(&arrays)).await?;
-    Ok(())
+    Some(Write::new(statement, arrays))
 }
 
 #[cfg(test)]

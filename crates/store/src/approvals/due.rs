@@ -9,8 +9,11 @@ use tokio_postgres::Statement;
 use uuid::Uuid;
 
 use crate::{
-    Connection, Store, StoreError,
-    client::rows::{Columns, namespaces_and_ids},
+    Store, StoreError,
+    client::{
+        rows::{Columns, namespaces_and_ids},
+        write::Write,
+    },
 };
 
 /// How many open approvals one statement counts.
@@ -105,17 +108,12 @@ impl Store {
     }
 }
 
-/// Runs `RESCHEDULE` for approvals whose deadlines were checked. Those that are closed now are
-/// skipped.
-pub(crate) async fn reschedule(
-    connection: &Connection,
-    statement: &Statement,
-    keys: &[ApprovalKey],
-) -> Result<(), tokio_postgres::Error> {
+/// Binds `RESCHEDULE`, if the deadlines of any approvals were checked. The statement skips the
+/// approvals that are closed now.
+pub(crate) fn reschedule<'a>(statement: &Statement, keys: &'a [ApprovalKey]) -> Option<Write<'a>> {
     if keys.is_empty() {
-        return Ok(());
+        return None;
     }
     let (namespaces, ids) = namespaces_and_ids(keys);
-    connection.execute(statement, &[&namespaces, &ids]).await?;
-    Ok(())
+    Some(Write::new(statement, vec![Box::new(namespaces), Box::new(ids)]))
 }

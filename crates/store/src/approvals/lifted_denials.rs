@@ -2,9 +2,9 @@
 
 use approval_api::names::Alias;
 use approval_core::approval::{ApprovalKey, LiftedDenial};
-use tokio_postgres::{Statement, types::ToSql};
+use tokio_postgres::Statement;
 
-use crate::{Connection, client::rows::column};
+use crate::client::{rows::array, write::Write};
 
 /// The lifted denials that apply to `approvals AS a`, as JSON; null if there are none. They all
 /// predate the request, so reading them needs no lock.
@@ -29,22 +29,20 @@ SELECT n.namespace,
 FROM unnest($1::text[], $2::uuid[], $3::text[], $4::text[], $5::timestamptz[])
     AS n (namespace, id, lifted_by, alias, end_time)";
 
-/// Runs `INSERT`.
-pub(crate) async fn insert(
-    connection: &Connection,
+/// Binds `INSERT`, unless there is nothing to insert.
+pub(crate) fn insert<'a>(
     statement: &Statement,
-    lifted: &[(ApprovalKey, LiftedDenial)],
-) -> Result<(), tokio_postgres::Error> {
+    lifted: &'a [(ApprovalKey, LiftedDenial)],
+) -> Option<Write<'a>> {
     if lifted.is_empty() {
-        return Ok(());
+        return None;
     }
-    let parameters: [&(dyn ToSql + Sync); 5] = [
-        &column(lifted, |((namespace, _), _)| namespace.as_str()),
-        &column(lifted, |((_, id), _)| *id),
-        &column(lifted, |(_, denial)| denial.lifted_by.as_str()),
-        &column(lifted, |(_, denial)| denial.alias.as_ref().map(Alias::as_str)),
-        &column(lifted, |(_, denial)| denial.end_time),
+    let arrays = vec![
+        array(lifted, |((namespace, _), _)| namespace.as_str()),
+        array(lifted, |((_, id), _)| *id),
+        array(lifted, |(_, denial)| denial.lifted_by.as_str()),
+        array(lifted, |(_, denial)| denial.alias.as_ref().map(Alias::as_str)),
+        array(lifted, |(_, denial)| denial.end_time),
     ];
-    connection.execute(statement, &parameters).await?;
-    Ok(())
+    Some(Write::new(statement, arrays))
 }

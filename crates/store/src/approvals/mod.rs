@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 use approval_api::names::{Namespace, Principal, WorkspaceId};
 use approval_core::approval::{
-    Approval, ApprovalKey, ApprovalView, Decision, Event, EventKind, PartialApproval,
+    Approval, ApprovalKey, ApprovalView, Decision, EventKind, NewEntry, PartialApproval,
 };
 use serde_json::{Value, json};
 use tokio_postgres::{Row, types::ToSql};
@@ -167,12 +167,10 @@ pub(super) async fn find(
 }
 
 /// Reduces a batch's events to the rows to insert and update, with each approval's last state.
-pub(super) fn rows_after<'a>(
-    events: impl Iterator<Item = &'a Event<PartialApproval>>,
-) -> Result<Rows<'a>, StoreError> {
+pub(super) fn rows_after<'a>(entries: &'a [(Namespace, NewEntry)]) -> Result<Rows<'a>, StoreError> {
     let mut new = BTreeMap::new();
     let mut changed = BTreeMap::new();
-    for event in events {
+    for event in entries.iter().filter_map(|(_, entry)| entry.of_approval()) {
         let key = event.approval.key();
         let approval = &event.approval;
         // In a workspace with a parent, a new request escalates in the batch that creates it. That

@@ -13,8 +13,11 @@ use tokio_postgres::{Statement, types::ToSql};
 
 use super::jobs::{Calls, JobId};
 use crate::{
-    Connection, Lease, Store, StoreError,
-    client::rows::{Columns, column, milliseconds},
+    Lease, Store, StoreError,
+    client::{
+        rows::{Columns, column, milliseconds},
+        write::Write,
+    },
 };
 
 /// How much of each budget was used within its window. The difference between the running totals of
@@ -110,31 +113,29 @@ pub(super) async fn usages_of(tx: &Lease, calls: &Calls<'_>) -> Result<Option<Us
     Ok(Some(Usages { of_calls, now }))
 }
 
-/// Runs `END_BLOCKS`.
-pub(super) async fn end_blocks(
-    connection: &Connection,
+/// Binds `END_BLOCKS`, unless no block ends.
+pub(super) fn end_blocks<'a>(
     statement: &Statement,
-    blocks: &BTreeSet<BlockKey>,
-) -> Result<(), tokio_postgres::Error> {
-    if !blocks.is_empty() {
-        let (namespaces, hashes) = block_keys(blocks.iter());
-        connection.execute(statement, &[&namespaces, &hashes]).await?;
+    blocks: &'a BTreeSet<BlockKey>,
+) -> Option<Write<'a>> {
+    if blocks.is_empty() {
+        return None;
     }
-    Ok(())
+    let (namespaces, hashes) = block_keys(blocks.iter());
+    Some(Write::new(statement, vec![Box::new(namespaces), Box::new(hashes)]))
 }
 
-/// Runs `START_BLOCKS`.
-pub(super) async fn start_blocks(
-    connection: &Connection,
+/// Binds `START_BLOCKS`, unless no block starts.
+pub(super) fn start_blocks<'a>(
     statement: &Statement,
-    blocks: &BTreeMap<BlockKey, Timestamp>,
-) -> Result<(), tokio_postgres::Error> {
-    if !blocks.is_empty() {
-        let (namespaces, hashes) = block_keys(blocks.keys());
-        let times: Vec<&Timestamp> = blocks.values().collect();
-        connection.execute(statement, &[&namespaces, &hashes, &times]).await?;
+    blocks: &'a BTreeMap<BlockKey, Timestamp>,
+) -> Option<Write<'a>> {
+    if blocks.is_empty() {
+        return None;
     }
-    Ok(())
+    let (namespaces, hashes) = block_keys(blocks.keys());
+    let times: Vec<&Timestamp> = blocks.values().collect();
+    Some(Write::new(statement, vec![Box::new(namespaces), Box::new(hashes), Box::new(times)]))
 }
 
 fn block_keys<'a>(keys: impl Iterator<Item = &'a BlockKey>) -> (Vec<&'a str>, Vec<&'a [u8]>) {

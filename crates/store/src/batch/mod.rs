@@ -21,7 +21,7 @@ pub use self::{
 use crate::{
     Lease, Store, StoreError,
     approvals::{self, columns, due, lifted_denials},
-    client::transaction::Transaction,
+    client::{transaction::Transaction, write::Write},
     log::{
         self,
         append::{Committed, NewEvents},
@@ -248,41 +248,40 @@ pub async fn write_and_commit(
     rescheduled: &[ApprovalKey],
 ) -> Result<Committed, StoreError> {
     let BatchTransaction(tx) = tx;
-    tx.commit_with(prepare_writes(&tx, events, changes, rescheduled).await?).await?;
+    let rows = approvals::rows_after(events.entries)?;
+    let writes = prepare_writes(&tx, events, &rows, changes, rescheduled).await?;
+    tx.commit_with(&writes).await?;
     Ok(Committed { batch_id: events.batch_id })
 }
 
-/// Prepares the statements of a batch's changes. The returned future sends them together.
-pub(crate) async fn prepare_writes(
+/// The writes for a batch's changes, in the order in which they must run. `rows` has the approvals
+/// as `events` leave them.
+pub(crate) async fn prepare_writes<'a>(
     tx: &Transaction,
-    events: &NewEvents<'_>,
-    changes: &Changes,
-    rescheduled: &[ApprovalKey],
-) -> Result<impl Future<Output = Result<(), tokio_postgres::Error>>, StoreError> {
+    events: &'a NewEvents<'_>,
+    rows: &'a approvals::Rows<'_>,
+    changes: &'a Changes,
+    rescheduled: &'a [ApprovalKey],
+) -> Result<Vec<Write<'a>>, StoreError> {
     let [append, update, insert, reschedule, end_blocks, start_blocks, write_series, lift] =
         prepare(tx, write_statements()).await?;
-    let rows =
-        approvals::rows_after(events.entries.iter().filter_map(|(_, entry)| entry.of_approval()))?;
     // The events come first, because a trigger checks each updated approval against its event.
     // Updates precede inserts, because a requester can have only one open approval for an
     // operation: an expired approval must be closed before its successor is inserted.
-    Ok(async move {
-        tokio::try_join!(
-            biased;
-            events.append(tx, &append),
-            columns::update(tx, &update, &rows.changed),
-            columns::insert(tx, &insert, &rows.new),
-            columns::update(tx, &update, &rows.changed_after_insert),
-            due::reschedule(tx, &reschedule, rescheduled),
-            // A budget block keeps budgets from allowing an operation for a while after it was
-            // denied, revoked or cancelled.
-            budgets::end_blocks(tx, &end_blocks, &changes.ended_blocks),
-            budgets::start_blocks(tx, &start_blocks, &changes.started_blocks),
-            series::write(tx, &write_series, changes),
-            lifted_denials::insert(tx, &lift, &changes.lifted_denials),
-        )
-        .map(drop)
-    })
+    let writes = [
+        events.append(tx, &append),
+        columns::update(&update, &rows.changed),
+        columns::insert(&insert, &rows.new),
+        columns::update(&update, &rows.changed_after_insert),
+        due::reschedule(&reschedule, rescheduled),
+        // A budget block keeps budgets from allowing an operation for a while after it was denied,
+        // revoked or cancelled.
+        budgets::end_blocks(&end_blocks, &changes.ended_blocks),
+        budgets::start_blocks(&start_blocks, &changes.started_blocks),
+        series::write(&write_series, changes),
+        lifted_denials::insert(&lift, &changes.lifted_denials),
+    ];
+    Ok(writes.into_iter().flatten().collect())
 }
 
 fn write_statements() -> [&'static str; 8] {

@@ -15,11 +15,12 @@ use tokio_postgres::{
 
 use super::jobs::Calls;
 use crate::{
-    Connection, Lease, StoreError,
+    Lease, StoreError,
     approvals::decode,
     client::{
         read_limit::ReadLimit,
-        rows::{Columns, column},
+        rows::{Columns, array, column},
+        write::Write,
     },
 };
 
@@ -170,30 +171,25 @@ impl KnownSeries {
     }
 }
 
-/// Runs `WRITE`.
-pub(crate) async fn write(
-    connection: &Connection,
-    statement: &Statement,
-    changes: &Changes,
-) -> Result<(), tokio_postgres::Error> {
+/// Binds `WRITE`, unless no series has changed.
+pub(crate) fn write<'a>(statement: &Statement, changes: &'a Changes) -> Option<Write<'a>> {
     let Changes { last_runs, first_requests, .. } = changes;
     if last_runs.is_empty() && first_requests.is_empty() {
-        return Ok(());
+        return None;
     }
-    let parameters: [&(dyn ToSql + Sync); 10] = [
-        &column(last_runs, |((namespace, _), _)| namespace.as_str()),
-        &column(last_runs, |((_, series), _)| series.as_bytes().as_slice()),
-        &column(last_runs, |(_, run)| Json(&**run)),
-        &column(first_requests, |((namespace, _), ..)| namespace.as_str()),
-        &column(first_requests, |((_, series), ..)| series.as_bytes().as_slice()),
-        &column(first_requests, |(_, operation, _)| operation.as_bytes().as_slice()),
-        &column(first_requests, |(.., first)| first.map(|first| first.time)),
-        &column(first_requests, |(.., first)| {
+    let arrays = vec![
+        array(last_runs, |((namespace, _), _)| namespace.as_str()),
+        array(last_runs, |((_, series), _)| series.as_bytes().as_slice()),
+        array(last_runs, |(_, run)| Json(&**run)),
+        array(first_requests, |((namespace, _), ..)| namespace.as_str()),
+        array(first_requests, |((_, series), ..)| series.as_bytes().as_slice()),
+        array(first_requests, |(_, operation, _)| operation.as_bytes().as_slice()),
+        array(first_requests, |(.., first)| first.map(|first| first.time)),
+        array(first_requests, |(.., first)| {
             first.as_ref().map(|first| first.request_hash.as_bytes().as_slice())
         }),
-        &column(first_requests, |(.., first)| first.and_then(|first| first.preceding_run)),
-        &column(first_requests, |(.., first)| first.map(|first| first.update_time)),
+        array(first_requests, |(.., first)| first.and_then(|first| first.preceding_run)),
+        array(first_requests, |(.., first)| first.map(|first| first.update_time)),
     ];
-    connection.execute(statement, &parameters).await?;
-    Ok(())
+    Some(Write::new(statement, arrays))
 }

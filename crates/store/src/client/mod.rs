@@ -12,3 +12,4 @@ mod standby;
 pub(super) mod tls;
 pub(super) mod transaction;
 pub(super) mod url;
+pub(super) mod write;

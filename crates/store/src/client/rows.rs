@@ -114,6 +114,14 @@ pub(crate) fn sparse_column<'a, R, T>(
 /// A column of any type.
 pub(crate) type Array<'a> = Box<dyn ToSql + Send + Sync + 'a>;
 
+/// Like [`column()`], for a list of columns with different types.
+pub(crate) fn array<'a, R, T: ToSql + Send + Sync + 'a>(
+    rows: &'a [R],
+    value: impl Fn(&'a R) -> T,
+) -> Array<'a> {
+    Box::new(column(rows, value))
+}
+
 pub(crate) fn parameters<'a>(arrays: &'a [Array<'_>]) -> Vec<&'a (dyn ToSql + Sync)> {
     column(arrays, |array| &**array as _)
 }

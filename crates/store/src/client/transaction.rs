@@ -1,11 +1,11 @@
 //! Transactions. Only this module commits.
 
-use std::{mem, ops::Deref, pin::pin, sync::Arc, time::Duration};
+use std::{mem, ops::Deref, sync::Arc, time::Duration};
 
-use futures_util::future::poll_immediate;
 use parking_lot::Mutex;
 use tokio_postgres::{Row, SimpleQueryMessage, types::ToSql};
 
+use super::write::{self, Write};
 use crate::{
     Lease, Store, StoreError,
     log::{confirmed::LogProgress, loss::LossDetector},
@@ -191,29 +191,17 @@ impl Transaction {
     /// Never call this after a failed statement: PostgreSQL answers such a COMMIT with ROLLBACK and
     /// no error.
     pub(crate) async fn commit(self) -> Result<(), StoreError> {
-        self.commit_with(std::future::ready(Ok(()))).await
+        self.commit_with(&[]).await
     }
 
-    /// Sends the last statements together with COMMIT, which saves a round trip. `writes` must send
-    /// all of them when it is first polled.
+    /// Sends the last statements together with COMMIT, which saves a round trip.
     ///
     /// If PostgreSQL refuses one of them, that error is returned and nothing was changed, because
     /// PostgreSQL then answers COMMIT with ROLLBACK. All other failures are those of
     /// [`commit`](Self::commit).
-    pub(crate) async fn commit_with(
-        &self,
-        writes: impl Future<Output = Result<(), tokio_postgres::Error>>,
-    ) -> Result<(), StoreError> {
+    pub(crate) async fn commit_with(&self, writes: &[Write<'_>]) -> Result<(), StoreError> {
         let warnings_before = self.lease.warnings();
-        let mut writes = pin!(writes);
-        // This first poll sends all the writes. If one could not be sent, COMMIT must not follow.
-        let has_finished = match poll_immediate(&mut writes).await {
-            Some(Err(unsent)) => return Err(unsent.into()),
-            Some(Ok(())) => true,
-            None => false,
-        };
-        // A future that has finished must not be polled again.
-        let write_responses = async { if has_finished { Ok(()) } else { writes.await } };
+        let write_responses = write::send_all(&self.lease, writes).await?;
         let commit =
             async { tokio::join!(biased; self.lease.batch_execute("COMMIT"), write_responses) };
         match tokio::time::timeout(COMMIT_TIMEOUT, commit).await {

@@ -13,8 +13,9 @@ use uuid::Uuid;
 use crate::{
     Store, StoreError,
     client::{
-        rows::{Columns, parameters},
+        rows::Columns,
         transaction::Transaction,
+        write::{self, Write},
     },
     lock_mode::LockMode,
     log::{
@@ -28,12 +29,10 @@ use crate::{
 pub struct NewEvents<'a> {
     pub(crate) batch_id: Uuid,
     pub(crate) entries: &'a [(Namespace, NewEntry)],
-    revisions: Vec<i64>,
+    rows: Vec<NewRow<'a>>,
     /// The last new event in each log. After the commit, the server remembers these events, so that
     /// it notices if a failover loses them.
     ends: Vec<ConfirmedEvent>,
-    /// Each event's salt and hash for the signed log. Empty unless evidence is configured.
-    seals: Vec<Seal>,
 }
 
 /// Proof that a batch is durable. Only the store makes one, after it has seen the commit confirmed,
@@ -66,9 +65,9 @@ impl<'a> NewEvents<'a> {
         let batch_id = Uuid::new_v4();
         // Each log's last event as `heads_and_time` read it, which includes the log's epoch.
         let old_ends = &tx.progress.lock().heads;
-        let mut revisions = Vec::with_capacity(entries.len());
+        let mut rows = Vec::with_capacity(entries.len());
         let mut ends = BTreeMap::new();
-        for (namespace, _) in entries {
+        for (namespace, entry) in entries {
             let (Some(head), Some(old_end)) = (heads.get_mut(namespace), old_ends.get(namespace))
             else {
                 return Err(StoreError::Internal(
@@ -76,45 +75,33 @@ impl<'a> NewEvents<'a> {
                 ));
             };
             *head += 1;
-            revisions.push(*head);
+            let plain = PlainLeaf::of(entry, batch_id);
+            rows.push(NewRow { namespace, revision: *head, entry, plain, seal: None });
             let position = Position { revision: *head, tag: log::tag(batch_id) };
             ends.insert(namespace, ConfirmedEvent { position, ..old_end.clone() });
         }
-        let seals = if tx.writes_leaves {
-            Seal::all(entries.iter().map(|(_, entry)| entry), batch_id)
-                .map_err(|error| StoreError::Internal(error.to_string()))?
-        } else {
-            Vec::new()
-        };
-        Ok(Self { batch_id, entries, revisions, ends: ends.into_values().collect(), seals })
+        if tx.writes_leaves {
+            let seals = Seal::all(entries.iter().map(|(_, entry)| entry), batch_id)
+                .map_err(|error| StoreError::Internal(error.to_string()))?;
+            for (row, seal) in rows.iter_mut().zip(seals) {
+                row.seal = Some(seal);
+            }
+        }
+        Ok(Self { batch_id, entries, rows, ends: ends.into_values().collect() })
     }
 
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Runs `APPEND`.
-    pub(crate) async fn append(
-        &self,
-        tx: &Transaction,
-        statement: &Statement,
-    ) -> Result<(), tokio_postgres::Error> {
+    /// Binds `APPEND`, unless there are no events. `tx` must run this write before it commits,
+    /// because its commit makes the server expect these events in the database.
+    pub(crate) fn append(&self, tx: &Transaction, statement: &Statement) -> Option<Write<'_>> {
         if self.is_empty() {
-            return Ok(());
+            return None;
         }
-        let Self { batch_id, entries, revisions, ends, seals } = self;
-        let rows = entries.iter().zip(revisions).enumerate();
-        let rows = Vec::from_iter(rows.map(|(index, ((namespace, entry), &revision))| NewRow {
-            namespace,
-            revision,
-            entry,
-            plain: PlainLeaf::of(entry, *batch_id),
-            seal: seals.get(index),
-        }));
-        let arrays = columns::arrays(&rows);
-        tx.execute(statement, &parameters(&arrays)).await?;
-        tx.progress.lock().appended.extend_from_slice(ends);
-        Ok(())
+        tx.progress.lock().appended.extend_from_slice(&self.ends);
+        Some(Write::new(statement, columns::arrays(&self.rows)))
     }
 }
 
@@ -186,7 +173,7 @@ impl Store {
     ) -> Result<(), StoreError> {
         let events = NewEvents::new(&tx, entries, heads)?;
         let append = tx.with_timeout(tx.prepare_cached(&APPEND)).await?;
-        tx.with_timeout(events.append(&tx, &append)).await?;
+        tx.with_timeout(write::execute_all(&tx, events.append(&tx, &append).as_slice())).await?;
         tx.commit().await?;
         for (namespace, _) in entries {
             self.announcer().announce(namespace);
@@ -209,8 +196,7 @@ impl Store {
         &self,
         events: &NewEvents<'_>,
     ) -> Result<Option<Committed>, StoreError> {
-        let first = events.entries.first().zip(events.revisions.first());
-        let ((namespace, _), revision) = first.ok_or(StoreError::Unknown)?;
+        let NewRow { namespace, revision, .. } = events.rows.first().ok_or(StoreError::Unknown)?;
         let tx = self.begin().await?;
         tx.with_timeout(log::lock(&tx, namespace)).await?;
         let rows = tx.rows(log::EVENT_AT, &[&namespace.as_str(), revision]).await?;

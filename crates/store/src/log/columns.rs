@@ -9,7 +9,7 @@ use approval_evidence::{leaf::PlainLeaf, seal::Seal};
 use tokio_postgres::types::{Json, ToSql};
 
 use self::Group::{Approval, Common, NonApproval, Position, Proof};
-use crate::client::rows::{Array, column, sparse_column, unnest_list};
+use crate::client::rows::{Array, array, column, sparse_column, unnest_list};
 
 /// Turns a function of one event into a function that builds the column for all events.
 macro_rules! each {
@@ -31,8 +31,8 @@ static COLUMNS: &[Column] = &[
     Position.column("namespace", "text", each!(|e| e.namespace.as_str())),
     Position.column("revision", "bigint", each!(|e| e.revision)),
     Position.column("batch_id", "uuid", each!(|e| e.plain.batch_id)),
-    Proof.column("salt", "bytea", optional!(|e| Some(&e.seal?.salt[..]))),
-    Proof.column("leaf_hash", "bytea", optional!(|e| Some(&e.seal?.leaf_hash[..]))),
+    Proof.column("salt", "bytea", optional!(|e| Some(&e.seal.as_ref()?.salt[..]))),
+    Proof.column("leaf_hash", "bytea", optional!(|e| Some(&e.seal.as_ref()?.leaf_hash[..]))),
     Common.column("type", "text", each!(|e| e.plain.r#type)),
     Common.column("workspace_id", "text", each!(|e| e.plain.workspace_id)),
     Common.column("actor", "text", each!(|e| e.plain.actor)),
@@ -121,20 +121,13 @@ pub(super) struct NewRow<'a> {
     /// The event's own values, which are not copied from an approval. Events of every type have
     /// them.
     pub(super) plain: PlainLeaf<'a>,
-    pub(super) seal: Option<&'a Seal>,
+    pub(super) seal: Option<Seal>,
 }
 
 impl NewRow<'_> {
     fn status(&self) -> Option<&ApprovalStatus> {
         Some(&self.entry.of_approval()?.approval.status)
     }
-}
-
-fn array<'a, T: ToSql + Send + Sync + 'a>(
-    rows: &'a [NewRow<'a>],
-    value: fn(&'a NewRow<'a>) -> T,
-) -> Array<'a> {
-    Box::new(column(rows, value))
 }
 
 fn sparse<'a, T: ToSql + Send + Sync + 'a>(

@@ -21,15 +21,19 @@ use approval_core::{
     error::Error,
 };
 use approval_runtime::telemetry::metrics::METRICS;
-use tokio_postgres::types::{Json, ToSql};
+use tokio_postgres::types::Json;
 use uuid::Uuid;
 
 use self::reads::TreeReads;
 use crate::{
     Store, StoreError,
-    approvals::locks,
+    approvals::{self, locks},
     batch::{self, LockMode, series::KnownSeries},
-    client::{read_limit::ReadLimit, rows::column},
+    client::{
+        read_limit::ReadLimit,
+        rows::{Array, array, column},
+        write::{self, Write},
+    },
     log::{append::LockedLog, columns::APPEND},
     stops,
 };
@@ -248,29 +252,24 @@ impl TreeTransaction<'_> {
         }
         let (ids, rows): (Vec<_>, Vec<_>) =
             mem::take(&mut self.unwritten_nodes).into_iter().unzip();
-        let parameters: &[&(dyn ToSql + Sync)] = &[
-            &self.log.namespace.as_str(),
-            &column(&ids, WorkspaceId::as_str),
-            &column(&rows, |(node, _)| node.parent_id.as_ref().map(WorkspaceId::as_str)),
-            &column(&rows, |(node, _)| node.display_name.as_str()),
-            &column(&rows, |(node, _)| node.is_deleted),
-            &column(&rows, |(node, _)| node.replay_cutoff),
-            &column(&rows, |(_, revision)| *revision),
-            &column(&rows, |(node, _)| Json(&node.tags)),
+        let parameters: Vec<Array<'_>> = vec![
+            Box::new(self.log.namespace.as_str()),
+            array(&ids, WorkspaceId::as_str),
+            array(&rows, |(node, _)| node.parent_id.as_ref().map(WorkspaceId::as_str)),
+            array(&rows, |(node, _)| node.display_name.as_str()),
+            array(&rows, |(node, _)| node.is_deleted),
+            array(&rows, |(node, _)| node.replay_cutoff),
+            array(&rows, |(_, revision)| *revision),
+            array(&rows, |(node, _)| Json(&node.tags)),
         ];
         let entries = mem::take(&mut self.unwritten_events);
         let events = self.log.next_events(&entries)?;
         let tx = &self.log.tx;
         let write_nodes = tx.with_timeout(tx.prepare_cached(WRITE_NODES)).await?;
         let append = tx.with_timeout(tx.prepare_cached(&APPEND)).await?;
-        let writes = async {
-            tokio::try_join!(
-                biased;
-                tx.execute(&write_nodes, parameters),
-                events.append(tx, &append),
-            )
-        };
-        tx.pipelined(writes).await?;
+        let mut writes = vec![Write::new(&write_nodes, parameters)];
+        writes.extend(events.append(tx, &append));
+        tx.pipelined(write::execute_all(tx, &writes)).await?;
         self.log.head += entries.len() as i64;
         Ok(())
     }
@@ -278,7 +277,9 @@ impl TreeTransaction<'_> {
     async fn write(&mut self, changes: &Changes) -> Result<(), StoreError> {
         let tx = &self.log.tx;
         let events = self.log.next_events(&changes.entries)?;
-        tx.pipelined(batch::prepare_writes(tx, &events, changes, &[]).await?).await?;
+        let rows = approvals::rows_after(events.entries)?;
+        let writes = batch::prepare_writes(tx, &events, &rows, changes, &[]).await?;
+        tx.pipelined(write::execute_all(tx, &writes)).await?;
         self.log.head += changes.entries.len() as i64;
         Ok(())
     }
