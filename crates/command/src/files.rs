@@ -2,11 +2,12 @@
 
 use std::{
     fmt::Display,
-    fs::{self, OpenOptions},
+    fs::{self, File},
     io::{self, Write},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
+
+use tempfile::NamedTempFile;
 
 /// All errors in the files, one per line: `FILE: line N: message`.
 #[derive(Debug, thiserror::Error)]
@@ -45,17 +46,38 @@ pub fn path_beside(file: &Path, name: &str) -> PathBuf {
 }
 
 /// Writes `text` and a newline to a file that only this user can read. Readers never see partial
-/// contents.
+/// contents, and the file is on disk when this returns.
 ///
 /// # Errors
 ///
 /// If the file cannot be created or written.
 pub fn write_private(path: &Path, text: &str) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true).mode(0o600);
-    let mut file = options.open(&new)?;
-    file.set_permissions(fs::Permissions::from_mode(0o600))?;
+    let directory = path.with_file_name(".");
+    // The temporary file gets an unused name, and the mode 0600.
+    let mut file = NamedTempFile::new_in(&directory)?;
     writeln!(file, "{text}")?;
-    fs::rename(new, path)
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    File::open(directory)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn private_file_replaces_only_the_file_of_its_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let key = directory.path().join("evidence.key");
+        let other = directory.path().join("evidence.new");
+        fs::write(&key, "old").unwrap();
+        fs::write(&other, "another key").unwrap();
+        write_private(&key, "new").unwrap();
+        assert_eq!(fs::read_to_string(&key).unwrap(), "new\n");
+        assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(fs::read_to_string(&other).unwrap(), "another key");
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 2);
+    }
 }
