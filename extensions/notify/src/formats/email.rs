@@ -89,8 +89,7 @@ impl Mailer {
     async fn send_separately(&self, mail: &lettre::Message) -> Result<(), SendError> {
         let mut refusals = Vec::new();
         for to in &self.to {
-            let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.email.clone()]);
-            match self.deliver(&envelope.map_err(SendError::retryable)?, mail).await {
+            match self.deliver(&self.envelope_for(to)?, mail).await {
                 Ok(()) => {}
                 Err(Some(error)) if is_refusal(&error) => refusals.push((to, error)),
                 // The retry goes to all recipients, because a duplicate is better than a lost
@@ -103,11 +102,27 @@ impl Mailer {
             let errors = refusals.into_iter().map(|(_, error)| error);
             return Err(failure(errors.max_by_key(smtp::Error::is_transient)));
         }
-        for (to, error) in refusals {
+        // A later retry would repeat the message for the recipients who have it. So those who were
+        // refused temporarily get their second attempt now.
+        for (to, refusal) in refusals {
+            let error = if refusal.is_transient() {
+                match self.deliver(&self.envelope_for(to)?, mail).await {
+                    Ok(()) => continue,
+                    Err(Some(error)) if is_refusal(&error) => error,
+                    Err(error) => return Err(failure(error)),
+                }
+            } else {
+                refusal
+            };
             tracing::warn!(to = %to.email, %error, "a recipient was refused and missed a message");
             self.missed_recipients.inc();
         }
         Ok(())
+    }
+
+    fn envelope_for(&self, to: &Mailbox) -> Result<Envelope, SendError> {
+        Envelope::new(Some(self.from.email.clone()), vec![to.email.clone()])
+            .map_err(SendError::retryable)
     }
 
     /// `Err(None)`: the server has not answered in time. The library limits only the time for
@@ -155,10 +170,11 @@ impl Mailer {
     }
 }
 
-/// Whether the server has refused a command, and may accept it for another recipient. Among the
-/// temporary errors, only 450 and 452 can be about one mailbox (RFC 5321 section 4.2.3).
+/// Whether the server has refused a command, and may accept it for another recipient. Servers use
+/// many codes for one mailbox, including 451 and 454. Only 421 always concerns the whole session
+/// (RFC 5321 section 3.8).
 fn is_refusal(error: &smtp::Error) -> bool {
-    error.is_permanent() || error.status().is_some_and(|code| matches!(u16::from(code), 450 | 452))
+    error.status().is_some_and(|code| u16::from(code) != 421)
 }
 
 fn failure(error: Option<smtp::Error>) -> SendError {

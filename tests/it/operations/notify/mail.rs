@@ -102,15 +102,17 @@ async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
 #[tokio::test]
 #[ignore = "needs Python"]
 async fn a_refused_recipient_does_not_stop_the_mail_to_others() {
-    let mut site = Site::new(&["gone@example.com", "bob@example.com"]).await;
+    let mut site = Site::new(&["550@example.com", "bob@example.com"]).await;
     site.server.caller("backend").await.require("w1", "delete_workspace").await;
     assert_eq!(site.mail.next().await["to"], serde_json::json!(["bob@example.com"]));
 }
 
 #[tokio::test]
 #[ignore = "needs Python"]
-async fn temporarily_refused_recipient_does_not_delay_the_others() {
-    let mut site = Site::new(&["ben@example.com", "moved@example.com"]).await;
+async fn temporarily_refused_recipients_get_a_second_attempt_and_delay_nobody() {
+    let refused = ["451@example.com", "454@example.com", "550@example.com", "450@example.com"];
+    let accepted = ["ben@example.com", "451x1@example.com"];
+    let mut site = Site::new(&[&refused[..], &accepted].concat()).await;
     let admin = site.server.admin().await;
     site.server.caller("backend").await.require("w1", "delete_workspace").await;
     let missed = "approval_authority_notify_missed_recipients_total{endpoint=\"mail\"}";
@@ -120,23 +122,25 @@ async fn temporarily_refused_recipient_does_not_delay_the_others() {
         )
     };
     until_page(admin, |page| {
-        [page[missed], page[&attempts("delivered")], page[&attempts("failed")]] == [1.0, 1.0, 0.0]
+        [page[missed], page[&attempts("delivered")], page[&attempts("failed")]] == [4.0, 1.0, 0.0]
     })
     .await;
-    assert_eq!(site.mail.next().await["to"], serde_json::json!(["ben@example.com"]));
-    let log = site.server.logs("missed a message").await;
-    assert!(log.last().unwrap().contains("moved@example.com"), "{log:?}");
+    for address in accepted {
+        assert_eq!(site.mail.next().await["to"], serde_json::json!([address]));
+    }
+    for address in refused {
+        let log = site.server.logs("missed a message").await;
+        assert!(log.last().unwrap().contains(address), "{log:?}");
+    }
 }
 
 #[tokio::test]
 #[ignore = "needs Python"]
 async fn mail_is_retried_if_nobody_accepts_it_or_the_server_fails() {
+    // The first attempt is for all recipients together, and the second for each address alone.
     for (people, expected) in [
-        (["busy@example.com", "gone@example.com"], vec!["busy@example.com"]),
-        (
-            ["ben@example.com", "unlucky@example.com"],
-            vec!["ben@example.com", "unlucky@example.com"],
-        ),
+        (["451x2@example.com", "550@example.com"], vec!["451x2@example.com"]),
+        (["ben@example.com", "421x1@example.com"], vec!["ben@example.com", "421x1@example.com"]),
     ] {
         let mut site = Site::new(&people).await;
         site.server.caller("backend").await.require("w1", "delete_workspace").await;

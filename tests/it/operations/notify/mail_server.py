@@ -21,14 +21,11 @@ class Mailbox:
         self.attempts = Counter()
 
     async def handle_RCPT(self, server, session, envelope, address, options):
-        if address.startswith("gone"):
-            return "550 no such mailbox"
+        # The address chooses the reply: 451@… always gets 451, and 451x2@… gets it twice.
+        code, _, times = address.partition("@")[0].partition("x")
         self.attempts[address] += 1
-        # One attempt is for all recipients together, and one for this address alone.
-        if address.startswith("moved") or (address.startswith("busy") and self.attempts[address] <= 2):
-            return "450 try again later"
-        if address.startswith("unlucky") and self.attempts[address] == 1:
-            return "451 local error"
+        if code.isdigit() and (not times or self.attempts[address] <= int(times)):
+            return f"{code} refused"
         envelope.rcpt_tos.append(address)
         return "250 OK"
 
