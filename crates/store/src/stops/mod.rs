@@ -40,13 +40,14 @@ pub mod changes;
 mod covering;
 pub mod restore;
 
-/// When the newest approval was requested. A stop must not be earlier, because it cancels only
-/// older approvals. The clock can be behind after a failover or a correction. Ids sort by time.
+/// When the newest approval was requested, or the newest budget use was allowed. A stop must not be
+/// earlier, because it cancels only older approvals and ends only older idempotency keys. The clock
+/// can be behind after a failover or a correction. Ids sort by time.
 ///
 /// Forged approvals must not prevent a stop, however many they are and whatever their times. A stop
 /// in the future ends all idempotency keys until then, so a time more than a day after `$2` counts
 /// only while the approval can still allow a call. `migrate --new-history` closes forged approvals,
-/// so they no longer count.
+/// so they no longer count. A budget use that far ahead never counts.
 ///
 /// Any number of closed approvals can be newer than an open one, so that has a lookup of its own.
 const NEWEST: &str = "\
@@ -67,6 +68,12 @@ SELECT /* newest_approval() */ max(newest.create_time) AS create_time FROM (
         SELECT o.approval_id FROM approval_authority.open_approvals AS o
         WHERE o.namespace = $1 ORDER BY o.namespace DESC, o.approval_id DESC LIMIT 1
     )
+    UNION ALL
+    SELECT u.use_time FROM (
+        SELECT n.use_time FROM approval_authority.budget_uses AS n
+        WHERE n.namespace = $1 ORDER BY n.namespace DESC, n.id DESC LIMIT 100
+    ) AS u
+    WHERE u.use_time < $2::timestamptz + approval_authority.max_future_offset()
 ) AS newest
 WHERE newest.create_time BETWEEN 'epoch' AND '9999-01-01'";
 

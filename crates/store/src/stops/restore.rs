@@ -18,9 +18,9 @@ use crate::{
 /// that a whole table is locked.
 const MAX_LOCKED_LOGS: usize = 5;
 
-/// As with any stop, its time is not before that of the newest approval, nor here that of the
-/// newest budget use. A time more than a day ahead counts as forged: a stop at that time would end
-/// all idempotency keys until then.
+/// As with any stop, its time is not before that of the newest approval or budget use. Ids sort by
+/// time, but revisions don't once the clock has gone back. A time more than a day ahead counts as
+/// forged: a stop at that time would end all idempotency keys until then.
 const INSERT: &str = concat!(
     "\
 INSERT /* stop_namespaces() */ INTO approval_authority.stops AS s
@@ -32,10 +32,12 @@ SELECT q.namespace, gen_random_uuid(), '*', '{}', $2::text, $3::text, true,
             AND a.create_time < $4::timestamptz + approval_authority.max_future_offset()
         ORDER BY a.namespace DESC, a.id DESC LIMIT 1
     ), (
-        SELECT u.use_time FROM approval_authority.budget_uses AS u
-        WHERE u.namespace = q.namespace
-            AND u.use_time < $4::timestamptz + approval_authority.max_future_offset()
-        ORDER BY u.namespace DESC, u.revision DESC LIMIT 1
+        SELECT max(newest.use_time) FROM (
+            SELECT u.use_time FROM approval_authority.budget_uses AS u
+            WHERE u.namespace = q.namespace
+                AND u.use_time < $4::timestamptz + approval_authority.max_future_offset()
+            ORDER BY u.namespace DESC, u.id DESC LIMIT 100
+        ) AS newest
     ))
 FROM unnest($1::text[]) AS q (namespace)
 RETURNING ",

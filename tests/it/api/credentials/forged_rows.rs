@@ -312,8 +312,10 @@ async fn new_history_changes_no_real_use_after_the_clock_has_stepped_back() {
     for call in &calls {
         backend.ask(call.clone()).await.unwrap();
     }
-    server.drain().await;
     site.database.move_clock("-2 hours").await;
+    // This use has the highest revision, but not the latest time.
+    backend.ask(refund("w3", 2.0)).await.unwrap();
+    server.drain().await;
 
     assert_eq!(site.begin_history().await, "");
     let server = ServerBuilder::new(&site.database.url).policy(&policy).start().await;

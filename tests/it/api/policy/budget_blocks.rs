@@ -7,7 +7,7 @@ use crate::{
     database::Database,
     documents::recipe,
     fixture::Fixture,
-    harness::{Caller, TestServer, id},
+    harness::{Caller, TestServer, id, refusal},
     program::Person,
     requests::{for_person, with_key},
     samples::budgets::refund,
@@ -201,4 +201,38 @@ async fn polling_with_a_key_for_an_operation_with_a_budget_takes_no_lock() {
     owner.batch_execute(lock).await.expect("locked");
     let keyed = with_key("k", the_refund());
     assert_eq!(id(&budget.backend.ask(keyed).await.expect("joined")), budget.pending);
+}
+
+#[tokio::test]
+async fn stop_ends_the_keys_of_budget_uses_after_the_clock_has_gone_back() {
+    let Fixture { database, backend, alice, .. } =
+        Fixture::with_policy(&(policy_text() + &recipe("Budgets"))).await;
+    let before = with_key("before", refund("w1", 1.0));
+    let after = with_key("after", refund("w1", 2.0));
+    backend.ask(before.clone()).await.unwrap();
+    database.move_clock("-5 minutes").await;
+    backend.ask(after.clone()).await.unwrap();
+    alice.resume(&alice.stop("", "").await.unwrap()).await.unwrap();
+    for retry in [before, after] {
+        assert_eq!(refusal(&backend.ask(retry).await.unwrap_err()).1, "STOPPED_AFTER_USE");
+    }
+}
+
+#[tokio::test]
+async fn forged_budget_uses_neither_prevent_nor_postdate_a_stop() {
+    for time in ["'infinity'", "'-infinity'", "'200000-01-01'", "now() + interval '1 year'"] {
+        let Fixture { database, alice, .. } = Fixture::new().await;
+        let forge = format!(
+            "INSERT INTO approval_authority.budget_uses (namespace, revision, id, workspace_id,
+                principal, budget, amount, use_time, end_time, request_hash, total_amount, total_calls)
+            SELECT 'default', n, gen_random_uuid(), 'w1', 'tokens:backend', 'b', 0, {time},
+                'infinity', sha256(''), 0, n
+            FROM generate_series(1, 200) AS n"
+        );
+        database.execute(&forge).await;
+        alice.stop("", "").await.unwrap();
+        let current = "SELECT count(*) FROM approval_authority.stops
+            WHERE stop_time BETWEEN now() - interval '1 hour' AND now()";
+        assert_eq!(database.count(current).await, 1, "{time}");
+    }
 }
