@@ -69,7 +69,7 @@ fuzz: linker ## run the fuzz tests at depth, CASES=25000; SEED=NUMBER repeats a 
 
 mutants: linker ## check that the unit tests notice changes to the core's rules; ARGS=--iterate repeats only the survivors
 	mutants=$$(scripts/tool cargo-mutants) && mkdir -p target && CARGO_INCREMENTAL=1 \
-	"$${mutants:?install cargo-mutants}" mutants --package approval-core --output target $(ARGS)
+	"$$mutants" mutants --package approval-core --output target $(ARGS)
 
 bench: postgres linker ## run the benchmarks; compare figures only within one run
 	cargo build --profile ctl --locked --package approval-cli

@@ -5,9 +5,11 @@ from uuid import uuid4
 import pytest
 
 from approval_client import NOBODY, Gate, Operation
+from frameworks import import_framework
 from servers import RUN
 
-pytest.importorskip("langchain")
+# ruff: noqa: E402 (the imports below need the framework)
+import_framework("langchain")
 
 from langchain.agents import create_agent
 from langchain_core.language_models.fake_chat_models import GenericFakeChatModel

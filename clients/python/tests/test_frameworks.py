@@ -14,6 +14,7 @@ from pydantic import AliasPath, BaseModel, Field, SecretStr, create_model, model
 import models
 from approval_client import AsyncGate, Gate, Operation, Pending, proto, tools
 from approval_client.arguments import model_arguments
+from frameworks import import_framework
 
 
 def test_tools(run):
@@ -146,7 +147,7 @@ def test_model_whose_own_code_needs_the_alias_is_accepted():
 
 def test_injected_argument_is_not_in_the_context(run):
     """An agent of pydantic-ai, with a model that calls the tool once."""
-    pydantic_ai = pytest.importorskip("pydantic_ai")
+    pydantic_ai = import_framework("pydantic_ai")
     from pydantic_ai.models.test import TestModel
 
     done = []
@@ -188,7 +189,7 @@ def allowed(**_):
 
 def test_pydantic_ai_context_has_the_final_arguments(run):
     """This holds even if another capability changes the arguments, or the app has paused the call."""
-    pydantic_ai = pytest.importorskip("pydantic_ai")
+    pydantic_ai = import_framework("pydantic_ai")
     from pydantic_ai.capabilities import AbstractCapability
     from pydantic_ai.models.test import TestModel
     from pydantic_ai.toolsets import WrapperToolset
@@ -229,7 +230,7 @@ def test_pydantic_ai_context_has_the_final_arguments(run):
 
 def test_pydantic_ai_rejects_unknown_tool_names(run):
     """A misspelt, renamed or prefixed tool would run without a gate."""
-    pydantic_ai = pytest.importorskip("pydantic_ai")
+    pydantic_ai = import_framework("pydantic_ai")
     from pydantic_ai.models.test import TestModel
 
     from approval_client.pydantic_ai import Gated
@@ -259,7 +260,7 @@ def test_pydantic_ai_rejects_unknown_tool_names(run):
 
 
 def test_agent_framework_rejects_unknown_tool_names(run):
-    framework = pytest.importorskip("agent_framework")
+    framework = import_framework("agent_framework")
     from approval_client.agent_framework import Gated
 
     def delete_files() -> None:
@@ -272,7 +273,7 @@ def test_agent_framework_rejects_unknown_tool_names(run):
 
 
 def test_openai_context_has_the_parsed_arguments(run):
-    agents = pytest.importorskip("agents")
+    agents = import_framework("agents")
     from openai.types.responses import ResponseFunctionToolCall, ResponseOutputMessage, ResponseOutputText
 
     from approval_client.openai_agents import PendingApprovals, gated
@@ -326,7 +327,7 @@ def test_openai_context_has_the_parsed_arguments(run):
 
 
 def test_mcp_client_learns_why_a_typed_tool_is_held(run):
-    mcp = pytest.importorskip("mcp")
+    mcp = import_framework("mcp")
     from mcp.server.mcpserver import Context, MCPServer
     from mcp.types import ElicitResult
 

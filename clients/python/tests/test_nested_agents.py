@@ -13,6 +13,7 @@ import models
 import pages
 from approval_client import NOBODY, Operation, proto
 from approval_client.testing import AsyncFakeGate, FakeGate
+from frameworks import import_framework
 
 
 def deletion(workspace):
@@ -29,7 +30,7 @@ def calls(_):
 
 
 def test_synchronous_subgraph_resumes():
-    agents = pytest.importorskip("langchain.agents")
+    agents = import_framework("langchain.agents")
     from langgraph.checkpoint.memory import InMemorySaver
     from langgraph.graph import MessagesState, StateGraph
     from langgraph.types import Command
@@ -53,7 +54,7 @@ def test_synchronous_subgraph_resumes():
 
 @pytest.mark.parametrize("is_rejected", [False, True])
 def test_openai_agent_as_a_tool_resumes_unless_the_app_rejects(is_rejected):
-    agents = pytest.importorskip("agents")
+    agents = import_framework("agents")
     from approval_client.openai_agents import PendingApprovals, gated
 
     gate = AsyncFakeGate()
@@ -78,7 +79,7 @@ def openai_agents_with_one_call_id(gate, tools, workspaces, parent_ids="ab"):
     """An agent that calls two others, with the call ids `parent_ids`. Each of those calls its tool,
     with the call id `c`.
     """
-    agents = pytest.importorskip("agents")
+    agents = import_framework("agents")
 
     def inner(name, tool, workspace):
         model = models.openai_agents(lambda _: {"c": ("delete", {"workspace": workspace})})
@@ -108,7 +109,7 @@ def states(gate):
 
 
 def test_openai_agents_that_reuse_a_call_id_each_resume_after_their_approval():
-    gated = pytest.importorskip("approval_client.openai_agents").gated
+    gated = import_framework("approval_client.openai_agents").gated
     gate = AsyncFakeGate()
     run = openai_agents_with_one_call_id(gate, [gated(gate, deletion)(delete)] * 2, ["w1", "w2"])
     stored, _, _ = run()
@@ -124,7 +125,7 @@ def test_openai_agents_that_reuse_a_call_id_each_resume_after_their_approval():
     ("decisions", "is_lost"), [([["w1"], ["w2"]], True), ([["w2"], ["w1"]], False), ([["w1", "w2"]], False)]
 )
 def test_openai_parent_that_shares_a_call_id_cannot_resume_after_that_call(decisions, is_lost):
-    agents = pytest.importorskip("agents")
+    agents = import_framework("agents")
     from approval_client.openai_agents import gated
 
     gate = AsyncFakeGate()
@@ -140,7 +141,7 @@ def test_openai_parent_that_shares_a_call_id_cannot_resume_after_that_call(decis
 
 
 def test_openai_agents_that_reuse_a_call_id_and_its_arguments_use_their_own_approvals():
-    gated = pytest.importorskip("approval_client.openai_agents").gated
+    gated = import_framework("approval_client.openai_agents").gated
     gate = AsyncFakeGate()
     operations = deletion, lambda workspace: replace(deletion(workspace), namespace="acme")
     run = openai_agents_with_one_call_id(gate, [gated(gate, one)(delete) for one in operations], ["w1", "w1"])
@@ -154,7 +155,7 @@ def test_openai_agents_that_reuse_a_call_id_and_its_arguments_use_their_own_appr
 @pytest.mark.parametrize("needs_approval", [(True, False), (False, True)])
 @pytest.mark.parametrize("second_workspace", ["w1", "w2"])
 def test_reused_call_id_never_lifts_the_approval_of_the_app(needs_approval, second_workspace):
-    gated = pytest.importorskip("approval_client.openai_agents").gated
+    gated = import_framework("approval_client.openai_agents").gated
     gate = AsyncFakeGate()
     tools = [gated(gate, deletion, needs_approval=needs)(delete) for needs in needs_approval]
     run = openai_agents_with_one_call_id(gate, tools, ["w1", second_workspace])
@@ -171,7 +172,7 @@ def test_reused_call_id_never_lifts_the_approval_of_the_app(needs_approval, seco
 
 
 def test_snippet_of_google_adk_resumes_all_parallel_agents():
-    agents = pytest.importorskip("google.adk.agents")
+    agents = import_framework("google.adk.agents")
     from google.adk.apps import App, ResumabilityConfig
     from google.adk.runners import InMemoryRunner
     from google.genai.types import Content

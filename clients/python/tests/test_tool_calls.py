@@ -11,6 +11,7 @@ from pydantic import BaseModel, SecretStr
 import models
 from approval_client import AsyncGate, Gate, Operation, proto, tools
 from approval_client.tool_call import ToolCall, result_of
+from frameworks import import_framework
 from servers import RUN, Approver
 
 
@@ -27,7 +28,7 @@ def tool_calls(_):
 
 
 def run_pydantic_ai(gate, operation, tool):
-    pydantic_ai = pytest.importorskip("pydantic_ai")
+    pydantic_ai = import_framework("pydantic_ai")
     from approval_client.pydantic_ai import Gated
 
     gates = [Gated(gate(AsyncGate), {"delete": operation})]
@@ -36,7 +37,7 @@ def run_pydantic_ai(gate, operation, tool):
 
 
 def run_agent_framework(gate, operation, tool):
-    framework = pytest.importorskip("agent_framework")
+    framework = import_framework("agent_framework")
     from approval_client.agent_framework import Gated
 
     gates = [Gated(gate(AsyncGate), {"delete": operation})]
@@ -137,8 +138,8 @@ def test_mcp_result_is_reported(run_tool, is_error):
 
 
 def test_error_formats_of_frameworks_have_an_unknown_result():
-    messages = pytest.importorskip("langchain_core.messages")
-    types = pytest.importorskip("mcp.types")
+    messages = import_framework("langchain_core.messages")
+    types = import_framework("mcp.types")
     for output, result in [
         (types.CallToolResult(content=[], is_error=True), "unknown"),
         (types.CallToolResult(content=[]), "succeeded"),

@@ -19,7 +19,7 @@ use crate::{
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn cross_origin_form_changes_nothing() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::new().await;
     let id = site.request("w1", "delete_workspace").await;
     let hash = site.backend.get(&id).await.expect("the approval").request_hash;

@@ -99,7 +99,7 @@ async fn earlier_denial_names_its_command_if_that_was_another_one() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn buttons_of_a_group_follow_its_commands_and_their_warnings() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::with_policy(POLICY).await;
     for command in ["rm -r", "git branch -D", "dropdb", "cd a\nterraform destroy -target"] {
         for target in ["one", "two", "three"] {

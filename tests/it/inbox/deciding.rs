@@ -93,7 +93,7 @@ async fn search_finds_titles_and_parameters_but_no_hidden_values() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn approver_asks_for_a_change_to_their_own_request() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::with_policy("\n[actions.run]\nself_approval = true\n").await;
     let asked = for_person("alice", request("w1", "run"));
     let first = id(&site.ask(asked.clone()).await);

@@ -123,9 +123,7 @@ async fn count(site: &Site, state: &str) -> i64 {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn odd_name_among_200_requests_is_visible_without_a_tap() {
-    let Some(mut browser) = Browser::with(PHONE, json!({ "deviceScaleFactor": 2 })).await else {
-        return;
-    };
+    let mut browser = Browser::with(PHONE, json!({ "deviceScaleFactor": 2 })).await;
     let site = Site::with_policy(ACTIONS).await;
     fill(&site).await;
     site.log_in(&mut browser, "alice", "/").await;
@@ -187,7 +185,7 @@ async fn odd_name_among_200_requests_is_visible_without_a_tap() {
 #[ignore = "needs Chromium"]
 async fn group_is_decided_in_one_step_without_javascript() {
     let settings = json!({ "javaScriptEnabled": false });
-    let Some(mut phone) = Browser::with(PHONE, settings).await else { return };
+    let mut phone = Browser::with(PHONE, settings).await;
     let site = Site::with_policy(ACTIONS).await;
     let odd = fill(&site).await;
     let state = async |id: &str| site.backend.state(id).await;
@@ -219,7 +217,7 @@ async fn group_is_decided_in_one_step_without_javascript() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn enter_on_a_checkbox_decides_nothing() {
-    let Some(mut browser) = Browser::new(DESKTOP).await else { return };
+    let mut browser = Browser::new(DESKTOP).await;
     let site = Site::with_policy(ACTIONS).await;
     for workspace in ["preview-1", "preview-2", "preview-3"] {
         clean_up(&site, workspace).await;

@@ -79,7 +79,7 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn browser_downloads_an_export_of_several_pages() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::with_policy(REFUNDS).await;
     for n in 0..20 {
         use_budget(&site.backend, refund("w1", &format!("{n}-{}", "x".repeat(60_000)), 1)).await;
@@ -102,7 +102,7 @@ async fn browser_downloads_an_export_of_several_pages() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn browser_groups_the_history_by_the_readers_days() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::new().await;
     let bob = site.process.caller("bob").await;
     let first = Timestamp::now().to_zoned_datetime(TimeZone::UTC).date() - 3.days();

@@ -21,7 +21,7 @@ reason = "header:x-reason"
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn http_request_is_shown_once_with_its_headers_and_body() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::with_policy(POLICY).await;
     let backend = Backend::start().await;
     let proxy = ReverseProxy::start(site.process.address, backend.address).await;

@@ -11,7 +11,7 @@ use crate::{
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn insights_are_accessible_on_a_phone_and_a_desktop_in_light_and_dark() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::new().await;
     site.log_in(&mut browser, "alice", "/insights").await;
     browser.see("No requests in this period.").await;
@@ -42,9 +42,7 @@ async fn insights_are_accessible_on_a_phone_and_a_desktop_in_light_and_dark() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn insights_work_without_javascript() {
-    let Some(mut browser) = Browser::with(PHONE, json!({"javaScriptEnabled": false})).await else {
-        return;
-    };
+    let mut browser = Browser::with(PHONE, json!({"javaScriptEnabled": false})).await;
     let site = Site::new().await;
     fill(&site.database, 90).await;
     site.log_in(&mut browser, "alice", "/insights").await;
@@ -78,7 +76,7 @@ async fn insights_work_without_javascript() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn insights_count_decided_requests_and_use_the_colours_of_the_inbox() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::new().await;
     let bob = site.process.caller("bob").await;
     bob.approve(&site.request("w1", "delete_workspace").await).await;

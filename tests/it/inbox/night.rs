@@ -141,7 +141,7 @@ async fn assert_fits_screen(browser: &mut Browser, what: &str) {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn every_page_fits_its_screen() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::with_policy(ACTIONS).await;
     let mut pages = bad_night(&site).await;
     let namespace = "an-organisation-with-a-long-name";
@@ -239,7 +239,7 @@ async fn request_page_shows_the_summary_before_the_details() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn the_right_request_among_196_is_three_taps_away() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::with_policy(ACTIONS).await;
     bad_night(&site).await;
     site.log_in(&mut phone, "alice", "/").await;
@@ -257,7 +257,7 @@ async fn the_right_request_among_196_is_three_taps_away() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn refresh_does_not_move_tap_targets() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::new().await;
     let first = site.request("w1", "delete_workspace").await;
     site.request("w2", "secret_write").await;
@@ -284,7 +284,7 @@ async fn refresh_does_not_move_tap_targets() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn two_workspaces_never_look_the_same() {
-    let Some(mut browser) = Browser::new(DESKTOP).await else { return };
+    let mut browser = Browser::new(DESKTOP).await;
     let site = Site::new().await;
     site.log_in(&mut browser, "alice", "/").await;
     for pair in [["1א", "א1"], ["a א", "א a"], ["a\u{a0}b", "a b"], ["می\u{200c}رود", "میرود"]]
@@ -304,7 +304,7 @@ async fn two_workspaces_never_look_the_same() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn stop_targets_the_requester_shown_in_the_form() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::new().await;
     let for_bot = for_person("infra-bot", request("w1", "delete_workspace"));
     let own = id(&site.ask(for_bot.clone()).await);

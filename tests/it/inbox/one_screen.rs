@@ -50,7 +50,7 @@ fn refund() -> RequireApprovalRequest {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn short_request_fits_on_a_phone_with_its_buttons() {
-    let Some(mut phone) = Browser::new(VISIBLE_AREA).await else { return };
+    let mut phone = Browser::new(VISIBLE_AREA).await;
     let site = Site::with_policy(POLICY).await;
     let bob = site.process.caller("bob").await;
     let routine = run("helm uninstall shop --namespace staging", "alice");

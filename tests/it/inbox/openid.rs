@@ -23,7 +23,7 @@ const LOG_IN: &str = "
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     for claims_parameter in [false, true] {
         let inbox = unused_host();
         let provider = unused_host();

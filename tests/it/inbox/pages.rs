@@ -17,7 +17,7 @@ use crate::{
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn an_approver_decides_on_a_phone() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::new().await;
     let asked = RequireApprovalRequest {
         context: Some(context(&[("replicas", 3.0)])),
@@ -59,7 +59,7 @@ async fn an_approver_decides_on_a_phone() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn list_names_the_backends_that_are_only_observed() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::with_policy("[backends.shop]\nmode = \"observe\"\n").await;
     site.log_in(&mut phone, "alice", "/").await;
     phone.see("Only observed: shop").await;
@@ -68,7 +68,7 @@ async fn list_names_the_backends_that_are_only_observed() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn several_are_decided_at_once_and_each_has_its_own_result() {
-    let Some(mut browser) = Browser::new(DESKTOP).await else { return };
+    let mut browser = Browser::new(DESKTOP).await;
     let site = Site::new().await;
     let mut ids = Vec::new();
     for workspace in ["w1", "w2", "w3"] {
@@ -93,7 +93,7 @@ async fn several_are_decided_at_once_and_each_has_its_own_result() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn open_page_updates_live() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::new().await;
     site.log_in(&mut browser, "alice", "/").await;
     // It listens again after a proxy has failed.
@@ -125,7 +125,7 @@ async fn open_page_updates_live() {
 #[ignore = "needs Chromium"]
 async fn everything_works_without_scripts_and_with_the_keyboard() {
     let settings = json!({ "javaScriptEnabled": false });
-    let Some(mut browser) = Browser::with(DESKTOP, settings).await else { return };
+    let mut browser = Browser::with(DESKTOP, settings).await;
     let site = Site::new().await;
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", "/").await;
@@ -170,7 +170,7 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn the_history_says_who_decided_what_when_and_why() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::new().await;
     let bob = site.process.caller("bob").await;
     let denied = site.request("w1", "delete_workspace").await;
@@ -194,7 +194,7 @@ async fn the_history_says_who_decided_what_when_and_why() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn approver_revokes_an_approval() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::new().await;
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", &format!("/approvals/{approval}")).await;
@@ -213,7 +213,7 @@ async fn approver_revokes_an_approval() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::new().await;
     let denied = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", &format!("/approvals/{denied}")).await;
@@ -248,7 +248,7 @@ async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
 async fn every_page_is_accessible() {
     for scheme in ["light", "dark"] {
         let settings = json!({ "colorScheme": scheme });
-        let Some(mut browser) = Browser::with(PHONE, settings).await else { return };
+        let mut browser = Browser::with(PHONE, settings).await;
         let site = Site::new().await;
         let bob = site.process.caller("bob").await;
         let old = RequireApprovalRequest {
@@ -274,7 +274,7 @@ async fn every_page_is_accessible() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn a_person_downloads_the_receipt_of_an_approval() {
-    let Some(mut browser) = Browser::new(DESKTOP).await else { return };
+    let mut browser = Browser::new(DESKTOP).await;
     let key = tempfile::tempdir().expect("a directory");
     new_key(key.path()).await;
     let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
@@ -296,7 +296,7 @@ async fn a_person_downloads_the_receipt_of_an_approval() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn approver_stops_and_resumes_everything() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::new().await;
     site.request("w1", "delete_workspace").await;
     site.log_in(&mut phone, "alice", "/").await;
@@ -320,7 +320,7 @@ async fn approver_stops_and_resumes_everything() {
     phone.see("an agent runs wild").await;
     phone.open(&site.url(&format!("/approvals/{approval}"))).await;
     phone.see("Stopped: everything").await;
-    let mut desk = Browser::new(DESKTOP).await.expect("as before");
+    let mut desk = Browser::new(DESKTOP).await;
     site.log_in(&mut desk, "bob", "/stop").await;
     desk.run("await page.getByLabel('Reason for resuming').fill('it is off')").await;
     desk.press("button", "Resume everything").await;
@@ -332,7 +332,7 @@ async fn approver_stops_and_resumes_everything() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn page_offers_no_resume_during_a_restore() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::new().await;
     let owner = Principal::parse("database:authority").unwrap();
     let reason = Text::parse("restored").unwrap();
@@ -347,7 +347,7 @@ async fn page_offers_no_resume_during_a_restore() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn long_title_of_a_row_starts_on_the_line_of_its_first_words() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::new().await;
     site.request("a-workspace-whose-name-needs-more-than-one-line-on-a-phone", "delete_workspace")
         .await;

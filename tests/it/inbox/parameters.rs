@@ -69,7 +69,7 @@ const COLLAPSED_INDENTS: &str = "return await page.locator('.indent').evaluateAl
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn dangerous_line_is_visible_without_a_tap() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::with_policy(&recipe(DIFFS)).await;
     site.log_in(&mut browser, "alice", "/").await;
     // The manifest is also compared with this one.

@@ -35,10 +35,7 @@ pub(super) async fn with_chat(policy: &str, event: &str) -> (Site, Receiver, End
 #[ignore = "needs Chromium"]
 async fn page_says_first_that_a_request_is_stale_or_over_budget() {
     // Without scripts, a page stays as it was loaded.
-    let Some(mut browser) = Browser::with(PHONE, json!({ "javaScriptEnabled": false })).await
-    else {
-        return;
-    };
+    let mut browser = Browser::with(PHONE, json!({ "javaScriptEnabled": false })).await;
     let (site, mut chat, _endpoint) =
         with_chat(&(recipe(HEADING) + &recipe("Budgets")), "MARKED_STALE").await;
     let older = id(&site.ask(deploy("api", 41)).await);
@@ -64,7 +61,7 @@ async fn page_says_first_that_a_request_is_stale_or_over_budget() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn page_that_refreshes_itself_does_not_confirm_a_run_for_the_approver() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::with(&recipe(HEADING), "").await;
     let older = id(&site.ask(deploy("api", 41)).await);
     site.log_in(&mut browser, "bob", &format!("/approvals/{older}")).await;
@@ -97,7 +94,7 @@ async fn message_about_a_fresh_request_says_that_the_last_run_failed() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn break_glass_approval_is_visible_to_everybody() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let (site, mut chat, _endpoint) = with_chat(&recipe("Emergency deployments"), "APPROVED").await;
     let asked = |reason| RequireApprovalRequest {
         on_behalf_of: "alice".to_owned(),

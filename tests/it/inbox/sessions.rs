@@ -28,7 +28,7 @@ async fn reload(site: &mut Site, policy: &str) {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn session_ends_when_a_reload_removes_its_roles() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let mut site = Site::new().await;
     site.log_in(&mut browser, "alice", "/").await;
     let policy = policy_text();
@@ -43,7 +43,7 @@ async fn session_ends_when_a_reload_removes_its_roles() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn a_person_without_a_role_sees_nothing() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::new().await;
     *site.provider.forged.lock() = json!({ "groups": [] });
     browser.open(&site.url("/")).await;
@@ -54,7 +54,7 @@ async fn a_person_without_a_role_sees_nothing() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn on_behalf_of_person_sees_only_the_state() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::with_policy(
         "\n[actions.wipe]\ntitle = 'Wipe {disk} in {workspace}'\nfields = { disk = 'number' }\n",
     )
@@ -95,7 +95,7 @@ async fn on_behalf_of_person_sees_only_the_state() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn signing_out_ends_the_session() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::new().await;
     site.log_in(&mut browser, "alice", "/").await;
     let cookie =
@@ -113,7 +113,7 @@ async fn signing_out_ends_the_session() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn an_action_can_need_a_fresh_login_for_each_decision() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let rule = "\n[actions.wipe]\nconfirm = \"login\"\n";
     let site = Site::with_policy(rule).await;
     let first = site.request("w1", "wipe").await;
@@ -157,7 +157,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn login_with_invalid_id_token_claims_is_rejected() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::new().await;
     for forged in [
         json!({ "nonce": "another" }),
@@ -180,7 +180,7 @@ async fn login_with_invalid_id_token_claims_is_rejected() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn a_client_secret_that_the_provider_refuses_raises_an_alert() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let mut site = Site::new().await;
     site.process.write("client-secret", "expired\n");
     browser.open(&site.url("/")).await;
@@ -210,7 +210,7 @@ async fn the_link_of_dev_signs_in_once() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn resuming_a_stop_can_need_a_fresh_login() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::with_policy("\n[actions.wipe]\nconfirm = \"login\"\n").await;
     site.request("w1", "wipe").await;
     site.log_in(&mut browser, "alice", "/").await;
@@ -229,7 +229,7 @@ async fn resuming_a_stop_can_need_a_fresh_login() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn a_silent_login_is_not_a_fresh_one() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::with_policy("\n[actions.wipe]\nconfirm = \"login\"\n").await;
     let approval = site.request("w1", "wipe").await;
     // The provider recognises the person, and asks for no password.
@@ -242,7 +242,7 @@ async fn a_silent_login_is_not_a_fresh_one() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn a_terminal_gets_a_token_only_after_the_person_has_agreed() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let site = Site::new().await;
     let verifier = "a-verifier-that-only-the-terminal-knows-0123456";
     let challenge = encoded(Sha256::digest(verifier));
@@ -274,7 +274,7 @@ async fn a_terminal_gets_a_token_only_after_the_person_has_agreed() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn failed_form_submission_keeps_the_typed_reason() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::new().await;
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut phone, "alice", &format!("/approvals/{approval}")).await;
@@ -308,7 +308,7 @@ async fn failed_form_submission_keeps_the_typed_reason() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn two_links_can_be_opened_before_the_login() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     let site = Site::new().await;
     let mut urls = Vec::new();
     for workspace in ["w1", "w2", "w3"] {

@@ -105,9 +105,7 @@ async fn shortened_id_is_not_taken_for_a_cut_amount() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn heading_with_a_uuid_takes_two_lines_of_a_phone() {
-    let Some(mut phone) = Browser::with(PHONE, json!({ "deviceScaleFactor": 2 })).await else {
-        return;
-    };
+    let mut phone = Browser::with(PHONE, json!({ "deviceScaleFactor": 2 })).await;
     let site = Site::new().await;
     name(&site, PAYMENTS, "Payments").await;
     let reason = "Its services have moved to the new cluster.";

@@ -10,7 +10,8 @@ use crate::poll::Wait;
 ///
 /// # Panics
 ///
-/// In `make test`, which needs only PostgreSQL.
+/// If the tool is not available, with a message that says what to install. Always in `make test`,
+/// which needs only PostgreSQL.
 pub fn tool(name: &str) -> String {
     assert!(
         std::env::var_os("ONLY_POSTGRES").is_none(),
@@ -21,17 +22,6 @@ pub fn tool(name: &str) -> String {
     let errors = String::from_utf8_lossy(&found.stderr);
     assert!(found.status.success(), "`scripts/tool {name}` failed: {errors}");
     String::from_utf8(found.stdout).unwrap().trim().to_owned()
-}
-
-/// A tool that some machines cannot have. `None`: the test is skipped. CI must have all tools.
-pub fn optional_tool(name: &str) -> Option<String> {
-    let path = tool(name);
-    if !path.is_empty() {
-        return Some(path);
-    }
-    assert!(std::env::var_os("CI").is_none(), "CI must not skip the tests with {name}");
-    eprintln!("skipped: there is no {name}");
-    None
 }
 
 /// Starts a server, and waits until it accepts connections. It is killed when it is dropped.

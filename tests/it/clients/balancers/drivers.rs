@@ -25,7 +25,6 @@ use tokio::{
 };
 
 use crate::{
-    clients::conformance::SKIPPED_EXIT_CODE,
     documents::root,
     hook::{HELD_MESSAGE, call},
     program::{bare, run},
@@ -71,16 +70,16 @@ impl Client {
             Driver::start("typescript/tests"),
         );
         let kinds = [
-            ("rust", Some(Kind::Rust(RustClient::default()))),
-            ("approvalctl", Some(Kind::Approvalctl)),
-            ("hook", Some(Kind::Hook)),
-            ("mcp", Some(Kind::McpWrapper)),
-            ("go", go.map(Kind::Driver)),
-            ("python", python.clone().map(Kind::Driver)),
-            ("python-asyncio", python.map(Kind::Driver)),
-            ("typescript", typescript.map(Kind::Driver)),
+            ("rust", Kind::Rust(RustClient::default())),
+            ("approvalctl", Kind::Approvalctl),
+            ("hook", Kind::Hook),
+            ("mcp", Kind::McpWrapper),
+            ("go", Kind::Driver(go)),
+            ("python", Kind::Driver(python.clone())),
+            ("python-asyncio", Kind::Driver(python)),
+            ("typescript", Kind::Driver(typescript)),
         ];
-        kinds.into_iter().filter_map(|(name, kind)| Some(Self { name, kind: kind? })).collect()
+        kinds.into_iter().map(|(name, kind)| Self { name, kind }).collect()
     }
 
     /// The hook and the wrapper consume in a separate call, if their agent is still waiting.
@@ -224,17 +223,13 @@ struct Driver {
 }
 
 impl Driver {
-    /// `None` if the language is not available on this machine.
-    async fn start(directory: &str) -> Option<Arc<Self>> {
+    async fn start(directory: &str) -> Arc<Self> {
         let mut command = Command::new(root().join("clients").join(directory).join("driver/run"));
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         if lines.next_line().await.unwrap().as_deref() != Some("ready") {
             let status = child.wait().await.unwrap();
-            let may_skip = std::env::var_os("CI").is_none();
-            assert!(may_skip && status.code() == Some(SKIPPED_EXIT_CODE), "{directory}: {status}");
-            println!("SKIPPED: clients/{directory} is not tested here");
-            return None;
+            panic!("the driver in clients/{directory} did not start: {status}");
         }
         let input = child.stdin.take().unwrap().into();
         let driver = Self { input, last_id: AtomicU64::new(0), waiting: Arc::default() };
@@ -247,7 +242,7 @@ impl Driver {
             }
             waiting.lock().clear();
         });
-        Some(Arc::new(driver))
+        Arc::new(driver)
     }
 
     async fn call(&self, client: &str, call: &str, gate: &Settings, workspace: &str) -> String {

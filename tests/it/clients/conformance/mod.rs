@@ -1,7 +1,7 @@
 //! Runs each language's client through `clients/conformance/`, against a scripted server and the
 //! real one.
 
-use std::{env, path::Path, process::Stdio};
+use std::{path::Path, process::Stdio};
 
 use serde_json::{Map, Value, json};
 use tokio::process::Command;
@@ -22,9 +22,6 @@ mod mistakes;
 mod rust;
 mod rust_endings;
 mod script;
-
-/// The exit code of a suite whose language is not available on this machine.
-pub const SKIPPED_EXIT_CODE: i32 = 77;
 
 /// The name in the certificate of the server with TLS.
 const SERVER_NAME: &str = "approvals.test";
@@ -107,11 +104,6 @@ async fn run(language: &str) {
     suite.env("CONFORMANCE", file).stdin(Stdio::null()).kill_on_drop(true);
     let done = suite.output().await.expect("started");
     let printed = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
-    if done.status.code() == Some(SKIPPED_EXIT_CODE) {
-        assert!(env::var("CI").as_deref() != Ok("true"), "skipped where it must run: {printed}");
-        println!("SKIPPED: clients/{language} is not tested here: {printed}");
-        return;
-    }
     assert!(done.status.success(), "{printed}");
 }
 

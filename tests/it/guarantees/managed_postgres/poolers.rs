@@ -15,7 +15,7 @@ use crate::{
     pooler::{Pooler, TRANSACTION_POOLING},
     processes::{processes, signal},
     server::ServerBuilder,
-    tool::optional_tool,
+    tool::tool,
 };
 
 const MISSING_EVENT: &str = "a session lacks an event; checking";
@@ -23,7 +23,7 @@ const MISSING_EVENT: &str = "a session lacks an event; checking";
 #[tokio::test]
 #[ignore = "needs PgBouncer"]
 async fn loss_is_reported_although_notify_url_names_the_dead_primary() {
-    let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
+    let pgbouncer = tool("pgbouncer-new");
     let pair = Pair::start_asynchronous().await;
     let old = database_of(&pair.primary);
     let pooler = Pooler::new(&pgbouncer, &old, TRANSACTION_POOLING).await;
@@ -54,7 +54,7 @@ async fn loss_is_reported_although_notify_url_names_the_dead_primary() {
 #[tokio::test]
 #[ignore = "needs PgBouncer"]
 async fn lagging_standby_behind_a_pooler_is_no_loss() {
-    let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
+    let pgbouncer = tool("pgbouncer-new");
     let pair = Pair::start_asynchronous().await;
     let primary = database_of(&pair.primary);
     let standby = database_of(&pair.standby);

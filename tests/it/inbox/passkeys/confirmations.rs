@@ -11,7 +11,7 @@ use crate::database::connect;
 #[ignore = "needs Chromium"]
 async fn one_tap_confirms_and_decides() {
     let site = Site::new().await;
-    let Some(mut phone) = site.phone_of("maria").await else { return };
+    let mut phone = site.phone_of("maria").await;
     let id = site.request("w1", "drop_database").await;
     phone.open(&site.url(&format!("/approvals/{id}"))).await;
     phone.authenticator("setUserVerified", json!({"isUserVerified": false})).await;
@@ -55,7 +55,7 @@ async fn one_tap_confirms_and_decides() {
 #[ignore = "needs Chromium"]
 async fn signature_confirms_only_its_own_decision() {
     let site = Site::new().await;
-    let Some(mut phone) = site.phone_of("maria").await else { return };
+    let mut phone = site.phone_of("maria").await;
     let ids =
         [site.request("w1", "drop_database").await, site.request("w2", "drop_database").await];
     let approve = site.decision(&ids[0], "approve").await;
@@ -88,7 +88,7 @@ async fn signature_confirms_only_its_own_decision() {
     let login = answer(&mut phone, &site.prompt("/login", "", &Fields::new()).await).await;
     decide(&cookie, &deny, &login).await.assert_refused("was for something else");
 
-    let mut colleague = site.phone_of("noor").await.expect("a browser");
+    let mut colleague = site.phone_of("noor").await;
     let mut prompt = site.prompt("/decide", &cookie, &deny).await;
     prompt["options"]["allowCredentials"] = json!([]);
     let foreign = answer(&mut colleague, &prompt).await;
@@ -109,7 +109,7 @@ async fn signature_confirms_only_its_own_decision() {
 #[ignore = "needs Chromium"]
 async fn forged_session_confirms_nothing() {
     let site = Site::new().await;
-    let Some(_phone) = site.phone_of("maria").await else { return };
+    let _phone = site.phone_of("maria").await;
     let thief = connect(&site.database.url).await;
     let forge = async |key: &str, principal: &str, passkey: &str, login_time: &str| {
         let insert = format!(
@@ -135,7 +135,7 @@ async fn forged_session_confirms_nothing() {
 #[ignore = "needs Chromium"]
 async fn one_prompt_denies_a_group() {
     let site = Site::new().await;
-    let Some(mut phone) = site.phone_of("maria").await else { return };
+    let mut phone = site.phone_of("maria").await;
     for workspace in ["w1", "w2", "w3"] {
         site.request(workspace, "drop_database").await;
     }

@@ -23,7 +23,7 @@ fn fields_of(link: &str) -> Fields {
 #[ignore = "needs Chromium"]
 async fn invitation_registers_one_passkey() {
     let mut site = Site::new().await;
-    let Some(mut phone) = new_phone().await else { return };
+    let mut phone = new_phone().await;
     let printed = site.run(&["passkeys", "invite", "maria"]).await;
     assert!(printed.contains("▄▄▄▄▄"), "a QR code: {printed}");
     let link = printed.lines().last().expect("a link");
@@ -39,7 +39,7 @@ async fn invitation_registers_one_passkey() {
     phone.see("sign in here as maria").await;
     phone.check().await;
     phone.picture("passkey-invitation").await;
-    let mut other = new_phone().await.expect("a browser");
+    let mut other = new_phone().await;
     other.open(link).await;
     let late = answer(&mut other, &site.prompt("/register", "", &invitation).await).await;
 
@@ -73,7 +73,7 @@ async fn invitation_registers_one_passkey() {
 #[ignore = "needs Chromium"]
 async fn forged_cancelled_and_expired_invitations_register_nothing() {
     let mut site = Site::new().await;
-    let Some(mut phone) = new_phone().await else { return };
+    let mut phone = new_phone().await;
     let link = site.invite("maria").await;
     let cancelled = site.invite("noor").await;
     let (address, _) = link.split_once('#').expect("a secret");
@@ -148,7 +148,7 @@ async fn new_passkey_is_announced_to_every_endpoint() {
     let config = format!("{}{}", endpoints[0].config, endpoints[1].config);
     let site = Site::start(Database::new().await, &config).await;
     people.answers(StatusCode::SERVICE_UNAVAILABLE, None);
-    let Some(_phone) = site.phone_of("maria").await else { return };
+    let _phone = site.phone_of("maria").await;
     let listed = site.run(&["passkeys", "list"]).await;
     let id = listed.split(' ').next().expect("an id");
     let received = webhook.next().await.json();
@@ -171,7 +171,7 @@ async fn new_passkey_is_announced_to_every_endpoint() {
 #[ignore = "needs Chromium"]
 async fn new_history_ends_sessions_and_invitations() {
     let site = Site::new().await;
-    let Some(_phone) = site.phone_of("maria").await else { return };
+    let _phone = site.phone_of("maria").await;
     site.invite("noor").await;
     let restored = site.database.restore_dump().await;
     let mut migrate = program();

@@ -111,10 +111,10 @@ impl Site {
     }
 
     /// A phone that has a new passkey and is signed in.
-    async fn phone_of(&self, name: &str) -> Option<Browser> {
-        let mut phone = new_phone().await?;
+    async fn phone_of(&self, name: &str) -> Browser {
+        let mut phone = new_phone().await;
         phone.register_passkey(&self.invite(name).await).await;
-        Some(phone)
+        phone
     }
 
     async fn request(&self, workspace: &str, action: &str) -> String {
@@ -157,10 +157,10 @@ impl Site {
     }
 }
 
-async fn new_phone() -> Option<Browser> {
-    let mut phone = Browser::new(PHONE).await?;
+async fn new_phone() -> Browser {
+    let mut phone = Browser::new(PHONE).await;
     phone.add_authenticator().await;
-    Some(phone)
+    phone
 }
 
 /// Answers a prompt on the browser's current page, and returns the fields that a form would get.

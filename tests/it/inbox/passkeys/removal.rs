@@ -41,7 +41,7 @@ impl Site {
 #[ignore = "needs Chromium"]
 async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
     let (site, _dir, _) = site_with_evidence().await;
-    let Some(mut stolen) = site.phone_of("maria").await else { return };
+    let mut stolen = site.phone_of("maria").await;
     let listed = site.run(&["passkeys", "list"]).await;
     let key = listed.split(' ').next().expect("an id");
     // The stolen key only signs here: the session is that of another key.

@@ -87,8 +87,8 @@ fn forge(receipt: &str, key: &PrivateKey, (from, to): (&str, &str)) -> String {
 #[ignore = "needs Chromium"]
 async fn receipt_proves_a_quorum_without_trusting_the_server() {
     let (site, dir, key) = site_with_evidence().await;
-    let Some(mut maria) = site.phone_of("maria").await else { return };
-    let mut noor = site.phone_of("noor").await.expect("a browser");
+    let mut maria = site.phone_of("maria").await;
+    let mut noor = site.phone_of("noor").await;
     let id = site.request("w1", "drop_cluster").await;
     let other = site.request("w2", "drop_cluster").await;
     maria.open(&site.url(&format!("/review?approval={other}&approval={id}"))).await;
@@ -163,7 +163,7 @@ async fn forge_approval(site: &Site, id: &str, verdicts: &str) {
 #[ignore = "needs Chromium"]
 async fn audit_reports_verdicts_forged_with_the_database_password() {
     let (site, dir, _) = site_with_evidence().await;
-    let Some(mut maria) = site.phone_of("maria").await else { return };
+    let mut maria = site.phone_of("maria").await;
     let erased = site.request("w1", "drop_database").await;
     let signed = site.request("w2", "drop_database").await;
     for id in [&erased, &signed, &site.request("w3", "delete_workspace").await] {

@@ -24,7 +24,7 @@ async fn set_counter(phone: &mut Browser, count: i64) {
 #[ignore = "needs Chromium"]
 async fn link_prompt_and_tap_approve_a_request() {
     let site = Site::new().await;
-    let Some(mut phone) = site.phone_of("maria").await else { return };
+    let mut phone = site.phone_of("maria").await;
     let id = site.request("w1", "delete_workspace").await;
     phone.sign_in_with_passkey(&site.url(&format!("/approvals/{id}"))).await;
     phone.press("button", "Approve once").await;
@@ -48,7 +48,7 @@ async fn link_prompt_and_tap_approve_a_request() {
 #[ignore = "needs Chromium"]
 async fn challenge_works_once_on_any_server_and_for_one_origin() {
     let site = Site::new().await;
-    let Some(mut phone) = site.phone_of("maria").await else { return };
+    let mut phone = site.phone_of("maria").await;
     let other = site.second_server().await;
     // Without a counter, only the challenge can stop a replay.
     let no_counter = "UPDATE approval_authority.passkeys SET credential = jsonb_set(credential, '{cred,counter}', '0')";
@@ -76,7 +76,7 @@ async fn challenge_works_once_on_any_server_and_for_one_origin() {
 #[ignore = "needs Chromium"]
 async fn invalid_responses_do_not_sign_in_and_write_nothing() {
     let site = Site::new().await;
-    let Some(mut phone) = site.phone_of("maria").await else { return };
+    let mut phone = site.phone_of("maria").await;
     for (flag, why) in [("isBadUV", "did not verify you"), ("isBogusSignature", "is not valid")] {
         phone.authenticator("setResponseOverrideBits", json!({flag: true})).await;
         site.post("/login", "", &signed_login(&site, &mut phone).await).await.assert_refused(why);
@@ -110,9 +110,9 @@ async fn invalid_responses_do_not_sign_in_and_write_nothing() {
 #[ignore = "needs Chromium"]
 async fn removing_a_passkey_ends_only_its_sessions() {
     let site = Site::new().await;
-    let Some(mut lost) = site.phone_of("maria").await else { return };
+    let mut lost = site.phone_of("maria").await;
     let listed = site.run(&["passkeys", "list"]).await;
-    let mut kept = site.phone_of("maria").await.expect("a browser");
+    let mut kept = site.phone_of("maria").await;
     let id = site.request("w1", "delete_workspace").await;
     lost.open(&site.url(&format!("/approvals/{id}"))).await;
     let cookie = session_cookie(&mut lost).await;
@@ -144,7 +144,7 @@ async fn removing_a_passkey_ends_only_its_sessions() {
 #[ignore = "needs Chromium"]
 async fn page_can_be_installed_on_a_home_screen() {
     let site = Site::new().await;
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     phone.open(&site.invite("maria").await).await;
     let script = "const cdp = await context.newCDPSession(page);
         const { errors, data } = await cdp.send('Page.getAppManifest');

@@ -12,14 +12,14 @@ use crate::{
     notify::{Endpoint, until_followed},
     port::unused_host,
     server::policy_text,
-    tool::{listening, optional_tool},
+    tool::{listening, tool},
 };
 
 /// One recipient is unknown, and the subject is not ASCII.
 #[tokio::test]
 #[ignore = "needs Python"]
 async fn a_strict_postfix_delivers_the_mail() {
-    let Some(package) = optional_tool("postfix") else { return };
+    let package = tool("postfix");
     let dir = tempfile::tempdir().expect("a directory");
     let address = unused_host();
     let mut postfix =

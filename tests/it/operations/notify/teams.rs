@@ -75,7 +75,7 @@ async fn render(browser: &mut Browser, card: &Value) -> String {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn card_shows_a_requesters_text_literally_and_only_links_to_the_page() {
-    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut browser = Browser::new(PHONE).await;
     let database = Database::new().await;
     let (server, mut channel, _endpoint) = start(&database).await;
     let checksum = "0123456789abcdef".repeat(6);

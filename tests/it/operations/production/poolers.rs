@@ -10,7 +10,7 @@ use crate::{
     pooler::{Pooler, TRANSACTION_POOLING},
     program::refuses,
     server::{ServerBuilder, program, write_deployment},
-    tool::{optional_tool, tool},
+    tool::tool,
 };
 
 /// Whether it can keep prepared statements, as versions from 1.21 on can.
@@ -49,7 +49,7 @@ async fn server_refuses_a_pooler_that_loses_session_state() {
 #[ignore = "needs PgBouncer"]
 async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     const LOST_SETTINGS_MESSAGE: &str = "the pooler does not keep session settings";
-    let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
+    let pgbouncer = tool("pgbouncer-new");
     let database = Database::new().await;
     let pooler = Pooler::new(&pgbouncer, &database, TRANSACTION_POOLING).await;
     let listens = [("DATABASE__NOTIFY_URL", &database.url[..])];
@@ -76,7 +76,7 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
 #[tokio::test]
 #[ignore = "needs PgBouncer"]
 async fn a_new_history_does_not_begin_behind_a_pooler() {
-    let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
+    let pgbouncer = tool("pgbouncer-new");
     let database = Database::new().await;
     let pooler = Pooler::new(&pgbouncer, &database, "pool_mode = transaction").await;
     let dir = tempfile::tempdir().expect("a directory");

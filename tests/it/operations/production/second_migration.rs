@@ -16,7 +16,7 @@ use crate::{
     poll::Wait,
     pooler::{Pooler, TRANSACTION_POOLING},
     server::{ServerBuilder, log_of, program, until, write_deployment},
-    tool::optional_tool,
+    tool::tool,
 };
 
 /// The file of [`EXPAND`] in `migrations/revert`.
@@ -114,7 +114,7 @@ async fn killed_migration_changes_nothing_and_can_be_repeated() {
 #[tokio::test]
 #[ignore = "needs PgBouncer"]
 async fn migration_through_a_pooler_leaves_no_lock_and_no_setting() {
-    let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
+    let pgbouncer = tool("pgbouncer-new");
     let database = Database::new().await;
     let settings = format!("{TRANSACTION_POOLING}\ndefault_pool_size = 1");
     let pooler = Pooler::new(&pgbouncer, &database, &settings).await;

@@ -113,9 +113,7 @@ fn installed_hook(home: &Path) -> String {
 #[ignore = "needs Chromium, Caddy and ntfy"]
 async fn small_team_guide_works() {
     let ntfy = tool("ntfy");
-    let Some(mut phone) = Browser::with(PHONE, json!({"ignoreHTTPSErrors": true})).await else {
-        return;
-    };
+    let mut phone = Browser::with(PHONE, json!({"ignoreHTTPSErrors": true})).await;
     phone.add_authenticator().await;
     let mut ntfy = Command::new(ntfy);
     let ntfy_address = unused_host();
@@ -195,8 +193,7 @@ async fn small_team_guide_works() {
     // Carol approves a request, but leaves before it runs.
     let [add, remove] = &blocks("Add and remove people")[..] else { panic!("2 blocks") };
     let added = server.run(add).await;
-    let mut carol =
-        Browser::with(PHONE, json!({"ignoreHTTPSErrors": true})).await.expect("a browser");
+    let mut carol = Browser::with(PHONE, json!({"ignoreHTTPSErrors": true})).await;
     carol.add_authenticator().await;
     carol.register_passkey(word(&added, &format!("{url}/invit"))).await;
     let third = format!("APPROVAL_AUTHORITY_CA={ca} approvalctl require w1 deploy --server {url}");
@@ -250,7 +247,7 @@ async fn small_team_guide_works() {
 #[tokio::test]
 #[ignore = "needs Chromium, Caddy and ntfy"]
 async fn dev_with_a_public_url_prints_an_invitation() {
-    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let mut phone = Browser::new(PHONE).await;
     phone.add_authenticator().await;
     let inbox = unused_address();
     let url = format!("http://localhost:{}", inbox.port());

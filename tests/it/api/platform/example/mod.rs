@@ -109,7 +109,7 @@ impl Example {
     }
 
     async fn sign_in(&self, login: &str) -> Browser {
-        let mut browser = Browser::new(DESKTOP).await.unwrap();
+        let mut browser = Browser::new(DESKTOP).await;
         browser.open(&format!("http://{}", self.address)).await;
         browser.run(&format!("await Promise.all([page.waitForEvent('load'), page.selectOption('#login', '{login}')])")).await;
         browser.see("Approval settings").await;
@@ -129,7 +129,7 @@ fn guide_command(heading: &str, program: &str) -> String {
 #[tokio::test]
 #[ignore = "needs Python and a browser"]
 async fn tenant_signs_up_grows_and_is_erased() {
-    let Some(mut fiona) = Browser::new(DESKTOP).await else { return };
+    let mut fiona = Browser::new(DESKTOP).await;
     let example = Example::start().await;
     let others = example.ask("globex.sam", "DELETE /workspaces/w1", json!({})).await;
 
@@ -247,9 +247,6 @@ async fn export_and_erase(example: &Example, tenant: &str, private: &[&str]) {
 #[tokio::test]
 #[ignore = "needs Python and a browser"]
 async fn sample_tenant_runs_each_action_or_says_why_not() {
-    if Browser::new(DESKTOP).await.is_none() {
-        return;
-    }
     let example = Example::start().await;
     let mut lena = example.sign_in("acme.lena").await;
     let mut olivia = example.sign_in("acme.olivia").await;

@@ -18,7 +18,7 @@ use tokio::{
 
 use crate::{
     support::shared_process::{find_or_start, hold_until_run_ends},
-    tool::{optional_tool, tool},
+    tool::tool,
 };
 
 pub const PHONE: (u32, u32) = (390, 844);
@@ -27,14 +27,13 @@ pub const DESKTOP: (u32, u32) = (1280, 900);
 /// A browser with one page, which is closed on drop.
 pub struct Browser(BufReader<UnixStream>);
 
-/// The socket of the driver. `None`: there is no browser.
-fn driver() -> Option<&'static Path> {
-    static SOCKET: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let socket = SOCKET.get_or_init(|| {
-        let chromium = optional_tool("chromium")?;
-        Some(find_or_start("browser", || start_driver(chromium)))
-    });
-    socket.as_deref()
+/// The socket of the driver.
+fn driver() -> &'static Path {
+    static SOCKET: OnceLock<PathBuf> = OnceLock::new();
+    SOCKET.get_or_init(|| {
+        let chromium = tool("chromium");
+        find_or_start("browser", || start_driver(chromium))
+    })
 }
 
 /// The driver closes the browser when its input ends with the run.
@@ -58,13 +57,13 @@ fn start_driver(chromium: String) -> PathBuf {
 
 impl Browser {
     /// A browser with a screen of this size.
-    pub async fn new(screen: (u32, u32)) -> Option<Self> {
+    pub async fn new(screen: (u32, u32)) -> Self {
         Self::with(screen, json!({})).await
     }
 
     /// The same, with more settings of Playwright's contexts.
-    pub async fn with((width, height): (u32, u32), settings: Value) -> Option<Self> {
-        let socket = tokio::task::spawn_blocking(driver).await.expect("a driver")?;
+    pub async fn with((width, height): (u32, u32), settings: Value) -> Self {
+        let socket = tokio::task::spawn_blocking(driver).await.expect("a driver");
         let mut options =
             json!({"viewport": {"width": width, "height": height}, "timezoneId": "Europe/Berlin"});
         for (key, value) in settings.as_object().expect("settings") {
@@ -73,7 +72,7 @@ impl Browser {
         let mut browser =
             Self(BufReader::new(UnixStream::connect(socket).await.expect("connected")));
         browser.send(options).await;
-        Some(browser)
+        browser
     }
 
     async fn send(&mut self, line: Value) {
