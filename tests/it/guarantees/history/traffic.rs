@@ -13,6 +13,7 @@ use std::{
 use approval_client::proto::WatchApprovalsResponse;
 use fastrand::Rng;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     task::{JoinError, JoinHandle},
@@ -50,6 +51,8 @@ pub struct TrafficConfig {
 pub struct Traffic {
     began: Instant,
     enough: Arc<AtomicBool>,
+    /// When the latest successful write began.
+    last_write: Arc<Mutex<Duration>>,
     clients: Vec<JoinHandle<Vec<Call>>>,
     end: watch::Sender<Option<i64>>,
     subscribers: Vec<JoinHandle<Vec<WatchApprovalsResponse>>>,
@@ -68,6 +71,7 @@ impl Traffic {
         let began = Instant::now();
         let board = Arc::new(RecentApprovals::default());
         let enough = Arc::new(AtomicBool::new(false));
+        let last_write = Arc::new(Mutex::new(Duration::ZERO));
         let clients = (0..config.clients).map(|number| {
             let client = Client {
                 number,
@@ -78,7 +82,13 @@ impl Traffic {
                 calls: Vec::new(),
                 callers: HashMap::new(),
             };
-            tokio::spawn(work(client, config.calls_of_each, config.pause.clone(), enough.clone()))
+            tokio::spawn(work(
+                client,
+                config.calls_of_each,
+                config.pause.clone(),
+                enough.clone(),
+                last_write.clone(),
+            ))
         });
         let clients = clients.collect();
         let (end, ending) = watch::channel(None);
@@ -86,12 +96,18 @@ impl Traffic {
             let rng = rng.fork();
             tokio::spawn(subscriber::follow(servers.to_vec(), subject, rng, ending.clone()))
         });
-        Self { began, enough, clients, end, subscribers: subscribers.collect() }
+        Self { began, enough, last_write, clients, end, subscribers: subscribers.collect() }
     }
 
     /// The time, as it is recorded.
     pub fn now(&self) -> Duration {
         self.began.elapsed()
+    }
+
+    /// Waits until a write that begins from now on has succeeded.
+    pub async fn until_a_write_succeeds(&self) {
+        let now = self.now();
+        eventually("a write succeeds", async || *self.last_write.lock() > now).await;
     }
 
     /// Stops the clients, the subscribers and then the servers. Returns the history, and what
@@ -135,9 +151,14 @@ async fn work(
     calls: usize,
     pause: Range<u64>,
     enough: Arc<AtomicBool>,
+    last_write: Arc<Mutex<Duration>>,
 ) -> Vec<Call> {
     while client.calls.len() < calls || !enough.load(Ordering::Relaxed) {
         client.step().await;
+        if let Some(write) = client.calls.last().filter(|call| call.is_acknowledged_write()) {
+            let mut last_write = last_write.lock();
+            *last_write = write.began.max(*last_write);
+        }
         // Leave the processor to the others for a while.
         tokio::time::sleep(Duration::from_millis(client.rng.u64(pause.clone()))).await;
     }

@@ -46,6 +46,7 @@ async fn failovers_lose_nothing_and_allow_nothing_twice() {
         }
     }
     assert!(summary.violations.is_empty(), "the history breaks the promises");
+    assert!(summary.cancelled > 0, "no COMMIT was cancelled, so that fault tested nothing");
 }
 
 async fn round(cluster: &Cluster, number: usize, rng: &mut Rng, summary: &mut Summary) {
@@ -71,6 +72,8 @@ async fn round(cluster: &Cluster, number: usize, rng: &mut Rng, summary: &mut Su
         summary.cancelled += fault.inject(cluster, primary).await;
         let next = cluster.until_healthy().await;
         println!("{}: {} -> {}", fault.name(), primary.name, next.name);
+        // Without this, servers that never recover would pass: they break no guarantee.
+        traffic.until_a_write_succeeds().await;
         times.push((fault, from, traffic.now()));
     }
     tokio::time::sleep(QUIET_PERIOD).await;

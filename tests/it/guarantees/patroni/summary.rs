@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::fault::Fault;
-use crate::history::record::{Answer, Call};
+use crate::history::record::Call;
 
 #[derive(Default)]
 pub struct Summary {
@@ -40,9 +40,7 @@ impl Summary {
 
 /// The longest time without an acknowledged write.
 pub fn pause(calls: &[Call], from: Duration, to: Duration) -> Duration {
-    let writes = calls.iter().filter(|call| {
-        matches!(call.answer, Answer::Done(_) | Answer::LetThrough { replayed: false, .. })
-    });
+    let writes = calls.iter().filter(|call| call.is_acknowledged_write());
     let ends = writes.map(|call| call.ended).filter(|ended| (from..to).contains(ended));
     let mut ends: Vec<_> = ends.chain([from, to]).collect();
     ends.sort();

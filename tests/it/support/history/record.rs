@@ -82,6 +82,12 @@ pub struct Call {
     pub answer: Answer,
 }
 
+impl Call {
+    pub fn is_acknowledged_write(&self) -> bool {
+        matches!(self.answer, Answer::Done(_) | Answer::LetThrough { replayed: false, .. })
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Ask {
     Require { operation: Operation, key: Option<String> },
