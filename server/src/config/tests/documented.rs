@@ -95,6 +95,7 @@ fn warnings(text: &str) -> Vec<FileError> {
 #[test]
 fn example_policies_have_no_warnings() {
     for file in [
+        "examples/company/policy.toml",
         "examples/envoy/policy.toml",
         "examples/envoy/etcd.toml",
         "examples/backends/policy.toml",
