@@ -121,6 +121,7 @@ fn without_highlights(
         request_hash: operation.request_hash.to_string(),
         state: state(status.state).into(),
         requested_by: operation.requested_by.to_string(),
+        requester_alias: name(request.requester_alias.as_ref()),
         on_behalf_of: name(operation.on_behalf_of.as_ref()),
         approvals_required: request.approvals_required.cast_signed(),
         verdicts: status.verdicts.iter().map(verdict).collect(),
@@ -226,13 +227,25 @@ pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal) {
     }
 }
 
-/// An approval in the gate's response, which has no annotations and no highlights.
+/// Removes the aliases from an approval that a requester reads. They are usually addresses, and an
+/// agent could use them to put pressure on its approvers.
+pub(crate) fn hide_aliases(approval: &mut proto::Approval) {
+    // The gate can answer with the denial of another requester's request.
+    approval.requester_alias.clear();
+    for verdict in &mut approval.verdicts {
+        verdict.approver_alias.clear();
+    }
+}
+
+/// An approval in the gate's response, which has no annotations, highlights or aliases.
 pub(crate) fn for_requester(
     approval: &Approval,
     policy: &Policy,
 ) -> Result<proto::Approval, Error> {
     let title = policy.title(&approval.request.operation);
-    with_context(without_highlights(approval, &Annotations::default(), policy, title), approval)
+    let mut summary = without_highlights(approval, &Annotations::default(), policy, title);
+    hide_aliases(&mut summary);
+    with_context(summary, approval)
 }
 
 /// Converts an entry of a log.
@@ -462,6 +475,7 @@ fn verdict(verdict: &Verdict) -> proto::Verdict {
     };
     proto::Verdict {
         approver: verdict.approver.to_string(),
+        approver_alias: name(verdict.alias.as_ref()),
         decision: decision.into(),
         reason: verdict.reason.to_string(),
         time: Some(timestamp(verdict.time)),

@@ -170,8 +170,12 @@ impl ApprovalService {
         }
         match self.executor.command(namespace, id, command, permissions).await? {
             Attempt::Done(changed) => {
-                convert::approval(&changed, &changed.annotations, caller.policy())
-                    .map(Attempt::Done)
+                let mut approval =
+                    convert::approval(&changed, &changed.annotations, caller.policy())?;
+                if approval.requested_by == caller.principal().as_str() {
+                    convert::hide_aliases(&mut approval);
+                }
+                Ok(Attempt::Done(approval))
             }
             Attempt::Again(cause) => Ok(Attempt::Again(cause)),
         }

@@ -28,6 +28,10 @@ impl ApprovalService {
         if !self.has_receipts() {
             return Ok(false);
         }
+        // A receipt has the approvers' aliases, which are hidden from a mere requester.
+        if !reader.may_list(approval) {
+            return Ok(false);
+        }
         let namespace = &approval.request.namespace;
         let visible_workspaces = reader.visible_path(approval);
         let verdicts = approval.status.verdicts.iter();
@@ -45,7 +49,7 @@ impl ApprovalService {
                 let store = self.store.for_reader(caller.principal());
                 store.are_all_below(namespace, &named_elsewhere, &roots).await?
             }
-            None => named_elsewhere.is_empty(),
+            None => false,
         })
     }
 

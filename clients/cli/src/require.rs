@@ -225,7 +225,7 @@ fn pending(approval: &Approval, blocked_reason: &str) -> String {
 /// A line for each note that an approver has added.
 pub(super) fn notes(approval: &Approval) -> String {
     let noted = display::approvals(approval).filter(|line| !line.reason.is_empty());
-    noted.map(|line| format!("note from {}: {}\n", line.by, Visible(&line.reason))).collect()
+    noted.map(|line| format!("note from {}: {}\n", line.by.name(), Visible(&line.reason))).collect()
 }
 
 /// Explains the outcome. An operation that may be executed has no failure.

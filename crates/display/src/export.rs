@@ -35,7 +35,7 @@ columns! {
     id requested_utc decided_utc ran_utc closed_utc workspace action title context requester person
     reason approvers approver_reasons outcome result closed_by close_reason budget amount
     request_hash policy_digest result_reported_by result_note lifted_utc lifted_by lift_reason
-    erased_utc stop_id cancellation
+    erased_utc stop_id cancellation approver_aliases
 }
 
 /// The first line of an export.
@@ -80,6 +80,15 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         .filter(|verdict| !verdict.reason.is_empty())
         .map(|verdict| format!("{}: {}", quoted(&verdict.approver), quoted(&verdict.reason)))
         .collect();
+    // This includes whoever denied, whose principal is in `closed_by`.
+    let approver_aliases: Vec<String> = approval
+        .verdicts
+        .iter()
+        .filter(|verdict| !verdict.approver_alias.is_empty())
+        .map(|verdict| {
+            format!("{}: {}", quoted(&verdict.approver), quoted(&verdict.approver_alias))
+        })
+        .collect();
     let name = |value: &str, prefix| value.trim_start_matches(prefix).to_ascii_lowercase();
     let follow_up = |state| {
         approval.follow_up.clone().filter(|_| approval.state() == state).unwrap_or_default()
@@ -100,6 +109,7 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         reason: super::reasons(approval).collect::<Vec<_>>().join("\n"),
         approvers: approvers.join(", "),
         approver_reasons: approver_reasons.join(", "),
+        approver_aliases: approver_aliases.join(", "),
         outcome: name(approval.state().as_str_name(), "APPROVAL_STATE_"),
         result: match approval.result() {
             OperationResult::Unspecified => String::new(),

@@ -13,6 +13,9 @@ use approval_api::{
 use jiff::Timestamp;
 use prost_types::Timestamp as ProtoTimestamp;
 
+pub use self::actor::Actor;
+
+mod actor;
 pub mod block;
 pub mod comparison;
 mod diff;
@@ -53,8 +56,8 @@ const SIGNED: &str = "signed with a passkey";
 pub struct Line {
     /// What happened: `denied`.
     pub word: &'static str,
-    /// The acting principal. Empty if the authority acted, nobody has yet, or the name was erased.
-    pub by: String,
+    /// Who acted. Empty if the authority acted, nobody has yet, or the name was erased.
+    pub by: Actor,
     /// When it happened. `None` for the state of an open approval.
     pub time: Option<ProtoTimestamp>,
     /// More details: `result: succeeded`.
@@ -116,7 +119,7 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
     };
     Line {
         word: state_word(approval.state()),
-        by: actor(approval, &approval.closed_by),
+        by: Actor::of(approval, &approval.closed_by),
         time: close_time(approval),
         note,
         reason: approval.close_reason.clone(),
@@ -166,16 +169,11 @@ pub fn follow_up(approval: &Approval) -> Option<Line> {
     };
     Some(Line {
         word,
-        by: actor(approval, by),
+        by: Actor::of(approval, by),
         time: *time,
         note: String::new(),
         reason: note.clone(),
     })
-}
-
-/// A principal in a [`Line`]. An erased approval has only placeholders.
-fn actor(approval: &Approval, principal: &str) -> String {
-    if approval.erase_time.is_some() { String::new() } else { quoted(principal) }
 }
 
 /// Whether an approval was denied without a cooldown.
@@ -263,11 +261,18 @@ pub fn approvals(approval: &Approval) -> impl Iterator<Item = Line> {
     let given = approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
     given.map(|verdict| Line {
         word: "approved",
-        by: actor(approval, &verdict.approver),
+        by: Actor::of(approval, &verdict.approver),
         time: verdict.time,
         note: if verdict.signed_with_passkey { SIGNED.to_owned() } else { String::new() },
         reason: verdict.reason.clone(),
     })
+}
+
+/// The names of everybody who has approved: `sam@corp.example, tokens:bob`. Empty if nobody has, or
+/// if the names were erased.
+pub fn approvers(approval: &Approval) -> String {
+    let named = approvals(approval).filter(|line| !line.by.is_empty());
+    named.map(|line| line.by.name().to_owned()).collect::<Vec<_>>().join(", ")
 }
 
 /// The requester's reasons, oldest first. Escape them before you show them.
@@ -296,6 +301,26 @@ pub fn requester_with(approval: &Approval, name: fn(&str) -> String) -> String {
         "" => requester,
         person => format!("{requester} for {}", name(person)),
     }
+}
+
+/// The requester for a request's own page: `corp:00u1 (sam@corp.example) for bob`. A requester may
+/// be able to choose its alias, so the alias only follows `principal`, and lists leave it out.
+pub fn requester_with_alias(
+    approval: &Approval,
+    principal: &str,
+    name: fn(&str) -> String,
+) -> String {
+    if approval.erase_time.is_some() {
+        return ERASED_REQUESTER.to_owned();
+    }
+    let mut text = name(principal);
+    if !approval.requester_alias.is_empty() {
+        text += &format!(" ({})", name(&approval.requester_alias));
+    }
+    if !approval.on_behalf_of.is_empty() {
+        text += &format!(" for {}", name(&approval.on_behalf_of));
+    }
+    text
 }
 
 /// Whether the title ends with `for bob`, because the request is for Bob in his own workspace. A
@@ -384,7 +409,7 @@ mod tests {
     fn a_state_says_what_is_missing_or_how_it_ended() {
         let summary = |approval: &Approval| {
             let Line { word, by, note, .. } = state(approval, Timestamp::UNIX_EPOCH);
-            [word, &by, &note].join("|")
+            [word, by.name(), &note].join("|")
         };
         let mut approval = Approval { expire_time: at(720), ..Default::default() };
         approval.set_state(ApprovalState::Pending);

@@ -112,7 +112,7 @@ impl<'a> Reader<'a> {
     }
 
     /// False for a requester that sees only its own approvals there.
-    fn may_list(&self, approval: &Approval) -> bool {
+    pub(super) fn may_list(&self, approval: &Approval) -> bool {
         self.scope.as_ref().is_some_and(|scope| scope.covers(self.path(approval)))
     }
 
@@ -138,6 +138,7 @@ impl<'a> Reader<'a> {
         let mut summary = convert::described(approval, &approval.annotations, policy, description);
         if !self.may_list(approval) {
             convert::hide_last_run(&mut summary, self.caller.principal());
+            convert::hide_aliases(&mut summary);
         }
         let name = self.workspace_name(approval);
         if !name.is_empty() {

@@ -82,6 +82,8 @@ pub struct Update {
     /// Provides the titles of approvals.
     policy: Arc<Policy>,
     subscriber: Principal,
+    /// Whether the subscriber may list the message's approval, even if it were not their own.
+    may_list: bool,
 }
 
 enum Payload {
@@ -93,8 +95,22 @@ enum Payload {
 impl Update {
     fn new(payload: Payload, namespace: Namespace, cursor: String, subscriber: &Caller) -> Self {
         let policy = subscriber.policy().clone();
+        // The path of a pending approval was not read, so only a role for all workspaces counts.
+        let path = match &payload {
+            Payload::Event(logged) => &logged.origin[..],
+            Payload::Pending(_) | Payload::Bookmark(_) => &[],
+        };
+        let may_list = subscriber.scope(&namespace).is_some_and(|scope| scope.covers(path));
         let subscriber = subscriber.principal().clone();
-        Self { payload, namespace, cursor, policy, subscriber }
+        Self { payload, namespace, cursor, policy, subscriber, may_list }
+    }
+
+    /// Removes what a requester must not learn from its own request.
+    fn redact(&self, approval: &mut proto::Approval) {
+        convert::hide_last_run(approval, &self.subscriber);
+        if approval.requested_by == self.subscriber.as_str() && !self.may_list {
+            convert::hide_aliases(approval);
+        }
     }
 
     /// The approximate size of the message in memory.
@@ -118,7 +134,7 @@ impl Update {
 
     pub(crate) fn into_message(self) -> Result<WatchApprovalsResponse, Error> {
         let policy = &*self.policy;
-        let message = match self.payload {
+        let message = match &self.payload {
             Payload::Event(logged) => {
                 let mut event = convert::event(
                     &self.namespace,
@@ -128,16 +144,16 @@ impl Update {
                     policy,
                 )?;
                 if let Some(Subject::Approval(approval)) = &mut event.subject {
-                    convert::hide_last_run(approval, &self.subscriber);
+                    self.redact(approval);
                 }
                 Message::Event(event)
             }
             Payload::Pending(approval) => {
-                let mut approval = convert::approval(&approval, &approval.annotations, policy)?;
-                convert::hide_last_run(&mut approval, &self.subscriber);
+                let mut approval = convert::approval(approval, &approval.annotations, policy)?;
+                self.redact(&mut approval);
                 Message::PendingApproval(approval)
             }
-            Payload::Bookmark(bookmark) => Message::Bookmark(bookmark),
+            Payload::Bookmark(bookmark) => Message::Bookmark(*bookmark),
         };
         Ok(WatchApprovalsResponse { message: Some(message), cursor: self.cursor })
     }

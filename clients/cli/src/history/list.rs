@@ -25,7 +25,7 @@ use crate::{
     history::export,
     output::{
         Output, TITLE, colour,
-        describe::{abbreviate, heading, notices, reader_note, shorten, statement},
+        describe::{abbreviate, after, heading, notices, reader_note, shorten, statement},
         groups,
         listing::Listing,
         print_stderr, times,
@@ -300,13 +300,15 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
     let time = times::date(approval.create_time);
     let requested = format!("requested {time} by {}", requester(approval));
     let line = display::state(approval, Timestamp::now());
-    let ended = statement(&line, &times::date(line.time), &abbreviate(&line.reason));
+    let ended =
+        statement(line.by.name(), &times::date(line.time), &line.note, &abbreviate(&line.reason));
     let ended = line.time.map(|_| format!("{} {ended}", line.word)).unwrap_or_default();
     vec![
         operation,
         listing.difference(approval),
         requested,
         abbreviate(&approval.reason),
+        after("approved by ", &display::approvers(approval)),
         ended,
         blocked_by_policy(approval).map(|notice| notice.before).unwrap_or_default(),
         reader_note(approval).to_owned(),

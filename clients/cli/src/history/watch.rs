@@ -11,7 +11,7 @@ use approval_client::{
     subscribe::{Message, SubscriptionError},
 };
 use approval_display as display;
-use approval_display::requester;
+use approval_display::{Actor, requester};
 use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
 use jiff::Timestamp;
 
@@ -21,7 +21,7 @@ use crate::{
     history::list::WorkspaceFilter,
     output::{
         self, LABEL, Output, colour,
-        describe::{abbreviate, operation},
+        describe::{abbreviate, after, operation},
         json, print_stderr, times,
         wrap::wrapped,
     },
@@ -184,15 +184,16 @@ fn allowed_line(event: &Event, used: &BudgetUse) -> String {
 }
 
 fn approval_line(event: &Event, approval: &Approval) -> String {
+    let by = after("by ", Actor::of(approval, &event.actor).name());
     let details = match event.r#type() {
         EventType::Requested => requested(approval),
         EventType::Escalated => format!("to {}", quoted(&event.workspace_id)),
-        EventType::Cancelled => with_note(by(&event.actor), display::why_cancelled(approval)),
+        EventType::Cancelled => with_note(by, display::why_cancelled(approval)),
         EventType::ResultReported => {
             let result = display::result(approval, approval.result());
-            with_note(format!("{result} {}", by(&event.actor)), &event.note)
+            with_note(format!("{result} {by}"), &event.note)
         }
-        _ => with_note(by(&event.actor), &event.note),
+        _ => with_note(by, &event.note),
     };
     let kind = match event.r#type() {
         EventType::Consumed => display::state_word(approval.state()).to_owned(),

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use approval_api::{
     digest::{Context, RequestHash},
-    escape::{Sentence, Visible, prose},
+    escape::{Sentence, Visible, prose, quoted},
     names::{Action, WorkspaceId},
 };
 use approval_client::proto::{
@@ -62,7 +62,8 @@ pub(crate) fn full(
     }
     lines.add("effect", &Visible(&rule.description).to_string());
     let time = times::moment(approval.create_time);
-    lines.add("requester", &format!("{}, {time}", requester(approval)));
+    let requester = display::requester_with_alias(approval, &approval.requested_by, quoted);
+    lines.add("requester", &format!("{requester}, {time}"));
     if approval.self_approval && !approval.on_behalf_of.is_empty() {
         lines.add("note", "the policy allows self-approval");
     }
@@ -128,9 +129,8 @@ pub(crate) fn too_few_approvers(approval: &Approval) -> String {
 }
 
 /// The part of a line after its first word: `by tokens:alice, today 14:05: as discussed`. The
-/// reason must be escaped.
-pub(crate) fn statement(line: &Line, time: &str, reason: &str) -> String {
-    let Line { by, note, .. } = line;
+/// name and the reason must be escaped.
+pub(crate) fn statement(by: &str, time: &str, note: &str, reason: &str) -> String {
     let by = if by.is_empty() { String::new() } else { format!("by {by}, ") };
     format!("{by}{time}{}{}", after("; ", note), after(": ", reason))
 }
@@ -235,8 +235,14 @@ impl Lines {
             None => format!("until {}", times::moment(approval.expire_time)),
             time => times::moment(time),
         };
-        let format_line =
-            |line: &Line, time: &str| statement(line, time, &Visible(&line.reason).to_string());
+        let format_line = |line: &Line, time: &str| {
+            statement(
+                &line.by.name_and_principal(),
+                time,
+                &line.note,
+                &Visible(&line.reason).to_string(),
+            )
+        };
         let word = state.word;
         let rest = format_line(&state, &time);
         self.add("state", &format!("{style}{word} {rest}{style:#}"));

@@ -40,7 +40,7 @@ impl BudgetUseRow {
             receipt_link: has_receipt.then(|| link(&receipt_path, namespace, &[])),
             line: Line {
                 word: "allowed",
-                by: String::new(),
+                by: Default::default(),
                 time: used.use_time,
                 note: record::budget_share(&used, text::name),
                 reason: used.reason,

@@ -214,6 +214,12 @@ impl Card {
         }
     }
 
+    /// See [`display::requester_with_alias`].
+    pub(crate) fn requester_with_alias(&self) -> Html {
+        let subject = display::subject(&self.summary.requested_by);
+        sentence(&display::requester_with_alias(&self.summary, subject, text::name))
+    }
+
     pub(crate) fn has_workspace_name(&self) -> bool {
         !self.summary.workspace_name().is_empty()
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use approval_api::{escape::quoted, names::Namespace, proto};
+use approval_api::{names::Namespace, proto};
 use approval_display as display;
 use approval_service::proto::links::link;
 use askama::{Template, filters::HtmlSafeOutput};
@@ -50,7 +50,7 @@ impl ActiveStop {
     pub(crate) fn new(stop: &proto::Stop) -> Self {
         let line = display::Line {
             word: "stopped",
-            by: quoted(&stop.stopped_by),
+            by: display::Actor::without_alias(&stop.stopped_by),
             time: stop.stop_time,
             note: String::new(),
             reason: stop.reason.clone(),

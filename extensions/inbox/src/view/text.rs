@@ -2,7 +2,7 @@
 //! it. Two different names never look the same, because the stylesheet marks right-to-left ones.
 
 use approval_api::escape::{exact_line, is_mark, quoted};
-use approval_display::subject;
+use approval_display::{Actor, subject};
 use approval_policy::title::{Description, Style};
 use askama::filters::HtmlSafeOutput;
 
@@ -97,10 +97,15 @@ pub(crate) fn isolated_html(text: &str) -> Html {
     sentence(&isolated(text))
 }
 
-/// A [`quoted`] principal without its authenticator, which the tooltip has.
-pub(crate) fn person(principal: &str) -> Html {
-    let quote = if principal.starts_with('"') { "\"" } else { "" };
-    let name = isolated_html(&format!("{quote}{}", subject(principal)));
+/// A person's alias, or else their principal without its authenticator. The tooltip has the whole
+/// principal.
+pub(crate) fn person(Actor { principal, alias }: &Actor) -> Html {
+    let name = if alias.is_empty() {
+        let quote = if principal.starts_with('"') { "\"" } else { "" };
+        isolated_html(&format!("{quote}{}", subject(principal)))
+    } else {
+        isolated_html(alias)
+    };
     HtmlSafeOutput(format!("<span title=\"{}\">{}</span>", sentence(principal).0, name.0))
 }
 

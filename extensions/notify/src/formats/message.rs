@@ -119,6 +119,15 @@ fn summary(
     summary
 }
 
+/// Who caused an event. A request is approved by its whole quorum, not only by the last approver.
+fn actors(event: &Event, approval: &Approval) -> String {
+    if event.kind == EventKind::Approved {
+        return display::approvers(approval);
+    }
+    let principal = event.actor.as_ref().map_or("", Principal::as_str);
+    display::Actor::of(approval, principal).name().to_owned()
+}
+
 impl Notice {
     /// The notice for an event. `path` is the workspace and its ancestors, and `breadcrumbs` has
     /// their names, from the root.
@@ -139,8 +148,8 @@ impl Notice {
         let link = public_url.map(|url| url.join(&page_of(&request.namespace, &[request.id])));
         // Until it is decided, the requester's reason matters.
         let (by, why) = match approval.state() {
-            ApprovalState::Pending => (None, Some(&request.reason)),
-            _ => (event.actor.as_ref(), event.reason()),
+            ApprovalState::Pending => (String::new(), Some(&request.reason)),
+            _ => (actors(event, &approval), event.reason()),
         };
         let more = match link {
             Some(_) => String::new(),
@@ -169,7 +178,7 @@ impl Notice {
             ("Requested by", escape(&display::requester(&approval))),
             ("Where", escape(&breadcrumbs.join(" / "))),
             ("Namespace", escape(display::namespace(&approval))),
-            ("By", escape(by.map_or("", Principal::as_str))),
+            ("By", escape(&by)),
             ("Why", escape_lines(why.map_or("", Text::as_str))),
             ("Progress", escape(&display::quorum::sentences(&approval, quoted))),
             (BLOCKED_LABEL, escape(&blocked_reason)),
@@ -200,10 +209,10 @@ impl Notice {
         policy: &Policy,
     ) -> Self {
         let approval = summary(&event.approval, annotations, workspace_name, policy);
-        let by = event.actor.as_ref().map_or("", Principal::as_str);
+        let by = actors(event, &approval);
         Self {
             heading: format!("{}: {}", heading(event), escape(&approval.title)),
-            details: vec![("By", escape(by)), ("Request", display::short_id(&approval.id).into())],
+            details: vec![("By", escape(&by)), ("Request", display::short_id(&approval.id).into())],
             is_severe: false,
             approval,
             context: event.approval.request.operation.context.clone(),
