@@ -182,8 +182,8 @@ async fn request_is_compared_with_its_last_run_and_never_with_an_unrelated_one()
     for view in views(command("id", "/a")).await {
         check(
             &view,
-            &["Not compared with the last approved request", "was different: Run ls"],
-            &[],
+            &["Not compared with the last approved request", "was a different operation"],
+            &["Run ls"],
         );
     }
     for view in views(command("ls", "/b")).await {

@@ -42,7 +42,8 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
     };
     let mut text = format!("{TITLE}{heading}{TITLE:#}\n");
     text += &format!("{INDENT}{left}, requested by {}\n", display::requester(first));
-    if !first.reason.is_empty() && group.iter().all(|one| one.reason == first.reason) {
+    let is_reason_shared = group.iter().all(|one| one.reason == first.reason);
+    if is_reason_shared && !first.reason.is_empty() {
         text += &format!("{INDENT}{}\n", abbreviate(&first.reason));
     }
     let mut ordinary = 0;
@@ -68,6 +69,9 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
         }
         for notice in notices(approval).into_iter().filter(|_| has_warning) {
             text += &format!("{INDENT}{notice}\n");
+        }
+        if !is_reason_shared && !approval.reason.is_empty() {
+            text += &format!("{INDENT}{}\n", abbreviate(&approval.reason));
         }
     }
     if is_abridged && ordinary > MAX_ORDINARY_LINES {

@@ -3,7 +3,6 @@
 
 use approval_api::{
     digest::Context,
-    escape::Sentence,
     proto::{ActionPolicy, Approval, ApprovalState, NoticeKind},
 };
 use prost_types::Timestamp;
@@ -86,7 +85,8 @@ impl Comparison {
         // The lines of another operation would seem to be removed by this one. But a `diff` can
         // fold lines on the requester's word, so it is always compared.
         if run.is_none() && rule.diff.is_empty() && approval.title != earlier.title {
-            return skipped(&format!("That one was different: {}", Sentence(&earlier.title)));
+            // Its title is left out, because it could be mistaken for this request's.
+            return skipped("That was a different operation");
         }
         let changes = changes([earlier_context, context], &rule_for(earlier, rule));
         let warning = unconfirmed_claim([earlier_context, context], rule).filter(|_| is_pending);

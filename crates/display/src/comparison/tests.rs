@@ -59,7 +59,7 @@ fn missing_comparison_says_why() {
     let plain = ActionPolicy::default();
     let with_diff = rule(&[]);
     for (now, earlier, rule, why) in [
-        (&now, Some(&earlier), &plain, "That one was different: Run ls"),
+        (&now, Some(&earlier), &plain, "That was a different operation"),
         (&now, Some(&erased), &plain, "Its parameters were erased"),
         (&now, None, &with_diff, "None was found"),
         (&after_run(""), None, &plain, "A budget allowed it"),

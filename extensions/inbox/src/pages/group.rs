@@ -32,7 +32,10 @@ use crate::{
 const MAX_LINE_CHARS: usize = 160;
 const MAX_COMMON_CHARS: usize = 1_000;
 
-const LONG_PARAMETERS_FLAG: &str = "Open to read";
+/// The same for the reasons of one request.
+const MAX_REASON_CHARS: usize = 300;
+
+const INCOMPLETE_FLAG: &str = "Open to read";
 
 /// The links that the page shares with the inbox.
 pub(super) struct Links {
@@ -45,6 +48,8 @@ struct RequestLine {
     card: Card,
     /// The parameters that are in neither its title nor the common parameters.
     fields: Vec<(String, String)>,
+    /// Its reasons, apart from one that all requests share.
+    reasons: String,
 }
 
 #[derive(Template)]
@@ -114,7 +119,7 @@ pub(super) fn render_page(
     let lines = cards
         .into_iter()
         .zip(all)
-        .map(|(card, fields)| RequestLine::new(card, fields, &common, &in_title, &rule));
+        .map(|(card, fields)| RequestLine::new(card, fields, &common, &reason, &in_title, &rule));
     let mut lines: Vec<RequestLine> = lines.collect();
     lines.sort_by_key(|line| (!line.card.buttons.is_mine(), !line.card.is_flagged()));
 
@@ -161,6 +166,7 @@ impl RequestLine {
         mut card: Card,
         mut fields: Fields,
         common: &Fields,
+        common_reason: &str,
         in_title: &[&str],
         rule: &ActionPolicy,
     ) -> Self {
@@ -185,13 +191,29 @@ impl RequestLine {
         if is_long {
             fields.clear();
         }
-        if is_long || has_cut_amount {
-            card.flags.push(LONG_PARAMETERS_FLAG.to_owned());
+        let mut reasons = own_reasons(&card, common_reason);
+        let cut = reasons.char_indices().nth(MAX_REASON_CHARS);
+        if let Some((end, _)) = cut {
+            reasons.replace_range(end.., "…");
+        }
+        // Only a request's own page checks that its diff starts from the last approved state.
+        let has_diff = !rule.diff.is_empty();
+        if is_long || has_cut_amount || cut.is_some() || has_diff {
+            card.flags.push(INCOMPLETE_FLAG.to_owned());
         }
         let workspace = (!card.title_has_workspace)
             .then(|| ("in".to_owned(), exact(&card.summary.workspace_id)));
-        Self { fields: workspace.into_iter().chain(fields).chain(missing).collect(), card }
+        Self { fields: workspace.into_iter().chain(fields).chain(missing).collect(), reasons, card }
     }
+}
+
+/// A request's first reason and those that its retries have added, in one line.
+fn own_reasons(card: &Card, common_reason: &str) -> String {
+    let added = card.reasons.iter().filter(|reason| **reason != card.reason);
+    let mut reasons: Vec<&str> =
+        [&card.reason].into_iter().chain(added).map(String::as_str).collect();
+    reasons.retain(|reason| !reason.is_empty() && *reason != common_reason);
+    reasons.join(" · ")
 }
 
 fn length(fields: &Fields) -> usize {

@@ -3,7 +3,7 @@
 use approval_api::{
     digest::Context,
     escape::{exact, prose},
-    proto::{self, ApprovalState, BudgetExcessCause},
+    proto::{self, ApprovalState, BudgetExcessCause, NoticeKind},
 };
 use approval_core::approval::{Approval, ApprovalView};
 use approval_display as display;
@@ -232,6 +232,21 @@ impl Card {
     /// Whether the operation ran and was reported as failed.
     pub(crate) fn has_failed(&self) -> bool {
         self.summary.result() == proto::OperationResult::Failed
+    }
+
+    /// The warnings of its own page, for its row in a group. The row already has its flags and
+    /// `command_warnings`.
+    pub(crate) fn row_warnings(&self) -> Vec<Notice> {
+        let mut warnings = self.notices.clone();
+        warnings.retain(|notice| notice.is_warning && notice.kind != NoticeKind::DangerousCommand);
+        if !self.blocked_reason.is_empty() {
+            let message = format!("This cannot be approved: {}.", self.blocked_reason);
+            warnings.push(Notice::warning(NoticeKind::TooFewApprovers, message));
+        }
+        if let Some(unshown) = Unshown::of(&self.context) {
+            warnings.push(Notice::warning(NoticeKind::NotShown, unshown.warning().to_owned()));
+        }
+        warnings
     }
 
     /// Whether "Select all" skips it.

@@ -27,6 +27,7 @@ pub(crate) struct Group {
     pub(crate) age: String,
     /// Its time left, if that is short.
     pub(crate) expiry_warning: String,
+    pub(crate) has_different_reasons: bool,
     /// The flagged ones come first.
     pub(crate) cards: Vec<Card>,
 }
@@ -43,13 +44,14 @@ impl Group {
         let link = first.group_link.clone();
         let age = first.age.clone();
         let expiry_warning = first.expiry_warning.clone();
+        let has_different_reasons = cards.iter().any(|card| card.reason != first.reason);
         let operations = cards.iter().map(|card| (&card.summary, &card.context));
         let unusual = groups::unusual(operations);
         for (card, _) in cards.iter_mut().zip(unusual).filter(|(_, is_unusual)| *is_unusual) {
             card.flags.push(groups::UNUSUAL.to_owned());
         }
         cards.sort_by_key(|card| !card.is_flagged());
-        Some(Self { heading, link, age, expiry_warning, cards })
+        Some(Self { heading, link, age, expiry_warning, has_different_reasons, cards })
     }
 
     /// The flagged requests. Without any, the first ones if their titles name values, because the
