@@ -87,7 +87,7 @@ async fn main() {
     let since = since.to_string();
     let until = until.to_string();
     let period = ["--since", &since, "--until", &until];
-    let subtree = ["--workspace", "root", "--descendants"];
+    let subtree = ["--workspace", "root"];
     let export = ["list", "--output", "csv"];
     for (name, command) in [
         ("export", [&export[..], &period].concat()),

@@ -8,7 +8,7 @@ use std::{
 
 use approval_api::escape::{Sentence, quoted};
 use approval_client::proto::{
-    Approval, ApprovalState, BudgetUse, BudgetUses, ListApprovalsRequest,
+    Approval, ApprovalState, BudgetUse, BudgetUses, Eligibility, ListApprovalsRequest,
 };
 use approval_display as display;
 use approval_display::{
@@ -36,12 +36,12 @@ use crate::{
 /// Filters by workspace.
 #[derive(Args)]
 pub(crate) struct WorkspaceFilter {
-    /// Only this workspace; can be repeated.
+    /// Only this workspace and its descendants; can be repeated.
     #[arg(long = "workspace", value_name = "ID")]
     workspaces: Vec<String>,
-    /// Include descendant workspaces.
+    /// Leave out the descendants of --workspace.
     #[arg(long, requires = "workspaces")]
-    descendants: bool,
+    no_descendants: bool,
 }
 
 /// Filters that do not concern the state.
@@ -58,7 +58,7 @@ struct Filter {
 #[command(after_help = "\
 Examples:
   approvalctl pending
-  approvalctl pending --workspace acme --descendants
+  approvalctl pending --workspace acme
   approvalctl pending --output json | jq -r '.approvals[].id'")]
 pub struct Pending {
     #[command(flatten)]
@@ -164,7 +164,8 @@ fn budget_uses(states: &[State]) -> BudgetUses {
 
 impl WorkspaceFilter {
     pub(crate) fn workspaces(self) -> (Vec<String>, bool) {
-        (self.workspaces, self.descendants)
+        let include_descendants = !self.workspaces.is_empty() && !self.no_descendants;
+        (self.workspaces, include_descendants)
     }
 }
 
@@ -190,6 +191,7 @@ impl Pending {
         let mut listed = authority.list(request, usize::MAX, Duration::MAX).await?;
         listed.approvals.sort_by_key(|approval| {
             (
+                !can_approve(approval),
                 !approval.has_high_severity(),
                 approval.expire_time.map(|time| (time.seconds, time.nanos)),
             )
@@ -197,7 +199,10 @@ impl Pending {
         let listing = Listing::new(&authority, &listed.approvals).await;
         output.print(&listed, || match listed.approvals.as_slice() {
             [] => "nothing is pending\n".to_owned(),
-            approvals => grouped(approvals, is_abridged, &listing),
+            approvals => {
+                let (mine, others) = approvals.split_at(approvals.partition_point(can_approve));
+                grouped(mine, is_abridged, &listing) + &grouped(others, is_abridged, &listing)
+            }
         })?;
         Ok(())
     }
@@ -252,6 +257,12 @@ impl List {
         }
         Ok(())
     }
+}
+
+/// Whether the reader can approve a request, if necessary after signing in again.
+fn can_approve(approval: &Approval) -> bool {
+    let eligibility = approval.reader_view.as_ref().map(|view| view.approve());
+    matches!(eligibility, Some(Eligibility::Allowed | Eligibility::LoginRequired))
 }
 
 /// The pending requests, grouped. In a pipe, each request keeps its own complete line.

@@ -28,7 +28,7 @@ A request counts on the UTC day on which it was made. The JSON output also has t
 Examples:
   approvalctl stats
   approvalctl stats --since 2026-10-01 --until 2027-01-01
-  approvalctl stats --workspace acme --descendants --output json")]
+  approvalctl stats --workspace acme --output json")]
 pub struct Stats {
     /// The start of the period: a UTC date, or a time with an offset [default: 30 days before its
     /// end]

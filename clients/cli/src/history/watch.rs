@@ -35,7 +35,7 @@ json, each message is one line, whose \"cursor\" you can pass to --after.
 
 Examples:
   approvalctl watch
-  approvalctl watch --workspace acme --descendants --from now
+  approvalctl watch --workspace acme --from now
   approvalctl watch --from oldest --output json | jq -c .event")]
 pub struct Watch {
     /// Where to start.
