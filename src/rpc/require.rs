@@ -379,8 +379,8 @@ impl ApprovalService {
         // Ancestors only add approvers. If the workspace's own approvers are enough, `?` returns
         // `None` (not blocked) without reading the tree.
         caller.policy().blocked_reason(approval, std::slice::from_ref(workspace))?;
-        let path = self.store.path(&approval.request.namespace, workspace).await.ok()?;
-        caller.policy().blocked_reason(approval, &path)
+        let placement = self.store.placement(&approval.request.namespace, workspace).await.ok()?;
+        caller.policy().blocked_reason(approval, &placement.path)
     }
 
     /// Asks the gate until there is a decision, each time under the current policy.

@@ -1,7 +1,10 @@
 //! Checks whether there are enough approvers. This is only possible if the policy names all of
 //! them, because a group may have any number of members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    slice,
+};
 
 use approval_api::names::{Action, Namespace, Principal, WorkspaceId};
 use approval_core::approval::{
@@ -42,11 +45,15 @@ impl Policy {
     }
 
     /// Why a pending request cannot be approved, as far as the policy can tell: it names too few
-    /// people besides the requester. `path` is its workspace and the ancestors.
+    /// people besides the requester. `path` is its workspace and the ancestors, and is empty if the
+    /// workspace is not registered.
     pub fn blocked_reason(&self, approval: &Approval, path: &[WorkspaceId]) -> Option<String> {
         let request = &approval.request;
         let people = self.people();
         let action = &request.operation.action;
+        let is_registered = !path.is_empty();
+        let path =
+            if is_registered { path } else { slice::from_ref(&request.operation.workspace_id) };
         let named = self.binding_index.named_approvers(&request.namespace, action, path)?;
         let able = approval.count_eligible(named.cloned(), people);
         let needed = request.approvals_required;
@@ -57,6 +64,9 @@ impl Policy {
             _ => format!("only {able} people"),
         };
         let mut reason = format!("{needed} must approve, but the policy names {who} who can");
+        if !is_registered {
+            reason += "; the workspace is not registered, so it inherits no approvers";
+        }
         // A request keeps its quorum when the policy lowers it, and every retry joins the request.
         if able > 0 && request.policy_digest != self.digest {
             reason += "; if the quorum was lowered since, an approver can deny it and allow asking \
@@ -278,7 +288,10 @@ mod tests {
             let policy = policy(approvers, "");
             let approval = request(requester)
                 .with_request(|request| request.policy_digest = policy.digest.clone());
-            let blocked_reason = policy.blocked_reason(&approval, &[]);
+            let blocked_reason = policy.blocked_reason(
+                &approval,
+                slice::from_ref(&approval.request.operation.workspace_id),
+            );
             assert_eq!(blocked_reason.as_deref(), expected, "{approvers} {requester}");
         }
     }

@@ -130,6 +130,16 @@ impl Deliveries {
         self.store.display_names(namespace, ids).await
     }
 
+    /// A workspace and its ancestors, nearest first. Empty if the workspace is not registered.
+    pub async fn registered_path(
+        &self,
+        namespace: &Namespace,
+        id: &WorkspaceId,
+    ) -> Result<Vec<WorkspaceId>, StoreError> {
+        let mut placements = self.store.placements(namespace, std::slice::from_ref(id)).await?;
+        Ok(placements.remove(id).unwrap_or_default().path)
+    }
+
     /// See [`Store::earlier_runs`].
     pub async fn earlier_runs(
         &self,

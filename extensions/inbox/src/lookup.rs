@@ -8,7 +8,6 @@ use approval_core::{
     error::Error,
 };
 use approval_display as display;
-use approval_display::notices::blocked_by_policy;
 use approval_service::{
     extension::{
         Cursor, Page,
@@ -124,6 +123,11 @@ impl Inbox {
         let reader =
             self.service.reader(&user.caller, &user.namespace, approvals, user.now).await?;
         let mut cards: Vec<Card> = approvals.iter().map(|one| Card::new(one, &reader)).collect();
+        for (card, approval) in cards.iter_mut().zip(approvals) {
+            if card.is_pending && !card.buttons.is_mine() {
+                card.other_approvers = quorum::other_approvers(approval, &reader, false);
+            }
+        }
         distinguish(&mut cards, user.caller.policy());
         Ok(cards)
     }
@@ -193,17 +197,9 @@ impl Inbox {
         if approval.erase_time.is_none() {
             details.stops = stop_links(&caller, &approval, path);
         }
-        let is_blocked =
-            blocked_by_policy(&card.summary).is_some() || !card.blocked_reason.is_empty();
-        if can_list && card.is_pending && !is_blocked {
-            details.other_approvers = quorum::other_approvers(
-                &approval,
-                path,
-                reader.visible_path(&approval),
-                caller.policy(),
-                caller.principal(),
-                card.buttons.is_mine(),
-            );
+        if can_list && card.is_pending && !card.is_blocked() {
+            details.other_approvers =
+                quorum::other_approvers(&approval, &reader, card.buttons.is_mine());
         }
         details.needs_passkey = needs_passkey;
         Ok((card, details))

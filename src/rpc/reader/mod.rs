@@ -111,6 +111,12 @@ impl<'a> Reader<'a> {
         &path[..length.min(path.len())]
     }
 
+    /// Why a pending request cannot be approved, if the policy names too few approvers.
+    pub fn blocked_reason(&self, approval: &Approval) -> Option<String> {
+        let placement = self.placements.get(&approval.request.operation.workspace_id)?;
+        self.caller.policy().blocked_reason(approval, &placement.path)
+    }
+
     /// False for a requester that sees only its own approvals there.
     pub(super) fn may_list(&self, approval: &Approval) -> bool {
         self.scope.as_ref().is_some_and(|scope| scope.covers(self.path(approval)))
@@ -185,7 +191,7 @@ impl<'a> Reader<'a> {
             }
         };
         warn(NoticeKind::Highlights, &display::highlights(summary));
-        if let Some(why) = self.caller.policy().blocked_reason(approval, self.path(approval)) {
+        if let Some(why) = self.blocked_reason(approval) {
             warn(NoticeKind::TooFewApprovers, &format!("This cannot be approved: {why}"));
         }
         if let Some(unshown) = Unshown::of(&approval.request.operation.context) {

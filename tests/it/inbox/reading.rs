@@ -394,7 +394,8 @@ actions = ["*"]
 
     let for_bob = for_person("bob@corp.example", request("w1", "org_token_mint"));
     let answer = site.ask(for_bob).await;
-    let why = "2 must approve, but the policy names only 1 person who can";
+    let why = "2 must approve, but the policy names only 1 person who can; the workspace is not \
+        registered, so it inherits no approvers";
     assert_eq!((answer.outcome(), answer.blocked_reason.as_str()), (Outcome::Pending, why));
     let message = phone.next().await.json();
     let text = message["text"].as_str().expect("a text");

@@ -3,14 +3,17 @@
 use approval_api::{
     digest::Context,
     escape::{exact, prose},
-    proto::{self, ApprovalState, BudgetExcessCause, NoticeKind},
+    proto::{self, ApprovalState, BudgetExcessCause, Eligibility, NoticeKind},
 };
 use approval_core::approval::{Approval, ApprovalView};
 use approval_display as display;
 use approval_display::{
     Line,
     comparison::Comparison,
-    notices::{Notice, already_ran, has_raw_values, may_have_run, no_longer_gated, notices},
+    notices::{
+        Notice, already_ran, blocked_by_policy, has_raw_values, ineligible, may_have_run,
+        no_longer_gated, notices,
+    },
     parameters::Parameters,
 };
 use approval_policy::{
@@ -89,6 +92,8 @@ pub(crate) struct Card {
     pub(crate) age: String,
     /// See [`display::quorum::sentences`].
     pub(crate) progress: Html,
+    /// See [`super::quorum::other_approvers`]. Only lists set it, if it waits for others.
+    pub(crate) other_approvers: String,
     pub(crate) is_severe: bool,
     /// Why a pending request deserves a closer look, apart from its severity.
     pub(crate) flags: Vec<String>,
@@ -152,6 +157,7 @@ impl Card {
             reasons,
             request_time: summary.create_time.unwrap_or_default(),
             previous_denial: None,
+            other_approvers: String::new(),
             notices: notices(&summary),
             is_stale: summary.stale_time().is_some(),
             last_run_id: summary.last_run().map(|run| run.id.clone()).unwrap_or_default(),
@@ -160,7 +166,7 @@ impl Card {
             state: display::state(&summary, now),
             follow_up: display::follow_up(&summary),
             blocked_reason: (summary.state() == ApprovalState::Pending)
-                .then(|| policy.blocked_reason(approval, reader.path(approval)))
+                .then(|| reader.blocked_reason(approval))
                 .flatten()
                 .unwrap_or_default(),
             expiry_warning: if expires_soon { time_left.clone() } else { String::new() },
@@ -222,6 +228,33 @@ impl Card {
 
     pub(crate) fn has_workspace_name(&self) -> bool {
         !self.summary.workspace_name().is_empty()
+    }
+
+    /// Whether nobody can approve it under the current policy.
+    pub(crate) fn is_blocked(&self) -> bool {
+        blocked_by_policy(&self.summary).is_some() || !self.blocked_reason.is_empty()
+    }
+
+    /// Who must still approve a pending request, or why nobody can, for a row of a list.
+    pub(crate) fn waiting_note(&self) -> Html {
+        if let Some(notice) = blocked_by_policy(&self.summary) {
+            return sentence(&notice.before);
+        }
+        if !self.blocked_reason.is_empty() {
+            return sentence(&format!("This cannot be approved: {}.", self.blocked_reason));
+        }
+        let mut sentences = vec![
+            display::quorum::sentences(&self.summary, text::name),
+            self.other_approvers.clone(),
+        ];
+        sentences.retain(|text| !text.is_empty());
+        // Naming the approvers already says that the reader is not one of them.
+        let why_not = self.buttons.disabled_reason();
+        let is_implied = why_not == ineligible(Eligibility::NotAnApprover) && !sentences.is_empty();
+        if !why_not.is_empty() && !is_implied {
+            sentences.insert(0, format!("{why_not}."));
+        }
+        sentence(&sentences.join(" "))
     }
 
     /// Whether the operation still needs its approval.

@@ -63,6 +63,18 @@ impl Group {
         self.cards.iter().filter(is_shown).take(MAX_PREVIEWS).collect()
     }
 
+    /// The [note](Card::waiting_note) that all its requests have. `None` if the notes differ, or if
+    /// the person can approve or has approved any of the requests.
+    pub(crate) fn waiting_note(&self) -> Option<Html> {
+        let note = self.cards.first()?.waiting_note();
+        let is_shared = self.cards.iter().all(|card| {
+            !card.buttons.is_mine()
+                && !card.buttons.has_approved()
+                && card.waiting_note().0 == note.0
+        });
+        is_shared.then_some(note)
+    }
+
     /// How many of its requests the person has approved.
     pub(crate) fn approved(&self) -> usize {
         self.cards.iter().filter(|card| card.buttons.has_approved()).count()

@@ -1,12 +1,9 @@
 //! The sentence about who can approve a request. It depends on the reader, so only the page has it.
 
-use approval_api::{
-    names::{Principal, WorkspaceId},
-    selector::Selector,
-};
+use approval_api::selector::Selector;
 use approval_core::approval::Approval;
 use approval_display::quorum::any_of;
-use approval_policy::Policy;
+use approval_service::rpc::reader::Reader;
 
 use super::text;
 
@@ -17,28 +14,28 @@ const MAX_NAMES: usize = 8;
 /// only the missing groups can complete the quorum.
 pub(crate) fn other_approvers(
     approval: &Approval,
-    path: &[WorkspaceId],
-    visible_path: &[WorkspaceId],
-    policy: &Policy,
-    reader: &Principal,
+    reader: &Reader<'_>,
     reader_can_approve: bool,
 ) -> String {
+    let policy = reader.caller().policy();
+    let own_principal = reader.caller().principal();
+    let path = reader.path(approval);
     let missing = approval.missing(policy.people());
     if missing.people == missing.of_groups {
         return String::new();
     }
     let (principals, mut groups) = policy.remaining_approvers(approval, path);
     // A group with a placeholder would reveal an ancestor that the reader may not know.
-    let hidden = &path[visible_path.len()..];
+    let hidden = &path[reader.visible_path(approval).len()..];
     groups.retain(|group| {
-        let bindings = policy.captured_bindings(reader, std::slice::from_ref(group));
+        let bindings = policy.captured_bindings(own_principal, std::slice::from_ref(group));
         !bindings.iter().any(|binding| {
             binding.workspaces != Selector::All
                 && hidden.iter().any(|id| binding.workspaces.selects(id))
         })
     });
     let groups = groups.iter().map(|group| format!("anyone in {}", text::name(group.subject())));
-    let principals = principals.iter().filter(|principal| **principal != reader);
+    let principals = principals.iter().filter(|principal| **principal != own_principal);
     let mut names: Vec<String> =
         principals.map(|principal| text::name(principal.subject())).chain(groups).collect();
     let mut seen = std::collections::HashSet::new();

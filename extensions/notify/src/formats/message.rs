@@ -129,8 +129,8 @@ fn actors(event: &Event, approval: &Approval) -> String {
 }
 
 impl Notice {
-    /// The notice for an event. `path` is the workspace and its ancestors, and `breadcrumbs` has
-    /// their names, from the root.
+    /// The notice for an event. `path` is for [`Policy::blocked_reason`]. `breadcrumbs` has the
+    /// names of the workspace and its ancestors, from the root.
     pub(crate) fn new(
         event: &Event,
         annotations: &Annotations,

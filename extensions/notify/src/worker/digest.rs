@@ -357,11 +357,21 @@ impl EndpointWorker {
         let hash = approval.request.operation.request_hash;
         let runs = self.store.earlier_runs(&approval.request.namespace, &[hash]).await?;
         let policy = self.policy.get();
+        // The event's path does not say whether the workspace is registered. That matters only for
+        // a request that cannot be approved, so other requests are spared this read.
+        let mut path = logged.origin.to_vec();
+        if policy.blocked_reason(approval, &path).is_some() {
+            let request = &approval.request;
+            path = self
+                .store
+                .registered_path(&request.namespace, &request.operation.workspace_id)
+                .await?;
+        }
         Ok(Notice::new(
             event,
             &logged.annotations,
             runs.get(&hash),
-            &logged.origin,
+            &path,
             &breadcrumbs,
             &policy,
             self.public_url.as_ref(),

@@ -24,10 +24,12 @@ async fn approvers_are_counted_along_the_path() {
         admin.put_workspace(workspace, parent).await.unwrap();
     }
     let nobody = "1 must approve, but the policy names nobody who can";
+    let unregistered =
+        format!("{nobody}; the workspace is not registered, so it inherits no approvers");
     for (workspace, person, expected) in [
         ("w1", "sam", ""),
         ("w1", "alice", nobody),
-        ("uncovered", "sam", nobody),
+        ("uncovered", "sam", &unregistered),
         ("w2", "alice", ""),
     ] {
         let call = for_person(person, request(workspace, "deploy"));
