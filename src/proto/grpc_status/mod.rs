@@ -23,6 +23,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// accept 8 KiB of trailers, and report more as a transport error without the reason.
 const MAX_MESSAGE_BYTES: usize = 1_000;
 
+const MAX_LISTED_GROUPS: usize = 5;
+
 /// The status has an `ErrorInfo`, a `RetryInfo` if a retry can succeed, and a `BadRequest` that
 /// names the invalid fields.
 pub fn to_status(error: Error) -> Status {
@@ -42,6 +44,8 @@ pub(crate) struct CallerSummary {
     grants: &'static [Grant],
     /// See [`Caller::no_groups`].
     no_groups: Option<String>,
+    /// See [`groups_without_role`].
+    groups_without_role: Option<String>,
 }
 
 impl CallerSummary {
@@ -50,6 +54,7 @@ impl CallerSummary {
             principal: caller.principal().clone(),
             grants: caller.grants(),
             no_groups: caller.no_groups().map(str::to_owned),
+            groups_without_role: groups_without_role(caller),
         }
     }
 
@@ -64,6 +69,21 @@ impl CallerSummary {
     }
 }
 
+/// The first groups of a caller to whom the policy gives no role at all, so that they can spot a
+/// different spelling: `corp:Finance, corp:staff`. `None` if the caller has a role, or no groups.
+pub fn groups_without_role(caller: &Caller) -> Option<String> {
+    let groups = caller.groups();
+    if groups.is_empty() || caller.bindings().next().is_some() {
+        return None;
+    }
+    let first = groups.iter().take(MAX_LISTED_GROUPS);
+    let names = first.map(|group| quoted(group.as_str())).collect::<Vec<_>>().join(", ");
+    Some(match groups.len().saturating_sub(MAX_LISTED_GROUPS) {
+        0 => names,
+        others => format!("{names} and {others} more"),
+    })
+}
+
 /// Like [`to_status`], for a caller and the namespace of its request. A missing role or approval
 /// is explained by these alone. The cause could reveal whether a workspace exists, or where it is.
 pub(crate) fn to_status_for(
@@ -72,16 +92,17 @@ pub(crate) fn to_status_for(
     namespace: Option<&Namespace>,
 ) -> Status {
     let place = namespace.map(|name| format!(" in the namespace \"{name}\"")).unwrap_or_default();
-    let no_groups = match &caller.no_groups {
-        Some(why) => format!("; your token has no groups, because {why}"),
-        None => String::new(),
+    let groups = match (&caller.no_groups, &caller.groups_without_role) {
+        (Some(why), _) => format!("; your token has no groups, because {why}"),
+        (None, Some(names)) => format!("; your groups are {names}"),
+        (None, None) => String::new(),
     };
     let message = match (&error, caller.needed_roles()) {
         (Error::RoleMissing, Some(roles)) => {
             let principal = quoted(caller.principal.as_str());
-            format!("{error}: you are {principal}, and it needs the role {roles}{place}{no_groups}")
+            format!("{error}: you are {principal}, and it needs the role {roles}{place}{groups}")
         }
-        (Error::NotAnApprover, _) => format!("{error}{no_groups}"),
+        (Error::NotAnApprover, _) => format!("{error}{groups}"),
         (Error::ApprovalNotFound, _) => format!("{error}{place}"),
         _ => return to_status(error),
     };

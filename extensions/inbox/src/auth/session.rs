@@ -108,10 +108,16 @@ impl CurrentUser {
             Error::ApprovalNotFound => {
                 "It may be in another namespace, it may have been deleted, or you may not have access to it.".to_owned()
             }
-            Error::RoleMissing | Error::NotAnApprover => format!(
-                "The policy gives {} no role that can view requests in this namespace.",
-                self.caller.principal()
-            ),
+            Error::RoleMissing | Error::NotAnApprover => {
+                let principal = self.caller.principal();
+                let mut text = format!(
+                    "The policy gives {principal} no role that can view requests in this namespace."
+                );
+                if let Some(groups) = grpc_status::groups_without_role(&self.caller) {
+                    text += &format!(" Your groups are {groups}.");
+                }
+                text
+            }
             error => grpc_status::message(error),
         };
         let next = ("Back to inbox", link("/", &self.namespace, &[]));
