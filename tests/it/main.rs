@@ -10,6 +10,7 @@
 mod api;
 mod cli;
 mod clients;
+mod company;
 mod guarantees;
 mod inbox;
 mod operations;

@@ -178,7 +178,6 @@ async fn odd_name_among_200_requests_is_visible_without_a_tap() {
     browser.see("Drop database orders in prod-eu?").await;
     browser.press("link", "Deploy checkout").await;
     browser.see("Deploy checkout v42 to prod-eu?").await;
-    browser.picture("deploy").await;
 }
 
 #[tokio::test]

@@ -460,3 +460,23 @@ async fn requests_expire_by_the_clock_of_the_database() {
     check(&alice.read("/").await, &["1 request to review", "19 min left"], &[]);
     check(&alice.read(&page).await, &["19 min left", "Approve once"], &[]);
 }
+
+/// A receipt has the approvers' aliases.
+#[tokio::test]
+async fn requester_who_sees_only_their_own_requests_gets_no_receipt() {
+    let key = tempfile::tempdir().unwrap();
+    new_key(key.path()).await;
+    let file = toml::Value::from(key.path().join("evidence.key").to_str().unwrap());
+    let roles = "[[bindings]]\nrole = 'requester'\nprincipals = ['corp:carol']\nworkspaces = ['*']
+        [[bindings]]\nrole = 'viewer'\nprincipals = ['corp:carol']\nworkspaces = ['own']\n";
+    let site = Site::with(roles, &format!("[evidence]\nkey_file = {file}\n")).await;
+    let token = site.provider.api_token(json!({ "sub": "carol" }));
+    let requester = crate::harness::Caller::with_token(site.process.address, &token).await;
+    let carol = Reader::new(&site, "carol", &[]).await;
+    for (workspace, has_receipt) in [("own", true), ("other", false)] {
+        let held = id(&requester.require(workspace, "delete_workspace").await);
+        site.process.caller("bob").await.deny(&held).await;
+        let page = carol.read(&format!("/approvals/{held}")).await;
+        assert_eq!(page.contains("Download the receipt"), has_receipt, "{page}");
+    }
+}

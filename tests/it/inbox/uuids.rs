@@ -81,6 +81,20 @@ async fn select_all_leaves_out_the_workspace_with_an_odd_name() {
     assert_eq!(selected(&page, &ids), [true, true, false]);
 }
 
+/// Only a request's own page warns if its diff starts from a state that nobody approved.
+#[tokio::test]
+async fn select_all_leaves_out_requests_with_a_diff() {
+    let site = Site::with_policy("[actions.scale]\ndiff = ['before', 'after']\n").await;
+    let mut ids = Vec::new();
+    for after in 2..5 {
+        let context = json!({ "before": 1, "after": after });
+        ids.push(id(&site.ask(request_with(PAYMENTS, "scale", context)).await));
+    }
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let page = alice.read("/?action=scale&requester=tokens:backend&select=all").await;
+    assert_eq!(selected(&page, &ids), [false; 3]);
+}
+
 #[tokio::test]
 async fn shortened_id_is_not_taken_for_a_cut_amount() {
     let rules = r#"

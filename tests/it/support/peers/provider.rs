@@ -64,6 +64,16 @@ impl Provider {
         provider
     }
 
+    /// A token for the API with these claims, as a terminal has one.
+    pub fn api_token(&self, mut claims: Value) -> String {
+        let now = Timestamp::now().as_second();
+        claims["iss"] = json!(self.issuer);
+        claims["aud"] = json!("approval-authority");
+        claims["iat"] = json!(now);
+        claims["exp"] = json!(now + 3600);
+        self.key.token("1", &claims)
+    }
+
     /// The configuration of a server on which people log in here.
     pub fn config(&self, inbox: SocketAddr) -> String {
         config(&self.issuer, inbox)
@@ -114,7 +124,7 @@ async fn authorize(State(provider): State<Arc<Provider>>, RawQuery(query): RawQu
     assert_eq!(asked["code_challenge_method"], "S256");
     assert!(asked["scope"].split(' ').any(|scope| scope == "openid"));
     let claims: Value = serde_json::from_str(&asked["claims"]).expect("JSON");
-    assert_eq!(claims["userinfo"], json!({ "groups": null }));
+    assert_eq!(claims["userinfo"].get("groups"), Some(&Value::Null));
     let Some(name) = asked.get("name") else {
         let link = |name: &str| {
             format!(

@@ -1,0 +1,7 @@
+//! The company in `examples/company`, as its people use it: with single sign-on, opaque subjects
+//! and roles in subtrees.
+
+mod fixture;
+mod pages;
+mod questions;
+mod week;
