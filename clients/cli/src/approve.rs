@@ -3,7 +3,7 @@
 
 use std::io;
 
-use approval_api::{digest::RequestHash, escape::Visible};
+use approval_api::digest::RequestHash;
 use approval_client::proto::{
     Approval, ApprovalState, DecideRequest, DecideResponse, Decision, Eligibility, ErrorReason,
 };
@@ -173,12 +173,8 @@ impl Verdict {
         let is_denial = self.decision == Decision::Deny;
         let consequence = match approval.state() {
             ApprovalState::Approved if is_denial => {
-                let namespace = describe::after(" --namespace ", display::namespace(approval));
-                let command = format!("approvalctl revoke {}{namespace}", approval.id);
-                format!(
-                    ", and the operation can still run. To prevent that, run:\n{}",
-                    Visible(&command)
-                )
+                let command = self.authority.suggest(&format!("revoke {}", approval.id));
+                format!(", and the operation can still run. To prevent that, run:\n{command}")
             }
             ApprovalState::Consumed => ", so the operation has started".to_owned(),
             _ => String::new(),

@@ -233,6 +233,17 @@ pub(super) fn expect_approval(approval: Option<Approval>) -> Result<Approval, Co
 }
 
 impl Authority {
+    /// `in the namespace default`, for answers that would mislead somebody who meant another one.
+    pub(super) fn in_namespace(&self) -> String {
+        let name = if self.namespace.is_empty() { "default" } else { &self.namespace };
+        format!("in the namespace {}", quoted(name))
+    }
+
+    /// A command for the reader to paste, which acts in this namespace.
+    pub(super) fn suggest(&self, arguments: &str) -> String {
+        approval_display::suggested_command(&self.namespace, arguments)
+    }
+
     /// Makes a call without a wait.
     pub(super) async fn call<Req: Clone + Namespaced, Resp, Fut>(
         &self,
@@ -244,7 +255,7 @@ impl Authority {
     {
         let call = |channel, request| call(ApprovalServiceClient::new(channel), request);
         let response = self.gate.call_service(Duration::ZERO, |_| request.clone(), call).await;
-        response.map_err(|error| CommandFailure::from(error).at(&self.server))
+        response.map_err(|error| CommandFailure::from(error).at(&self.server, &self.namespace))
     }
 
     /// Like [`Self::call`], for the experimental reports.
@@ -258,7 +269,7 @@ impl Authority {
     {
         let call = |channel, request| call(ReportServiceClient::new(channel), request);
         let response = self.gate.call_service(Duration::ZERO, |_| request.clone(), call).await;
-        response.map_err(|error| CommandFailure::from(error).at(&self.server))
+        response.map_err(|error| CommandFailure::from(error).at(&self.server, &self.namespace))
     }
 
     pub(super) async fn status(&self) -> Result<GetStatusResponse, CommandFailure> {
@@ -272,7 +283,7 @@ impl Authority {
                 CommandFailure::new(Exit::Refused, Sentence(status.message()))
                     .with_advice("ask the policy's maintainer")
             }
-            error => CommandFailure::from(error).at(&self.server),
+            error => CommandFailure::from(error).at(&self.server, &self.namespace),
         })
     }
 
@@ -290,7 +301,7 @@ impl Authority {
                 return CommandFailure::from(error).with_advice(&advice);
             }
         }
-        CommandFailure::from(error).at(&self.server)
+        CommandFailure::from(error).at(&self.server, &self.namespace)
     }
 
     /// Returns the policy's settings for an action. Empty if the policy does not list it.

@@ -1,7 +1,6 @@
 //! The commands that change an approval, with a reason: `revoke`, `withdraw`, `lift-denial` and
 //! `report-result`.
 
-use approval_api::escape::Visible;
 use approval_client::proto::{
     Approval, ApprovalState, GetApprovalResponse, LiftDenialRequest, OperationResult,
     ReportResultRequest, RevokeApprovalRequest, WithdrawApprovalRequest,
@@ -229,11 +228,9 @@ async fn find_to_revoke(
         found => found?,
     };
     if found.state() == ApprovalState::Pending {
-        let namespace = describe::after(" --namespace ", approval_display::namespace(&found));
-        let command = format!("approvalctl deny {}{namespace}", found.id);
+        let command = authority.suggest(&format!("deny {}", found.id));
         let why = format!(
-            "the request is still pending, so it cannot be revoked. To refuse it, run:\n{}",
-            Visible(&command)
+            "the request is still pending, so it cannot be revoked. To refuse it, run:\n{command}"
         );
         return Err(CommandFailure::new(Exit::StateChanged, why));
     }

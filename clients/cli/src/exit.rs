@@ -9,6 +9,7 @@ use std::{
 use approval_api::escape::{Sentence, Visible};
 use approval_client::{self, Error, proto::ErrorReason};
 use approval_command::files::FileErrors;
+use approval_display::suggested_command;
 use tonic::{Code, Status};
 
 use super::output::wrap::wrapped;
@@ -49,6 +50,8 @@ pub struct CommandFailure {
     message: String,
     /// Set if no authority answered.
     unreachable: Option<ConnectionProblem>,
+    /// Set if the authority has refused the call.
+    pub(super) reason: Option<ErrorReason>,
 }
 
 /// Why no authority answered, as far as the types of the errors reveal it.
@@ -103,16 +106,17 @@ impl ConnectionProblem {
 
 impl CommandFailure {
     pub fn new(exit: Exit, message: impl Display) -> Self {
-        Self { exit, message: message.to_string(), unreachable: None }
+        Self { exit, message: message.to_string(), unreachable: None, reason: None }
     }
 
     /// A failure with the exit code and the advice for one of the authority's error reasons. `code`
     /// decides for the reasons that have no exit code of their own.
     pub(super) fn of_reason(code: Code, reason: ErrorReason, message: impl Display) -> Self {
-        match classify(code, reason) {
+        let failure = match classify(code, reason) {
             (exit, "") => Self::new(exit, message),
             (exit, advice) => Self::new(exit, message).with_advice(advice),
-        }
+        };
+        Self { reason: Some(reason), ..failure }
     }
 
     /// A failure whose message was already printed.
@@ -133,8 +137,11 @@ impl CommandFailure {
         self.unreachable.is_some()
     }
 
-    /// Adds the authority's address if no authority answered.
-    pub(super) fn at(self, server: &str) -> Self {
+    /// Adds the advice that depends on the authority's address or namespace.
+    pub(super) fn at(self, server: &str, namespace: &str) -> Self {
+        if matches!(self.reason, Some(ErrorReason::Stopped | ErrorReason::StopNotFound)) {
+            return self.with_advice(&format!("see `{}`", suggested_command(namespace, "stops")));
+        }
         let Some(problem) = self.unreachable else { return self };
         let advice = problem.advice(server);
         Self { message: format!("{}: {}; {advice}", Visible(server), self.message), ..self }
@@ -266,11 +273,11 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::RefusedByPolicy => {
             (Exit::Refused, "nobody can approve it, so do not repeat it or work around it")
         }
-        ErrorReason::Stopped => (Exit::Refused, "see `approvalctl stops`"),
+        ErrorReason::Stopped => (Exit::Refused, ""),
         ErrorReason::StoppedAfterUse | ErrorReason::RefusedAfterUse => {
             (Exit::Refused, "check whether the operation ran")
         }
-        ErrorReason::StopNotFound => (Exit::Failure, "see `approvalctl stops`"),
+        ErrorReason::StopNotFound => (Exit::Failure, ""),
         ErrorReason::ParentNotFound => (Exit::Failure, ""),
         ErrorReason::StoreUnavailable | ErrorReason::OutcomeUnknown | ErrorReason::Internal => {
             (Exit::TryAgain, "try again")

@@ -133,7 +133,7 @@ impl Authority {
                 }
             }
         }
-        Err(unknown(target, states))
+        Err(unknown(self, target, states))
     }
 }
 
@@ -159,15 +159,22 @@ fn ambiguous(target: &ApprovalRef, approvals: &[Approval], listing: &Listing) ->
     CommandFailure::new(Exit::Usage, message)
 }
 
-fn unknown(target: &ApprovalRef, states: &[ApprovalState]) -> CommandFailure {
+fn unknown(
+    authority: &Authority,
+    target: &ApprovalRef,
+    states: &[ApprovalState],
+) -> CommandFailure {
     let states: Vec<&str> = states.iter().map(|state| display::state_word(*state)).collect();
     let states = states.join(" or ");
     let text = quoted(&target.text);
-    let mut message = format!("no approval that you can see is {states} in workspace {text}");
+    let place = authority.in_namespace();
+    let mut message =
+        format!("no approval that you can see {place} is {states} in workspace {text}");
     if !target.digits.is_empty() {
         message.push_str(&format!(
             ", and no open approval or any of the newest {MAX_SEARCHED_APPROVALS} has this \
-             short id; for an older one, use the full id from `list --output json`"
+             short id; for an older one, use the full id from `{}`",
+            authority.suggest("list --output json")
         ));
     }
     CommandFailure::new(Exit::Failure, message)

@@ -58,13 +58,16 @@ impl Observed {
             _ => failure,
         })?;
         if traffic.backends.is_empty() && !backend.is_empty() {
-            let why = format!("the policy has no backend {backend:?} in this namespace");
+            let why = format!("the policy has no backend {backend:?} {}", authority.in_namespace());
             return Err(CommandFailure::new(Exit::Failure, why));
         }
         match output {
             Output::Json => output.print(&traffic, String::new)?,
             Output::Text if traffic.backends.is_empty() => {
-                output::plain("# The policy has no backends in this namespace.\n")?;
+                output::plain(&format!(
+                    "# The policy has no backends {}.\n",
+                    authority.in_namespace()
+                ))?;
             }
             // Not wrapped to the terminal, which would break comments that are copied from it.
             Output::Text => {

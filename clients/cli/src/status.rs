@@ -101,12 +101,13 @@ fn describe(
     }
     if !status.roles.is_empty() {
         let is_only_requester = status.roles.iter().all(|binding| binding.role == "requester");
-        lines.add("pending", &pending(status.pending_count, is_only_requester));
+        lines.add("pending", &pending(status.pending_count, is_only_requester, authority));
         for stop in &status.stops {
-            lines.add("stopped", &stopped(stop));
+            lines.add("stopped", &stopped(stop, authority));
         }
         if status.has_more_stops {
-            lines.add("stopped", "and more; an approver can list all with `approvalctl stops`");
+            let stops = authority.suggest("stops");
+            lines.add("stopped", &format!("and more; an approver can list all with `{stops}`"));
         }
         if status.stops.is_empty() {
             lines.add("stopped", "nothing");
@@ -129,21 +130,22 @@ fn role(binding: &RoleBinding) -> String {
     format!("{} in {workspaces}{actions}", Visible(&binding.role))
 }
 
-fn pending(count: i32, is_only_requester: bool) -> String {
+fn pending(count: i32, is_only_requester: bool, authority: &Authority) -> String {
+    let list = authority.suggest("pending");
     match (count, is_only_requester) {
         (0, _) => "nothing".to_owned(),
         (_, true) => format!("{count} of your requests"),
-        (1, false) => "1 request; see `approvalctl pending`".to_owned(),
-        (_, false) => format!("{count} requests; see `approvalctl pending`"),
+        (1, false) => format!("1 request; see `{list}`"),
+        (_, false) => format!("{count} requests; see `{list}`"),
     }
 }
 
-fn stopped(stop: &Stop) -> String {
+fn stopped(stop: &Stop, authority: &Authority) -> String {
     let what = display::stopped(&stop.workspace_id, &stop.requester);
     let by = quoted(&stop.stopped_by);
     let since = times::moment(stop.stop_time);
     let reason = after(": ", &Sentence(&stop.reason).to_string());
-    let resume = format!("approvalctl resume {}", Visible(short_id(&stop.id)));
+    let resume = authority.suggest(&format!("resume {}", short_id(&stop.id)));
     format!("{what}, by {by}, {since}{reason}\nan approver can resume with `{resume}`")
 }
 

@@ -78,7 +78,8 @@ impl Stop {
         let authority = connection.open().await?;
         let workspace_id = self.workspace;
         let requester = self.requester;
-        let what = display::stopped(&workspace_id, &requester);
+        let what =
+            format!("{} {}", display::stopped(&workspace_id, &requester), authority.in_namespace());
         let request = StopRequest {
             namespace: authority.namespace.clone(),
             workspace_id,
@@ -101,8 +102,12 @@ impl Resume {
             Some(stop) => (stop.id, display::stopped(&stop.workspace_id, &stop.requester)),
             // An earlier run may have resumed it, which only the authority knows.
             None if Uuid::parse_str(&self.stop).is_ok() => (self.stop.clone(), self.stop),
-            None => return Err(CommandFailure::new(Exit::Failure, "no such stop is active")),
+            None => {
+                let why = format!("no such stop is active {}", authority.in_namespace());
+                return Err(CommandFailure::new(Exit::Failure, why));
+            }
         };
+        let what = format!("{what} {}", authority.in_namespace());
         let request = ResumeRequest {
             namespace: authority.namespace.clone(),
             stop_id,
@@ -115,7 +120,9 @@ impl Resume {
         let text = match authority.stops().await.map(|listed| listed.stops) {
             Ok(stops) if stops.is_empty() => format!("resumed: {what}\n"),
             Ok(stops) => format!("{ended}, but these stops remain:\n{}", table(&stops)),
-            Err(_) => format!("{ended}; run `approvalctl stops` to check for others\n"),
+            Err(_) => {
+                format!("{ended}; run `{}` to check for others\n", authority.suggest("stops"))
+            }
         };
         Ok(output.print(&resumed, || text)?)
     }
@@ -124,9 +131,10 @@ impl Resume {
 impl Stops {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
-        let listed = connection.open().await?.stops().await?;
+        let authority = connection.open().await?;
+        let listed = authority.stops().await?;
         output.print(&listed, || match listed.stops.as_slice() {
-            [] => "nothing is stopped\n".to_owned(),
+            [] => format!("nothing is stopped {}\n", authority.in_namespace()),
             stops => table(stops),
         })?;
         Ok(())

@@ -365,6 +365,19 @@ pub fn namespace(approval: &Approval) -> &str {
     }
 }
 
+/// A command for the reader to paste: `approvalctl resume 2233aabb --namespace acme`. An empty
+/// namespace means the default one, which needs no option.
+///
+/// `arguments` must not contain a reason or a confirmation, because those are the reader's to give.
+pub fn suggested_command(namespace: &str, arguments: &str) -> String {
+    let arguments = Visible(arguments);
+    if namespace.is_empty() || namespace == Namespace::default_namespace().as_str() {
+        format!("approvalctl {arguments}")
+    } else {
+        format!("approvalctl {arguments} --namespace {}", Visible(namespace))
+    }
+}
+
 /// The approval's exact identifiers with their labels, for looking it up in other systems.
 pub fn identifiers(approval: &Approval) -> Vec<(&'static str, String)> {
     let all = [

@@ -96,7 +96,8 @@ impl Traffic {
                 template = group.target,
                 headers = names.headers.join(" "),
                 query = names.query.join(" "),
-                "the policy does not allow this kind of request; see `approvalctl observed`"
+                "the policy does not allow this kind of request; see `{}`",
+                approval_display::suggested_command(backend.0.as_str(), "observed")
             );
         }
         let count = Count::once(Timestamp::now(), names);

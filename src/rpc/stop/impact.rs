@@ -26,6 +26,8 @@ const MAX_LISTED_BYTES: usize = 2 * 1024 * 1024;
 /// The time limit for counting. The stop is already active.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
+const UNUSED_NAMESPACE_WARNING: &str =
+    "this namespace has no workspaces, requests or budget uses; check that you meant it";
 const UNKNOWN_WORKSPACE_WARNING: &str = "no such workspace is known; check its spelling and case";
 const UNKNOWN_NAME_WARNING: &str = "nobody with this name has requested an approval";
 
@@ -86,8 +88,11 @@ impl ApprovalService {
         Ok(Impact { cancelled: Some(cancelled), warning, open: listed, has_unlisted })
     }
 
-    /// Says which of a stop's workspace and requester is unknown. Empty if both are known.
+    /// Says which of a stop's namespace, workspace and requester is unknown. Empty if none is.
     async fn typo_warning(&self, stop: &Stop, people: &People) -> Result<&'static str, StoreError> {
+        if !self.is_namespace_used(stop).await? {
+            return Ok(UNUSED_NAMESPACE_WARNING);
+        }
         if !self.is_workspace_known(stop).await? {
             return Ok(UNKNOWN_WORKSPACE_WARNING);
         }
@@ -106,6 +111,15 @@ impl ApprovalService {
             }
         }
         Ok("")
+    }
+
+    /// The namespace's log proves nothing, because the stop itself creates it.
+    async fn is_namespace_used(&self, stop: &Stop) -> Result<bool, StoreError> {
+        let store = self.store.for_reader(&stop.stopped_by);
+        let namespace = &stop.namespace;
+        Ok(!store.workspaces(namespace, "", None, 1).await?.is_empty()
+            || !store.approvals(namespace, &Filter::default(), None, 1).await?.approvals.is_empty()
+            || store.has_budget_use(namespace, |_, _, _| true).await?)
     }
 
     /// Whether a stop's workspace occurs in the tree, in approvals or in budget uses.

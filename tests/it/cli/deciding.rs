@@ -356,9 +356,9 @@ async fn no_line_is_wider_than_the_terminal() {
 async fn a_person_stops_and_resumes_from_a_terminal() {
     let Fixture { server, .. } = Fixture::new().await;
     let alice = Person::of("alice", server.address);
-    assert_eq!(alice.runs(&["stops"]).await.out, "nothing is stopped\n");
+    assert_eq!(alice.runs(&["stops"]).await.out, "nothing is stopped in the namespace default\n");
     let mut terminal = alice.types(&["stop", "--workspace", "w1"]);
-    terminal.shows("Reason to stop everything in w1: ").await;
+    terminal.shows("Reason to stop everything in w1 in the namespace default: ").await;
     terminal.types("an agent runs wild\n");
     terminal.shows("stopped: everything in w1").await;
     let listed = alice.runs(&["stops"]).await.out;
@@ -366,17 +366,18 @@ async fn a_person_stops_and_resumes_from_a_terminal() {
         assert!(listed.contains(shown), "{listed}");
     }
     let second = alice.runs(&["stop", "--reason", "to be safe"]).await;
-    assert_eq!(second.out, "stopped: everything\n", "{second:?}");
+    assert_eq!(second.out, "stopped: everything in the namespace default\n", "{second:?}");
     let which = alice.runs(&["resume", "--reason", "it is off"]).await;
     assert_eq!(which.code, Some(2), "{which:?}");
     let listed = alice.runs(&["stops"]).await.out;
     let ids = listed.lines().skip(1).map(|line| line.split(' ').next().expect("an id"));
     let ids: Vec<&str> = ids.collect();
     let first = alice.runs(&["resume", ids[0], "--reason", "it is off"]).await;
-    let remaining = "ended the stop of everything in w1, but these stops remain:";
+    let remaining =
+        "ended the stop of everything in w1 in the namespace default, but these stops remain:";
     assert!(first.out.starts_with(remaining), "{first:?}");
     let only = alice.runs(&["resume", "--reason", "it is off"]).await;
-    assert_eq!(only.out, "resumed: everything\n", "{only:?}");
+    assert_eq!(only.out, "resumed: everything in the namespace default\n", "{only:?}");
 }
 
 #[tokio::test]

@@ -142,7 +142,12 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
         ("tree-approver", &["--workspace", "w1"], &[]),
     ] {
         let export = Person::of(subject, server.address).runs(&[&list[..], more].concat()).await;
-        assert_eq!((export.code, export.err.as_str()), (Some(0), ""), "{subject} {more:?}");
+        let note = if expected.is_empty() {
+            "no matching approvals in the namespace default\n"
+        } else {
+            ""
+        };
+        assert_eq!((export.code, export.err.as_str()), (Some(0), note), "{subject} {more:?}");
         assert_eq!(orders(&export.out), expected, "{subject} {more:?}");
     }
     let refused = Person::of("backend", server.address).runs(&list).await;

@@ -52,7 +52,7 @@ async fn json_output_follows_the_proto_schema() {
 async fn lists_show_requester_operation_reason_and_time() {
     let Fixture { server, bob, .. } = Fixture::new().await;
     let alice = Person::of("alice", server.address);
-    assert_eq!(alice.runs(&["pending"]).await.out, "nothing is pending\n");
+    assert_eq!(alice.runs(&["pending"]).await.out, "nothing is pending in the namespace default\n");
     let approval = one(&server).await;
     assert_snapshot!("pending_in_a_pipe", alice.runs(&["pending"]).await.out);
     let (_, terminal) = alice.types_within(24, &["pending"]).ends().await;
@@ -79,7 +79,7 @@ async fn lists_show_requester_operation_reason_and_time() {
     let newest = alice.runs(&["list", "--limit", "1"]).await.out;
     assert!(newest.contains(short(&second)) && !newest.contains(short(&approval)), "{newest}");
     let elsewhere = alice.runs(&["pending", "--workspace", "w2"]).await.out;
-    assert_eq!(elsewhere, "nothing is pending\n");
+    assert_eq!(elsewhere, "nothing is pending in the namespace default\n");
     let shown = alice.runs(&["show", short(&second)]).await.out;
     assert!(shown.contains("long ".repeat(300).trim()), "{shown}");
 }

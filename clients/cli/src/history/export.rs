@@ -47,6 +47,9 @@ pub(crate) async fn run(
         })?;
     }
     progress("\n");
+    if written == 0 {
+        print_stderr(&format!("no matching approvals {}", authority.in_namespace()));
+    }
     // The last page has the oldest rows, and retention may have run since the first.
     if let Some(warning) = page.deleted_until_time.map(retention_warning) {
         print_stderr(&warning);

@@ -198,7 +198,7 @@ impl Pending {
         });
         let listing = Listing::new(&authority, &listed.approvals).await;
         output.print(&listed, || match listed.approvals.as_slice() {
-            [] => "nothing is pending\n".to_owned(),
+            [] => format!("nothing is pending {}\n", authority.in_namespace()),
             approvals => {
                 let (mine, others) = approvals.split_at(approvals.partition_point(can_approve));
                 grouped(mine, is_abridged, &listing) + &grouped(others, is_abridged, &listing)
@@ -241,7 +241,9 @@ impl List {
             HistoryRecord::BudgetUse(used) => entry(record.id(), budget_use(used)),
         };
         output.print(&listed, || match records.as_slice() {
-            [] if listed.next_page_token.is_empty() => "no matching approvals\n".to_owned(),
+            [] if listed.next_page_token.is_empty() => {
+                format!("no matching approvals {}\n", authority.in_namespace())
+            }
             records => records.iter().map(text).collect(),
         })?;
         if records.len() < limit && !listed.next_page_token.is_empty() {

@@ -15,7 +15,7 @@ use clap::Args;
 use jiff::Timestamp;
 
 use crate::{
-    authority::CommonArgs,
+    authority::{Authority, CommonArgs},
     exit::CommandFailure,
     history::list::WorkspaceFilter,
     output::{print_stderr, table::Table, times},
@@ -56,15 +56,15 @@ impl Stats {
             end_time: self.until.map(times::to_proto),
         };
         let stats = authority.report(request, async |mut api, it| api.get_stats(it).await).await?;
-        output.print(&stats, || describe(&stats))?;
+        output.print(&stats, || describe(&stats, &authority))?;
         warnings(&stats).iter().for_each(|warning| print_stderr(warning));
         Ok(())
     }
 }
 
-fn describe(stats: &GetStatsResponse) -> String {
+fn describe(stats: &GetStatsResponse, authority: &Authority) -> String {
     if stats.actions.is_empty() {
-        return format!("{}: no requests\n", period(stats));
+        return format!("{}: no requests {}\n", period(stats), authority.in_namespace());
     }
     let total = stats.total.unwrap_or_default();
     let v1alpha::Stats {

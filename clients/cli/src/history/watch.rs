@@ -91,7 +91,8 @@ impl Watch {
                     print(output, message, cursor)?;
                 }
                 Err(status) => {
-                    let failure = CommandFailure::from(status).at(&authority.server);
+                    let failure =
+                        CommandFailure::from(status).at(&authority.server, &authority.namespace);
                     // The server may not be up yet. Other failures are mistakes in the command.
                     if !was_connected && !failure.is_unreachable() {
                         return Err(failure);

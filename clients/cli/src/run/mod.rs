@@ -155,10 +155,10 @@ async fn report(authority: &Authority, approval: &Approval, ending: &Ending) {
     };
     if let Err(error) = authority.gate.report_result(request).await {
         print_stderr(&format!(
-            "approvalctl: warning: cannot report the result of {}: {}; report it with \
-             `approvalctl report-result`",
+            "approvalctl: warning: cannot report the result of {}: {}; report it with `{}`",
             Visible(&approval.id),
-            CommandFailure::from(error).message()
+            CommandFailure::from(error).message(),
+            authority.suggest("report-result")
         ));
     }
 }

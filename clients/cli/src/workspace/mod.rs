@@ -135,7 +135,7 @@ impl Put {
                 "you need the admin role for the workspace and, to move it, for both parents. A \
                  new workspace needs it for the new id, and a root or a change of tags for *",
             ),
-            _ => CommandFailure::from(error).at(&authority.server),
+            _ => CommandFailure::from(error).at(&authority.server, &authority.namespace),
         })?;
         // The server may have shortened the name.
         let stored = put.workspace.clone().unwrap_or_default();
@@ -177,10 +177,15 @@ fn describe_change(old: Option<&Workspace>, new: &Workspace) -> String {
 impl List {
     async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
-        let workspaces = connection.open().await?.workspaces().await?;
+        let authority = connection.open().await?;
+        let workspaces = authority.workspaces().await?;
         let listed = ListWorkspacesResponse { workspaces, ..Default::default() };
         Ok(output.print(&listed, || match listed.workspaces.as_slice() {
-            [] => "no workspaces; an admin adds them with `approvalctl workspace put`\n".to_owned(),
+            [] => format!(
+                "no workspaces {}; an admin adds them with `{}`\n",
+                authority.in_namespace(),
+                authority.suggest("workspace put")
+            ),
             workspaces => tree::draw(workspaces),
         })?)
     }
@@ -205,7 +210,7 @@ impl Delete {
                 Exit::StateChanged,
                 format!("{id} has children; move them first, or add --force to delete them too"),
             ),
-            _ => CommandFailure::from(error).at(&authority.server),
+            _ => CommandFailure::from(error).at(&authority.server, &authority.namespace),
         })?;
         output.print(&deleted, || format!("deleted: {id}\n"))?;
         // The call succeeds for any id, so a typo would go unnoticed.
@@ -230,7 +235,9 @@ impl Authority {
             let page = self.gate.call(request, async |channel, it| {
                 WorkspaceServiceClient::new(channel).list_workspaces(it).await
             });
-            let page = page.await.map_err(|error| CommandFailure::from(error).at(&self.server))?;
+            let page = page
+                .await
+                .map_err(|error| CommandFailure::from(error).at(&self.server, &self.namespace))?;
             workspaces.extend(page.workspaces);
             if page.next_page_token.is_empty() {
                 return Ok(workspaces);

@@ -50,10 +50,13 @@ impl Rejection {
             return self.message();
         };
         let ApprovalSummary { id, namespace, url, .. } = approval;
-        let place = match namespace.as_str() {
-            _ if !url.is_empty() => format!("at {url}"),
-            "default" => format!("with `approvalctl approve {id}`"),
-            _ => format!("with `approvalctl approve {id} --namespace {namespace}`"),
+        let place = if url.is_empty() {
+            format!(
+                "with `{}`",
+                approval_display::suggested_command(namespace, &format!("approve {id}"))
+            )
+        } else {
+            format!("at {url}")
         };
         format!(
             "Nothing was executed, because this request needs an approval.{}{} Repeat the same \

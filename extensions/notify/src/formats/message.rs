@@ -153,7 +153,9 @@ impl Notice {
         };
         let more = match link {
             Some(_) => String::new(),
-            None => format!("approvalctl show {}", request.id),
+            None => {
+                display::suggested_command(&approval.namespace, &format!("show {}", request.id))
+            }
         };
         let blocked_reason = match approval.state() {
             ApprovalState::Pending => {
@@ -238,8 +240,10 @@ impl Notice {
         let mut details = vec![(groups::UNUSUAL, titles(true)), ("Requests", titles(false))];
         details.extend(first.details.iter().filter(is_common).cloned());
         if public_url.is_none() {
-            details
-                .push(("More", format!("approvalctl pending --action {}", first.approval.action)));
+            let Approval { namespace, action, .. } = &first.approval;
+            let command =
+                display::suggested_command(namespace, &format!("pending --action {action}"));
+            details.push(("More", command));
         }
         let has_own_warning = |one: &&Self| {
             let mut own = one.details.iter().filter(|detail| !is_common(detail));
