@@ -25,6 +25,7 @@ use super::{
     environment,
     exit::{CommandFailure, Exit},
     login::stored,
+    namespace_option::NamespaceParser,
     output::{Output, print_stderr},
 };
 use crate::v1alpha::report_service_client::ReportServiceClient;
@@ -60,6 +61,7 @@ pub struct ConnectionArgs {
         long,
         value_name = "NAME",
         env = "APPROVAL_AUTHORITY_NAMESPACE",
+        value_parser = NamespaceParser,
         default_value = "",
         hide_default_value = true
     )]

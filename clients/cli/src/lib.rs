@@ -32,6 +32,7 @@ mod history;
 mod hook;
 mod login;
 mod mcp;
+mod namespace_option;
 mod observed;
 mod output;
 mod policy;

@@ -7,7 +7,7 @@ use approval_client::proto::{
 };
 use approval_display as display;
 use approval_display::short_id;
-use clap::Args;
+use clap::{Args, builder::NonEmptyStringValueParser};
 use uuid::Uuid;
 
 use super::{
@@ -32,11 +32,12 @@ Examples:
     --reason \"asks every second\"")]
 pub struct Stop {
     /// Stop only this workspace and its descendants [default: the whole namespace]
-    #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
-    workspace: String,
+    // An unset shell variable must not widen the stop.
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    workspace: Option<String>,
     /// Stop only this requester: a principal, an email address or a name [default: everyone]
-    #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
-    requester: String,
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    requester: Option<String>,
     /// The reason, shown to everyone who is stopped. Prompts if omitted
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
@@ -53,8 +54,8 @@ Examples:
   approvalctl resume 2233aabb --reason \"the agent is off\"")]
 pub struct Resume {
     /// The stop's id or short id. Optional if only one stop is active
-    #[arg(value_name = "STOP", default_value = "", hide_default_value = true)]
-    stop: String,
+    #[arg(value_name = "STOP", value_parser = NonEmptyStringValueParser::new())]
+    stop: Option<String>,
     /// The reason, for the event log. Prompts if omitted
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
@@ -76,8 +77,8 @@ impl Stop {
         let reason = Reason::new(self.reason)?;
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
-        let workspace_id = self.workspace;
-        let requester = self.requester;
+        let workspace_id = self.workspace.unwrap_or_default();
+        let requester = self.requester.unwrap_or_default();
         let what =
             format!("{} {}", display::stopped(&workspace_id, &requester), authority.in_namespace());
         let request = StopRequest {
@@ -98,10 +99,11 @@ impl Resume {
         let reason = Reason::new(self.reason)?;
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
-        let (stop_id, what) = match authority.stop(&self.stop).await? {
+        let id = self.stop.unwrap_or_default();
+        let (stop_id, what) = match authority.stop(&id).await? {
             Some(stop) => (stop.id, display::stopped(&stop.workspace_id, &stop.requester)),
             // An earlier run may have resumed it, which only the authority knows.
-            None if Uuid::parse_str(&self.stop).is_ok() => (self.stop.clone(), self.stop),
+            None if Uuid::parse_str(&id).is_ok() => (id.clone(), id),
             None => {
                 let why = format!("no such stop is active {}", authority.in_namespace());
                 return Err(CommandFailure::new(Exit::Failure, why));
