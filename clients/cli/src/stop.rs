@@ -2,11 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use approval_api::escape::quoted;
 use approval_client::proto::{
-    ListStopsRequest, ListStopsResponse, ResumeRequest, Stop as Stopped, StopRequest, StopResponse,
+    ErrorReason, ListStopsRequest, ListStopsResponse, ResumeRequest, Stop as Stopped, StopRequest,
+    StopResponse,
 };
 use approval_display as display;
-use approval_display::short_id;
+use approval_display::{quorum::any_of, short_id};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use uuid::Uuid;
 
@@ -175,9 +177,30 @@ impl Authority {
                     let why = failure.message().trim_end_matches("; try again");
                     print_stderr(&format!("{why}; retrying"));
                 }
+                Err(failure) if failure.reason == Some(ErrorReason::NotAnApprover) => {
+                    return Err(self.refused_stop().await.unwrap_or(failure));
+                }
                 stopped => return stopped,
             }
         }
+    }
+
+    /// Says what the caller can stop instead. `None` if their roles cannot be read.
+    async fn refused_stop(&self) -> Option<CommandFailure> {
+        let mut roles = self.status().await.ok()?.roles;
+        roles.retain(|binding| binding.role == "approver" && binding.actions == ["*"]);
+        let workspaces: Vec<String> =
+            roles.iter().flat_map(|binding| &binding.workspace_ids).map(|id| quoted(id)).collect();
+        let why = if workspaces.is_empty() {
+            "that needs the approver role for all actions; check --namespace".to_owned()
+        } else {
+            format!(
+                "your role covers only a part of it; pass --workspace with {}, or with a descendant",
+                any_of(&workspaces)
+            )
+        };
+        let message = format!("nothing was stopped {}, because {why}", self.in_namespace());
+        Some(CommandFailure::new(Exit::Refused, message))
     }
 
     /// All active stops that the caller can see, as one page.

@@ -6,7 +6,10 @@ use std::{
     slice,
 };
 
-use approval_api::names::{Action, Namespace, Principal, WorkspaceId};
+use approval_api::{
+    names::{Action, Namespace, Principal, WorkspaceId},
+    selector::Selector,
+};
 use approval_core::approval::{
     Approval,
     people::{Actor, People},
@@ -141,6 +144,18 @@ impl Policy {
         let gated = listed.chain(gates_others.then_some((None, self.defaults())));
         let needs_all = gated.filter(|(action, rule)| self.needs_all(*action, rule));
         needs_all.map(|(action, rule)| (action, rule.approvals_required)).collect()
+    }
+
+    /// Whether the policy has approvers, but lets none of them stop a whole namespace.
+    pub fn lacks_namespace_stop(&self) -> bool {
+        let approvers: Vec<&Binding> =
+            self.bindings().iter().filter(|binding| binding.role == Role::Approver).collect();
+        let can_stop = approvers.iter().any(|binding| {
+            binding.actions == Selector::All
+                && binding.workspaces == Selector::All
+                && !binding.captures_workspace()
+        });
+        !approvers.is_empty() && !can_stop
     }
 
     /// Warnings about gated routes and tools that nobody may request, or nobody may approve. Each

@@ -37,6 +37,10 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
         ensure!(missing.is_empty(), "{}", missing.join("\n"));
     }
     let mut printed = describe(&policy);
+    if policy.lacks_namespace_stop() {
+        printed += "\nnote: nobody can stop a whole namespace in an emergency. That needs an approver \
+             binding with workspaces = [\"*\"] and actions = [\"*\"]\n";
+    }
     let mut warnings = file::warnings(&text, &policy);
     let mut unread = None;
     if let Some(config) = &config {

@@ -2,12 +2,13 @@
 //! reason. The second repeats them, lists the approvals that will be closed, and has the only
 //! button that stops.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::{escape::quoted, proto};
 use approval_core::error::Error;
 use approval_display as display;
 use approval_service::{
+    extension::auth::Rpc,
     proto::{fields::FieldParser, grpc_status, links::link},
     rpc::stop::NewStop,
 };
@@ -43,6 +44,8 @@ struct StopPage {
     workspace: String,
     requester: String,
     reason: String,
+    /// See [`stoppable_subtrees`].
+    subtrees: Vec<String>,
     /// The active stops.
     stops: Vec<ResumeForm>,
     is_being_restored: bool,
@@ -166,6 +169,23 @@ fn requested_stop(
     NewStop::parse(parser, namespace, fields.get("workspace"), fields.get("requester"))
 }
 
+/// The workspaces that the person may stop, each with its descendants. Empty if they may stop the
+/// whole namespace, or nothing.
+fn stoppable_subtrees(user: &CurrentUser) -> Vec<String> {
+    let Some(scope) = user.caller.scope_for(Rpc::Stop, &user.namespace) else { return Vec::new() };
+    let roots: BTreeSet<_> = scope.roots().unwrap_or_default().iter().collect();
+    roots.into_iter().map(ToString::to_string).collect()
+}
+
+/// Empty if there are none.
+fn describe_subtrees(subtrees: &[String]) -> String {
+    if subtrees.is_empty() {
+        return String::new();
+    }
+    let names: Vec<String> = subtrees.iter().map(|id| quoted(id)).collect();
+    format!("You can stop {}, or any workspace below.", display::quorum::any_of(&names))
+}
+
 fn refusal(error: &Error) -> String {
     match error {
         Error::OutcomeUnknown => {
@@ -206,11 +226,17 @@ async fn render_form(
         }
     };
     let must_confirm = user.resuming_stops().confirm_all(Timestamp::now()).is_err();
+    let subtrees = stoppable_subtrees(user);
+    let workspace = match (fields.get("workspace"), &subtrees[..]) {
+        ("", [only]) => only.clone(),
+        (chosen, _) => chosen.to_owned(),
+    };
     let page = StopPage {
         stops: (0..layout.stops.len()).map(resume_form).collect(),
         is_being_restored: inbox.service.is_being_restored(&user.namespace).await,
         layout,
-        workspace: fields.get("workspace").to_owned(),
+        workspace,
+        subtrees,
         requester: fields.get("requester").to_owned(),
         reason: match fields.get("stop") {
             "" => fields.get("reason").to_owned(),
@@ -248,7 +274,10 @@ async fn render_confirmation(
             let unlisted = if impact.has_unlisted { " Only the newest are listed." } else { "" };
             Ok(display::reached(impact.cancelled, impact.warning) + unlisted)
         }
-        Err(Error::NotAnApprover) => Err("Your role does not allow you to stop this.".to_owned()),
+        Err(Error::NotAnApprover) => {
+            let instead = describe_subtrees(&stoppable_subtrees(user));
+            Err(format!("Your role does not allow you to stop this. {instead}"))
+        }
         Err(error) => Err(format!("{}.", grpc_status::message(&error))),
     };
     let [workspace, requester] = ["workspace", "requester"].map(|name| fields.get(name).to_owned());
