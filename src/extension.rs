@@ -10,7 +10,7 @@
 
 pub use approval_engine::{
     auth::http_client,
-    background::stops::{StopSubject, StopsByNamespace},
+    background::stops::{StopSubject, StoppedCall, StopsByNamespace},
     feed::cursor::Cursor,
     retry::log_retry,
 };

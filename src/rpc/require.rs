@@ -24,7 +24,7 @@ use approval_core::{
 use approval_engine::{
     attempt::Attempt,
     auth::{Caller, permissions::Rpc},
-    background::stops::StopSubject,
+    background::stops::{StopSubject, StoppedCall},
 };
 use approval_policy::{Policy, Requirement, groups_in};
 use approval_runtime::{certificate::Certificate, telemetry::metrics::METRICS};
@@ -239,7 +239,16 @@ impl ApprovalService {
             let _reserved_memory = reserved_memory;
             let _wait_slot = wait_slot;
             let answer = |caller, _| service.answer(caller, &call, until, &disconnected);
-            service.repeat_until_done(caller, answer).await
+            let response = service.repeat_until_done(caller, answer).await;
+            if let Err(Error::Stopped { id, .. } | Error::StoppedAfterUse { id, .. }) = &response {
+                service.stops.refusal_log.record(StoppedCall {
+                    namespace: &call.namespace,
+                    stop_id: *id,
+                    principal: &call.operation.requested_by,
+                    operation: Some((&call.operation.workspace_id, &call.operation.action)),
+                });
+            }
+            response
         });
         with_deadline(deadline, wait, slot.clone(), on_timeout, work).await
     }

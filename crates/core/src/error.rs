@@ -1,6 +1,7 @@
 //! Domain errors. A single table defines the message, kind and reason of each.
 
 use approval_api::names::{Action, Principal, Text};
+use uuid::Uuid;
 
 use crate::model::{
     cancellation::CancelCause,
@@ -147,6 +148,7 @@ errors! {
     /// Somebody has stopped the operation.
     #[error("stopped by {by}: {reason}")]
     Stopped {
+        id: Uuid,
         by: Principal,
         reason: Text,
     } => FailedPrecondition, "STOPPED";
@@ -154,6 +156,7 @@ errors! {
     /// operation may have run.
     #[error("this attempt was allowed before and may have run; stopped by {by}: {reason}")]
     StoppedAfterUse {
+        id: Uuid,
         by: Principal,
         reason: Text,
     } => FailedPrecondition, "STOPPED_AFTER_USE";
@@ -278,12 +281,16 @@ impl Error {
     }
 
     pub fn stopped(stop: &Stop) -> Self {
-        Self::Stopped { by: stop.stopped_by.clone(), reason: stop.reason.clone() }
+        Self::Stopped { id: stop.id, by: stop.stopped_by.clone(), reason: stop.reason.clone() }
     }
 
     /// A stop that came after the attempt was allowed.
     pub fn stopped_after_use(stop: &Stop) -> Self {
-        Self::StoppedAfterUse { by: stop.stopped_by.clone(), reason: stop.reason.clone() }
+        Self::StoppedAfterUse {
+            id: stop.id,
+            by: stop.stopped_by.clone(),
+            reason: stop.reason.clone(),
+        }
     }
 
     pub fn internal(error: impl std::fmt::Display) -> Self {

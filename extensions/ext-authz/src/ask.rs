@@ -112,8 +112,8 @@ impl AuthorizationService {
                 return response::of(&answer).map(|pass| Pass { is_exclusive: !is_shared, ..pass });
             }
             // The proxy checks one request twice, so the backend has not received it yet.
-            Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {
-                return Err(Error::Stopped { by, reason }.into());
+            Err(Error::StoppedAfterUse { id, by, reason }) if has_proxy_key => {
+                return Err(Error::Stopped { id, by, reason }.into());
             }
             Err(Error::RefusedAfterUse { reason }) if has_proxy_key => {
                 return Err(Error::Refused { reason }.into());

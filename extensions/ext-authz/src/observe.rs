@@ -81,13 +81,17 @@ impl AuthorizationService {
     ) -> Result<Result<Pass, Rejection>, Error> {
         let stops = self.approvals.stops();
         let of_sender = |active: &StopsByNamespace| sender.stops(caller, active);
-        let is_stopped = match &workspaces {
-            Some(workspaces) => stops
-                .find_covering(of_sender, &Vec::from_iter(workspaces), ignores_case)
-                .await?
-                .is_some(),
-            None => !of_sender(stops.active().await?.as_ref()).is_empty(),
+        let stop = match &workspaces {
+            Some(workspaces) => {
+                stops.find_covering(of_sender, &Vec::from_iter(workspaces), ignores_case).await?
+            }
+            None => of_sender(stops.active().await?.as_ref()).into_iter().next(),
         };
+        if let Some(stop) = &stop {
+            let gated_call = call.as_ref().and_then(|call| call.as_ref().ok());
+            self.log_stopped(stop, caller, gated_call.map(|call| &call.operation));
+        }
+        let is_stopped = stop.is_some();
         let outcome = match call {
             _ if is_stopped => Some((TrafficOutcome::Stopped, None)),
             None => None,

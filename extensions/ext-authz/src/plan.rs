@@ -156,7 +156,9 @@ impl AuthorizationService {
                 // An ungated request names no workspace.
                 let active = stops?;
                 let sender = self.sender(backend, request, check, caller, &active);
-                if sender.stops(caller, &active).iter().any(|stop| stop.is_everywhere()) {
+                let stops = sender.stops(caller, &active);
+                if let Some(stop) = stops.iter().find(|stop| stop.is_everywhere()) {
+                    self.log_stopped(stop, caller, None);
                     counted.set_outcome(TrafficOutcome::Stopped, None);
                     Step::Respond(Err(Rejection::stopped()))
                 } else {

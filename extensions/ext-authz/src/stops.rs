@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use approval_api::names::{Namespace, OnBehalfOf};
-use approval_core::approval::stop::Stop;
+use approval_core::approval::{Operation, stop::Stop};
 use approval_routes::{HttpRequest, backend::Backend};
-use approval_service::extension::{StopSubject, StopsByNamespace, auth::Caller};
+use approval_service::extension::{StopSubject, StoppedCall, StopsByNamespace, auth::Caller};
 
 use super::{AuthorizationService, ProxyCheck, user::names};
 
@@ -37,6 +37,16 @@ impl Sender {
 }
 
 impl AuthorizationService {
+    /// Logs a request that a stop has refused without a call to the gate.
+    pub(super) fn log_stopped(&self, stop: &Stop, caller: &Caller, operation: Option<&Operation>) {
+        self.approvals.stops().refusal_log.record(StoppedCall {
+            namespace: &stop.namespace,
+            stop_id: stop.id,
+            principal: caller.principal(),
+            operation: operation.map(|operation| (&operation.workspace_id, &operation.action)),
+        });
+    }
+
     pub(super) fn sender(
         &self,
         backend: &Backend,

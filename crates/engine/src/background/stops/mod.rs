@@ -34,10 +34,14 @@ use tokio::{
 use uuid::Uuid;
 
 use self::cache::StopCache;
-pub use self::cache::StopsByNamespace;
+pub use self::{
+    cache::StopsByNamespace,
+    refusal_log::{RefusalLog, StoppedCall},
+};
 use crate::{auth::Access, executor::Executor, retry::log_retry};
 
 mod cache;
+mod refusal_log;
 
 /// How many namespaces cancel the approvals of a stop at once.
 const MAX_CONCURRENT_SWEEPS: usize = 4;
@@ -71,6 +75,7 @@ pub struct Stops {
     waited: Arc<Mutex<Option<Duration>>>,
     /// Held during [`Self::read_shared`].
     shared_read: Arc<Mutex<()>>,
+    pub refusal_log: RefusalLog,
 }
 
 impl StopCache {
@@ -117,6 +122,7 @@ impl Stops {
             max_staleness,
             waited: Arc::default(),
             shared_read: Arc::default(),
+            refusal_log: RefusalLog::default(),
         }
     }
 
