@@ -75,6 +75,9 @@ errors! {
     /// The caller holds no approver role for this workspace and action.
     #[error("you have no approver role for this workspace and action")]
     NotAnApprover => PermissionDenied, "NOT_AN_APPROVER";
+    /// An approver can settle an unknown result, but cannot report one that was never sent.
+    #[error("only the requester can report the first result")]
+    NotTheRequester => PermissionDenied, "NOT_THE_REQUESTER";
     /// The caller cannot approve: it is the requester.
     #[error("you cannot approve your own request")]
     SelfApproval => PermissionDenied, "SELF_APPROVAL";

@@ -37,6 +37,7 @@ examples! {
     Stale,
     PolicyReloaded,
     NotAnApprover,
+    NotTheRequester,
     SelfApproval,
     RequestedForCaller,
     SamePerson,

@@ -122,6 +122,7 @@ async fn each_error_reason_has_its_exit_code() {
         (Reason::IdempotencyKeyReused, 2, "backend", &reused, "the same key for its retries"),
     ])
     .await;
+    runs.run_cases(&[(Reason::NotTheRequester, 5, "alice", &settle, "only the requester")]).await;
     backend.report(&one.id, proto::OperationResult::Succeeded, "").await.expect("reported");
     let spent = ["require", "w1", "delete_workspace", "--idempotency-key", "attempt"];
     runs.run_cases(&[

@@ -123,6 +123,7 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
             "APPROVAL_NOT_FOUND"
         }
         "ReportResult of its own" if role == "approver" => "ok",
+        "ReportResult" if role == "approver" => "NOT_THE_REQUESTER",
         "WithdrawApproval" | "ReportResult" => "ROLE_MISSING",
         "WithdrawApproval of its own" | "ReportResult of its own" => "ROLE_MISSING",
         "PutWorkspace" | "DeleteWorkspace" => ok_if(role == "admin" && holds, "ROLE_MISSING"),

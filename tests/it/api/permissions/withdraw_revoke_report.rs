@@ -125,7 +125,7 @@ async fn an_approver_settles_an_unknown_result_once() {
         .report(&held, proto::OperationResult::Failed, "the details")
         .await
         .expect_err("not hers");
-    assert_eq!(refusal(&first), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
+    assert_eq!(refusal(&first), (Code::PermissionDenied, "NOT_THE_REQUESTER".to_owned()));
     backend.report(&held, proto::OperationResult::Unknown, "the details").await.expect("reported");
     let settled =
         alice.report(&held, proto::OperationResult::Failed, "the details").await.expect("settled");

@@ -209,7 +209,7 @@ fn report(
     };
     match approval.status.result {
         None if consumption.by == *reporter => {}
-        None => return Err(Error::RoleMissing),
+        None => return Err(Error::NotTheRequester),
         Some(recorded) if recorded == result => return Ok(None),
         // The event would add a name and a note that no later erasure removes.
         Some(recorded) if approval.erase_time.is_some() => {

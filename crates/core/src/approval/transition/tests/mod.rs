@@ -377,7 +377,7 @@ fn only_the_requester_can_withdraw() {
 fn only_the_consumer_reports_a_result() {
     let consumed = Approval::example_in(State::Consumed);
     let refused = apply_in_time(&consumed, &report("backend-2", OperationResult::Failed));
-    assert_eq!(refused, Transition::unchanged(Err(Error::RoleMissing)));
+    assert_eq!(refused, Transition::unchanged(Err(Error::NotTheRequester)));
 }
 
 #[test]
