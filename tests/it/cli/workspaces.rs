@@ -73,7 +73,10 @@ async fn delete_needs_force_for_children_and_warns_of_an_unknown_id() {
     succeeds(&admin, "put w1 --parent team").await;
 
     fails(&admin, "delete team", 6, "--force").await;
-    assert_eq!(succeeds(&admin, "delete team --force").await, "deleted: team\n");
+    assert_eq!(
+        succeeds(&admin, "delete team --force").await,
+        "deleted: team and all its descendants\n"
+    );
     assert!(succeeds(&admin, "list").await.starts_with("no workspaces"));
     let typo = workspace(&admin, "delete taem").await;
     assert!(typo.code == Some(0) && typo.err.contains("was not in the tree"), "{typo:?}");

@@ -75,7 +75,8 @@ pub(crate) struct List {
 #[derive(Args)]
 #[command(after_help = "\
 Needs the admin role. It deletes nothing in your own system. To undo it, run `workspace put` with \
---parent: without that, the workspace returns as a root.
+--parent: without that, the workspace returns as a root. Descendants stay deleted until you put each \
+of them back too.
 
 Examples:
   approvalctl workspace delete w1
@@ -195,7 +196,10 @@ impl Delete {
     async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
-        let was_listed = authority.workspaces().await?.iter().any(|old| old.id == self.id);
+        let workspaces = authority.workspaces().await?;
+        let was_listed = workspaces.iter().any(|old| old.id == self.id);
+        let has_children = workspaces.iter().any(|old| old.parent_id == self.id);
+        let descendants = if has_children { " and all its descendants" } else { "" };
         let id = quoted(&self.id);
         let request = DeleteWorkspaceRequest {
             namespace: authority.namespace.clone(),
@@ -212,7 +216,7 @@ impl Delete {
             ),
             _ => CommandFailure::from(error).at(&authority.server, &authority.namespace),
         })?;
-        output.print(&deleted, || format!("deleted: {id}\n"))?;
+        output.print(&deleted, || format!("deleted: {id}{descendants}\n"))?;
         // The call succeeds for any id, so a typo would go unnoticed.
         if !was_listed {
             print_stderr(&format!(
