@@ -103,7 +103,10 @@ fn describe(
         let is_only_requester = status.roles.iter().all(|binding| binding.role == "requester");
         lines.add("pending", &pending(status.pending_count, is_only_requester, authority));
         for stop in &status.stops {
-            lines.add("stopped", &stopped(stop, authority));
+            lines.add("stopped", &stopped(stop));
+            // Without an indent, so that it is never wrapped.
+            lines.0 += &authority.suggest(&format!("resume {}", short_id(&stop.id)));
+            lines.0.push('\n');
         }
         if status.has_more_stops {
             let stops = authority.suggest("stops");
@@ -140,13 +143,12 @@ fn pending(count: i32, is_only_requester: bool, authority: &Authority) -> String
     }
 }
 
-fn stopped(stop: &Stop, authority: &Authority) -> String {
+fn stopped(stop: &Stop) -> String {
     let what = display::stopped(&stop.workspace_id, &stop.requester);
     let by = quoted(&stop.stopped_by);
     let since = times::moment(stop.stop_time);
     let reason = after(": ", &Sentence(&stop.reason).to_string());
-    let resume = authority.suggest(&format!("resume {}", short_id(&stop.id)));
-    format!("{what}, by {by}, {since}{reason}\nan approver can resume with `{resume}`")
+    format!("{what}, by {by}, {since}{reason}\nan approver can resume with:")
 }
 
 fn list(names: &[String]) -> String {

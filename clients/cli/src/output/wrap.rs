@@ -29,6 +29,26 @@ pub(crate) fn wrapped(text: &str, stream: impl AsFd) -> String {
 /// Wraps text to a number of columns, between words if they are short. The text holds no control
 /// characters except line breaks and styles.
 fn wrap(text: &str, columns: usize) -> String {
+    let mut output = String::with_capacity(text.len());
+    for line in text.split_inclusive('\n') {
+        if is_suggested_command(line) {
+            output += line;
+        } else {
+            output += &wrap_line(line, columns);
+        }
+    }
+    output
+}
+
+/// Whether a line is only a command such as `approvalctl resume 2233aabb --namespace acme`. If we
+/// wrapped it, a shell would run its first half. The pattern is narrow, so that a requester's
+/// sentence cannot match it.
+fn is_suggested_command(line: &str) -> bool {
+    let words: Vec<&str> = line.split(' ').collect();
+    matches!(words[..], ["approvalctl", "deny" | "resume" | "revoke", _, "--namespace", _])
+}
+
+fn wrap_line(text: &str, columns: usize) -> String {
     let columns = columns.max(MIN_COLUMNS);
     let mut output = String::with_capacity(text.len());
     let mut column = 0;
@@ -37,7 +57,7 @@ fn wrap(text: &str, columns: usize) -> String {
     let mut space = None;
     for c in text.chars() {
         match c {
-            '\n' => (column, space) = (0, None),
+            '\n' => {}
             '\u{1b}' => in_style = true,
             _ if in_style => in_style = c != 'm',
             _ => {
