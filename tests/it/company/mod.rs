@@ -2,6 +2,7 @@
 //! and roles in subtrees.
 
 mod fixture;
+mod incident;
 mod pages;
 mod questions;
 mod week;
