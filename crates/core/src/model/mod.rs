@@ -8,7 +8,7 @@ pub(crate) mod cancellation;
 pub(crate) mod event;
 pub(crate) mod operation;
 pub(crate) mod partial;
-pub(crate) mod quorum_text;
+pub(crate) mod required_groups;
 pub(crate) mod series;
 pub mod signature;
 pub(crate) mod state;
