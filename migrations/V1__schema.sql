@@ -220,7 +220,7 @@ COMMENT ON COLUMN approval_authority.approvals.recent_denials IS
     'Denials of the same workspace and action in the 24 hours before the request';
 COMMENT ON COLUMN approval_authority.approvals.create_time IS 'Time of the request';
 COMMENT ON COLUMN approval_authority.approvals.approvers_from IS
-    'Groups that each need at least one approver';
+    'Required groups. Each entry needs a different approver, so a group can occur twice';
 COMMENT ON COLUMN approval_authority.approvals.tags IS
     'The tags of its workspace and the ancestors at the request; '
     'null: none, or the request did not depend on the tree';
@@ -1582,10 +1582,18 @@ BEGIN
                     )
                     AND (
                         n.approvers_from = '[]'
-                        OR n.approvers_from <@ jsonb_path_query_array(
-                            e.verdicts,
-                            '$[*] ? (@.decision == "APPROVE" && @.approver != $requester).groups[*]',
-                            jsonb_build_object('requester', n.requested_by))
+                        -- No group has more places than approving members.
+                        OR NOT EXISTS (
+                            SELECT g.name FROM jsonb_array_elements(n.approvers_from) AS g (name)
+                            GROUP BY g.name
+                            HAVING count(*) > (
+                                SELECT count(DISTINCT v.verdict ->> 'approver' COLLATE "C")
+                                FROM jsonb_array_elements(e.verdicts) AS v (verdict)
+                                WHERE v.verdict ->> 'decision' = 'APPROVE'
+                                    AND v.verdict ->> 'approver' <> n.requested_by
+                                    AND v.verdict -> 'groups' @> jsonb_build_array(g.name)
+                            )
+                        )
                     )
             )
         FROM approval_authority.events AS e

@@ -66,15 +66,32 @@ fn count(approval: &Approval) -> Option<String> {
 /// `someone in security`. `None` if no required group is missing.
 fn waiting_for(approval: &Approval, name: fn(&str) -> String) -> Option<String> {
     let hints = approval.display_hints.as_ref().filter(|_| is_waiting(approval))?;
-    let groups: Vec<String> =
-        hints.missing_groups.iter().map(|group| name(subject(group))).collect();
+    // Each group, with the number of its members who would help.
+    let groups: Vec<(String, usize)> = hints
+        .missing_groups
+        .chunk_by(|one, next| one == next)
+        .map(|entries| (name(subject(&entries[0])), entries.len()))
+        .collect();
+    let names: Vec<String> = groups.iter().map(|(group, _)| group.clone()).collect();
+    let has_place_for_anybody = hints.missing_approvers > hints.missing_group_approvers;
     let members = match to_count(hints.missing_group_approvers) {
         0 => return None,
-        all if all == groups.len() => format!("someone in {}", groups.join(" and someone in ")),
-        1 => format!("someone in {}", any_of(&groups)),
-        some => format!("{some} people from different groups among {}", groups.join(", ")),
+        all if all == hints.missing_groups.len() => {
+            let each = groups.iter().map(|(group, count)| match count {
+                1 => format!("someone in {group}"),
+                _ => format!("{count} people in {group}"),
+            });
+            each.collect::<Vec<_>>().join(" and ")
+        }
+        // An earlier approver can count for one of several groups. Which places remain depends on
+        // who approves next, so only that step is certain.
+        1 => format!("someone in {}", any_of(&names)),
+        several if has_place_for_anybody => {
+            format!("{several} from required groups, the next from {}", any_of(&names))
+        }
+        several => format!("{several} more people, the next from {}", any_of(&names)),
     };
-    if hints.missing_approvers > hints.missing_group_approvers {
+    if has_place_for_anybody {
         Some(format!("{} people, including {members}", hints.missing_approvers))
     } else {
         Some(members)
@@ -125,7 +142,17 @@ mod tests {
                 2,
                 2,
                 "abc",
-                "1 of 3 approvals. Waiting for 2 people from different groups among a, b, c.",
+                "1 of 3 approvals. Waiting for 2 more people, the next from a, b or c.",
+            ),
+            (3, 3, 3, "aab", "0 of 3 approvals. Waiting for 2 people in a and someone in b."),
+            (3, 2, 2, "aab", "1 of 3 approvals. Waiting for 2 more people, the next from a or b."),
+            (
+                4,
+                3,
+                2,
+                "aab",
+                "1 of 4 approvals. Waiting for 3 people, including 2 from required groups, the \
+                 next from a or b.",
             ),
             (3, 3, 1, "a", "0 of 3 approvals. Waiting for 3 people, including someone in a."),
             // A reload has completed the quorum, so one approver has to approve again.

@@ -4,7 +4,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::names::{Principal, Text, WorkspaceId};
-use approval_core::approval::{Approval, ApprovalStatus, Decision, EventKind, State};
+use approval_core::approval::{
+    Approval, ApprovalStatus, Decision, EventKind, State, places_by_group,
+};
 use jiff::Timestamp;
 use serde_json::json;
 
@@ -510,8 +512,8 @@ fn difference(
     None
 }
 
-/// Whether enough principals besides the requester have approved, with every required group among
-/// them. The first event has the request, unless retention has deleted it.
+/// Whether enough principals besides the requester have approved, in total and from each required
+/// group. The first event has the request, unless retention has deleted it.
 fn has_enough_verdicts(events: &[StoredEvent<'_>], approved: &Private<'_>) -> bool {
     let Some(first) = events.first() else { return true };
     let Some(terms) = &first.leaf.request else { return true };
@@ -521,9 +523,12 @@ fn has_enough_verdicts(events: &[StoredEvent<'_>], approved: &Private<'_>) -> bo
     if !approved.is_erased() {
         let requester = first.private.request.as_ref().map(|request| &request.requested_by);
         counted.retain(|verdict| Some(&verdict.approver) != requester);
-        let is_represented = |group| counted.iter().any(|verdict| verdict.groups.contains(group));
-        if !terms.approvers_from.iter().all(is_represented) {
-            return false;
+        for (group, places) in places_by_group(&terms.approvers_from) {
+            let of_group = counted.iter().filter(|verdict| verdict.groups.contains(group));
+            let members: BTreeSet<&str> = of_group.map(|verdict| &*verdict.approver).collect();
+            if members.len() < places {
+                return false;
+            }
         }
     }
     // A copy of a signed verdict is not a second one.

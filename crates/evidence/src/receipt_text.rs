@@ -346,7 +346,7 @@ series: {series}
 stale: another operation of its series ran at 1970-01-01 02:00:00 UTC
 first requested at 1970-01-01 03:00:00 UTC
 denials of this action and workspace in the 24 hours before: 3
-approvers needed: 2, at least one from each of: corp:finance
+approvers needed: 2, including 1 from corp:finance
 self-approval is allowed
 under the case context.amount > 20
 tags of the workspace and its ancestors: eu, sandbox

@@ -342,6 +342,26 @@ fn audit_finds_a_required_group_without_an_approver() {
 }
 
 #[test]
+fn audit_needs_a_different_principal_for_each_place_of_a_group() {
+    let dba = Principal::parse("corp:dba").unwrap();
+    for (approvers, is_enough) in
+        [(["corp:dana", "corp:dana"], false), (["corp:dana", "corp:jonas"], true)]
+    {
+        let mut events = events();
+        for Event { approval, .. } in &mut events {
+            Arc::make_mut(&mut approval.request).approvers_from = vec![dba.clone(); 2].into();
+            let Some(mut verdict) = approval.status.verdicts.pop() else { continue };
+            verdict.groups = vec![dba.clone(); 2];
+            for approver in approvers {
+                verdict.approver = Principal::parse(approver).unwrap();
+                approval.status.verdicts.push(verdict.clone());
+            }
+        }
+        assert_eq!(!audit_error(&events).contains("too few verdicts"), is_enough);
+    }
+}
+
+#[test]
 fn audit_does_not_count_the_requesters_own_verdict() {
     let mut events = events();
     for Event { approval, .. } in &mut events {

@@ -71,8 +71,8 @@ pub struct Rule {
     pub severity: Severity,
     /// The quorum; at least 1.
     pub approvals_required: u32,
-    /// Each of these groups must have a member among the people who approve. There are at most as
-    /// many groups as the quorum.
+    /// Each entry needs a different approver from that group, so a group can occur twice. There are
+    /// at most as many entries as the quorum.
     pub approvers_from: Vec<Principal>,
     /// The context fields that conditions read. Each request must have them.
     pub fields: FieldTypes,

@@ -101,5 +101,6 @@ async fn lead_sees_who_has_approved_a_migration() {
     let page = format!("/approvals/{}", company.play_week().await.migration);
     let mut desktop = company.browser(LEILA, DESKTOP, &page).await;
     desktop.see("Approved by jonas.weber@acme.example").await;
+    desktop.see("Waiting for someone in dba and someone in leads").await;
     desktop.picture("company-migration").await;
 }

@@ -136,7 +136,7 @@ impl Company {
             ops.report(&used, result, "").await.unwrap();
         }
         let index = migrate("users", "CREATE INDEX ON users (email);", "Sign-in is slow");
-        self.execute(ops, index, &[DANA, JONAS]).await;
+        self.execute(ops, index, &[DANA, JONAS, LEILA]).await;
 
         let denied = held(ops, grant("owner", "To get past an error")).await;
         self.caller(SOFIA).await.deny(&denied).await;

@@ -3,6 +3,7 @@
 use approval_client::proto::{
     ApprovalState, CancellationCause, Decision, Eligibility, NoticeKind, Outcome,
 };
+use approval_engine::auth::tokens::entry;
 
 use crate::{
     fixture::Fixture,
@@ -115,4 +116,35 @@ async fn repeated_approval_completes_the_quorum_once_an_approver_is_trusted_agai
     assert_eq!(view.approve(), Eligibility::Allowed);
     assert_eq!(alice.approve(&held).await.state(), ApprovalState::Approved);
     assert_eq!(backend.require("w1", "org_token_mint").await.outcome(), Outcome::Approved);
+}
+
+/// Neither the quorum nor the length of the list changes.
+#[tokio::test]
+async fn higher_count_for_a_group_cancels_an_approval() {
+    let with_groups = |groups: &str| {
+        format!(
+            "{}\n[actions.migrate]\napprovals_required = 2\napprovers_from = [{groups}]\n",
+            policy_text()
+        )
+    };
+    let Fixture { server, backend, .. } = Fixture::new().await;
+    let mut tokens = tokens_text();
+    for (name, group) in [("dana", "dba"), ("jonas", "dba"), ("leila", "leads")] {
+        tokens += &entry(name, &format!("{name}-token-for-tests"), &["approvers", group]).unwrap();
+    }
+    let dana = server.caller("dana").await;
+    let leila = server.caller("leila").await;
+    server.reload(&with_groups("'tokens:dba', 'tokens:leads'"), &tokens).await;
+    let old = id(&backend.require("w1", "migrate").await);
+    dana.approve(&old).await;
+    assert_eq!(leila.approve(&old).await.state(), ApprovalState::Approved);
+
+    server.reload(&with_groups("'tokens:dba', 'tokens:dba'"), &tokens).await;
+    let new = id(&backend.require("w1", "migrate").await);
+    assert_eq!(dana.state(&old).await, ApprovalState::Cancelled);
+    assert_eq!(dana.approve(&new).await.verdicts[0].groups, ["tokens:dba"]);
+    let refused = leila.decide(&new, Decision::Approve).await.unwrap_err();
+    assert_eq!(refusal(&refused).1, "GROUP_REQUIRED");
+    server.caller("jonas").await.approve(&new).await;
+    assert_eq!(backend.require("w1", "migrate").await.outcome(), Outcome::Approved);
 }

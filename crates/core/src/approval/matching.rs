@@ -1,7 +1,8 @@
 //! Assigns approvers to the required groups.
 
-/// How many groups are represented by distinct people. Each person counts for one group, so this is
-/// the size of a maximum matching. `persons` has the groups of each person.
+/// How many entries of `groups` are represented by distinct people. A group can occur several
+/// times. Each person counts for one entry, so this is the size of a maximum matching. `persons`
+/// has the groups of each person.
 pub(super) fn count_represented<G: PartialEq>(groups: &[G], persons: &[Vec<&G>]) -> usize {
     /// Assigns a person to a group, reassigning others if necessary, and returns whether that was
     /// possible. `assigned` has the group that each person represents so far.

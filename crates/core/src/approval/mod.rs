@@ -29,7 +29,7 @@ pub use crate::model::{
     event::{Entry, EntryKind, Event, EventKind},
     operation::{Operation, OperationKey, Proxied},
     partial::{NewEntry, PartialApproval, RequestSummary},
-    required_groups::describe_quorum,
+    required_groups::{describe_quorum, has_more_places, places_by_group},
     signature,
     state::{Decision, OperationResult, State},
     view::{Annotations, ApprovalView, FollowUp, LiftedDenial},

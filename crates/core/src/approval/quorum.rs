@@ -6,6 +6,7 @@ use super::{
     Approval, Decision, Request, Verdict,
     matching::count_represented,
     people::{Actor, People},
+    places_by_group,
 };
 use crate::error::Error;
 
@@ -60,14 +61,15 @@ pub(super) fn check_not_requester(
 pub struct Missing {
     /// How many more people must approve.
     pub people: usize,
-    /// How many of them must come from groups that are not yet represented.
+    /// How many of them must come from required groups.
     pub of_groups: usize,
-    /// The groups from which one more approver would help. There can be more than `of_groups`: if
-    /// the only approver so far is in both finance and security, the next may come from either.
+    /// Each required group, once for each further member who would help. There can be more entries
+    /// than `of_groups`: if the only approver so far is in both finance and security, the next may
+    /// come from either.
     pub groups: Vec<Principal>,
 }
 
-/// Whether enough people have approved, including at least one from each required group.
+/// Whether enough people have approved, including one for each entry of `approvers_from`.
 pub(super) fn is_met(request: &Request, verdicts: &[Verdict], people: &People) -> bool {
     request.approvals_required > 0 && missing(request, verdicts, people).people == 0
 }
@@ -127,8 +129,8 @@ fn counted<'a>(
     })
 }
 
-/// Merges the verdicts that count by person, and assigns each required group a person of its own.
-/// The number of missing people is at least the number of groups that are left without a person.
+/// Merges the verdicts that count by person, and assigns a person to each place in the required
+/// groups. The number of missing people is at least the number of places that stay empty.
 fn missing(request: &Request, verdicts: &[Verdict], people: &People) -> Missing {
     let (approvers, groups_by_verdict): (Vec<Actor>, Vec<&[Principal]>) =
         counted(request, verdicts, people).map(|one| (one.actor(), &*one.groups)).unzip();
@@ -140,16 +142,18 @@ fn missing(request: &Request, verdicts: &[Verdict], people: &People) -> Missing 
         .collect();
     let required = &request.approvers_from;
     let filled = count_represented(required, &groups_by_person);
-    // A group would help if one more person, who is in only that group, fills one more group.
-    let would_help = |group: &&Principal| {
-        let with_new_person = [&groups_by_person[..], &[vec![*group]]].concat();
-        count_represented(required, &with_new_person) > filled
-    };
+    let mut groups = Vec::new();
+    for (group, places) in places_by_group(&**required) {
+        // Add people who are in only this group, and count how many more places they fill.
+        let with_new_members = [groups_by_person.clone(), vec![vec![group]; places]].concat();
+        let helpful_members = count_represented(required, &with_new_members) - filled;
+        groups.extend(vec![group.clone(); helpful_members]);
+    }
     let of_groups = required.len() - filled;
     Missing {
         people: (request.approvals_required as usize).saturating_sub(persons.len()).max(of_groups),
         of_groups,
-        groups: required.iter().filter(would_help).cloned().collect(),
+        groups,
     }
 }
 
@@ -210,6 +214,7 @@ impl Approval {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::approval::State;
 
     #[test]
     fn verdict_counts_only_if_it_brings_the_quorum_closer() {
@@ -223,6 +228,22 @@ mod tests {
             });
             let counts = approval.would_count(&Actor::example("alice"), groups, &People::default());
             assert_eq!(counts, expected, "{required} {groups:?}");
+        }
+    }
+
+    #[test]
+    fn group_is_missing_once_for_each_member_who_would_help() {
+        let groups = |letters: &str| -> Vec<Principal> {
+            letters.chars().map(|name| Principal::parse(format!("corp:{name}")).unwrap()).collect()
+        };
+        for (required, of_approver, expected) in
+            [("aab", "", "aab"), ("aab", "a", "ab"), ("aba", "b", "aa"), ("aab", "ab", "aab")]
+        {
+            let mut approval = Approval::example_in(State::Approved)
+                .with_request(|request| request.approvers_from = groups(required).into());
+            approval.status.verdicts[0].groups = groups(of_approver);
+            let missing = approval.missing(&People::default());
+            assert_eq!(missing.groups, groups(expected), "{required} {of_approver}");
         }
     }
 

@@ -14,6 +14,7 @@ use super::{
     budget::{Charge, Excess},
     cancellation::CancelCause,
     operation::Operation,
+    required_groups::has_more_places,
     series::Membership,
     signature::Signature,
     state::{Decision, OperationResult, State},
@@ -25,7 +26,7 @@ use super::{
 pub struct Terms {
     /// Distinct approvers needed; at least 1.
     pub approvals_required: u32,
-    /// Each of these groups must have a member among the people who approve.
+    /// Each entry needs a different approver from that group, so a group can occur twice.
     pub approvers_from: Arc<[Principal]>,
     /// The condition that set these terms, or `None` for the action's own terms.
     pub condition: Option<Arc<str>>,
@@ -62,10 +63,10 @@ pub struct Terms {
 
 impl Terms {
     /// Whether these terms are stricter than the request's in at least one respect: a higher
-    /// quorum, another required group, or no self-approval. They may be weaker in other respects.
+    /// quorum, more approvers from any group, or no self-approval. They may be weaker in others.
     pub fn are_stricter_than(&self, request: &Request) -> bool {
         request.approvals_required < self.approvals_required
-            || self.approvers_from.iter().any(|group| !request.approvers_from.contains(group))
+            || has_more_places(&self.approvers_from, &request.approvers_from)
             || request.self_approval && !self.self_approval
     }
 }
@@ -82,7 +83,7 @@ pub struct Request {
     pub reason: Text,
     /// Distinct approvers needed; at least 1.
     pub approvals_required: u32,
-    /// Each of these groups must have a member among the people who approve.
+    /// Each entry needs a different approver from that group, so a group can occur twice.
     pub approvers_from: Arc<[Principal]>,
     /// The tags of [`Terms::placement`], for receipts. Empty if the request did not depend on it.
     pub tags: Tags,

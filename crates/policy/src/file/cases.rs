@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use approval_api::names::Principal;
+use approval_core::approval::has_more_places;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -64,7 +65,7 @@ pub(super) fn cases(
         let self_approval = self_approval.unwrap_or(action_self_approval);
         let severity = severity.unwrap_or(severest);
         if !(1..=strictest).contains(&required)
-            || from.iter().any(|one| !groups.contains(one))
+            || has_more_places(&from, groups)
             || severity > severest
             || action_self_approval && !self_approval
         {
@@ -118,17 +119,14 @@ pub(super) fn check_none_allows(tables: &[CaseTable], errors: &mut FileErrors) {
     }
 }
 
-/// One person counts for one group, so more groups than people could never be filled.
+/// One person counts for one entry, so more entries than people could never be filled.
 pub(super) fn check_groups(
     groups: &[Principal],
     required: u32,
     span: &Range<usize>,
     errors: &mut FileErrors,
 ) {
-    if groups.iter().collect::<BTreeSet<_>>().len() < groups.len() {
-        errors.add(span, "approvers_from lists a group twice");
-    }
-    for group in groups {
+    for group in groups.iter().collect::<BTreeSet<_>>() {
         match GroupPattern::parse(group) {
             Ok(Some(pattern)) if pattern.has_workspace() => {
                 errors.add(span, "approvers_from can use {namespace}, but not {workspace}");
@@ -138,7 +136,7 @@ pub(super) fn check_groups(
         }
     }
     if groups.len() > required as usize {
-        let message = "approvers_from has more groups than approvals_required, but each group \
+        let message = "approvers_from has more entries than approvals_required, but each entry \
              needs its own approver; to let any one of the groups approve, list them in an \
              approver binding instead";
         errors.add(span, message);

@@ -163,6 +163,28 @@ async fn quorum_needs_a_verdict_from_each_required_group() {
 }
 
 #[tokio::test]
+async fn quorum_needs_a_different_principal_for_each_place_of_a_group() {
+    let thief = Thief::new().await;
+    let require = r#"SET session_replication_role = replica;
+        UPDATE approval_authority.approvals SET approvers_from = '["tokens:dba", "tokens:dba"]'"#;
+    thief.database.execute(require).await;
+    // Bob completes the quorum, but he is no DBA.
+    let by_dbas = |dbas: &[&str]| {
+        let approvers = [dbas, &["tokens:bob"]].concat();
+        let approved = approval("w1", &approvers, "now()", "now() + interval '1 minute'");
+        approved.replacen(
+            r#""reason""#,
+            r#""groups":["tokens:dba","tokens:dba"],"reason""#,
+            dbas.len(),
+        )
+    };
+    thief.assert_refused(&by_dbas(&["tokens:alice"]), "required group").await;
+    thief.assert_refused(&by_dbas(&["tokens:alice", "tokens:alice"]), "required group").await;
+    thief.assert_refused(&by_dbas(&["tokens:alice", "tokens:backend"]), "required group").await;
+    thief.assert_accepted(&by_dbas(&["tokens:alice", "tokens:carol"])).await;
+}
+
+#[tokio::test]
 async fn only_the_requester_uses_an_approval() {
     let thief = Thief::new().await;
     let by = |principal: &str| {

@@ -274,10 +274,10 @@ async fn required_group_is_not_shown_as_the_source_of_every_approver() {
     let policy = "[actions.pay]\napprovals_required = 2\napprovers_from = ['corp:security']\n";
     let (code, out, _) = check_text(policy).await;
     assert_eq!(code, Some(0));
-    assert!(out.contains("2, at least one from each of: corp:security"), "{out}");
+    assert!(out.contains("2, including 1 from corp:security"), "{out}");
 
     let either = "[actions.pay]\napprovers_from = ['corp:security', 'corp:finance']\n";
     let (code, _, err) = check_text(either).await;
     assert_eq!(code, Some(1));
-    assert!(err.contains("each group needs its own approver") && err.contains("binding"), "{err}");
+    assert!(err.contains("each entry needs its own approver") && err.contains("binding"), "{err}");
 }

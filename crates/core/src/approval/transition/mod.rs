@@ -8,7 +8,7 @@ use super::{
     PartialApproval, State, Verdict,
     lifted_denials::is_denied_by,
     people::{Actor, People},
-    quorum,
+    places_by_group, quorum,
 };
 use crate::{error::Error, model::series::Run};
 
@@ -81,7 +81,7 @@ pub fn apply(
                 .flat_map(|verdict| &verdict.groups)
                 .chain(groups)
                 .collect();
-            let required = approval.request.approvers_from.iter();
+            let required = places_by_group(&*approval.request.approvers_from).into_keys();
             let verdict = Verdict {
                 approver: principal,
                 alias,

@@ -134,7 +134,7 @@ fn stricter_or_contradictory_cases_are_rejected() {
         (format!("{small}severity = \"high\""), "must not be stricter"),
         (format!("{small}approvals_required = 0\napprovers_from = []"), "must not be stricter"),
         (format!("{small}approvers_from = [\"corp:legal\"]"), "must not be stricter"),
-        (format!("{small}approvals_required = 1"), "more groups than approvals_required"),
+        (format!("{small}approvals_required = 1"), "more entries than approvals_required"),
         ("when = \"!('prod' in path)\"\nallow = true".to_owned(), "must not read path"),
         (
             "when = \"!('prod' in path)\"\napprovers_from = []\n\n[[actions.refund.cases]]\nwhen = \"true\"\nallow = true"
@@ -150,8 +150,7 @@ fn stricter_or_contradictory_cases_are_rejected() {
         assert!(errors.iter().any(|error| error.message.contains(why)), "{case}: {errors:?}");
     }
     for (text, why) in [
-        ("[actions.a]\napprovers_from = [\"corp:a\", \"corp:b\"]", "more groups"),
-        ("[actions.a]\napprovals_required = 2\napprovers_from = [\"corp:a\", \"corp:a\"]", "twice"),
+        ("[actions.a]\napprovers_from = [\"corp:a\", \"corp:b\"]", "more entries"),
         ("[defaults]\nfields = { a = \"string\" }", "belong to one action"),
         ("[actions.a]\ntitle = \"{b} in {workspace}\"", "{b}, which is not in `fields`"),
         ("link_hosts = [\"https://git.example.com\"]", "host names"),
@@ -212,5 +211,16 @@ fn tags_and_self_approval_only_relax_a_case() {
     ] {
         let errors = parse(&format!("[actions.drop]\n{action}\n")).expect_err(why);
         assert!(errors[0].message.contains(why), "{action}: {errors:?}");
+    }
+}
+
+#[test]
+fn case_cannot_need_more_members_of_a_group_than_its_action() {
+    for (of_action, of_case, is_valid) in [("a", "b", true), ("b", "b", true), ("b", "a", false)] {
+        let policy = format!(
+            "[actions.migrate]\napprovals_required = 3\napprovers_from = ['c:a', 'c:b', 'c:{of_action}']
+            [[actions.migrate.cases]]\nwhen = 'true'\napprovers_from = ['c:a', 'c:{of_case}']\n"
+        );
+        assert_eq!(crate::file::parse(&policy).is_ok(), is_valid, "{policy}");
     }
 }
