@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{anyhow, bail};
 use approval_api::{
-    names::{Namespace, WorkspaceId},
+    names::{Action, Namespace, Principal, WorkspaceId},
     selector::Selector,
 };
 use approval_core::approval::{EntryKind, EventKind};
@@ -50,6 +50,10 @@ pub struct NotifyConfig {
     /// The workspaces, including their descendants.
     #[serde(default = "all")]
     pub workspaces: Selector<WorkspaceId>,
+    /// For people: only the requests for these actions.
+    pub actions: Option<Selector<Action>>,
+    /// For people: only the requests whose `approvers_from` has any of these groups.
+    pub required_groups: Option<Vec<Principal>>,
 }
 
 /// The kinds of receivers.
@@ -118,6 +122,14 @@ impl NotifyConfig {
                     "lists events of budgets, stops or workspaces, which only webhooks can select",
                 );
             }
+        }
+        if self.kind == EndpointKind::Webhook
+            && (self.actions.is_some() || self.required_groups.is_some())
+        {
+            return Err("has actions or required_groups, but a webhook must filter for itself");
+        }
+        if self.required_groups.as_ref().is_some_and(Vec::is_empty) {
+            return Err("has an empty required_groups, which matches no request; remove the key");
         }
         if self.topics_file.is_some() && self.kind != EndpointKind::Ntfy {
             return Err("has topics_file, which is for ntfy");

@@ -25,6 +25,7 @@ use super::{
         webhook::{Webhook, parse_headers},
     },
     recipient::Recipient,
+    routing::RequestFilter,
 };
 use crate::config::{EndpointKind, NotifyConfig};
 
@@ -37,6 +38,7 @@ pub struct Endpoint {
     pub(super) namespaces: Selector<Namespace>,
     events: Selector<EntryKind>,
     workspaces: Selector<WorkspaceId>,
+    requests: RequestFilter,
     pub(super) receiver: Receiver,
     /// Set for a personal topic.
     pub(super) recipient: Option<Recipient>,
@@ -78,6 +80,7 @@ impl Endpoint {
             namespaces: config.namespaces.clone(),
             events: config.selected_events(),
             workspaces: config.workspaces.clone(),
+            requests: RequestFilter::of(config),
             receiver,
             recipient,
         }
@@ -87,6 +90,11 @@ impl Endpoint {
     /// name its exact workspace. A timed one also reminds the endpoints that were already notified.
     pub(super) fn subscribes_to(&self, event: &Event, logged: &LoggedEvent) -> bool {
         if !event.kind.is_notifiable() && matches!(self.receiver, Receiver::People(_)) {
+            return false;
+        }
+        let request = &event.approval.request;
+        let action = Some(&request.operation.action);
+        if !self.requests.matches(&request.namespace, action, &request.approvers_from) {
             return false;
         }
         let is_addressed = match (&self.workspaces, &self.receiver) {

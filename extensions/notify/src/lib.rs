@@ -9,6 +9,7 @@
 //! |---|---|
 //! | [`config`] | `[[notify]]` in the configuration file |
 //! | `endpoint` | the events that an endpoint subscribes to, and its receiver |
+//! | `routing` | the filters for actions and required groups, and their warnings |
 //! | `topics`, `recipient` | each person's ntfy topic, and who is notified of a request |
 //! | `worker` | an endpoint's lease, and the scheduling of its messages |
 //! | `formats` | message content, and the kinds of receivers |
@@ -32,12 +33,14 @@ mod delivery;
 mod endpoint;
 mod formats;
 mod recipient;
+mod routing;
 mod topics;
 mod worker;
 
 pub use delays::Delays;
 pub use delivery::SendError;
 pub use endpoint::Endpoint;
+pub use routing::routing_warnings;
 pub use topics::EndpointGroup;
 use worker::{EndpointMetrics, EndpointWorker};
 

@@ -16,6 +16,7 @@ use approval_engine::auth::{
     mtls,
     tokens::Tokens,
 };
+use approval_notify::{config::NotifyConfig, routing_warnings};
 use approval_policy::{
     Policy,
     file::{self, KnownNames},
@@ -142,6 +143,8 @@ struct AccessFiles {
     issuers: Vec<ConfiguredIssuer>,
     /// Without the tokens, which each read supplies.
     known_names: KnownNames,
+    /// Their filters are compared with each policy.
+    endpoints: Vec<NotifyConfig>,
     proxy: ProxyConfig,
 }
 
@@ -223,6 +226,7 @@ impl AccessFiles {
                 tokens: None,
             },
             proxy: config.proxy.clone(),
+            endpoints: config.notify.clone(),
         })
     }
 
@@ -265,7 +269,8 @@ impl AccessFiles {
         match (policy, tokens) {
             (Some(policy), Some((tokens, tokens_text))) if errors.is_empty() => {
                 let fingerprint = fingerprint(&policy, &key_digests, &tokens_text);
-                let warnings = self.name_warnings(&policy, &tokens);
+                let mut warnings = self.name_warnings(&policy, &tokens);
+                warnings.extend(routing_warnings(&self.endpoints, &policy));
                 let access = Access::new(tokens, issuers, self.mtls, Arc::new(policy));
                 Ok(CheckedFiles { access, fingerprint, warnings })
             }

@@ -5,4 +5,5 @@ mod fixture;
 mod incident;
 mod pages;
 mod questions;
+mod routing;
 mod week;

@@ -33,7 +33,7 @@ pub fn export(rows: u32, reason: &str) -> RequireApprovalRequest {
     call("payments-us", "export_customers", json!({ "rows": rows }), reason)
 }
 
-fn grant(role: &str, reason: &str) -> RequireApprovalRequest {
+pub fn grant(role: &str, reason: &str) -> RequireApprovalRequest {
     call("platform-prod", "grant_role", json!({ "role": role, "user": "ci-runner" }), reason)
 }
 
@@ -136,7 +136,7 @@ impl Company {
             ops.report(&used, result, "").await.unwrap();
         }
         let index = migrate("users", "CREATE INDEX ON users (email);", "Sign-in is slow");
-        self.execute(ops, index, &[DANA, JONAS, LEILA]).await;
+        self.execute(ops, for_person(&TOMAS.address(), index), &[DANA, JONAS, LEILA]).await;
 
         let denied = held(ops, grant("owner", "To get past an error")).await;
         self.caller(SOFIA).await.deny(&denied).await;
