@@ -901,13 +901,13 @@ CREATE TABLE approval_authority.tree_tiles (
     CONSTRAINT tree_tiles_hashes_check CHECK (octet_length(hashes) % 32 = 0)
 );
 COMMENT ON TABLE approval_authority.tree_tiles IS
-    'The hashes of each tree, as in C2SP tlog-tiles. They stay when retention deletes the events';
+    'The hashes of each tree, in tiles. They stay when retention deletes the events';
 COMMENT ON COLUMN approval_authority.tree_tiles.namespace IS 'The log';
 COMMENT ON COLUMN approval_authority.tree_tiles.epoch IS 'The log''s history';
 COMMENT ON COLUMN approval_authority.tree_tiles.level IS
     '0: hashes of leaves. Above: roots of the full tiles below';
 COMMENT ON COLUMN approval_authority.tree_tiles.position IS 'Its place in the level, from 0';
-COMMENT ON COLUMN approval_authority.tree_tiles.hashes IS 'Up to 256 hashes';
+COMMENT ON COLUMN approval_authority.tree_tiles.hashes IS 'Up to 16 hashes';
 
 CREATE TABLE approval_authority.used_aliases (
     name      text COLLATE "C" NOT NULL,

@@ -425,7 +425,8 @@ fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
     let log = log();
     let older =
         Checkpoint { size: 280, root: root_of(&log.leaves[..280]), ..log.checkpoint.clone() };
-    let roots = &log.tiles.0[&(1, 0)];
+    let level = log.tiles.0.range((1, 0)..(2, 0));
+    let roots: Vec<Hash> = level.flat_map(|(_, tile)| tile).copied().collect();
     let audit = |altered: Option<usize>, roots: &[Hash], checkpoints: &[Checkpoint]| {
         let mut leaves = log.leaves.clone();
         let roots = roots.to_vec();
@@ -437,14 +438,14 @@ fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
             .map_err(|error| error.to_string())
     };
     let newest = std::slice::from_ref(&log.checkpoint);
-    assert!(audit(None, roots, &[log.checkpoint.clone(), older.clone()]).is_ok());
+    assert!(audit(None, &roots, &[log.checkpoint.clone(), older.clone()]).is_ok());
     let both = [log.checkpoint.clone(), older];
     for (leaf, roots, checkpoints, expected) in [
-        (300, &roots[..], newest, "revision 257 to 512 was"),
-        (300, &roots[..], &both, "revision 281 to 512 was"),
+        (300, &roots[..], newest, "revision 289 to 304 was"),
+        (285, &roots[..], &both, "revision 281 to 288 was"),
         (300, &[], newest, "revision 1 to 700 was"),
-        (600, &roots[..], newest, "revision 1 to 700 was"),
-        (600, &roots[..], &both, "revision 281 to 700 was"),
+        (690, &roots[..], newest, "revision 1 to 700 was"),
+        (690, &roots[..], &both, "revision 281 to 700 was"),
     ] {
         let why = audit(Some(leaf), roots, checkpoints).expect_err("altered");
         assert!(why.contains(expected), "{why}");
@@ -464,7 +465,7 @@ fn other_implementations_agree() {
         (checkpoint.origin(), checkpoint.size(), checkpoint.hash().0),
         (&*log.checkpoint.origin, 700, log.checkpoint.root)
     );
-    for index in [0, 3, 255, 256, 511, 512, 698, 699] {
+    for index in [0, 3, 15, 16, 255, 256, 511, 512, 687, 688, 698, 699] {
         let path = log.tiles.proof(index, 700).expect("all tiles are there");
         let path = path.into_iter().map(tlog_tiles::Hash).collect();
         let leaf = tlog_tiles::Hash(log.leaves[index as usize]);

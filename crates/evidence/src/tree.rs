@@ -1,8 +1,8 @@
 //! Merkle trees as in RFC 6962: hashes, roots, and inclusion proofs.
 //!
-//! The hashes are kept in tiles, as in C2SP tlog-tiles. A tile of level 0 holds the hashes of 256
-//! leaves. A tile of the next level holds the roots of 256 tiles. So a proof needs few tiles,
-//! however large the tree is.
+//! The hashes are kept in tiles. A tile of level 0 holds the hashes of 16 leaves, and a tile of the
+//! next level holds the roots of 16 tiles. So a proof needs few tiles, however large the tree is.
+//! Roots and proofs don't depend on the tile width.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,11 @@ use sha2::{Digest, Sha256};
 pub type Hash = [u8; 32];
 
 /// The base-2 logarithm of a full tile's width.
-const TILE_HEIGHT: u32 = 8;
+///
+/// C2SP tlog-tiles has tiles of 256 hashes, but ours never leave the database. They are smaller
+/// because each checkpoint rewrites the last tile, and PostgreSQL would store 8 KiB out of line and
+/// log all of it every time.
+const TILE_HEIGHT: u32 = 4;
 
 /// The number of hashes in a full tile.
 pub const TILE_WIDTH: usize = 1 << TILE_HEIGHT;
@@ -231,7 +235,7 @@ mod tests {
     }
 
     /// Sizes around the tile boundaries, where bugs are most likely.
-    const SIZES: [u64; 12] = [1, 2, 3, 7, 8, 255, 256, 257, 511, 700, 65_536, 66_000];
+    const SIZES: [u64; 15] = [1, 2, 3, 7, 8, 15, 16, 17, 31, 255, 256, 257, 700, 4_096, 4_200];
 
     #[test]
     #[ignore = "slow"]
@@ -243,7 +247,8 @@ mod tests {
             let root = root_of(&leaves);
             assert_eq!(frontier.root(), root, "{size}");
             assert_eq!(tiles.root(0..size), Some(root));
-            for index in [0, 1, 254, 255, 256, size / 2, size - 1].into_iter().filter(|i| *i < size)
+            for index in
+                [0, 1, 14, 15, 16, 255, 256, size / 2, size - 1].into_iter().filter(|i| *i < size)
             {
                 let path = tiles.proof(index, size).expect("all tiles are there");
                 let leaf = leaves[index as usize];
@@ -264,7 +269,7 @@ mod tests {
     #[test]
     #[ignore = "slow"]
     fn incremental_appends_give_the_same_root() {
-        let leaves = leaves(66_000);
+        let leaves = leaves(4_200);
         let mut stored = Tiles::default();
         let mut size = 0;
         for to in SIZES {

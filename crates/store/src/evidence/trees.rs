@@ -16,7 +16,7 @@ use crate::{
     log::changed::names_or_null,
 };
 
-/// The maximum number of trees whose tiles one statement reads. A tile has up to 8 KiB.
+/// The maximum number of trees whose tiles one statement reads. A tile has up to 512 bytes.
 const MAX_TREES_PER_READ: usize = 128;
 
 /// The tree over the current history of a log.
