@@ -8,8 +8,12 @@ use approval_store::{Store, StoreError, log::retention::CHUNK_SIZE};
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-/// The shortest time between two rounds.
-const INTERVAL: Duration = Duration::from_secs(10);
+/// The delay after a round that left nothing to delete. Each round visits every log, so it must not
+/// be shorter than [`Store::sweep_interval`].
+const IDLE_INTERVAL: Duration = Duration::from_mins(1);
+
+/// The delay after a round that failed.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Chunks that are deleted from one log before the next log has its turn.
 const MAX_CHUNKS_PER_LOG: usize = 50;
@@ -22,20 +26,19 @@ pub(super) async fn run(store: &Store, age: SignedDuration) {
     let mut logged = LoggedDenials::new();
     loop {
         let done = one_round(store, age, &mut logged).await;
-        if done.is_ok() {
-            METRICS.retention_last_run.set(Timestamp::now().as_second());
+        match &done {
+            Ok(_) => METRICS.retention_last_run.set(Timestamp::now().as_second()),
+            Err(failure) => failure.log("cannot delete all old data yet"),
         }
-        match done {
-            Ok(RemainingWork::More) => {}
-            Ok(RemainingWork::Nothing) => {
-                let interval = store.sweep_interval().await.unwrap_or_default().max(INTERVAL);
-                tokio::time::sleep(interval).await;
-            }
-            Err(failure) => {
-                failure.log("cannot delete all old data yet");
-                tokio::time::sleep(INTERVAL).await;
-            }
-        }
+        tokio::time::sleep(delay_after(&done)).await;
+    }
+}
+
+fn delay_after(round: &Result<RemainingWork, StoreError>) -> Duration {
+    match round {
+        Ok(RemainingWork::More) => Duration::ZERO,
+        Ok(RemainingWork::Nothing) => IDLE_INTERVAL,
+        Err(_) => RETRY_DELAY,
     }
 }
 
@@ -95,4 +98,17 @@ async fn cut(
             "a denial holds back retention until its cooldown ends or an approver lifts it");
     }
     Ok(remaining)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_round_that_left_nothing_waits_a_minute() {
+        let failure = StoreError::Internal("a test".to_owned());
+        assert_eq!(delay_after(&Ok(RemainingWork::Nothing)), Duration::from_mins(1));
+        assert_eq!(delay_after(&Ok(RemainingWork::More)), Duration::ZERO);
+        assert_eq!(delay_after(&Err(failure)), Duration::from_secs(10));
+    }
 }

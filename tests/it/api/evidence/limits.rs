@@ -80,6 +80,9 @@ async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
     // The retention job deletes what is older than 90 days.
     site.database.move_clock("100 days").await;
     let new = one_operation(&server, "w2").await;
+    // A new server runs retention at once, instead of within a minute.
+    server.stop().await;
+    let server = site.server().await;
     let events = "SELECT count(*) FROM approval_authority.events";
     site.database.until_count(events, 4..=4).await;
     let tree = site.until_signed().await;

@@ -173,6 +173,8 @@ async fn server_prunes_old_events_and_their_cursors_expire() {
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
     let end = bookmark(&alice, "", WatchStart::Unspecified).await.expect("a place").cursor;
     database.move_clock("91 days").await;
+    // A new server runs retention at once, instead of within a minute.
+    let _new_server = ServerBuilder::new(&database.url).start().await;
     database.until_none(APPROVALS).await;
     let expired = bookmark(&alice, &begin, WatchStart::Unspecified).await.expect_err("gone");
     assert_eq!(refusal(&expired), (Code::OutOfRange, "CURSOR_EXPIRED".to_owned()));
