@@ -393,8 +393,7 @@ impl Store {
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<u64, StoreError> {
         let tx = self.begin().await?;
-        let statement = tx.with_timeout(tx.prepare_cached(statement)).await?;
-        let changed = tx.with_timeout(tx.execute(&statement, parameters)).await?;
+        let changed = tx.execute_cached(statement, parameters).await?;
         tx.commit().await?;
         Ok(changed)
     }

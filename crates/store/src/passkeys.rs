@@ -204,8 +204,9 @@ impl Logins {
         let tx = self.store.begin_as_reader().await?;
         let parameters: [&(dyn ToSql + Sync); 5] =
             [&invitation, &secret, &credential_id, credential, &name];
+        let statement = tx.with_timeout(tx.prepare_cached(REGISTER)).await?;
         let register = async {
-            match tx.query_one(REGISTER, &parameters).await {
+            match tx.query_one(&statement, &parameters).await {
                 Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => Ok(false),
                 row => row?.try_get::<_, bool>("is_registered"),
             }
@@ -231,13 +232,13 @@ impl Logins {
         let hash = challenge_hash.as_slice();
         let sign_count = i64::from(*sign_count);
         let tx = self.store.begin_as_reader().await?;
-        if tx.with_timeout(tx.execute(USE_CHALLENGE, &[&hash, challenge_expire_time])).await? == 0 {
+        if tx.execute_cached(USE_CHALLENGE, &[&hash, challenge_expire_time]).await? == 0 {
             return tx.rollback().await.map(|()| UseOutcome::ChallengeUsed);
         }
-        if tx.with_timeout(tx.execute(USE_PASSKEY, &[passkey, &sign_count])).await? == 0 {
+        if tx.execute_cached(USE_PASSKEY, &[passkey, &sign_count]).await? == 0 {
             return tx.rollback().await.map(|()| UseOutcome::KeyRefused);
         }
-        tx.with_timeout(tx.execute(DELETE_OLD_CHALLENGES, &[])).await?;
+        tx.execute_cached(DELETE_OLD_CHALLENGES, &[]).await?;
         tx.commit().await.map(|()| UseOutcome::Accepted)
     }
 }

@@ -113,6 +113,7 @@ impl Store {
     /// Deletes the groups whose last request is older than `age`.
     pub async fn delete_old_request_groups(&self, age: SignedDuration) -> Result<(), StoreError> {
         let tx = self.begin_pruning().await?;
+        // Not cached: a plan that was made for an empty table would read every group.
         let deleted = tx.with_timeout(tx.execute(DELETE_OLD, &[&milliseconds(age)])).await?;
         end_pruning(tx, deleted.cast_signed()).await.map(drop)
     }

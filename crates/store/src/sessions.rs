@@ -104,7 +104,7 @@ impl Logins {
         drop(lease);
         if is_use && is_stale {
             let tx = self.store.begin_as_reader().await?;
-            tx.with_timeout(tx.execute(USE, &[&key.as_slice()])).await?;
+            tx.execute_cached(USE, &[&key.as_slice()]).await?;
             tx.commit().await?;
         }
         Ok(Some((session, now)))
@@ -114,7 +114,7 @@ impl Logins {
     pub async fn begin_session(&self, key: &KeyHash, session: &Session) -> Result<(), StoreError> {
         let tx = self.store.begin_as_reader().await?;
         let [idle, lifetime] = [IDLE_TIMEOUT, LIFETIME].map(interval_milliseconds);
-        tx.with_timeout(tx.execute(DELETE_EXPIRED, &[&idle, &lifetime])).await?;
+        tx.execute_cached(DELETE_EXPIRED, &[&idle, &lifetime]).await?;
         let Session { principal, groups, alias, may_approve, login_time, login_for, .. } = session;
         let alias = alias.as_ref().map(Alias::as_str);
         let groups = Json(groups);
@@ -130,7 +130,7 @@ impl Logins {
             login_for,
             &session.passkey,
         ];
-        tx.with_timeout(tx.execute(INSERT, &parameters)).await?;
+        tx.execute_cached(INSERT, &parameters).await?;
         tx.commit().await
     }
 
@@ -141,7 +141,7 @@ impl Logins {
             return Ok(());
         }
         let tx = self.store.begin_as_reader().await?;
-        tx.with_timeout(tx.execute(DELETE, &[&key.as_slice()])).await?;
+        tx.execute_cached(DELETE, &[&key.as_slice()]).await?;
         tx.commit().await
     }
 }

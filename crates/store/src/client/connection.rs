@@ -128,6 +128,30 @@ impl Lease {
         self.rows_within(ReadLimit::NONE, statement, parameters)
     }
 
+    /// Like [`Self::rows`], but fails unless the statement returns exactly one row.
+    pub(crate) fn row<'a>(
+        &'a self,
+        statement: &'a str,
+        parameters: &'a [&(dyn ToSql + Sync)],
+    ) -> BoxFuture<'a, Result<Row, StoreError>> {
+        Box::pin(async move {
+            let statement = self.with_timeout(self.prepare_cached(statement)).await?;
+            self.with_timeout(self.query_one(&statement, parameters)).await
+        })
+    }
+
+    /// Like [`Self::rows`], but returns the number of rows that the statement has changed.
+    pub(crate) fn execute_cached<'a>(
+        &'a self,
+        statement: &'a str,
+        parameters: &'a [&(dyn ToSql + Sync)],
+    ) -> BoxFuture<'a, Result<u64, StoreError>> {
+        Box::pin(async move {
+            let statement = self.with_timeout(self.prepare_cached(statement)).await?;
+            self.with_timeout(self.execute(&statement, parameters)).await
+        })
+    }
+
     /// Waits for one statement on this connection, no longer than `STATEMENT_TIMEOUT`.
     pub(crate) fn with_timeout<T, E: Into<StoreError>>(
         &self,

@@ -45,6 +45,7 @@ impl Lease {
     /// While all is well, it sends no statement.
     pub(super) async fn check_standby(&self) -> Result<(), StoreError> {
         let Some(count) = self.closed_sessions.unchecked() else { return Ok(()) };
+        // Not cached, because two statements cannot be prepared together.
         let stuck = self.with_timeout(self.simple_query(STUCK_COMMITS)).await?;
         if stuck.iter().any(|message| matches!(message, SimpleQueryMessage::Row(_))) {
             let why = "earlier commits are still waiting for the synchronous standby";

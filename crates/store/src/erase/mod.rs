@@ -1,4 +1,6 @@
 //! Erases the personal data of an approval, a budget use or a namespace. The Merkle leaves stay.
+//!
+//! The writes don't use the statement cache, because only the `erase` command runs them.
 
 use approval_api::names::Namespace;
 use approval_core::approval::Approval;

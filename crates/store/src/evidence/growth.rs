@@ -59,19 +59,24 @@ FROM unnest($1::text[], $2::uuid[], $3::integer[], $4::bigint[], $5::bytea[])
 ON CONFLICT (namespace, epoch, level, position) DO UPDATE SET hashes = excluded.hashes";
 
 /// Changes only the trees that still have the size that was read.
+///
+/// The condition with `ANY` looks redundant. Without it, a plan that was made for one tree reads
+/// the whole table, however many trees are added later.
 const GROW: &str = "\
 UPDATE /* store_roots() */ approval_authority.trees AS t SET size = n.size, root = n.root
 FROM unnest($1::text[], $2::uuid[], $3::bigint[], $4::bytea[], $5::bigint[])
     AS n (namespace, epoch, size, root, old_size)
-WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.size = n.old_size";
+WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.size = n.old_size
+    AND t.namespace = ANY ($1)";
 
-/// Never replaces a later checkpoint.
+/// Never replaces a later checkpoint. It needs `ANY` for the same reason as [`GROW`].
 const PUBLISH: &str = "\
 UPDATE /* publish_checkpoints() */ approval_authority.trees AS t
 SET signed_size = n.size, checkpoint = n.checkpoint
 FROM unnest($1::text[], $2::uuid[], $3::bigint[], $4::text[])
     AS n (namespace, epoch, size, checkpoint)
-WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.signed_size <= n.size";
+WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.signed_size <= n.size
+    AND t.namespace = ANY ($1)";
 
 /// The result of appending to one tree.
 #[derive(Debug)]
@@ -164,7 +169,7 @@ impl Store {
             &column(checkpoints, |(.., note)| note.as_str()),
         ];
         let tx = self.begin().await?;
-        tx.with_timeout(tx.execute(PUBLISH, &parameters)).await?;
+        tx.execute_cached(PUBLISH, &parameters).await?;
         tx.commit().await
     }
 }
@@ -261,7 +266,7 @@ async fn lock_trees<'a>(
     if !new.is_empty() {
         let names = column(&new, |tree| tree.namespace.as_str());
         let epochs = column(&new, |tree| tree.epoch);
-        tx.with_timeout(tx.execute(BEGIN, &[&names, &epochs, &&root_of(&[])[..]])).await?;
+        tx.execute_cached(BEGIN, &[&names, &epochs, &&root_of(&[])[..]]).await?;
     }
     let names = column(trees, |(tree, _)| tree.namespace.as_str());
     let epochs = column(trees, |(tree, _)| tree.epoch);
@@ -320,7 +325,7 @@ async fn store_roots(tx: &Transaction, grown: &[GrownTree<'_>]) -> Result<(), St
         &column(grown, |one| &one.new.root[..]),
         &column(grown, |one| one.old_size),
     ];
-    if tx.with_timeout(tx.execute(GROW, &parameters)).await? != grown.len() as u64 {
+    if tx.execute_cached(GROW, &parameters).await? != grown.len() as u64 {
         return Err(StoreError::Internal("a tree has changed while it was locked".to_owned()));
     }
     Ok(())

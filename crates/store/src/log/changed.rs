@@ -79,7 +79,7 @@ impl Store {
             Some((logs, counted)) if counted.elapsed() < LOG_COUNT_TTL => logs,
             Some(_) | None => {
                 let lease = self.reading_connection().await?;
-                let row = lease.with_timeout(lease.query_one(COUNT_LOGS, &[])).await?;
+                let row = lease.row(COUNT_LOGS, &[]).await?;
                 let logs = Columns::of(&row).count("count")?;
                 *self.log_count.lock() = Some((logs, Instant::now()));
                 logs

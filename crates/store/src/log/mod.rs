@@ -344,6 +344,7 @@ impl Store {
         let tx = self.begin().await?;
         let names = column(namespaces, Namespace::as_str);
         tx.with_timeout(lock_all_or_fail(&tx, &names)).await?;
+        // Not cached, because only `migrate --new-history` runs it.
         tx.with_timeout(tx.execute(NEW_EPOCH, &[&names])).await?;
         tx.commit().await
     }
@@ -379,8 +380,8 @@ impl Store {
         let tx = self.begin().await?;
         let names: Vec<&str> = namespaces.iter().map(Namespace::as_str).collect();
         let epochs: Vec<Uuid> = namespaces.iter().map(|_| Uuid::new_v4()).collect();
-        tx.with_timeout(tx.execute(CREATE_LOGS, &[&names, &epochs])).await?;
-        tx.with_timeout(tx.execute(CREATE_LOG_LOCKS, &[&names])).await?;
+        tx.execute_cached(CREATE_LOGS, &[&names, &epochs]).await?;
+        tx.execute_cached(CREATE_LOG_LOCKS, &[&names]).await?;
         tx.commit().await
     }
 

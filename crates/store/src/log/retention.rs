@@ -76,7 +76,7 @@ impl Store {
     /// number. That may free their parents for the next call.
     pub async fn prune_workspaces(&self) -> Result<u64, StoreError> {
         let tx = self.begin_pruning().await?;
-        let row = tx.with_timeout(tx.query_one(PRUNE_WORKSPACES, &[&CHUNK_SIZE])).await?;
+        let row = tx.row(PRUNE_WORKSPACES, &[&CHUNK_SIZE]).await?;
         end_pruning(tx, Columns::of(&row).get("deleted")?).await
     }
 
@@ -103,7 +103,7 @@ impl Store {
         let tx = self.begin_pruning().await?;
         let name = namespace.as_str();
         let age = milliseconds(age);
-        let row = tx.with_timeout(tx.query_one(PRUNE_LOG, &[&name, &age, &CHUNK_SIZE])).await?;
+        let row = tx.row(PRUNE_LOG, &[&name, &age, &CHUNK_SIZE]).await?;
         // It may have removed leftovers without deleting an event, so it always commits.
         check_clock(&tx).await?;
         tx.commit().await?;
@@ -136,7 +136,7 @@ impl Store {
     /// The database's time.
     pub async fn clock(&self) -> Result<Timestamp, StoreError> {
         let lease = self.reading_connection().await?;
-        let row = lease.with_timeout(lease.query_one(CLOCK, &[])).await?;
+        let row = lease.row(CLOCK, &[]).await?;
         Columns::of(&row).get("now")
     }
 }
@@ -153,7 +153,7 @@ pub(crate) async fn end_pruning(tx: Transaction, deleted: i64) -> Result<u64, St
 }
 
 async fn check_clock(on: &Lease) -> Result<(), StoreError> {
-    let row = on.with_timeout(on.query_one(SYSTEM_CLOCK, &[])).await?;
+    let row = on.row(SYSTEM_CLOCK, &[]).await?;
     let database_time: Timestamp = Columns::of(&row).get("system_time")?;
     if database_time.duration_since(Timestamp::now()).abs() > MAX_CLOCK_SKEW {
         return Err(StoreError::Internal(format!(

@@ -108,6 +108,7 @@ impl Store {
     pub async fn schema_status(&self) -> Result<SchemaStatus, StoreError> {
         let needed = own_migrations().last().map_or(0, |last| last.version());
         let lease = self.connection().await?;
+        // These statements are not cached, because they run only at startup.
         if !lease.with_timeout(lease.query_one(HAS_SCHEMA, &[])).await?.try_get("has_schema")? {
             return Ok(SchemaStatus::TooOld(needed));
         }

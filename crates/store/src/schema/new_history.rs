@@ -155,6 +155,7 @@ impl Store {
 
     async fn change_mark(&self, statement: &str) -> Result<(), StoreError> {
         let tx = self.begin().await?;
+        // Not cached, because each statement runs once.
         tx.with_timeout(tx.execute(statement, &[])).await?;
         tx.commit().await
     }

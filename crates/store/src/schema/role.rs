@@ -97,6 +97,7 @@ pub(super) async fn grant(client: &Client) -> Result<(), tokio_postgres::Error> 
 
 /// The privileges of a session in a schema that exists.
 pub(crate) async fn privileges(lease: &Lease) -> Result<LogPrivileges, StoreError> {
+    // Not cached, because it runs only at startup.
     let row = lease.with_timeout(lease.query_one(PRIVILEGES, &[])).await?;
     let name = row.try_get("login")?;
     Ok(match (row.try_get("may_append")?, row.try_get("may_rewrite")?) {
@@ -111,6 +112,7 @@ impl Store {
     /// are durable. PostgreSQL checks that privilege even without a standby.
     pub async fn missing_grant(&self) -> Result<Option<String>, StoreError> {
         let lease = self.connection().await?;
+        // Not cached, because it runs only at startup.
         let row = lease.with_timeout(lease.query_opt(MISSING_GRANT, &[])).await?;
         Ok(row.map(|row| row.try_get("statement")).transpose()?)
     }

@@ -6,7 +6,10 @@ use approval_client::proto::{BudgetUses, ListApprovalsRequest, Outcome};
 use serde_json::Value;
 use tokio_postgres::Client;
 
-use super::auto_explain::{blocks, explain};
+use super::{
+    auto_explain::{blocks, explain},
+    housekeeping,
+};
 use crate::{
     database::Database,
     documents::recipe,
@@ -69,6 +72,29 @@ const GROW: &str = "
     INSERT INTO approval_authority.first_requests
     SELECT 'default', hash, hash, time, hash, NULL, now() FROM added;
     INSERT INTO approval_authority.budget_blocks SELECT 'default', hash, time FROM added";
+
+/// Adds 10,000 rows to each table that [`housekeeping::run`] changes. None is due for deletion.
+const GROW_HOUSEKEEPING: &str = "
+    CREATE TABLE added AS
+    SELECT 'tenant-' || n AS name, gen_random_uuid() AS id, sha256(n::text::bytea) AS hash
+    FROM generate_series(1, 10000) AS n;
+    INSERT INTO approval_authority.logs (namespace, epoch) SELECT name, id FROM added;
+    INSERT INTO approval_authority.log_locks (namespace) SELECT name FROM added;
+    INSERT INTO approval_authority.trees (namespace, epoch, size, root)
+    SELECT name, id, 0, hash FROM added;
+    INSERT INTO approval_authority.request_groups
+    SELECT name, 'shop', hash, 'ALLOWED', NULL, '', '', '', '', '[[], []]', 1, now(), now()
+    FROM added;
+    INSERT INTO approval_authority.sessions
+        (key_hash, principal, groups, may_approve, create_time, use_time)
+    SELECT hash, 'corp:' || name, '[]', true, now(), now() FROM added;
+    INSERT INTO approval_authority.passkeys
+        (id, principal, user_handle, invitation_hash, invite_time, expire_time)
+    SELECT id, 'passkeys:' || name, id, hash, now(), now() FROM added;
+    INSERT INTO approval_authority.used_challenges SELECT hash, now() FROM added";
+
+/// Allows for a page split. A scan of 10,000 rows reads several times as many blocks.
+const SPARE_BLOCKS: u64 = 20;
 
 const WORK: [&str; 6] = [
     "a cycle",
@@ -203,6 +229,50 @@ async fn plans_survive_growth_after_analyze_of_one_call() {
 #[ignore = "slow"]
 async fn plans_survive_growth_after_analyze_of_six_calls() {
     check_growth(Some(6)).await;
+}
+
+/// `check_growth` ignores the statements of timers, so this runs them directly.
+async fn check_housekeeping_growth(database: &Database) {
+    let owner = database.connect().await;
+    owner.batch_execute(NO_AUTOVACUUM).await.unwrap();
+    let log = explain(database).await;
+    let store = database.store();
+    housekeeping::run(database, &store, "small").await;
+    // The foreign keys would keep their own plans for empty tables, and slow down the inserts.
+    owner.batch_execute("SET session_replication_role = replica").await.unwrap();
+    owner.batch_execute(GROW_HOUSEKEEPING).await.unwrap();
+    housekeeping::run(database, &store, "grown").await;
+    owner.batch_execute("ANALYZE").await.unwrap();
+    housekeeping::run(database, &store, "analysed").await;
+
+    let plans = log.plans(database).await;
+    for &label in housekeeping::LABELS {
+        let runs: Vec<&Value> =
+            plans.iter().filter(|(other, _)| other == label).map(|(_, plan)| plan).collect();
+        assert!(runs.len() >= 3, "{label} ran {} times", runs.len());
+        let per_round = runs.len() / 3;
+        let early = runs[per_round];
+        let expected = blocks(runs[2 * per_round]);
+        assert!(
+            blocks(early) <= 2 * expected + SPARE_BLOCKS,
+            "{label} needs only {expected} blocks with a fresh plan: {early:#}"
+        );
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn housekeeping_plans_survive_growth_without_analyze() {
+    check_housekeeping_growth(&Database::new().await).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn housekeeping_plans_survive_growth_after_analyze_of_one_log() {
+    let database = Database::new().await;
+    housekeeping::run(&database, &database.store(), "first").await;
+    database.execute("VACUUM ANALYZE").await;
+    check_housekeeping_growth(&database).await;
 }
 
 #[tokio::test]

@@ -23,7 +23,9 @@ use crate::{
 
 mod auto_explain;
 mod growth;
+mod housekeeping;
 mod proofs;
+mod statement_cache;
 mod tenants;
 mod uses;
 

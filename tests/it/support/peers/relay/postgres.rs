@@ -2,7 +2,7 @@
 //! records the statements that it passes.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, HashSet, VecDeque},
     io,
     path::Path,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -60,18 +60,34 @@ pub(super) struct Faults {
 struct SessionLog {
     prepared: HashMap<String, String>,
     executed: Vec<String>,
+    /// Complete texts, because variants of a statement can share a label.
+    parsed: HashSet<String>,
+    reparsed: Vec<String>,
 }
 
 impl SessionLog {
     fn record(&mut self, message: &[u8]) {
         let mut strings = message[HEADER..].split(|byte| *byte == 0).map(String::from_utf8_lossy);
         match (message[0], strings.next(), strings.next()) {
-            (QUERY, Some(text), _) => self.executed.push(text.into_owned()),
+            (QUERY, Some(text), _) => {
+                // Transaction control has no label.
+                if label(&text).is_some() {
+                    self.record_parse(&text);
+                }
+                self.executed.push(text.into_owned());
+            }
             (PARSE, Some(name), Some(text)) => {
+                self.record_parse(&text);
                 self.prepared.insert(name.into_owned(), label(&text).unwrap_or(&text).to_owned());
             }
             (BIND, _portal, Some(name)) => self.executed.push(self.prepared[&*name].clone()),
             _ => {}
+        }
+    }
+
+    fn record_parse(&mut self, text: &str) {
+        if !self.parsed.insert(text.to_owned()) {
+            self.reparsed.push(label(text).unwrap_or(text).to_owned());
         }
     }
 }
@@ -145,6 +161,12 @@ impl Relay {
     /// The statements that each session has run, in order: their labels, or else their texts.
     pub fn statements(&self) -> Vec<Vec<String>> {
         self.shared.faults.sessions.lock().iter().map(|log| log.executed.clone()).collect()
+    }
+
+    /// The statements that a session has parsed again, since the last call of this method.
+    pub fn take_reparsed(&self) -> Vec<String> {
+        let mut sessions = self.shared.faults.sessions.lock();
+        sessions.iter_mut().flat_map(|log| std::mem::take(&mut log.reparsed)).collect()
     }
 
     /// Waits until `disrupted` has reached a number.
