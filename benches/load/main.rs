@@ -6,6 +6,7 @@
 //! `remote` selects the rows with several servers and a database that is 2 ms away, and `counts`
 //! those that count round trips, transactions and buffers. `real` selects calls with tags, team
 //! leads, budgets, series and stops, and `large` what one requester can cost with large requests.
+//! `proofs` selects the bytes that a cycle writes if each call is signed by itself.
 //!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
 
@@ -22,6 +23,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 mod bench;
 mod counts;
 mod large_requests;
+mod proofs;
 mod real_calls;
 mod remote;
 mod sizing;
@@ -65,6 +67,9 @@ async fn main() {
         }
         if is_selected("large") {
             large_requests::compare(&baseline).await;
+        }
+        if is_selected("proofs") {
+            proofs::compare(&baseline).await;
         }
         if is_selected("real") {
             real_calls::compare(&baseline).await;
