@@ -330,7 +330,7 @@ impl ApprovalService {
             GateOutcome::Approved { replayed: false, .. } => METRICS.gate_approved.inc(),
             GateOutcome::Approved { replayed: true, .. } => METRICS.gate_replayed.inc(),
             GateOutcome::Pending { .. } | GateOutcome::Unused(_) => METRICS.gate_pending.inc(),
-            GateOutcome::Allowed(_) => METRICS.gate_exempt.inc(),
+            GateOutcome::Allowed(_) | GateOutcome::BudgetHasRoom => METRICS.gate_exempt.inc(),
             GateOutcome::Denied { .. } => METRICS.gate_denied.inc(),
         }
         let blocked_reason = self.blocked_reason(&caller, &outcome).await;
@@ -346,8 +346,12 @@ impl ApprovalService {
         let blocked_reason = blocked_reason.unwrap_or_default();
         let mut response = proto::RequireApprovalResponse { blocked_reason, ..Default::default() };
         let approval = match outcome {
-            // `Allowance::Unused` gets NOT_REQUIRED too. Code that makes a call with
-            // `Consumes::Nothing` must not take that for a permission.
+            // Only a call with `Consumes::Nothing` gets this outcome. Code that makes such a call
+            // must not take NOT_REQUIRED for a permission.
+            GateOutcome::BudgetHasRoom => {
+                response.set_outcome(proto::Outcome::NotRequired);
+                return Ok(response);
+            }
             GateOutcome::Allowed(allowance) => {
                 response.set_outcome(proto::Outcome::NotRequired);
                 response.replayed = *allowance == Allowance::Replayed;

@@ -70,7 +70,8 @@ impl Batch {
             }
             Ok(
                 GateOutcome::Approved { replayed: true, .. }
-                | GateOutcome::Allowed(Allowance::Replayed | Allowance::Unused)
+                | GateOutcome::Allowed(Allowance::Replayed)
+                | GateOutcome::BudgetHasRoom
                 | GateOutcome::Pending { .. }
                 | GateOutcome::Unused(_)
                 | GateOutcome::Denied { .. },

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{Consumes, Require, RequireInputs, applies_to};
+use super::{Consumes, GateOutcome, Require, RequireInputs, applies_to};
 use crate::{
     approval::{
         Event,
@@ -21,8 +21,6 @@ pub enum Allowance {
     Used(Box<BudgetUseEvent>),
     /// The same attempt has used it before.
     Replayed,
-    /// The budget has room, but the call asked not to use it. The caller must not execute.
-    Unused,
 }
 
 /// Why no budget may allow an operation, even one that has room. `events` are those that the call
@@ -56,7 +54,7 @@ pub(super) fn allow(
     events: &[Event],
     new_id: Uuid,
     now: Timestamp,
-) -> Option<Allowance> {
+) -> Option<GateOutcome> {
     if obstacle(call, inputs, events, now).is_some() {
         return None;
     }
@@ -66,8 +64,8 @@ pub(super) fn allow(
     let operation = &call.operation;
     match call.consumes {
         Consumes::Only(_) | Consumes::NotYet(_) => None,
-        Consumes::Nothing => Some(Allowance::Unused),
-        Consumes::Any => Some(Allowance::Used(Box::new(BudgetUseEvent {
+        Consumes::Nothing => Some(GateOutcome::BudgetHasRoom),
+        Consumes::Any => Some(GateOutcome::Allowed(Allowance::Used(Box::new(BudgetUseEvent {
             workspace_id: operation.workspace_id.clone(),
             actor: operation.requested_by.clone(),
             on_behalf_of: operation.on_behalf_of.clone(),
@@ -86,7 +84,7 @@ pub(super) fn allow(
                 display_digest: call.terms.display_digest.as_deref().map(str::to_owned),
                 erase_time: None,
             },
-        }))),
+        })))),
     }
 }
 

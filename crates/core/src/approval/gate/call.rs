@@ -195,8 +195,7 @@ impl RequireInputs {
     }
 }
 
-/// The answer to a call. Only `Approved` and `Allowed` permit execution, with one exception:
-/// `Allowed(Allowance::Unused)` only says that a budget has room.
+/// The answer to a call. Only `Approved` and `Allowed` permit execution.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GateOutcome {
     /// The approval was consumed by this call, or by an earlier one with the same idempotency key.
@@ -205,8 +204,10 @@ pub enum GateOutcome {
         /// Whether this replays a lost response.
         replayed: bool,
     },
-    /// A budget allows the operation, or would allow it if the call could use the budget.
+    /// A budget allows the operation.
     Allowed(Allowance),
+    /// A budget has room, but the call asked not to use it. The caller must not execute.
+    BudgetHasRoom,
     /// The request waits for a decision.
     Pending {
         approval: Approval,

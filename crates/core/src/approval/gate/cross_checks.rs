@@ -48,7 +48,8 @@ impl Require {
                 Err(Error::internal(format!("budget use {} is for another call", event.used.id)))
             }
             // These have no record to compare, or allow nothing.
-            GateOutcome::Allowed(Allowance::Replayed | Allowance::Unused)
+            GateOutcome::Allowed(Allowance::Replayed)
+            | GateOutcome::BudgetHasRoom
             | GateOutcome::Pending { .. }
             | GateOutcome::Unused(_)
             | GateOutcome::Denied { .. } => Ok(()),

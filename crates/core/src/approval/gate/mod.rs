@@ -166,8 +166,8 @@ fn allow_or_request(
         };
         return Transition { events, answer: Err(error) };
     }
-    if let Some(allowance) = allowance::allow(call, inputs, &events, new_id, now) {
-        return Transition { events, answer: Ok(GateOutcome::Allowed(allowance)) };
+    if let Some(outcome) = allowance::allow(call, inputs, &events, new_id, now) {
+        return Transition { events, answer: Ok(outcome) };
     }
     if pending >= call.terms.max_pending {
         let limit = call.terms.max_pending;

@@ -134,7 +134,7 @@ impl RefundState {
                 ),
                 ("a named approval answers alone", consumes == Consumes::Any),
             ],
-            Ok(GateOutcome::Allowed(_)) => {
+            Ok(GateOutcome::Allowed(_) | GateOutcome::BudgetHasRoom) => {
                 self.executed.extend((consumes != Consumes::Nothing).then_some((now, tenths, key)));
                 vec![
                     ("the budget holds", has_room),

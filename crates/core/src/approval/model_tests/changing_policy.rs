@@ -143,7 +143,7 @@ impl PolicyState {
             Ok(GateOutcome::Pending { approval, .. } | GateOutcome::Unused(approval)) => {
                 self.check(MEETS_TERMS, policy.accepts(&approval.request));
             }
-            Ok(GateOutcome::Allowed(_)) => {
+            Ok(GateOutcome::Allowed(_) | GateOutcome::BudgetHasRoom) => {
                 self.check(OBEYS_OTHERS, may_run);
                 self.check(BLOCKS_BUDGET, !self.needs_person);
             }

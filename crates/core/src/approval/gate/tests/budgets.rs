@@ -65,3 +65,10 @@ fn a_budget_makes_a_call_depend_on_other_approvals() {
     assert!(on_a_budget().reads_other_approvals());
     assert!(!Require::example().reads_other_approvals());
 }
+
+#[test]
+fn a_call_that_consumes_nothing_only_learns_that_the_budget_has_room() {
+    let call = Require { consumes: Consumes::Nothing, ..on_a_budget() };
+    let outcome = evaluate(&call, &after_calls(1), &People::default(), NEW_ID, consume_time());
+    assert_eq!(outcome, Transition::unchanged(Ok(GateOutcome::BudgetHasRoom)));
+}
