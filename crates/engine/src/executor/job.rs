@@ -5,7 +5,7 @@ use approval_core::{
     approval::{
         ApprovalKey, ApprovalView, Decision,
         batch::Answer,
-        gate::{GateOutcome, Joined, Require},
+        gate::{GateOutcome, LookupAnswer, Require},
         transition::Command,
     },
     error::Error,
@@ -270,13 +270,13 @@ impl Job {
     }
 
     /// Sends the answer of a lookup.
-    pub(super) fn reply_without_locks(self, joined: Joined) {
+    pub(super) fn reply_without_locks(self, answer: LookupAnswer) {
         let Task::Require(_, reply) = self.task else {
             return self.fail(Error::internal("a command received a call's reply"));
         };
         // During the lookup, the policy may have been reloaded or the credential may have expired.
         // In those cases, the call starts over or fails instead of getting the answer.
-        reply.send(self.permissions.check().map(|attempt| attempt.map(|_| joined.into())));
+        reply.send(self.permissions.check().map(|attempt| attempt.map(|_| answer.into())));
     }
 
     fn send_prepared(self) {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use approval_core::approval::gate::{self, Joined};
+use approval_core::approval::gate::{self, LookupAnswer};
 use approval_runtime::telemetry::traces;
 use approval_store::{Store, StoreError, batch::Lookup};
 
@@ -41,19 +41,19 @@ async fn read(store: &Store, jobs: &[Job]) -> Result<Lookup, StoreError> {
 
 fn answer(shared: &Arc<Shared>, mut job: Job, found: &Lookup) {
     job.was_looked_up = true;
-    match join(&job, found) {
-        Some(joined) => job.reply_without_locks(joined),
+    match answer_without_locks(&job, found) {
+        Some(answer) => job.reply_without_locks(answer),
         None => shared.queue_for_batch(job),
     }
 }
 
 /// The answer that needs no write: pending or denied. `None` if the call needs a batch, as it does
 /// whenever a stop affects it.
-fn join(job: &Job, found: &Lookup) -> Option<Joined> {
+fn answer_without_locks(job: &Job, found: &Lookup) -> Option<LookupAnswer> {
     let call = job.call()?;
     let inputs = found.inputs.get(&job.id)?;
     if gate::is_affected_by_stop(call, inputs, &job.permissions.people) {
         return None;
     }
-    gate::join(call, inputs, found.now?)
+    gate::answer_without_locks(call, inputs, found.now?)
 }

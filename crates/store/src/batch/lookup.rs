@@ -171,8 +171,9 @@ impl Store {
             }
         }
         let has_standby = Columns::of(last).get("has_standby")?;
-        let mut answers =
-            calls.iter().filter_map(|(job, call)| gate::join(call, inputs.get(job)?, now));
+        let mut answers = calls
+            .iter()
+            .filter_map(|(job, call)| gate::answer_without_locks(call, inputs.get(job)?, now));
         if has_standby && answers.next().is_some() {
             lease.confirm().await?;
         }

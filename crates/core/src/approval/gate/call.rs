@@ -127,7 +127,7 @@ impl Require {
 }
 
 /// All stored state that affects a call. [`evaluate`](super::evaluate) needs a copy that was read
-/// under locks; [`join`](super::join) does not.
+/// under locks; [`answer_without_locks`](super::answer_without_locks) does not.
 #[derive(Clone, Debug, Default)]
 pub struct RequireInputs {
     /// The approval that this caller consumed with the same idempotency key.
@@ -229,18 +229,20 @@ pub enum GateOutcome {
 /// The two variants of [`GateOutcome`] that a lookup may return. Neither permits execution, so
 /// finding them needs no locks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Joined {
+pub enum LookupAnswer {
     Pending { approval: Approval, previous_denial: Option<Text> },
     Denied { approval: Approval, retry_after: SignedDuration },
 }
 
-impl From<Joined> for GateOutcome {
-    fn from(joined: Joined) -> Self {
-        match joined {
-            Joined::Pending { approval, previous_denial } => {
+impl From<LookupAnswer> for GateOutcome {
+    fn from(answer: LookupAnswer) -> Self {
+        match answer {
+            LookupAnswer::Pending { approval, previous_denial } => {
                 Self::Pending { approval, previous_denial }
             }
-            Joined::Denied { approval, retry_after } => Self::Denied { approval, retry_after },
+            LookupAnswer::Denied { approval, retry_after } => {
+                Self::Denied { approval, retry_after }
+            }
         }
     }
 }

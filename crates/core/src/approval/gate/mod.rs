@@ -10,7 +10,7 @@ use uuid::Uuid;
 use self::outdated::Outdated;
 pub use self::{
     allowance::Allowance,
-    call::{Consumes, GateOutcome, Joined, Require, RequireInputs},
+    call::{Consumes, GateOutcome, LookupAnswer, Require, RequireInputs},
 };
 use super::{
     Approval, ApprovalStatus, Consumption, Event, EventKind, Operation, Request, State,
@@ -189,7 +189,11 @@ pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &Peop
 /// written. `None`: the call needs [`evaluate`], with locks held.
 ///
 /// This does not look at stops, so first check that [`is_affected_by_stop`] is false.
-pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Joined> {
+pub fn answer_without_locks(
+    call: &Require,
+    inputs: &RequireInputs,
+    now: Timestamp,
+) -> Option<LookupAnswer> {
     let has_used_key = inputs.consumed_with_key.is_some() || inputs.allowed_with_key.is_some();
     if has_used_key || call.terms.refusal.is_some() || call.check_inputs(inputs).is_err() {
         return None;
@@ -207,7 +211,7 @@ pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Jo
 
 /// The answer for a pending request. If the same requester was denied without a cooldown shortly
 /// before making the request, the answer includes the reason for that denial.
-fn pending_answer(pending: Approval, inputs: &RequireInputs) -> Joined {
+fn pending_answer(pending: Approval, inputs: &RequireInputs) -> LookupAnswer {
     let request = &pending.request;
     let previous_denial = inputs
         .denial
@@ -217,7 +221,7 @@ fn pending_answer(pending: Approval, inputs: &RequireInputs) -> Joined {
         .and_then(Approval::closing)
         .filter(|closing| request.create_time < after(closing.time, PREVIOUS_DENIAL_WINDOW))
         .and_then(|closing| closing.reason);
-    Joined::Pending { approval: pending, previous_denial }
+    LookupAnswer::Pending { approval: pending, previous_denial }
 }
 
 /// Whether a repeated call's reason should be added to the pending request.
@@ -280,7 +284,7 @@ fn answer_for_closed(
     call: &Require,
     inputs: &RequireInputs,
     now: Timestamp,
-) -> Option<Transition<Joined>> {
+) -> Option<Transition<LookupAnswer>> {
     let id = call.consumes.named()?;
     if let Some(open) = inputs.open.as_ref().filter(|open| open.id() == id) {
         if !open.has_expired(now) {
@@ -320,8 +324,8 @@ fn unusable(closed: &Approval) -> Error {
 }
 
 /// The answer for a denial, during or after its cooldown.
-fn denied_answer(denial: &Approval, now: Timestamp) -> Joined {
-    answer_during_cooldown(denial, now).unwrap_or_else(|| Joined::Denied {
+fn denied_answer(denial: &Approval, now: Timestamp) -> LookupAnswer {
+    answer_during_cooldown(denial, now).unwrap_or_else(|| LookupAnswer::Denied {
         approval: denial.clone(),
         retry_after: SignedDuration::ZERO,
     })
@@ -374,13 +378,15 @@ fn replay(
 }
 
 /// The answer for the operation's latest denial, if that denial is still in its cooldown.
-fn denial(inputs: &RequireInputs, now: Timestamp) -> Option<Joined> {
+fn denial(inputs: &RequireInputs, now: Timestamp) -> Option<LookupAnswer> {
     answer_during_cooldown(inputs.denial.as_ref()?, now)
 }
 
-fn answer_during_cooldown(denial: &Approval, now: Timestamp) -> Option<Joined> {
+fn answer_during_cooldown(denial: &Approval, now: Timestamp) -> Option<LookupAnswer> {
     let retry_after = denial.status.cooldown_end?.duration_since(now);
-    retry_after.is_positive().then(|| Joined::Denied { approval: denial.clone(), retry_after })
+    retry_after
+        .is_positive()
+        .then(|| LookupAnswer::Denied { approval: denial.clone(), retry_after })
 }
 
 fn consume(call: &Require, approved: &Approval, now: Timestamp) -> Transition<GateOutcome> {

@@ -29,7 +29,7 @@ fn open_approval_of_another_call_is_never_touched() {
             let inputs = no_inputs().open(open.clone());
             for now in [open.last_moment(), open.deadline()] {
                 assert_eq!(call_at(&inputs, now), Transition::unchanged(Err(mismatch())));
-                assert_eq!(join(&Require::example(), &inputs, now), None);
+                assert_eq!(answer_without_locks(&Require::example(), &inputs, now), None);
             }
         }
     }

@@ -441,13 +441,17 @@ fn join_returns_only_an_unexpired_pending_request() {
         let inputs = no_inputs().open(open.clone());
         let expected = match in_time(state) {
             GateEffect::Joins => {
-                Some(Joined::Pending { approval: open.clone(), previous_denial: None })
+                Some(LookupAnswer::Pending { approval: open.clone(), previous_denial: None })
             }
             GateEffect::Consumes | GateEffect::Asks | GateEffect::ExpiresItAndAsks => None,
         };
         let call = Require::example();
-        assert_eq!(join(&call, &inputs, open.last_moment()), expected, "{state:?}");
-        assert_eq!(join(&call, &inputs, open.deadline()), None, "{state:?}, expired");
+        assert_eq!(answer_without_locks(&call, &inputs, open.last_moment()), expected, "{state:?}");
+        assert_eq!(
+            answer_without_locks(&call, &inputs, open.deadline()),
+            None,
+            "{state:?}, expired"
+        );
     }
 }
 
@@ -456,8 +460,8 @@ fn join_returns_a_denial_in_cooldown() {
     let now = cooldown_end() - 1.second();
     let alone = no_inputs().denial(denied());
     for inputs in [alone.clone(), alone.open(Approval::example())] {
-        let refusal = join(&Require::example(), &inputs, now);
-        assert!(matches!(refusal, Some(Joined::Denied { .. })), "{refusal:?}");
+        let refusal = answer_without_locks(&Require::example(), &inputs, now);
+        assert!(matches!(refusal, Some(LookupAnswer::Denied { .. })), "{refusal:?}");
         assert_eq!(refusal.map(GateOutcome::from), call_at(&inputs, now).answer.ok());
     }
 }
@@ -466,7 +470,7 @@ fn join_returns_a_denial_in_cooldown() {
 fn joining_leaves_a_known_key_to_the_gate() {
     let known = no_inputs().consumed_with_key(consumed());
     for inputs in [known.clone(), known.clone().denial(denied()), known.open(Approval::example())] {
-        assert_eq!(join(&Require::example(), &inputs, consume_time()), None);
+        assert_eq!(answer_without_locks(&Require::example(), &inputs, consume_time()), None);
     }
 }
 
@@ -478,7 +482,11 @@ fn a_pending_request_gets_up_to_five_reasons() {
         let call = Require { reason: Text::parse(reason).unwrap(), ..Require::example() };
         let inputs = no_inputs().open(open.clone());
         let outcome = evaluate(&call, &inputs, &People::default(), NEW_ID, now);
-        assert_eq!(join(&call, &inputs, now).is_some(), outcome.events.is_empty(), "{reason}");
+        assert_eq!(
+            answer_without_locks(&call, &inputs, now).is_some(),
+            outcome.events.is_empty(),
+            "{reason}"
+        );
         outcome
     };
     for further in 1..5 {

@@ -20,7 +20,7 @@ fn a_call_that_names_its_approval_makes_no_request() {
     let now = open.request.create_time;
     let another = only(Uuid::from_u128(7));
     assert_eq!(answer(&another, &inputs, now), Err(Error::ApprovalNotFound));
-    assert_eq!(join(&another, &no_inputs().open(Approval::example()), now), None);
+    assert_eq!(answer_without_locks(&another, &no_inputs().open(Approval::example()), now), None);
     for state in
         [State::Consumed, State::Expired, State::Withdrawn, State::Revoked, State::Cancelled]
     {

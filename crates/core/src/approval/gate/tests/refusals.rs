@@ -7,7 +7,7 @@ const REASON: &str = "never";
 fn refused(inputs: &RequireInputs, consumes: Consumes, now: Timestamp) -> Error {
     let mut call = Require { consumes, ..Require::example() };
     call.terms.refusal = Some(REASON.to_owned());
-    assert_eq!(join(&call, inputs, now), None);
+    assert_eq!(answer_without_locks(&call, inputs, now), None);
     let outcome = evaluate(&call, inputs, &People::default(), NEW_ID, now);
     assert!(outcome.events.is_empty(), "{outcome:?}");
     outcome.answer.expect_err("it is refused")

@@ -12,8 +12,8 @@ fn stricter() -> Require {
 fn weaker_request_is_not_joined_without_locks() {
     let inputs = no_inputs().open(Approval::example());
     let now = Approval::example().request.create_time;
-    assert!(join(&Require::example(), &inputs, now).is_some());
-    assert_eq!(join(&stricter(), &inputs, now), None);
+    assert!(answer_without_locks(&Require::example(), &inputs, now).is_some());
+    assert_eq!(answer_without_locks(&stricter(), &inputs, now), None);
 }
 
 #[test]
