@@ -174,7 +174,7 @@ pub(super) fn gate_outcome(
     };
     let outcome = match answer.outcome() {
         _ if !consumes.may_consume() && response::would_pass(answer) => return None,
-        proto::Outcome::Pending if matches!(consumes, Consumes::NotYet(_)) => return None,
+        proto::Outcome::Pending if matches!(consumes, Consumes::PollOnly(_)) => return None,
         _ if answer.replayed && !may_replay => {
             return Some((TrafficOutcome::Refused, Some(RefusalRule::Repeated)));
         }

@@ -57,7 +57,7 @@ impl Waiting {
     ) -> Result<RequireApprovalResponse, Error> {
         let Self { wait, is_separate } = self;
         let wait = wait.within(deadline);
-        if is_separate && matches!(call.consumes, Consumes::NotYet(_)) {
+        if is_separate && matches!(call.consumes, Consumes::PollOnly(_)) {
             let expires = caller.certificate().map(|certificate| certificate.not_after);
             let answer =
                 approvals.ask_gate(None, slot, caller, ParsedRequire { wait, ..call }).await?;

@@ -261,7 +261,7 @@ impl Session {
     async fn follow(&self, call: &Call, approval: Uuid) -> Checked {
         let started = Instant::now();
         let wait = call.deadline.saturating_duration_since(started).min(MAX_CHECK_WAIT);
-        let checked = self.check(call, Consumes::NotYet(approval), wait).await;
+        let checked = self.check(call, Consumes::PollOnly(approval), wait).await;
         if let Checked::Pending { .. } = checked {
             sleep_until(call.deadline.min(started + MIN_CHECK_INTERVAL)).await;
         }

@@ -147,7 +147,7 @@ impl Checker {
     pub(super) async fn wait(&self, request: &Prepared, approval: Uuid) -> Result<(), Rejection> {
         let remaining = request.deadline.map_or(WAIT_TIMEOUT, Deadline::remaining);
         let timeout = remaining.clamp(WAIT_MARGIN, WAIT_TIMEOUT);
-        let answer = self.call(request, Consumes::NotYet(approval), timeout).await;
+        let answer = self.call(request, Consumes::PollOnly(approval), timeout).await;
         match Decision::from(answer.map_err(|error| rejection(&error))?) {
             Decision::Reject(denied) => {
                 let rejection = Rejection::from(denied);

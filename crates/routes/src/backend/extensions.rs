@@ -117,7 +117,8 @@ mod tests {
     #[test]
     fn extensions_survive_the_wire() {
         let id = Uuid::from_u128(7);
-        for consumes in [Consumes::Any, Consumes::Nothing, Consumes::Only(id), Consumes::NotYet(id)]
+        for consumes in
+            [Consumes::Any, Consumes::Nothing, Consumes::Only(id), Consumes::PollOnly(id)]
         {
             let extensions = Extensions {
                 backend: Some("files".to_owned()),

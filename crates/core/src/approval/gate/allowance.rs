@@ -63,7 +63,7 @@ pub(super) fn allow(
         budgets.find(|(charge, usage)| charge.excess(usage).is_none())?;
     let operation = &call.operation;
     match call.consumes {
-        Consumes::Only(_) | Consumes::NotYet(_) => None,
+        Consumes::Only(_) | Consumes::PollOnly(_) => None,
         Consumes::Nothing => Some(GateOutcome::BudgetHasRoom),
         Consumes::Any => Some(GateOutcome::Allowed(Allowance::Used(Box::new(BudgetUseEvent {
             workspace_id: operation.workspace_id.clone(),

@@ -32,7 +32,7 @@ pub enum Consumes {
     Only(Uuid),
     /// The call consumes nothing, and only asks for the state of this approval. If the approval is
     /// closed, no new request is created.
-    NotYet(Uuid),
+    PollOnly(Uuid),
 }
 
 impl Consumes {
@@ -40,7 +40,7 @@ impl Consumes {
         if may_consume {
             named.map_or(Self::Any, Self::Only)
         } else {
-            named.map_or(Self::Nothing, Self::NotYet)
+            named.map_or(Self::Nothing, Self::PollOnly)
         }
     }
 
@@ -48,14 +48,14 @@ impl Consumes {
     pub fn may_consume(self) -> bool {
         match self {
             Self::Any | Self::Only(_) => true,
-            Self::Nothing | Self::NotYet(_) => false,
+            Self::Nothing | Self::PollOnly(_) => false,
         }
     }
 
     /// The approval that the call names.
     pub fn named(self) -> Option<Uuid> {
         match self {
-            Self::Only(id) | Self::NotYet(id) => Some(id),
+            Self::Only(id) | Self::PollOnly(id) => Some(id),
             Self::Nothing | Self::Any => None,
         }
     }

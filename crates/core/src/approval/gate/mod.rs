@@ -98,7 +98,7 @@ pub fn evaluate(
     match open.state() {
         State::Approved => match call.consumes {
             Consumes::Any | Consumes::Only(_) => consume(call, open, now),
-            Consumes::Nothing | Consumes::NotYet(_) => {
+            Consumes::Nothing | Consumes::PollOnly(_) => {
                 Transition::unchanged(Ok(GateOutcome::Unused(open.clone())))
             }
         },

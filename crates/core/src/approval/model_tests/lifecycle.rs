@@ -328,7 +328,7 @@ impl Model for Approvals {
                 })
             }),
             always("whoever only asks consumes nothing", |model, current| {
-                let newest = current.world.approvals.last().map(|one| Consumes::NotYet(one.id()));
+                let newest = current.world.approvals.last().map(|one| Consumes::PollOnly(one.id()));
                 [Consumes::Nothing].into_iter().chain(newest).all(|consumes| {
                     let asking = Require { consumes, ..model.other_calls[0].clone() };
                     let outcome = current.world.clone().require(&asking);

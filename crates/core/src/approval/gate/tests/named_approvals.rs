@@ -50,7 +50,7 @@ fn a_call_that_names_a_denied_approval_reads_the_denial_after_the_cooldown_too()
 #[test]
 fn a_call_that_follows_an_approval_neither_consumes_nor_requests() {
     let approved = Approval::example_in(State::Approved);
-    let call = Require { consumes: Consumes::NotYet(approved.id()), ..Require::example() };
+    let call = Require { consumes: Consumes::PollOnly(approved.id()), ..Require::example() };
     let now = approved.last_moment();
     let outcome = |inputs| evaluate(&call, &inputs, &People::default(), NEW_ID, now);
     let unused = Transition::unchanged(Ok(GateOutcome::Unused(approved.clone())));
