@@ -23,16 +23,16 @@ pub(super) fn may_approve(
     approver: &Actor,
     people: &People,
 ) -> Result<(), Error> {
-    match check_not_requester(request, approver, people) {
+    match check_trusted_and_not_requester(request, approver, people) {
         Err(Error::RequestedForCaller) if request.self_approval => Ok(()),
         checked => checked,
     }
 }
 
-/// Checks that an approver is neither the person behind the calling principal, nor the one in
-/// `on_behalf_of`. Also rejects an approver whom the policy distrusts, or whose principal and alias
-/// it lists as different people.
-pub(super) fn check_not_requester(
+/// Rejects an approver whom the policy distrusts, or whose principal and alias it lists as
+/// different people. Then rejects the requester: the person behind the calling principal, and the
+/// person in `on_behalf_of`.
+pub(super) fn check_trusted_and_not_requester(
     request: &Request,
     approver: &Actor,
     people: &People,

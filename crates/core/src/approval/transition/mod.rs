@@ -174,7 +174,7 @@ fn lift_denial(
     people: &People,
     now: Timestamp,
 ) -> Result<Option<Event>, Error> {
-    match quorum::check_not_requester(&approval.request, approver, people) {
+    match quorum::check_trusted_and_not_requester(&approval.request, approver, people) {
         Err(Error::RequestedForCaller) if is_denied_by(approval, approver) => {}
         checked => checked?,
     }
