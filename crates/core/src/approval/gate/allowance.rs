@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{Consumes, GateOutcome, Require, RequireInputs, applies_to};
+use super::{Consumes, GateOutcome, Require, RequireInputs, stops::applies_to};
 use crate::{
     approval::{
         Event,

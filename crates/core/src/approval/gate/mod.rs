@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use approval_api::names::Alias;
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
@@ -11,10 +10,11 @@ use self::outdated::Outdated;
 pub use self::{
     allowance::Allowance,
     call::{Consumes, GateOutcome, LookupAnswer, Require, RequireInputs},
+    stops::is_affected_by_stop,
 };
 use super::{
     Approval, ApprovalStatus, Consumption, Event, EventKind, Operation, Request, State,
-    people::{Actor, People},
+    people::People,
     stop::Stop,
     transition::{Transition, after, change, expire},
 };
@@ -27,6 +27,7 @@ mod allowance;
 mod call;
 mod cross_checks;
 mod outdated;
+mod stops;
 
 /// For how long after an operation was allowed a call with the same idempotency key gets the same
 /// answer. A key that is reused by mistake must not become a standing permission.
@@ -71,7 +72,7 @@ pub fn evaluate(
     }
 
     // 2. Refuse, even if the operation has an approval.
-    if let Some(stop) = active_stop(call, inputs, people) {
+    if let Some(stop) = stops::active_stop(call, inputs, people) {
         return Transition::unchanged(Err(Error::stopped(stop)));
     }
     if let Some(reason) = call.terms.refusal.clone() {
@@ -124,7 +125,7 @@ fn override_replay(
     inputs: &RequireInputs,
     people: &People,
 ) -> Result<GateOutcome, Error> {
-    match (answer, active_stop(call, inputs, people), call.terms.refusal.clone()) {
+    match (answer, stops::active_stop(call, inputs, people), call.terms.refusal.clone()) {
         // The key belongs to another operation, and a new key would not help this one.
         (Err(Error::IdempotencyKeyReused), Some(stop), _) => Err(Error::stopped(stop)),
         (Err(Error::IdempotencyKeyReused), None, Some(reason)) => Err(Error::Refused { reason }),
@@ -134,16 +135,6 @@ fn override_replay(
         }
         (answer, _, _) => answer,
     }
-}
-
-/// The first stop that applies to the call and has not been resumed.
-fn active_stop<'a>(
-    call: &Require,
-    inputs: &'a RequireInputs,
-    people: &People,
-) -> Option<&'a Arc<Stop>> {
-    let alias = call.requester_alias.as_ref();
-    inputs.stops.iter().find(|stop| !stop.is_resumed && applies_to(stop, call, alias, people))
 }
 
 /// Answers a call whose operation has no usable approval: a budget allows the operation, or the
@@ -174,15 +165,6 @@ fn allow_or_request(
         return Transition { events, answer: Err(Error::TooManyPending { limit }) };
     }
     create_request(call, inputs, new_id, now, events)
-}
-
-/// Whether a stop refuses a call, or cancels its approval.
-pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &People) -> bool {
-    let alias = call.requester_alias.as_ref();
-    inputs.stops.iter().any(|stop| {
-        !stop.is_resumed && applies_to(stop, call, alias, people)
-            || inputs.open.as_ref().is_some_and(|open| cancels(stop, open, call, people))
-    })
 }
 
 /// Answers a call without locks, if the answer is "pending" or "denied" and nothing has to be
@@ -250,29 +232,6 @@ fn join_pending(
     let approval = event.approval.clone();
     let event = Event { note: Some(reason.clone()), ..event };
     Transition { events: vec![event], answer: Ok(pending_answer(approval, inputs).into()) }
-}
-
-fn applies_to(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &People) -> bool {
-    let Operation { requested_by, on_behalf_of, .. } = &call.operation;
-    let requester = Actor { principal: requested_by.clone(), alias: alias.cloned() };
-    stop.applies_to(&requester, on_behalf_of.as_ref(), people)
-}
-
-/// Whether a stop cancels a call's approval.
-fn cancels(stop: &Stop, open: &Approval, call: &Require, people: &People) -> bool {
-    stop.cancels(open) && applies_to_call_or_approval(stop, open, call, people)
-}
-
-/// Whether a stop applies to a call or its approval. The call may lack the alias that the approval
-/// was requested with.
-fn applies_to_call_or_approval(
-    stop: &Stop,
-    approval: &Approval,
-    call: &Require,
-    people: &People,
-) -> bool {
-    let aliases = [&approval.request.requester_alias, &call.requester_alias];
-    aliases.into_iter().any(|alias| applies_to(stop, call, alias.as_ref(), people))
 }
 
 /// Answers a call that names an approval which is closed or unknown. Later stops and denials do not
@@ -360,7 +319,7 @@ fn replay(
     }
     let forbids_replay = |stop: &&Arc<Stop>| {
         (!stop.is_resumed || stop.is_newer_than(consumed))
-            && applies_to_call_or_approval(stop, consumed, call, people)
+            && stops::applies_to_call_or_approval(stop, consumed, call, people)
     };
     if let Some(stop) = inputs.stops.iter().find(forbids_replay) {
         return Err(Error::stopped_after_use(stop));
@@ -413,7 +372,7 @@ fn create_request(
     let request = Request {
         id: new_id,
         namespace: call.namespace.clone(),
-        operation: super::Operation {
+        operation: Operation {
             display_digest: terms.display_digest.clone(),
             ..call.operation.clone()
         },

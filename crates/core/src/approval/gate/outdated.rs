@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::{Require, RequireInputs, cancels};
+use super::{Require, RequireInputs, stops::cancels};
 use crate::approval::{
     Approval, CancelCause, Event, State,
     people::People,
