@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{Consumes, GateOutcome, Require, RequireInputs, stops::applies_to};
+use super::{Consumes, GateOutcome, Require, RequireInputs, stops};
 use crate::{
     approval::{
         Event,
@@ -119,10 +119,7 @@ pub(super) fn replay(
     if !is_same_operation || call.consumes.named().is_some() {
         return Err(Error::IdempotencyKeyReused);
     }
-    let alias = call.requester_alias.as_ref();
-    let mut since =
-        inputs.stops.iter().filter(|stop| !stop.is_resumed || earlier.time <= stop.stop_time);
-    if let Some(stop) = since.find(|stop| applies_to(stop, call, alias, people)) {
+    if let Some(stop) = stops::forbidding_budget_replay(earlier, call, inputs, people) {
         return Err(Error::stopped_after_use(stop));
     }
     if !inputs.can_replay(earlier.time, now) {

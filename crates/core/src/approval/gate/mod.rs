@@ -15,7 +15,6 @@ pub use self::{
 use super::{
     Approval, ApprovalStatus, Consumption, Event, EventKind, Operation, Request, State,
     people::People,
-    stop::Stop,
     transition::{Transition, after, change, expire},
 };
 use crate::{
@@ -72,7 +71,7 @@ pub fn evaluate(
     }
 
     // 2. Refuse, even if the operation has an approval.
-    if let Some(stop) = stops::active_stop(call, inputs, people) {
+    if let Some(stop) = stops::active(call, inputs, people) {
         return Transition::unchanged(Err(Error::stopped(stop)));
     }
     if let Some(reason) = call.terms.refusal.clone() {
@@ -125,7 +124,7 @@ fn override_replay(
     inputs: &RequireInputs,
     people: &People,
 ) -> Result<GateOutcome, Error> {
-    match (answer, stops::active_stop(call, inputs, people), call.terms.refusal.clone()) {
+    match (answer, stops::active(call, inputs, people), call.terms.refusal.clone()) {
         // The key belongs to another operation, and a new key would not help this one.
         (Err(Error::IdempotencyKeyReused), Some(stop), _) => Err(Error::stopped(stop)),
         (Err(Error::IdempotencyKeyReused), None, Some(reason)) => Err(Error::Refused { reason }),
@@ -317,11 +316,7 @@ fn replay(
     if names_another || !consumed.request.operation.is_same_as(&call.operation) {
         return Err(Error::IdempotencyKeyReused);
     }
-    let forbids_replay = |stop: &&Arc<Stop>| {
-        (!stop.is_resumed || stop.is_newer_than(consumed))
-            && stops::applies_to_call_or_approval(stop, consumed, call, people)
-    };
-    if let Some(stop) = inputs.stops.iter().find(forbids_replay) {
+    if let Some(stop) = stops::forbidding_approval_replay(consumed, call, inputs, people) {
         return Err(Error::stopped_after_use(stop));
     }
     let Some(consumption) = &consumed.status.consumption else {

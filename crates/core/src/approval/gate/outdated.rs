@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::{Require, RequireInputs, stops::cancels};
+use super::{Require, RequireInputs, stops};
 use crate::approval::{
     Approval, CancelCause, Event, State,
     people::People,
@@ -37,7 +37,7 @@ impl<'a> Outdated<'a> {
         if open.has_expired(now) {
             return Some(Self::Expired);
         }
-        if let Some(stop) = inputs.stops.iter().find(|stop| cancels(stop, open, call, people)) {
+        if let Some(stop) = stops::cancelling(open, call, inputs, people) {
             return Some(Self::Stopped(stop));
         }
         if missed_a_run(call, open, inputs) {

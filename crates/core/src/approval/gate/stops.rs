@@ -1,4 +1,9 @@
-//! The gate's questions about stops.
+//! The gate's questions about stops: is a stop active for this call, and has one begun since a
+//! given time? A resumed stop still counts for the second question, so resuming never revives an
+//! earlier permission.
+//!
+//! [`RequireInputs::stops`] has only the stops that cover the call's workspaces. These functions
+//! compare the requester and the time.
 
 use std::sync::Arc;
 
@@ -7,12 +12,19 @@ use approval_api::names::Alias;
 use super::{Require, RequireInputs};
 use crate::approval::{
     Approval, Operation,
+    budget::EarlierUse,
     people::{Actor, People},
     stop::Stop,
 };
 
+/// Whether a stop refuses a call, or cancels its approval.
+pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &People) -> bool {
+    active(call, inputs, people).is_some()
+        || inputs.open.as_ref().is_some_and(|open| cancelling(open, call, inputs, people).is_some())
+}
+
 /// The first stop that applies to the call and has not been resumed.
-pub(super) fn active_stop<'a>(
+pub(super) fn active<'a>(
     call: &Require,
     inputs: &'a RequireInputs,
     people: &People,
@@ -21,34 +33,56 @@ pub(super) fn active_stop<'a>(
     inputs.stops.iter().find(|stop| !stop.is_resumed && applies_to(stop, call, alias, people))
 }
 
-/// Whether a stop refuses a call, or cancels its approval.
-pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &People) -> bool {
-    let alias = call.requester_alias.as_ref();
-    inputs.stops.iter().any(|stop| {
-        !stop.is_resumed && applies_to(stop, call, alias, people)
-            || inputs.open.as_ref().is_some_and(|open| cancels(stop, open, call, people))
+/// The first stop that cancels the call's open approval, because it has begun since the request.
+pub(super) fn cancelling<'a>(
+    open: &Approval,
+    call: &Require,
+    inputs: &'a RequireInputs,
+    people: &People,
+) -> Option<&'a Arc<Stop>> {
+    inputs
+        .stops
+        .iter()
+        .find(|stop| stop.cancels(open) && applies_to_call_or_approval(stop, open, call, people))
+}
+
+/// The first stop that is active, or has begun since the consumed approval was requested.
+pub(super) fn forbidding_approval_replay<'a>(
+    consumed: &Approval,
+    call: &Require,
+    inputs: &'a RequireInputs,
+    people: &People,
+) -> Option<&'a Arc<Stop>> {
+    inputs.stops.iter().find(|stop| {
+        (!stop.is_resumed || stop.is_newer_than(consumed))
+            && applies_to_call_or_approval(stop, consumed, call, people)
     })
 }
 
-pub(super) fn applies_to(
-    stop: &Stop,
+/// The first stop that is active, or has begun since the budget was used. A budget use records no
+/// alias, so only the call's alias is compared.
+pub(super) fn forbidding_budget_replay<'a>(
+    earlier: &EarlierUse,
     call: &Require,
-    alias: Option<&Alias>,
+    inputs: &'a RequireInputs,
     people: &People,
-) -> bool {
+) -> Option<&'a Arc<Stop>> {
+    let alias = call.requester_alias.as_ref();
+    inputs.stops.iter().find(|stop| {
+        (!stop.is_resumed || earlier.time <= stop.stop_time)
+            && applies_to(stop, call, alias, people)
+    })
+}
+
+fn applies_to(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &People) -> bool {
     let Operation { requested_by, on_behalf_of, .. } = &call.operation;
     let requester = Actor { principal: requested_by.clone(), alias: alias.cloned() };
     stop.applies_to(&requester, on_behalf_of.as_ref(), people)
 }
 
-/// Whether a stop cancels a call's approval.
-pub(super) fn cancels(stop: &Stop, open: &Approval, call: &Require, people: &People) -> bool {
-    stop.cancels(open) && applies_to_call_or_approval(stop, open, call, people)
-}
-
 /// Whether a stop applies to a call or its approval. The call may lack the alias that the approval
 /// was requested with.
-pub(super) fn applies_to_call_or_approval(
+fn applies_to_call_or_approval(
     stop: &Stop,
     approval: &Approval,
     call: &Require,

@@ -1,7 +1,7 @@
 //! Calls during and after a stop.
 
 use super::*;
-use crate::model::cancellation::CancelCause;
+use crate::{approval::stop::Stop, model::cancellation::CancelCause};
 
 fn active(stop_time: Timestamp) -> Stop {
     Stop {
