@@ -290,8 +290,8 @@ async fn inputs_of_calls(tx: &Lease, calls: &Calls<'_>) -> Result<CallInputs, St
     for (job, variant) in variants? {
         let inputs = inputs_of(&mut inputs, job)?;
         let cooldown_end = variant.denial.and_then(|denial| denial.status.cooldown_end);
-        inputs.other_cooldown_end = inputs.other_cooldown_end.max(cooldown_end);
-        inputs.other_block_start = inputs.other_block_start.max(variant.block_start);
+        inputs.variant_cooldown_end = inputs.variant_cooldown_end.max(cooldown_end);
+        inputs.variant_block_start = inputs.variant_block_start.max(variant.block_start);
     }
     for (job, counts) in counts? {
         let inputs = inputs_of(&mut inputs, job)?;

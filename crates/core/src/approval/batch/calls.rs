@@ -122,7 +122,7 @@ impl Batch {
         }
         for hash in call.other_denial_hashes() {
             let started = self.changes.started_blocks.get(&(namespace.clone(), *hash));
-            inputs.other_block_start = inputs.other_block_start.max(started.copied());
+            inputs.variant_block_start = inputs.variant_block_start.max(started.copied());
         }
         let now = self.state.now;
         // The open approvals for the operation and for its path variants, from any requester.

@@ -31,11 +31,11 @@ fn obstacle(
     events: &[Event],
     now: Timestamp,
 ) -> Option<ExcessCause> {
-    let stored = inputs.block_start.max(inputs.other_block_start);
+    let stored = inputs.block_start.max(inputs.variant_block_start);
     let block = events.iter().filter_map(block_start).chain(stored).max();
     let mut charges = call.terms.charges.iter();
     // `a.txt` may really be another thing than `a`, so a person decides instead of the denial.
-    let is_other_denied = inputs.other_cooldown_end.is_some_and(|end| now < end);
+    let is_other_denied = inputs.variant_cooldown_end.is_some_and(|end| now < end);
     if is_other_denied
         || block.is_some_and(|start| charges.any(|charge| charge.is_blocked(start, now)))
     {

@@ -168,10 +168,10 @@ pub struct RequireInputs {
     pub block_start: Option<Timestamp>,
     /// For a call with a budget: the start of the latest budget block of any [path
     /// variant](Proxied::other_denial_hashes) of the operation.
-    pub other_block_start: Option<Timestamp>,
+    pub variant_block_start: Option<Timestamp>,
     /// For a call with a budget: the latest end of a denial's cooldown for any path variant of the
     /// operation.
-    pub other_cooldown_end: Option<Timestamp>,
+    pub variant_cooldown_end: Option<Timestamp>,
     /// Whether the principal has an open over-budget request for any path variant of the operation,
     /// other than `open`. The batch derives this from its approvals.
     pub has_other_request_over_budget: bool,

@@ -281,8 +281,8 @@ impl World {
                 .blocks
                 .get(&(Namespace::default_namespace(), operation.denial_hash))
                 .copied(),
-            other_block_start: None,
-            other_cooldown_end: None,
+            variant_block_start: None,
+            variant_cooldown_end: None,
             consumed_with_key: self.approvals.iter().find(used_in_this_attempt).cloned(),
             denial: denials()
                 .filter(|a| of(a).denial_hash == operation.denial_hash)

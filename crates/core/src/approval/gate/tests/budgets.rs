@@ -39,7 +39,7 @@ fn a_block_lasts_a_day_even_if_the_window_is_shorter() {
     let end = start + 24.hours();
     for inputs in [
         RequireInputs { block_start: Some(start), ..after_calls(0) },
-        RequireInputs { other_block_start: Some(start), ..after_calls(0) },
+        RequireInputs { variant_block_start: Some(start), ..after_calls(0) },
     ] {
         assert_eq!(use_budget(&inputs, end - 1.nanosecond()), Err(ExcessCause::Blocked));
         assert_eq!(use_budget(&inputs, end), Ok(()));
@@ -49,7 +49,7 @@ fn a_block_lasts_a_day_even_if_the_window_is_shorter() {
 #[test]
 fn no_budget_is_used_during_the_cooldown_of_a_path_variant() {
     let end = cooldown_end();
-    let inputs = RequireInputs { other_cooldown_end: Some(end), ..after_calls(0) };
+    let inputs = RequireInputs { variant_cooldown_end: Some(end), ..after_calls(0) };
     assert_eq!(use_budget(&inputs, end - 1.nanosecond()), Err(ExcessCause::Blocked));
     assert_eq!(use_budget(&inputs, end), Ok(()));
 }
