@@ -45,7 +45,7 @@ impl Charge {
     }
 
     /// Describes a reason that does not depend on the usage.
-    pub(super) fn refusal(&self, cause: ExcessCause) -> Excess {
+    pub(super) fn excess_without_totals(&self, cause: ExcessCause) -> Excess {
         let budget = self.budget.name.clone();
         let zero = || Amount::from(0);
         Excess { budget, cause, used: zero(), max_total: zero(), amount: zero(), since: None }

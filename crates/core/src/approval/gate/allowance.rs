@@ -19,36 +19,50 @@ use crate::{
 pub enum Allowance {
     /// The call uses the budget. The event must be durable before the caller gets the response.
     Used(Box<BudgetUseEvent>),
-    /// The same attempt has used it before.
+    /// An earlier call with the same idempotency key used the budget. This retry is not charged.
     Replayed,
 }
 
-/// Why no budget may allow an operation, even one that has room. `events` are those that the call
-/// has caused so far.
+/// Why a person must decide the operation even if a budget has room. `events` has the event with
+/// which this call closed an outdated approval, if it closed one.
 fn obstacle(
     call: &Require,
     inputs: &RequireInputs,
     events: &[Event],
     now: Timestamp,
 ) -> Option<ExcessCause> {
-    let stored = inputs.block_start.max(inputs.variant_block_start);
-    let block = events.iter().filter_map(block_start).chain(stored).max();
-    let mut charges = call.terms.charges.iter();
-    // `a.txt` may really be another thing than `a`, so a person decides instead of the denial.
-    let is_other_denied = inputs.variant_cooldown_end.is_some_and(|end| now < end);
-    if is_other_denied
-        || block.is_some_and(|start| charges.any(|charge| charge.is_blocked(start, now)))
-    {
+    // After a denial of `/a`, no budget allows `/a.txt`. It may be another resource, so the gate
+    // does not deny it, and a person decides.
+    let is_variant_denied = inputs.variant_cooldown_end.is_some_and(|end| now < end);
+    if is_variant_denied || has_active_block(call, inputs, events, now) {
         Some(ExcessCause::Blocked)
     } else if inputs.stale_time().is_some() {
         Some(ExcessCause::Stale)
+    } else if inputs.has_other_request_over_budget {
+        Some(ExcessCause::OpenRequest)
     } else {
-        inputs.has_other_request_over_budget.then_some(ExcessCause::OpenRequest)
+        None
     }
 }
 
-/// Uses the first budget that has room.
-pub(super) fn allow(
+/// Whether the operation or a path variant has a budget block: a stored one, or one that `events`
+/// start. A block's duration depends on the budget, and the longest duration applies to all of the
+/// call's budgets.
+fn has_active_block(
+    call: &Require,
+    inputs: &RequireInputs,
+    events: &[Event],
+    now: Timestamp,
+) -> bool {
+    let stored_start = inputs.block_start.max(inputs.variant_block_start);
+    let Some(latest_start) = events.iter().filter_map(block_start).chain(stored_start).max() else {
+        return false;
+    };
+    call.terms.charges.iter().any(|charge| charge.is_blocked(latest_start, now))
+}
+
+/// Answers a call from the first budget that has room. `None` if no budget can allow the call.
+pub(super) fn answer_from_budget(
     call: &Require,
     inputs: &RequireInputs,
     events: &[Event],
@@ -63,6 +77,7 @@ pub(super) fn allow(
         budgets.find(|(charge, usage)| charge.excess(usage).is_none())?;
     let operation = &call.operation;
     match call.consumes {
+        // A call that names an approval may not use a budget instead.
         Consumes::Only(_) | Consumes::PollOnly(_) => None,
         Consumes::Nothing => Some(GateOutcome::BudgetHasRoom),
         Consumes::Any => Some(GateOutcome::Allowed(Allowance::Used(Box::new(BudgetUseEvent {
@@ -88,9 +103,9 @@ pub(super) fn allow(
     }
 }
 
-/// Why the first budget of a call does not allow it. An earlier refusal matters most to approvers,
-/// and the totals come second.
-pub(super) fn excess(
+/// Explains to approvers why the call's first budget did not allow it. If there are several causes,
+/// a block comes first, then an exceeded limit, and then any other [`obstacle`].
+pub(super) fn explain_excess(
     call: &Require,
     inputs: &RequireInputs,
     events: &[Event],
@@ -103,10 +118,11 @@ pub(super) fn excess(
     {
         return Some(excess);
     }
-    obstacle.map(|cause| charge.refusal(cause))
+    obstacle.map(|cause| charge.excess_without_totals(cause))
 }
 
-/// Answers an attempt that has used a budget already, by the rules for a consumed approval.
+/// Answers a call whose idempotency key has already used a budget. As with a consumed approval, the
+/// operation must be the same, no stop may have intervened, and the replay window must be open.
 pub(super) fn replay(
     call: &Require,
     earlier: &EarlierUse,
@@ -116,6 +132,7 @@ pub(super) fn replay(
 ) -> Result<Allowance, Error> {
     let is_same_operation = earlier.request_hash == call.operation.request_hash.to_string()
         && earlier.on_behalf_of == call.operation.on_behalf_of;
+    // The earlier call used a budget, so it named no approval. A call that names one is no retry.
     if !is_same_operation || call.consumes.named().is_some() {
         return Err(Error::IdempotencyKeyReused);
     }

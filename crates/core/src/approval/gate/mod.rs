@@ -156,7 +156,7 @@ fn allow_or_request(
         };
         return Transition { events, answer: Err(error) };
     }
-    if let Some(outcome) = allowance::allow(call, inputs, &events, new_id, now) {
+    if let Some(outcome) = allowance::answer_from_budget(call, inputs, &events, new_id, now) {
         return Transition { events, answer: Ok(outcome) };
     }
     if pending >= call.terms.max_pending {
@@ -385,7 +385,7 @@ fn create_request(
         recent_denials: inputs.recent_denials,
         series: terms.series.as_ref().map(|membership| membership.series),
         first_request_time: inputs.continuation.map(|earlier| earlier.first_request_time),
-        excess: allowance::excess(call, inputs, &events, now).map(Box::new),
+        excess: allowance::explain_excess(call, inputs, &events, now).map(Box::new),
         create_time: now,
     };
     let escalate_time = first_step(&request);

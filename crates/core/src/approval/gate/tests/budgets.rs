@@ -72,3 +72,9 @@ fn a_call_that_consumes_nothing_only_learns_that_the_budget_has_room() {
     let outcome = evaluate(&call, &after_calls(1), &People::default(), NEW_ID, consume_time());
     assert_eq!(outcome, Transition::unchanged(Ok(GateOutcome::BudgetHasRoom)));
 }
+
+#[test]
+fn no_budget_is_used_while_another_request_is_over_budget() {
+    let inputs = RequireInputs { has_other_request_over_budget: true, ..after_calls(0) };
+    assert_eq!(use_budget(&inputs, consume_time()), Err(ExcessCause::OpenRequest));
+}
