@@ -36,37 +36,17 @@ impl Batch {
         self.update_inputs(call, &mut inputs);
         let Transition { events, answer } =
             gate::evaluate(call, &inputs, people, new_id, self.state.now);
-        // Record the operation in its series if the call creates a request, or revokes or cancels
-        // an approval that was approved. That approval may be older than the policy reload that put
-        // its action into the series, and the next request must still inherit its staleness.
-        let concerns_series =
-            |event: &Event| event.is_request() || event.approval.status.was_overturned();
-        if let Some(membership) = &call.terms.series
-            && events.iter().any(concerns_series)
-        {
-            let series = self.state.series.entry((call.namespace.clone(), membership.series));
-            series.or_default().record_request(
-                &call.operation,
-                inputs.continuation,
-                self.state.now,
-            );
-        }
+        self.record_request_in_series(call, &inputs, &events);
         self.record(events);
         match &answer {
             Ok(GateOutcome::Approved { approval, replayed: false }) => {
-                // A person has approved the operation and it runs, so budgets may allow it again. A
-                // proxied variant, such as a dry run, does not end the block.
-                if inputs.block_start.is_some() && call.is_plain() {
-                    let block = (call.namespace.clone(), call.operation.denial_hash);
-                    self.changes.started_blocks.remove(&block);
-                    self.changes.ended_blocks.insert(block);
-                }
-                self.record_run(call, Some(approval.id()));
+                self.update_block(call, &inputs);
+                self.record_run_in_series(call, Some(approval.id()));
             }
             Ok(GateOutcome::Allowed(Allowance::Used(event))) => {
                 let entry = Entry::BudgetUsed((**event).clone());
                 self.changes.entries.push((call.namespace.clone(), entry));
-                self.record_run(call, None);
+                self.record_run_in_series(call, None);
             }
             Ok(
                 GateOutcome::Approved { replayed: true, .. }
@@ -151,7 +131,36 @@ impl Batch {
         });
     }
 
-    fn record_run(&mut self, call: &Require, approval_id: Option<Uuid>) {
+    /// Ends the operation's budget block after the call has consumed an approval. A person has
+    /// approved the operation and it runs, so budgets may allow it again. A proxied variant, such
+    /// as a dry run, does not end the block.
+    fn update_block(&mut self, call: &Require, inputs: &RequireInputs) {
+        if inputs.block_start.is_some() && call.is_plain() {
+            let block = (call.namespace.clone(), call.operation.denial_hash);
+            self.changes.started_blocks.remove(&block);
+            self.changes.ended_blocks.insert(block);
+        }
+    }
+
+    /// Records the operation in its series if the call creates a request, or revokes or cancels an
+    /// approval that was approved. That approval may be older than the policy reload that put its
+    /// action into the series, and the next request must still inherit its staleness.
+    fn record_request_in_series(
+        &mut self,
+        call: &Require,
+        inputs: &RequireInputs,
+        events: &[Event],
+    ) {
+        let Some(membership) = &call.terms.series else { return };
+        if events.iter().any(|event| event.is_request() || event.approval.status.was_overturned()) {
+            let key = (call.namespace.clone(), membership.series);
+            let series = self.state.series.entry(key).or_default();
+            series.record_request(&call.operation, inputs.continuation, self.state.now);
+        }
+    }
+
+    /// Records that the operation runs, which makes the other requests in its series stale.
+    fn record_run_in_series(&mut self, call: &Require, approval_id: Option<Uuid>) {
         let Some(membership) = &call.terms.series else { return };
         let Snapshot { approvals, series, now, .. } = &mut self.state;
         let series = series.entry((call.namespace.clone(), membership.series)).or_default();
