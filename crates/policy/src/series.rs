@@ -5,7 +5,7 @@ use approval_api::{
     digest::{Context, RequestHash},
     names::Action,
 };
-use approval_core::approval::Operation;
+use approval_core::approval::{Operation, series::SeriesHash};
 use serde_json::Value;
 
 use super::{Rule, case::context_fields};
@@ -18,7 +18,7 @@ impl Rule {
 
     /// The request hash that the operation would have with the name of the series as its action,
     /// and only the fields in `series_key` as its context.
-    pub(super) fn series_hash(&self, operation: &Operation) -> Option<RequestHash> {
+    pub(super) fn series_hash(&self, operation: &Operation) -> Option<SeriesHash> {
         let paths = self.series_key.as_ref()?;
         let context = Value::Object(context_fields(operation));
         let member = |path: &String| {
@@ -28,6 +28,8 @@ impl Rule {
         // Paths can overlap, so together they may exceed the size limit of a context.
         let part = Value::Object(paths.iter().map(member).collect());
         let part = Context::from_canonical(&approval_api::digest::canonical(&part).ok()?);
-        Some(RequestHash::of(&operation.workspace_id, self.series_name(&operation.action), &part))
+        let hash =
+            RequestHash::of(&operation.workspace_id, self.series_name(&operation.action), &part);
+        Some(SeriesHash::new(*hash.as_bytes()))
     }
 }

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use approval_api::{
-    digest::{Context, RequestHash},
+    digest::Context,
     names::{Namespace, OnBehalfOf, Text, WorkspaceId},
 };
 use approval_core::{
     approval::{
         Approval, Decision, Operation, PartialApproval, State,
         gate::{Consumes, GateOutcome, Require},
-        series::Membership,
+        series::{Membership, SeriesHash},
     },
     error::Error,
 };
@@ -158,7 +158,7 @@ async fn calls_of_one_large_series_share_one_read() {
         let workspace = WorkspaceId::parse("w".repeat(512)).unwrap();
         let context = Context::from_canonical(&format!(r#"{{"number":{number}}}"#));
         call.operation = Operation::new(workspace, action, context, requested_by, None);
-        let series = RequestHash::parse(&format!("{series:064}")).unwrap();
+        let series = SeriesHash::new([series; 32]);
         call.terms.series = Some(Arc::new(Membership { series, title: String::new() }));
         call.terms.max_pending = 10_000;
         call

@@ -21,7 +21,7 @@ use super::{
     Event, EventKind, Operation, PartialApproval, State,
     transition::{HasStatus, after, change, expire, revoke_by},
 };
-pub use crate::model::series::{Membership, Run};
+pub use crate::model::series::{Membership, Run, SeriesHash};
 
 /// A new request continues an earlier one for the same operation that closed this recently.
 /// Otherwise a poller would lose the warning as soon as its request expired.
@@ -31,7 +31,7 @@ const CONTINUATION_WINDOW: SignedDuration = SignedDuration::from_hours(24);
 const TIMESTAMP_RESOLUTION: SignedDuration = SignedDuration::from_micros(1);
 
 /// A namespace and a [`Membership::series`].
-pub type SeriesKey = (Namespace, RequestHash);
+pub type SeriesKey = (Namespace, SeriesHash);
 
 /// The requests for one operation since it last ran.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -71,7 +71,7 @@ impl Series {
     /// operation's denial hash.
     pub(super) fn continuation(
         &self,
-        series: RequestHash,
+        series: SeriesHash,
         operation: &Operation,
         open: &[&PartialApproval],
         now: Timestamp,

@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use approval_api::{
-    digest::RequestHash,
-    names::{Action, Alias, IdempotencyKey, Namespace, Principal, Text, WorkspaceId},
-};
+use approval_api::names::{Action, Alias, IdempotencyKey, Namespace, Principal, Text, WorkspaceId};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -15,7 +12,7 @@ use super::{
     cancellation::CancelCause,
     operation::Operation,
     required_groups::has_more_places,
-    series::Membership,
+    series::{Membership, SeriesHash},
     signature::Signature,
     state::{Decision, OperationResult, State},
     workspace::{Placement, Tags},
@@ -101,9 +98,8 @@ pub struct Request {
     pub policy_digest: Arc<str>,
     /// Denials of the same workspace and action in the 24 hours before.
     pub recent_denials: u32,
-    /// A hash that identifies the [series](Membership). Despite its type, it is not the hash of a
-    /// request. `None` if the action has no `series_key`.
-    pub series: Option<RequestHash>,
+    /// `None` if the action has no `series_key`.
+    pub series: Option<SeriesHash>,
     /// In a series: when the operation was first requested, if this request continues an earlier
     /// request for the same operation, such as one that recently expired.
     pub first_request_time: Option<Timestamp>,

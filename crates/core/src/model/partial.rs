@@ -16,6 +16,7 @@ use super::{
     approval::{Approval, ApprovalKey, ApprovalStatus, Request},
     event::{Entry, Event},
     operation::OperationKey,
+    series::SeriesHash,
 };
 
 /// An entry that is about to be appended to a log.
@@ -30,7 +31,7 @@ pub struct RequestSummary {
     /// As in [`Operation::denial_hash`](super::operation::Operation::denial_hash).
     pub denial_hash: RequestHash,
     pub requester_alias: Option<Alias>,
-    pub series: Option<RequestHash>,
+    pub series: Option<SeriesHash>,
     pub first_request_time: Option<Timestamp>,
     /// Whether it has a [`Request::excess`].
     pub is_over_budget: bool,

@@ -7,11 +7,27 @@ use uuid::Uuid;
 
 use super::state::OperationResult;
 
+/// Identifies a series within a namespace: the hash of the workspace, the series name and the
+/// values in `series_key`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SeriesHash([u8; 32]);
+
+impl SeriesHash {
+    /// Wraps a SHA-256 digest.
+    pub fn new(digest: [u8; 32]) -> Self {
+        Self(digest)
+    }
+
+    /// The raw SHA-256 digest.
+    pub fn as_bytes(&self) -> &[u8; 32] {
+        &self.0
+    }
+}
+
 /// An operation's place in a series, according to the current policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// The hash of the workspace, the name of the series and the values in `series_key`.
-    pub series: RequestHash,
+    pub series: SeriesHash,
     /// The operation's title. If it runs, the other requests of the series show this.
     pub title: String,
 }

@@ -7,7 +7,7 @@ use approval_api::{
     digest::RequestHash,
     names::{Alias, OnBehalfOf, WorkspaceId},
 };
-use approval_core::approval::{Approval, OperationResult, PartialApproval};
+use approval_core::approval::{Approval, OperationResult, PartialApproval, series::SeriesHash};
 use tokio_postgres::{
     Statement,
     types::{Json, ToSql},
@@ -76,7 +76,8 @@ static COLUMNS: &[Column] = &[
         each!(|a| (!a.request.tags.is_empty()).then_some(Json(&a.request.tags))),
     ),
     request("condition", "text", each!(|a| a.request.condition.as_deref())),
-    request("series_hash", "bytea", each!(|a| a.request.series.as_ref().map(bytes))).in_partial(),
+    request("series_hash", "bytea", each!(|a| a.request.series.as_ref().map(series_bytes)))
+        .in_partial(),
     request("budget_excess", "jsonb", each!(|a| a.request.excess.as_ref().map(Json))).in_partial(),
     request("first_request_time", "timestamptz", each!(|a| a.request.first_request_time))
         .in_partial(),
@@ -231,6 +232,10 @@ fn array<'a, A, T: ToSql + Send + Sync + 'a>(
     value: fn(&'a A) -> T,
 ) -> Array<'a> {
     Box::new(column(approvals, |approval| value(approval)))
+}
+
+fn series_bytes(hash: &SeriesHash) -> &[u8] {
+    hash.as_bytes()
 }
 
 fn bytes(hash: &RequestHash) -> &[u8] {

@@ -9,7 +9,8 @@ use approval_api::{
 use approval_core::approval::{
     Annotations, Approval, ApprovalStatus, ApprovalView, CancelCause, Closing, Consumption,
     Operation, OperationKey, OperationResult, PartialApproval, Request, RequestSummary, State,
-    Verdict, series::Run,
+    Verdict,
+    series::{Run, SeriesHash},
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::de::IgnoredAny;
@@ -40,7 +41,7 @@ fn read_request(columns: &Columns<'_>) -> Result<Request, StoreError> {
         approvers_from: columns.get::<Json<Vec<Principal>>>("approvers_from")?.0.into(),
         tags: columns.optional_json("tags")?.unwrap_or_default(),
         condition: columns.get::<Option<&str>>("condition")?.map(Arc::from),
-        series: columns.get::<Option<&[u8]>>("series_hash")?.map(hash).transpose()?,
+        series: columns.get::<Option<&[u8]>>("series_hash")?.map(series_hash).transpose()?,
         excess: columns.optional_json("budget_excess")?,
         first_request_time: columns.get("first_request_time")?,
     })
@@ -48,6 +49,10 @@ fn read_request(columns: &Columns<'_>) -> Result<Request, StoreError> {
 
 pub(crate) fn hash(bytes: &[u8]) -> Result<RequestHash, StoreError> {
     RequestHash::from_bytes(bytes).map_err(StoreError::corrupt)
+}
+
+pub(crate) fn series_hash(bytes: &[u8]) -> Result<SeriesHash, StoreError> {
+    Ok(SeriesHash::new(*hash(bytes)?.as_bytes()))
 }
 
 fn operation(columns: &Columns<'_>) -> Result<Operation, StoreError> {
@@ -154,7 +159,7 @@ pub(crate) fn partial(columns: &Columns<'_>) -> Result<PartialApproval, StoreErr
         operation,
         requester_alias: columns.parse_optional("requester_alias", Alias::parse)?,
         create_time: columns.get("create_time")?,
-        series: columns.get::<Option<&[u8]>>("series_hash")?.map(hash).transpose()?,
+        series: columns.get::<Option<&[u8]>>("series_hash")?.map(series_hash).transpose()?,
         is_over_budget: columns.optional_json::<IgnoredAny>("budget_excess")?.is_some(),
         first_request_time: columns.get("first_request_time")?,
     };

@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, sync::LazyLock};
 
 use approval_api::{digest::RequestHash, names::Namespace};
-use approval_core::approval::{ApprovalKey, gate::Require};
+use approval_core::approval::{ApprovalKey, gate::Require, series::SeriesHash};
 use tokio_postgres::types::ToSql;
 
 use super::jobs::Calls;
@@ -70,7 +70,7 @@ struct Filter<'a> {
     workspace: &'a str,
     request_hash: Option<RequestHash>,
     denial_hash: Option<RequestHash>,
-    series: Option<RequestHash>,
+    series: Option<SeriesHash>,
 }
 
 /// The filters for the open approvals of the call's operation, of its path variants and of its
@@ -125,7 +125,7 @@ pub(super) async fn lock_related(
         &column(&filters, |filter| filter.workspace),
         &column(&filters, |filter| bytes(&filter.request_hash)),
         &column(&filters, |filter| bytes(&filter.denial_hash)),
-        &column(&filters, |filter| bytes(&filter.series)),
+        &column(&filters, |filter| filter.series.as_ref().map(|hash| hash.as_bytes().as_slice())),
         &denied_namespaces,
         &denied_ids,
     ];

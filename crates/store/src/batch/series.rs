@@ -153,7 +153,8 @@ impl KnownSeries {
 
     fn add_row(&mut self, columns: &Columns<'_>) -> Result<(), StoreError> {
         let hash = |name| decode::hash(columns.get(name)?);
-        let key = (columns.parse("namespace", Namespace::parse)?, hash("series_hash")?);
+        let namespace = columns.parse("namespace", Namespace::parse)?;
+        let key = (namespace, decode::series_hash(columns.get("series_hash")?)?);
         let operation = hash("denial_hash")?;
         self.operations.insert((key.clone(), operation));
         let series = self.by_key.entry(key).or_default();

@@ -25,7 +25,7 @@ use crate::{
         gate::Require,
         model_tests::world::{Input, World},
         people::Actor,
-        series::Membership,
+        series::{Membership, SeriesHash},
         transition::Command,
     },
     test_util::example_principal,
@@ -163,7 +163,7 @@ impl System {
             max_pending: 4,
             charges: charge.into_iter().collect(),
             series: Some(
-                Membership { series: VERSIONS[0].request_hash, title: String::new() }.into(),
+                Membership { series: SeriesHash::new([7; 32]), title: String::new() }.into(),
             ),
             ..call.terms.clone()
         };

@@ -1,10 +1,10 @@
 //! Calls for an operation of a series.
 
 use super::*;
-use crate::approval::series::{Continuation, Membership};
+use crate::approval::series::{Continuation, Membership, SeriesHash};
 
-fn series_hash() -> RequestHash {
-    RequestHash::from_bytes(&[7; 32]).unwrap()
+fn series_hash() -> SeriesHash {
+    SeriesHash::new([7; 32])
 }
 
 fn in_a_series() -> Require {
