@@ -1,4 +1,7 @@
 //! Signed notes and their keys, as in C2SP signed-note: text with Ed25519 signatures below it.
+//!
+//! Only the tests use the `signed_note` crate, because it would add a second Ed25519 implementation
+//! beside `aws-lc-rs`.
 
 use std::fmt;
 

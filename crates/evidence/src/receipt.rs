@@ -147,7 +147,8 @@ fn check_signatures(
     events: &[(Leaf<'static>, Option<Private<'static>>)],
     passkeys: Option<&PasskeyList>,
 ) -> Result<Vec<Vec<String>>, VerifyError> {
-    // It would be printed, although no signature covers it.
+    // Only the first event may carry the request. A later copy would be printed, although no
+    // passkey signed it.
     for (leaf, private) in events.iter().skip(1) {
         if leaf.request.is_some() || private.as_ref().is_some_and(|part| part.request.is_some()) {
             return Err(VerifyError::Altered("a later event has a request of its own".to_owned()));

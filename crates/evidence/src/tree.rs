@@ -3,6 +3,9 @@
 //! The hashes are kept in tiles. A tile of level 0 holds the hashes of 16 leaves, and a tile of the
 //! next level holds the roots of 16 tiles. So a proof needs few tiles, however large the tree is.
 //! Roots and proofs don't depend on the tile width.
+//!
+//! We implement the tree ourselves because it is small enough to audit, and the tests can then use
+//! the `tlog_tiles` crate as an independent check.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
