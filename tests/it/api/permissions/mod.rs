@@ -83,7 +83,7 @@ fn the_table_is_documented() {
     let section = section("Who may call what");
     assert!(
         section.contains(&table),
-        "say in SECURITY.md what a stolen credential can do now. In docs/reference/permissions.md, paste:\n{table}"
+        "say in docs/explanation/threat-model.md what a stolen credential can do now. In docs/reference/permissions.md, paste:\n{table}"
     );
 }
 

@@ -43,16 +43,16 @@ fn every_referenced_test_file_exists() {
     }
 }
 
-/// SECURITY.md names the test for each promise, and links to its file.
+/// The threat model names the test for each promise, and links to its file.
 #[test]
-fn every_test_named_in_security_md_is_in_the_linked_file() {
-    let page = read("SECURITY.md");
+fn every_test_named_in_the_threat_model_is_in_the_linked_file() {
+    let page = read("docs/explanation/threat-model.md");
     // Only tests have names of so many words.
     let named = page.split('`').skip(1).step_by(2).filter(|name| name.matches('_').count() >= 3);
     let named: Vec<&str> = named.collect();
     assert!(named.len() >= 15, "{named:?}");
     for name in named {
-        let (_, link) = page.split_once(&format!("\n[`{name}`]: ")).expect(name);
+        let (_, link) = page.split_once(&format!("\n[`{name}`]: ../../")).expect(name);
         let path = link.lines().next().expect("a path");
         assert!(read(path).contains(&format!("fn {name}(")), "{name} is not in {path}");
     }
