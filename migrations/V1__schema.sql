@@ -6,6 +6,38 @@
 --
 -- Indexed text uses the collation "C". Other collations can change their order with an operating
 -- system update. Lookups would then miss rows, and a unique index would accept a duplicate.
+--
+-- Contents (search for "==="):
+--
+--   1. Schema versions and restores
+--   2. Logs and their locks
+--   3. Approvals
+--   4. Denials, budget blocks and series
+--   5. Events and budget uses
+--   6. Workspaces
+--   7. Passkeys and sessions
+--   8. Notification endpoints
+--   9. Merkle trees
+--  10. Aliases and proxy traffic counts
+--  11. Stops
+--  12. The clock and passkey registration
+--  13. Retention
+--  14. Triggers that maintain budget_uses and open_approvals
+--  15. Guards for approvals, denials and events
+--  16. Planner settings and sample rows
+--  17. Guards for workspaces and stops
+--  18. Triggers that maintain stop_changes
+--  19. The oldest compatible server
+--
+-- These guards ensure that an approval is used only once:
+--
+--   open_approvals_operation_key (section 3)   one open approval per operation and requester
+--   approvals_idempotency_key (section 3)      a caller's key consumes only one approval
+--   approvals_final_states (section 15)        a consumed approval never reopens
+--   approvals_version_and_times (section 15)   no earlier version, and no extension
+--   check_verdicts (section 15)                a change needs its event, and APPROVED a quorum
+
+-- === 1. Schema versions and restores ===
 
 CREATE TABLE approval_authority.schema_compatibility (
     migration     integer NOT NULL,
@@ -48,6 +80,8 @@ COMMENT ON COLUMN approval_authority.restores.revisions IS
 COMMENT ON COLUMN approval_authority.restores.budgets_released IS
     'Set by `migrate --release-budgets`. '
     'Otherwise each budget counts as used up for one window after the restore';
+
+-- === 2. Logs and their locks ===
 
 CREATE TABLE approval_authority.logs (
     namespace      text COLLATE "C" NOT NULL,
@@ -95,6 +129,8 @@ COMMENT ON COLUMN approval_authority.log_locks.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.log_locks.lockable IS
     'Always true. FOR UPDATE needs the privilege to update a column, '
     'and the service has it for this column';
+
+-- === 3. Approvals ===
 
 CREATE TABLE approval_authority.approvals (
     namespace          text COLLATE "C" NOT NULL,
@@ -348,6 +384,8 @@ CREATE INDEX open_approvals_wake_time_idx ON approval_authority.open_approvals (
 COMMENT ON INDEX approval_authority.open_approvals_wake_time_idx IS
     'Finds the due approvals of all namespaces';
 
+-- === 4. Denials, budget blocks and series ===
+
 CREATE TABLE approval_authority.denials (
     namespace    text COLLATE "C" NOT NULL,
     denial_hash  bytea       NOT NULL,
@@ -458,6 +496,8 @@ COMMENT ON COLUMN approval_authority.first_requests.preceding_run IS
     'Runs of the series after this time make the operation stale; null: any run does';
 COMMENT ON COLUMN approval_authority.first_requests.update_time IS
     'When a request for it was last made or closed';
+
+-- === 5. Events and budget uses ===
 
 CREATE TABLE approval_authority.events (
     namespace    text COLLATE "C" NOT NULL,
@@ -644,6 +684,8 @@ CREATE INDEX budget_uses_workspace_idx
     ON approval_authority.budget_uses (namespace, workspace_id, id);
 COMMENT ON INDEX approval_authority.budget_uses_workspace_idx IS 'Lists a workspace, newest first';
 
+-- === 6. Workspaces ===
+
 CREATE TABLE approval_authority.workspaces (
     namespace     text COLLATE "C" NOT NULL,
     id            text COLLATE "C" NOT NULL,
@@ -694,6 +736,8 @@ CREATE INDEX workspaces_tombstones_idx ON approval_authority.workspaces (namespa
     WHERE is_deleted;
 COMMENT ON INDEX approval_authority.workspaces_tombstones_idx IS
     'Finds the tombstones that retention may remove';
+
+-- === 7. Passkeys and sessions ===
 
 CREATE TABLE approval_authority.passkeys (
     id              uuid        NOT NULL,
@@ -813,6 +857,8 @@ COMMENT ON COLUMN approval_authority.sessions.passkey IS
 COMMENT ON COLUMN approval_authority.sessions.create_time IS 'When the session began';
 COMMENT ON COLUMN approval_authority.sessions.use_time IS 'The last request, to the minute';
 
+-- === 8. Notification endpoints ===
+
 CREATE TABLE approval_authority.endpoints (
     name        text COLLATE "C" NOT NULL,
     holder      uuid        NOT NULL,
@@ -863,6 +909,8 @@ CREATE INDEX endpoint_cursors_retry_time_idx
 COMMENT ON INDEX approval_authority.endpoint_cursors_retry_time_idx IS
     'Finds the retries that are due';
 
+-- === 9. Merkle trees ===
+
 CREATE TABLE approval_authority.trees (
     namespace   text COLLATE "C" NOT NULL,
     epoch       uuid   NOT NULL,
@@ -908,6 +956,8 @@ COMMENT ON COLUMN approval_authority.tree_tiles.level IS
     '0: hashes of leaves. Above: roots of the full tiles below';
 COMMENT ON COLUMN approval_authority.tree_tiles.position IS 'Its place in the level, from 0';
 COMMENT ON COLUMN approval_authority.tree_tiles.hashes IS 'Up to 16 hashes';
+
+-- === 10. Aliases and proxy traffic counts ===
 
 CREATE TABLE approval_authority.used_aliases (
     name      text COLLATE "C" NOT NULL,
@@ -968,6 +1018,8 @@ COMMENT ON COLUMN approval_authority.request_groups.first_time IS
     'The first request, by the clock of its server';
 COMMENT ON COLUMN approval_authority.request_groups.last_time IS
     'The last request, by the clock of its server';
+
+-- === 11. Stops ===
 
 CREATE TABLE approval_authority.stops (
     namespace    text COLLATE "C" NOT NULL,
@@ -1039,7 +1091,7 @@ COMMENT ON COLUMN approval_authority.stop_changes.tag IS
 COMMENT ON COLUMN approval_authority.stop_changes.namespace IS 'The namespace of the stop';
 COMMENT ON COLUMN approval_authority.stop_changes.stop_id IS 'The stop';
 
--- Functions and triggers.
+-- === 12. The clock and passkey registration ===
 
 -- Statements read the time only here, so that tests can replace the clock.
 CREATE FUNCTION approval_authority.clock() RETURNS timestamptz
@@ -1092,7 +1144,9 @@ COMMENT ON FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb
     'Uses an invitation and ends the person''s others; false if it is not open. '
     'It takes the secret, not the hash, which a thief of the service''s password can read';
 
--- Retention. The service deletes events and approvals through one function only.
+-- === 13. Retention ===
+
+-- The service deletes events and approvals through one function only.
 
 CREATE FUNCTION approval_authority.check_age(age_ms bigint) RETURNS void
     LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp
@@ -1311,7 +1365,7 @@ COMMENT ON FUNCTION approval_authority.prune_workspaces(integer) IS
     'Deletes at most a chunk of the tombstones that no event, child or stop refers to; '
     'returns how many';
 
--- The triggers that maintain budget_uses and open_approvals.
+-- === 14. Triggers that maintain budget_uses and open_approvals ===
 
 CREATE FUNCTION approval_authority.record_budget_use() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -1464,7 +1518,9 @@ CREATE TRIGGER approvals_expire_earlier AFTER UPDATE ON approval_authority.appro
     WHEN (NEW.state = 'APPROVED' AND NEW.expire_time < least(OLD.expire_time, OLD.escalate_time))
     EXECUTE FUNCTION approval_authority.advance_wake_time();
 
--- Guards against an attacker who has the service's password.
+-- === 15. Guards for approvals, denials and events ===
+
+-- These triggers guard against an attacker who has the service's password.
 --
 -- The service checks these rules itself, in crates/core/src/approval. Without the triggers, an
 -- attacker could break them and leave no trace. An event must be inserted before its approval is
@@ -1701,8 +1757,8 @@ CREATE TRIGGER events_revisions AFTER INSERT ON approval_authority.events
     REFERENCING NEW TABLE AS new_events
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.check_revisions();
 
--- Planner settings.
---
+-- === 16. Planner settings and sample rows ===
+
 -- The service plans each statement once per connection, without its parameters. The plan must suit
 -- every namespace, also a new one that grows by ten thousand rows before the next ANALYZE. So we
 -- tell the planner that all rows are in one namespace, and that a lookup by any other key finds few
@@ -1840,6 +1896,8 @@ DELETE FROM approval_authority.open_approvals WHERE namespace = 'sample';
 DELETE FROM approval_authority.approvals;
 DELETE FROM approval_authority.logs;
 
+-- === 17. Guards for workspaces and stops ===
+
 -- The last guard against an attacker who has the service's password. It comes after the sample
 -- rows, which have no events.
 --
@@ -1938,6 +1996,8 @@ CREATE CONSTRAINT TRIGGER stops_changes AFTER INSERT OR UPDATE ON approval_autho
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.check_stop();
 
+-- === 18. Triggers that maintain stop_changes ===
+
 -- The advisory lock puts stop_changes.number in commit order. All namespaces share it, so the
 -- triggers are deferred: it is held only during COMMIT, where a frozen server cannot keep it. The
 -- function enables bitmap scans, because the GIN index of aliases needs them and the service's
@@ -1977,5 +2037,7 @@ CREATE CONSTRAINT TRIGGER used_aliases_recorded
     AFTER INSERT OR DELETE ON approval_authority.used_aliases
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.record_stop_change();
+
+-- === 19. The oldest compatible server ===
 
 INSERT INTO approval_authority.schema_compatibility (migration, oldest_server) VALUES (1, '0.1.0');
