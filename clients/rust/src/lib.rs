@@ -31,7 +31,7 @@
 //!
 //! [`layer`] gates the routes of an HTTP server. [`subscribe`] follows the events of approvals.
 
-#![warn(missing_docs)]
+#![warn(missing_docs, clippy::missing_errors_doc)]
 
 use std::{sync::Arc, time::Duration};
 

@@ -6,6 +6,8 @@
 //!
 //! Backends use the crate `approval-client`, which re-exports the relevant types.
 
+#![warn(clippy::missing_errors_doc)]
+
 pub mod digest;
 pub mod escape;
 #[cfg(feature = "proto")]
