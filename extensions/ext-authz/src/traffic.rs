@@ -128,7 +128,7 @@ impl Traffic {
         true
     }
 
-    /// Stores the counts until it is dropped.
+    /// Stores the counts every few seconds. Never returns: drop the future to stop.
     pub async fn run(self) {
         loop {
             sleep(STORE_INTERVAL).await;

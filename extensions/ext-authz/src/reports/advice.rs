@@ -1,7 +1,8 @@
 //! Advice for a group of refused requests, with TOML to append to the policy where that helps.
 //!
-//! The sender chose these requests. So a suggestion holds every write, says if it is wider than
-//! the template, and is tried on a copy of the routes before it is made.
+//! An untrusted sender chose these requests. So a suggested route for a write always requires
+//! approval, and the advice warns if a route matches more than the refused path template. Each
+//! route is first tried on a copy of the backend's routes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -223,7 +224,7 @@ impl<'a> Adviser<'a> {
                 toml: table + "allow = true\n",
             },
         };
-        // The template of a refusal may have a field in place of the operation's name.
+        // Don't offer `allow` for a path with `{id}`: that segment may really name an operation.
         if route.gate.is_some()
             && warning.is_empty()
             && !group.target.contains(ID)

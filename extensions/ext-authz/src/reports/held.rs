@@ -1,7 +1,8 @@
 //! Advice for a group of held requests: the `allow` route that would let them pass.
 //!
-//! The sender chose these requests, and an allowed write is never seen again. So the route is only
-//! a comment, and there is none if it may cover more than a harmless operation.
+//! An untrusted sender chose these requests, and no approver sees a write once a route allows it.
+//! So the suggested route is commented out, and no route is suggested if it may cover more than a
+//! harmless operation.
 
 use approval_core::{
     approval::Operation,
@@ -57,7 +58,7 @@ impl<'a> Offers<'a> {
         let stored = stored.filter(|line| line.backend == backend.name.as_str());
         let denied = counted.chain(stored.map(|line| (line.method, line.path))).collect();
         let is_dangerous = |(group, count): &&(Group, Count)| {
-            // An offered field accepts no escapes.
+            // Skip paths with escapes such as `%2F`: a suggested `{id}` field cannot match them.
             !group.target.contains('%') && check_group_is_harmless(group, count).is_err()
         };
         let dangerous = held.iter().filter(is_dangerous);

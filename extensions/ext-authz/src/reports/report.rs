@@ -99,7 +99,8 @@ fn report(
     }
     report.actions = actions.into_iter().collect();
     report.actions.sort_by_key(|(_, count)| Reverse(count.held));
-    // A new gated route can close the path of a read, so the reads are tried after it.
+    // Advise on writes first: once a suggested route gates a path, a wildcard route no longer
+    // allows reads of that path.
     refusals.sort_by_key(|(group, _)| READS.contains(&&*group.method));
     let mut routes = backend.routes.clone();
     let advised = refusals.into_iter().map(|(group, count)| {
@@ -135,6 +136,7 @@ impl ActionCount {
 }
 
 fn unmatched(backend: &Backend, counts: &[(Group, Count)]) -> Vec<String> {
+    // Each entry is (whether it is a tool, the name of the tool or route).
     let reached: HashSet<(bool, &str)> =
         counts.iter().map(|(group, _)| (group.method == TOOL_CALL, &*group.route)).collect();
     let routes = backend.routes.routes.iter().filter(|route| route.gate.is_some());
