@@ -34,7 +34,7 @@ pub(super) struct Ask {
     pub(super) idempotent: bool,
     /// Whether the key is the proxy's id of the request, and not the sender's.
     pub(super) has_proxy_key: bool,
-    /// The values of the request that its route does not name.
+    /// The parts of the request that its route neither reads nor ignores, such as `query:force`.
     pub(super) unnamed: Vec<String>,
 }
 
@@ -64,32 +64,39 @@ impl AuthorizationService {
                 return Err(Rejection::plain(RejectionKind::Refused, why));
             }
         }
+        // If the client disconnects during the wait, this future is dropped. The guard then counts
+        // the request.
         let request = counted.take_if(|_| waiting.wait != Wait::default());
-        let mut dropped = CountOnDrop { traffic: &self.traffic, request };
+        let mut guard = CountOnDrop { traffic: &self.traffic, request };
         let answer = waiting.ask(&self.approvals, deadline, slot, caller.clone(), call.clone());
         let answer = answer.await;
         let may_replay = idempotent || has_proxy_key;
-        let request = dropped.request.take().or(counted.take());
-        // Separate checks name the approval on their own, and count as one.
+        let request = guard.request.take().or(counted.take());
+        // With separate checks, the proxy adds the approval id, not the sender. So count the
+        // request and word its rejection as for a single check that names no approval.
         let asked = if waiting.is_separate { Consumes::Any } else { call.consumes };
-        let continues = answer.as_ref().is_ok_and(|one| waiting.continues(call.consumes, one));
-        let outcome = gate_outcome(&answer, asked, may_replay).filter(|_| !continues);
+        let is_counted_later = answer
+            .as_ref()
+            .is_ok_and(|answer| waiting.another_check_follows(call.consumes, answer));
+        let outcome = gate_outcome(&answer, asked, may_replay).filter(|_| !is_counted_later);
         *counted = request.zip(outcome).map(|(mut request, (outcome, rule))| {
             request.set_outcome(outcome, rule);
             request
         });
         let key = if has_proxy_key { "request id" } else { "Idempotency-Key" };
         let let_through = |which: &str| format!("{which} request with this {key} was let through");
-        let why = match answer {
+        // The arms that don't return reject the request because another one has already passed.
+        let why_repeated = match answer {
             Ok(answer) if !call.consumes.may_consume() && response::would_pass(&answer) => {
                 return Err(Rejection::ready(&answer));
             }
             Ok(answer) if answer.replayed && !may_replay => let_through("an earlier"),
-            Ok(answer) if waiting.is_next(call.consumes, &answer) => {
-                return response::of(&answer).map_err(|pending| pending.with(Flag::MayWait));
+            Ok(answer) if waiting.proxy_should_wait(call.consumes, &answer) => {
+                return response::pass_or_rejection(&answer)
+                    .map_err(|pending| pending.with(Flag::MayWait));
             }
             Ok(answer) if answer.outcome() == Outcome::Pending => {
-                let pending = response::of(&answer);
+                let pending = response::pass_or_rejection(&answer);
                 // The answer can be megabytes long, and the next read may wait for a connection.
                 drop(answer);
                 let ParsedRequire { namespace, operation, proxied, .. } = &call;
@@ -108,8 +115,9 @@ impl AuthorizationService {
                 return pending.map_err(|pending| pending.with_hints(hints));
             }
             Ok(answer) => {
-                let is_shared = idempotent && !has_proxy_key && call.key.is_some();
-                return response::of(&answer).map(|pass| Pass { is_exclusive: !is_shared, ..pass });
+                let retry_may_pass = idempotent && !has_proxy_key && call.key.is_some();
+                return response::pass_or_rejection(&answer)
+                    .map(|pass| Pass { is_exclusive: !retry_may_pass, ..pass });
             }
             // The proxy checks one request twice, so the backend has not received it yet.
             Err(Error::StoppedAfterUse { id, by, reason }) if has_proxy_key => {
@@ -134,7 +142,7 @@ impl AuthorizationService {
             Err(error) => return Err(error.into()),
         };
         let earlier = self.approvals.earlier_approval(&caller, &call).await;
-        Err(Rejection::repeated(why, earlier.as_ref()))
+        Err(Rejection::repeated(why_repeated, earlier.as_ref()))
     }
 
     /// The differing headers, if a held request differs from an open approval only in its headers.

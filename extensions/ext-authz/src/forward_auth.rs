@@ -43,14 +43,14 @@ async fn respond(
     service: Arc<AuthorizationService>,
     HttpCheck { authenticated, backend, headers, body }: HttpCheck,
 ) -> Result<Response<Body>, Error> {
-    let mut check = read(headers, body, service.proxy.request_id.as_deref())?;
+    let mut check = parse_check(headers, body, service.proxy.request_id.as_deref())?;
     check.extensions.backend = backend;
     let decided = service.decide(authenticated, check).await?;
-    Ok(write(decided.into_check_response()))
+    Ok(to_http_response(decided.into_check_response()))
 }
 
 /// The client's request. `request_id` is the header with the proxy's id for it.
-fn read(
+fn parse_check(
     mut headers: HeaderMap,
     body: Bytes,
     request_id: Option<&str>,
@@ -106,13 +106,13 @@ fn take(headers: &mut HeaderMap, name: &str) -> Result<Option<String>, Error> {
     Ok(value.map(|value| text(value.as_bytes()).into_owned()))
 }
 
-fn write(response: CheckResponse) -> Response<Body> {
+fn to_http_response(response: CheckResponse) -> Response<Body> {
     let (status, headers, body) = match response.http_response {
         Some(HttpResponse::OkResponse(yes)) => (StatusCode::OK, yes.headers, String::new()),
         Some(HttpResponse::DeniedResponse(no)) => (StatusCode::FORBIDDEN, no.headers, no.body),
         None => (StatusCode::FORBIDDEN, Vec::new(), String::new()),
     };
-    // JSON escapes all other characters that a header cannot hold.
+    // A header cannot hold control characters. JSON already escapes all of them except DEL.
     let copy =
         (!body.is_empty()).then(|| (BODY_HEADER.to_owned(), body.replace('\x7f', "\\u007f")));
     let headers = headers.into_iter().filter_map(|one| one.header).map(|one| (one.key, one.value));
@@ -133,7 +133,7 @@ fn failure(error: Error, has_key: bool) -> Response<Body> {
     let code = to_status(error.clone()).code();
     let rejection = Rejection::from(error);
     let rejection = if has_key { rejection.of_possible_retry() } else { rejection };
-    let mut response = write(
+    let mut response = to_http_response(
         rejection.response(&ResponseFormat::Http(PendingStatus::default(), ErrorFormat::Plain)),
     );
     response.extensions_mut().insert(code);

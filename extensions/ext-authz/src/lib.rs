@@ -52,7 +52,7 @@ pub struct AuthorizationService {
     approvals: Arc<ApprovalService>,
     traffic: Traffic,
     proxy: Proxy,
-    has_warned: AtomicBool,
+    has_warned_of_text_bodies: AtomicBool,
 }
 
 /// A proxy's description of a request.
@@ -62,6 +62,7 @@ struct ProxyCheck {
     stdio: Option<StdioCheck>,
     metadata: MetadataMap,
     deadline: Option<Duration>,
+    /// How much of the request's body the proxy has included in the check.
     sent: BodySent,
     /// Whether the proxy removes the headers that the response names.
     removes_headers: bool,
@@ -126,7 +127,7 @@ impl authorization_server::Authorization for AuthorizationService {
 
 impl AuthorizationService {
     pub fn new(approvals: Arc<ApprovalService>, traffic: Traffic, proxy: Proxy) -> Self {
-        Self { approvals, traffic, proxy, has_warned: AtomicBool::new(false) }
+        Self { approvals, traffic, proxy, has_warned_of_text_bodies: AtomicBool::new(false) }
     }
 
     async fn decide(
@@ -136,7 +137,8 @@ impl AuthorizationService {
     ) -> Result<Decided, Error> {
         let AuthenticatedCall { caller, slot } = authenticated;
         let deadline = check.deadline;
-        let is_own_proxy = check.extensions.separate_wait;
+        // `separate_wait` is meant for the built-in proxy, so it identifies that proxy.
+        let is_built_in_proxy = check.extensions.separate_wait;
         self.approvals.remember_alias(&caller);
         let stops = self.approvals.stops().active().await;
         let Plan { step, reply, mut counted } = self.plan(&check, &caller, stops)?;
@@ -150,8 +152,11 @@ impl AuthorizationService {
             }
             Step::Ask(ask) => Box::pin(self.ask(*ask, caller, deadline, &slot, &mut counted)).await,
         };
-        // Our proxy repeats the check on a new connection. Others may fail open after an error.
-        if is_own_proxy && outcome.as_ref().is_err_and(Rejection::is_due_to_expired_certificate) {
+        // After this error, the built-in proxy repeats the check on a new connection. Other proxies
+        // may fail open after an error, so they get a rejection instead.
+        if is_built_in_proxy
+            && outcome.as_ref().is_err_and(Rejection::is_due_to_expired_certificate)
+        {
             return Err(Error::CertificateExpired);
         }
         if let Some(counted) = counted {

@@ -41,7 +41,7 @@ pub(super) struct Observed {
     /// Otherwise a sender could evade a stop with a path variant that would be refused, such as
     /// `//`.
     pub(super) workspaces: Option<Vec<WorkspaceId>>,
-    /// Whether stops apply to these workspaces in either case.
+    /// Whether stops match these workspace ids case-insensitively.
     pub(super) ignores_case: bool,
     pub(super) may_upgrade: bool,
 }
@@ -57,7 +57,8 @@ impl Observed {
             _ if sender.stopped_namespaces.is_empty() => None,
             Treatment::Gated(gated) if !gated.is_ambiguous => {
                 sender.stopped_namespaces.retain(|namespace| *namespace == gated.namespace);
-                // No approver sees the request, so nobody would notice a path variant.
+                // A stop of `w1` must also cover `w1.json`, because no approver sees this request
+                // and could notice the path variant.
                 let mut workspaces = vec![gated.workspace_id.clone()];
                 workspaces.extend_from_slice(&gated.other_workspaces);
                 Some(workspaces)

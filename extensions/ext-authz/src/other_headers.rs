@@ -12,7 +12,8 @@ use serde_json::{Map, Value};
 /// The maximum number of approvals to compare with.
 const MAX_COMPARED_APPROVALS: usize = 20;
 
-/// More pending requests that differ only in headers come from a client that renews one.
+/// The limit on pending requests that differ only in their headers. A client that reaches it
+/// probably changes a header, such as a timestamp, on every retry.
 const MAX_PENDING_VARIANTS: usize = 5;
 
 /// A sender's open approvals that differ from a request at most in their headers.
@@ -21,13 +22,13 @@ pub(super) struct Variants {
     /// The headers in which the newest one differs.
     pub(super) headers: Vec<String>,
     pending: usize,
-    has_equal: bool,
+    has_exact_match: bool,
 }
 
 impl Variants {
     /// Whether the request would only add to a flood.
     pub(super) fn are_too_many(&self) -> bool {
-        !self.has_equal && self.pending >= MAX_PENDING_VARIANTS
+        !self.has_exact_match && self.pending >= MAX_PENDING_VARIANTS
     }
 }
 
@@ -51,7 +52,7 @@ pub(super) async fn variants(
         if rest != other_rest {
             continue;
         }
-        variants.has_equal |= headers == others;
+        variants.has_exact_match |= headers == others;
         variants.pending += usize::from(approval.state() == State::Pending);
         if variants.headers.is_empty() {
             let names: BTreeSet<&String> = headers.keys().chain(others.keys()).collect();

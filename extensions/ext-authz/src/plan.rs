@@ -44,7 +44,8 @@ pub(super) enum Step {
 pub(super) struct Plan {
     pub(super) step: Step,
     pub(super) reply: Reply,
-    /// `None` if the proxy may not use the backend, or must check again with the body.
+    /// The entry to add to the traffic counts once the outcome is known. `None` if the proxy may
+    /// not use the backend, or must check again with the body.
     pub(super) counted: Option<CheckedRequest>,
 }
 
@@ -78,8 +79,8 @@ impl AuthorizationService {
         let mut headers: Vec<(&str, &str)> =
             headers.iter().map(|(name, value)| (&**name, &**value)).collect();
         let removed = response::removed(&headers);
-        // Some clients offer HTTP/2 with every request. If the backend never gets that offer, it
-        // must not end a case.
+        // Some clients send `Upgrade: h2c` with every request. If the proxy removes that header,
+        // ignore it, because an unexpected header keeps the policy's `allow` cases from matching.
         headers.retain(|header| !(check.removes_headers && *header == (UPGRADE_HEADER, "h2c")));
         let request = match (stdio, http) {
             (Some(stdio), _) => HttpRequest::stdio(stdio.line.as_bytes()),
@@ -108,11 +109,13 @@ impl AuthorizationService {
 
     fn settings(&self, ProxyCheck { stdio, extensions, .. }: &ProxyCheck) -> Cow<'_, Settings> {
         let mut settings = Cow::Borrowed(&self.proxy.requests);
-        // A line is always complete.
+        // An MCP message from stdio is never truncated, however long it is.
         if stdio.is_some() {
             settings.to_mut().max_body_bytes = usize::MAX;
         }
-        // The configured header is not set by this proxy, so it would come from the client.
+        // This proxy names the user in the check itself. It need not set the header in
+        // `proxy.on_behalf_of`, which the client could then forge, so trust only the header that
+        // the check names.
         if extensions.user.is_some() && settings.user_header != extensions.user_header {
             settings.to_mut().user_header.clone_from(&extensions.user_header);
         }
@@ -129,18 +132,18 @@ impl AuthorizationService {
         let BackendRequest { check, caller, backend, request, .. } = routed;
         let Decision { treatment, client, is_graphql, is_waived, may_upgrade, group } = decision;
         let mut counted = CheckedRequest::new(backend, group, request);
-        let allowed = check.extensions.consumes;
-        let named = allowed.named().or(client.as_ref().and_then(|client| client.shown));
-        let consumes = Consumes::new(named, allowed.may_consume());
+        let requested = check.extensions.consumes;
+        let approval_id = requested.named().or(client.as_ref().and_then(|client| client.shown));
+        let consumes = Consumes::new(approval_id, requested.may_consume());
         let is_tool_call = client.is_some();
         if let Some(client) = client {
             reply.format = ResponseFormat::JsonRpc(client);
         } else if is_graphql && !request.is_grpc() {
             reply.format = ResponseFormat::Graphql;
         }
-        // An approval that the check names must not stay unused, because it could permit the same
-        // operation later.
-        let uses_approval = named.is_some() && matches!(treatment, Treatment::Gated(_));
+        // Observe mode normally skips the gate. But if the check names an approval, the gate must
+        // consume that approval, or it could permit the same operation again later.
+        let uses_approval = approval_id.is_some() && matches!(treatment, Treatment::Gated(_));
         let step = match treatment {
             _ if is_waived && !uses_approval => {
                 let sender = self.sender(backend, request, check, caller, stops?.as_ref());
@@ -175,7 +178,7 @@ impl AuthorizationService {
                 let waiting = Waiting { wait, is_separate: check.extensions.separate_wait };
                 match self.gate_call(routed, *gated) {
                     Ok(call) => {
-                        let ChosenKey { key, is_of_proxy: has_proxy_key } =
+                        let ChosenKey { key, is_from_proxy: has_proxy_key } =
                             choose_key(call.key, &check.extensions, consumes)?;
                         let call = ParsedRequire { key, consumes, ..call };
                         let ask = Ask { call, waiting, idempotent, has_proxy_key, unnamed };
@@ -208,7 +211,7 @@ impl AuthorizationService {
         headers: &'a [(&'a str, &'a str)],
         sent: BodySent,
     ) -> HttpRequest<'a> {
-        if !http.body.is_empty() && !self.has_warned.swap(true, Ordering::Relaxed) {
+        if !http.body.is_empty() && !self.has_warned_of_text_bodies.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 "a proxy sends bodies as text, so two bodies that are not UTF-8 can look alike: set pack_as_bytes"
             );
@@ -216,7 +219,7 @@ impl AuthorizationService {
         HttpRequest {
             method: &http.method,
             host: &http.host,
-            // The other field cannot hold bytes above 127.
+            // Prefer the raw `:path` header, because `http.path` cannot hold bytes above 127.
             target: match http.header_map {
                 Some(_) => headers.iter().find(|(name, _)| *name == ":path").map(|(_, path)| *path),
                 None => None,
@@ -272,22 +275,22 @@ impl AuthorizationService {
 struct ChosenKey {
     key: Option<IdempotencyKey>,
     /// Whether the proxy's request id stands in for a key of the client.
-    is_of_proxy: bool,
+    is_from_proxy: bool,
 }
 
 /// An approval stores only one key. The client's wins, because it also protects the client's
 /// retries.
 fn choose_key(
-    of_client: Option<IdempotencyKey>,
+    client_key: Option<IdempotencyKey>,
     extensions: &Extensions,
     consumes: Consumes,
 ) -> Result<ChosenKey, Error> {
-    let mut chosen = match (of_client, &extensions.request_id) {
+    let mut chosen = match (client_key, &extensions.request_id) {
         (None, Some(id)) => {
             // A client's key never contains a space, so the two cannot collide.
-            ChosenKey { key: Some(gate_key("", &format!("request {id}"))?), is_of_proxy: true }
+            ChosenKey { key: Some(gate_key("", &format!("request {id}"))?), is_from_proxy: true }
         }
-        (key, _) => ChosenKey { key, is_of_proxy: false },
+        (key, _) => ChosenKey { key, is_from_proxy: false },
     };
     // A key could replay an approval, and so let the request pass.
     if !consumes.may_consume() {

@@ -72,6 +72,7 @@ impl AuthorizationService {
         let names = names.into_iter().filter(|name| !name.is_empty());
         Sender {
             stopped_namespaces,
+            // One invalid name makes this `None`, so that every stop applies.
             names: names.map(|name| OnBehalfOf::parse(name).ok()).collect(),
         }
     }

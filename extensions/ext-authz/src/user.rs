@@ -48,7 +48,8 @@ pub(super) fn user(
     OnBehalfOf::parse(name).map(Some).map_err(|why| format!("the user's name {why}"))
 }
 
-/// All names in a request that needs no user. They can be empty.
+/// The user names to match against stops, for a request that skips the gate. Unlike `user`, this
+/// validates nothing: there can be no name or several, and a name can be an empty string.
 pub(super) fn names(
     source: &UserSource,
     request: &HttpRequest<'_>,

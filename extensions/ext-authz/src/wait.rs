@@ -32,14 +32,24 @@ pub(super) struct Waiting {
 
 impl Waiting {
     /// Whether the proxy should follow this answer with a check that waits.
-    pub(super) fn is_next(self, consumes: Consumes, answer: &RequireApprovalResponse) -> bool {
+    pub(super) fn proxy_should_wait(
+        self,
+        consumes: Consumes,
+        answer: &RequireApprovalResponse,
+    ) -> bool {
         let has_wait = self.is_separate && self.wait != Wait::default();
         has_wait && consumes == Consumes::Any && can_be_approved(answer)
     }
 
-    /// Whether another check follows this answer, and counts the request instead.
-    pub(super) fn continues(self, consumes: Consumes, answer: &RequireApprovalResponse) -> bool {
-        self.is_next(consumes, answer) || !consumes.may_consume() && response::would_pass(answer)
+    /// Whether the proxy will check the same request again after this answer. Only the last check
+    /// counts the request.
+    pub(super) fn another_check_follows(
+        self,
+        consumes: Consumes,
+        answer: &RequireApprovalResponse,
+    ) -> bool {
+        self.proxy_should_wait(consumes, answer)
+            || !consumes.may_consume() && response::would_pass(answer)
     }
 
     /// Asks the gate. If the request is pending and a slot is free, waits for the decision about
@@ -61,6 +71,8 @@ impl Waiting {
             let expires = caller.certificate().map(|certificate| certificate.not_after);
             let answer =
                 approvals.ask_gate(None, slot, caller, ParsedRequire { wait, ..call }).await?;
+            // If the proxy's certificate expired during the wait, the error makes the proxy repeat
+            // the check on a new connection.
             let has_expired = expires.is_some_and(|expires| expires <= Timestamp::now());
             if has_expired && answer.outcome() == Outcome::Pending {
                 return Err(Error::CertificateExpired);

@@ -33,7 +33,8 @@ impl ApprovalSummary {
 }
 
 impl Rejection {
-    /// [`Self::http_message`], as this client can print it.
+    /// [`Self::http_message`], adapted to the client. npm prints a UUID as `***`, so npm gets the
+    /// approval id without hyphens.
     pub(super) fn message_for(&self, client: ErrorFormat) -> String {
         match self.approval.as_deref().filter(|_| client == ErrorFormat::Npm) {
             Some(ApprovalSummary { id, .. }) => {
@@ -45,8 +46,8 @@ impl Rejection {
 
     /// The message in an HTTP body, for people and models.
     pub(super) fn http_message(&self) -> String {
-        let can_be_given = self.kind == RejectionKind::Pending && self.blocked_reason.is_empty();
-        let Some(approval) = self.approval.as_deref().filter(|_| can_be_given) else {
+        let can_be_approved = self.kind == RejectionKind::Pending && self.blocked_reason.is_empty();
+        let Some(approval) = self.approval.as_deref().filter(|_| can_be_approved) else {
             return self.message();
         };
         let ApprovalSummary { id, namespace, url, .. } = approval;

@@ -148,7 +148,7 @@ enum Earlier {
 pub(super) struct Hints {
     /// The differing headers, if it differs from another open approval only in its headers.
     pub(super) other_headers: Vec<String>,
-    /// The values that keep a case of the policy from allowing it.
+    /// The request values, such as `query:force`, that keep an `allow` case from matching.
     pub(super) unnamed_values: Vec<String>,
 }
 
@@ -162,8 +162,9 @@ pub(super) struct Pass {
     pub(super) may_upgrade: bool,
 }
 
-/// The headers to strip from an allowed request. Some make Envoy retry it, a backend could mistake
-/// one for ours, and `Upgrade` opens a channel that the gate cannot see.
+/// The headers to strip from an allowed request. The retry headers make Envoy send the request
+/// again, a sender's `x-approval-id` could pass for ours, and `Upgrade` opens a channel that the
+/// gate cannot see.
 pub(super) fn removed(headers: &[(&str, &str)]) -> Vec<String> {
     let is_removed = |name: &&str| {
         RETRY_HEADERS.contains(name) || [APPROVAL_ID_HEADER, UPGRADE_HEADER].contains(name)
@@ -181,7 +182,8 @@ impl Pass {
         let mut headers = Vec::new();
         let mut fields = BTreeMap::new();
         if let Some(approval) = self.approval {
-            // Ours replaces it. Envoy removes headers after it has set others.
+            // Our `x-approval-id` overwrites the sender's. Envoy sets headers before it removes
+            // any, so leaving the name in `removed` would remove our header.
             removed.retain(|name| name != APPROVAL_ID_HEADER);
             headers.push(header(APPROVAL_ID_HEADER, &approval.id));
             fields.insert(NAMESPACE_FIELD.to_owned(), approval.namespace.into());
@@ -213,7 +215,7 @@ pub(super) fn would_pass(answer: &RequireApprovalResponse) -> bool {
 
 /// What the gate's answer means for a request. A replayed answer passes too, so the caller must
 /// refuse it first unless the request may pass again.
-pub(super) fn of(answer: &RequireApprovalResponse) -> Result<Pass, Rejection> {
+pub(super) fn pass_or_rejection(answer: &RequireApprovalResponse) -> Result<Pass, Rejection> {
     let outcome = answer.outcome();
     let Some(approval) = &answer.approval else {
         // A case of the policy allows the operation.
@@ -414,8 +416,8 @@ impl Rejection {
     fn elicitation(&self, client: &ClientRequest) -> Option<Value> {
         let ApprovalSummary { id, title, url, .. } = self.approval.as_deref()?;
         let is_pending = self.kind == RejectionKind::Pending;
-        let can_be_given = is_pending && !url.is_empty() && self.blocked_reason.is_empty();
-        if !can_be_given || !client.shows_pages || client.shown.is_some() {
+        let can_approve_on_page = is_pending && !url.is_empty() && self.blocked_reason.is_empty();
+        if !can_approve_on_page || !client.shows_pages || client.shown.is_some() {
             return None;
         }
         let message = format!("An approver must decide: {title}. This page shows the state.");
