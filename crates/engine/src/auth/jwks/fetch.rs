@@ -65,11 +65,11 @@ impl RemoteKeys {
         let client = http_client::new(&url)
             .with_context(|| format!("auth.jwt.{issuer}: cannot set up TLS"))?;
         let (publish, keys) = watch::channel(None);
-        let (unknown_keys, requests) = mpsc::channel(MAX_WAITING_CALLS);
+        let (unknown_keys, key_misses) = mpsc::channel(MAX_WAITING_CALLS);
         let (refresh, refreshes) = mpsc::channel(1);
         let outage = Outage::of("jwks", format!("fetching the keys of the issuer {issuer}").into());
         let refresher = Refresher { issuer: issuer.to_owned(), client, url, policy, outage };
-        tokio::spawn(refresher.run(publish, requests, refreshes));
+        tokio::spawn(refresher.run(publish, key_misses, refreshes));
         Ok(Self { keys, unknown_keys, refresh })
     }
 
@@ -122,17 +122,17 @@ impl Refresher {
     async fn run(
         self,
         publish: watch::Sender<Option<Arc<KeySet>>>,
-        mut requests: mpsc::Receiver<Done>,
+        mut key_misses: mpsc::Receiver<Done>,
         mut refreshes: mpsc::Receiver<Done>,
     ) {
-        let mut last_request: Option<Instant> = None;
+        let mut last_miss_fetch: Option<Instant> = None;
         // The call that caused the next fetch.
         let mut waiting = None;
         loop {
             let due = self.renew(&publish).await;
             // The calls that asked during this fetch share its result.
             drop(waiting.take());
-            while requests.try_recv().is_ok() {}
+            while key_misses.try_recv().is_ok() {}
             while waiting.is_none() {
                 tokio::select! {
                     () = sleep_until(due) => break,
@@ -142,11 +142,14 @@ impl Refresher {
                         Some(done) => waiting = Some(done),
                         None => return,
                     },
-                    one = requests.recv() => {
-                        let Some(one) = one else { return };
-                        if last_request.is_none_or(|at| at.elapsed() >= self.policy.unknown_key_interval) {
-                            last_request = Some(Instant::now());
-                            waiting = Some(one);
+                    done = key_misses.recv() => {
+                        let Some(done) = done else { return };
+                        // A token names an unknown key. If it is too soon to fetch again, `done` is
+                        // dropped, so the call continues with the cached keys.
+                        let interval = self.policy.unknown_key_interval;
+                        if last_miss_fetch.is_none_or(|at| at.elapsed() >= interval) {
+                            last_miss_fetch = Some(Instant::now());
+                            waiting = Some(done);
                         }
                     }
                 }

@@ -201,6 +201,7 @@ impl Issuer {
         if !has_audience(claims, audience_claim, &self.audiences)? {
             return Err(TokenError::Audience);
         }
+        // Each check shifts the claimed time by `LEEWAY` in the direction that favours the token.
         let expires = claims.time("exp", LEEWAY)?.ok_or_else(|| missing("exp"))?;
         if now >= expires {
             return Err(TokenError::Expired);
@@ -222,7 +223,8 @@ impl Issuer {
             Ok(groups) => (groups, None),
             Err(why) => (Vec::new(), Some(why)),
         };
-        // Services do not log in, and may use this claim name for something else.
+        // An invalid `auth_time` is ignored, because services do not log in, and their tokens may
+        // use that claim for something else.
         let login_time = claims.login_time();
         let expires = Some(expires);
         Ok(Identity { principal, groups, expires, alias, may_approve, login_time, no_groups })
@@ -267,7 +269,7 @@ impl Issuer {
         // No policy can name an invalid group, so leaving it out takes no permissions away.
         let mut groups: Vec<Principal> =
             groups.into_iter().filter_map(|group| Principal::new(&self.name, group).ok()).collect();
-        // The cache and the token's streams keep them.
+        // The token cache and open streams keep this list, so free the spare capacity.
         groups.shrink_to_fit();
         Ok(groups)
     }
@@ -301,12 +303,12 @@ fn verify(token: &Unverified, keys: &KeySet) -> Result<Thumbprint, TokenError> {
     if keys.is_empty() {
         return Err(TokenError::NoKeys);
     }
-    let (keys, none) = match header.text("kid")? {
+    let (keys, no_key_error) = match header.text("kid")? {
         Some(id) => (keys.named(id), TokenError::UnknownKey(truncate_for_log(id))),
         None => (keys.only(), TokenError::NoKeyNamed),
     };
     if keys.is_empty() {
-        return Err(none);
+        return Err(no_key_error);
     }
     let mut keys = keys.into_iter().filter(|key| key.algorithm() == algorithm).peekable();
     if keys.peek().is_none() {
@@ -486,7 +488,8 @@ impl Issuers {
         verified.map_err(|why| refused(Some(&issuer.name), why))
     }
 
-    /// Whether a verified token is still valid: it expires, and its issuer or key can be removed.
+    /// Whether a verified token is still valid: it has not expired, its issuer is still configured,
+    /// and the issuer still has the signing key.
     pub fn is_valid(&self, verified: &Verified, now: Timestamp) -> bool {
         let Verified { identity, key } = verified;
         let authenticator = identity.principal.authenticator();
