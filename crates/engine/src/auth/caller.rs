@@ -76,7 +76,7 @@ pub struct Caller {
     policy: Arc<Policy>,
     commits: Commits,
     call: CallState,
-    /// Its bindings in the policy, looked up once for the call.
+    /// The caller's bindings, as indices into [`Policy::bindings`]. Looked up once for the call.
     bindings: Vec<usize>,
     /// The bindings whose placeholders match the caller's groups.
     captured_bindings: Vec<Binding>,
@@ -154,12 +154,12 @@ impl Caller {
         self.no_groups.as_deref()
     }
 
-    /// On the inbox page: the passkey of its session, and another that has confirmed its call.
+    /// The passkeys that an inbox user has used, to sign in or to confirm this call.
     pub fn passkeys(&self) -> &[Uuid] {
         &self.passkeys
     }
 
-    /// The grants that permit its call.
+    /// The grants that the called method accepts. The caller does not necessarily have any of them.
     pub fn grants(&self) -> &'static [Grant] {
         self.grants
     }
@@ -169,7 +169,7 @@ impl Caller {
         &self.policy
     }
 
-    /// Commits under that policy.
+    /// The database commits in progress under the caller's version of the policy.
     pub(super) fn commits(&self) -> &Commits {
         &self.commits
     }
@@ -373,33 +373,38 @@ impl Caller {
         &self,
         grants: &[Grant],
         namespace: &Namespace,
-        about: Option<&Operation>,
+        operation: Option<&Operation>,
     ) -> Option<Scope> {
         let mut roots = Vec::new();
         for binding in self.bindings().filter(|binding| binding.namespaces.selects(namespace)) {
             for (_, extent) in grants.iter().filter(|(role, _)| *role == binding.role) {
-                let opens = match (extent, about) {
+                let grant_applies = match (extent, operation) {
                     (GrantedFor::Workspaces, _) => true,
                     (GrantedFor::AllActions, _) => matches!(binding.actions, Selector::All),
-                    (GrantedFor::Actions, Some(about)) => binding.actions.selects(&about.action),
-                    (GrantedFor::Own, Some(about)) if about.requested_by == self.principal => {
+                    (GrantedFor::Actions, Some(operation)) => {
+                        binding.actions.selects(&operation.action)
+                    }
+                    (GrantedFor::Own, Some(operation))
+                        if operation.requested_by == self.principal =>
+                    {
                         return Some(Scope::All);
                     }
                     (GrantedFor::Actions | GrantedFor::Own | GrantedFor::Everything, _) => false,
                 };
                 match &binding.workspaces {
-                    _ if !opens => {}
+                    _ if !grant_applies => {}
                     Selector::All => return Some(Scope::All),
                     Selector::Some(workspaces) => roots.extend(workspaces.iter().cloned()),
                 }
             }
         }
-        // A stream keeps them.
+        // A watch stream keeps its scope for a long time, so free the spare capacity.
         roots.shrink_to_fit();
         (!roots.is_empty()).then_some(Scope::Subtrees(roots))
     }
 
-    /// The caller's bindings. A distrusted principal loses its approver role.
+    /// The caller's bindings. If the principal is distrusted, the policy has already left out the
+    /// approver bindings.
     pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
         let listed = self.bindings.iter().filter_map(|index| self.policy.bindings().get(*index));
         listed.chain(&self.captured_bindings)

@@ -54,8 +54,10 @@ impl ScopeCheck {
             .then(|| Self { caller: Box::new(caller.clone()), must_confirm })
     }
 
-    /// `path` is the approval's workspace and its ancestors. Returns the one that
-    /// [the caller's role names](approval_core::approval::Verdict::role_workspace).
+    /// Checks that the caller may run the command on this approval. `path` is the approval's
+    /// workspace and its ancestors. Returns the nearest of those workspaces in which the caller has
+    /// the role, for [`role_workspace`](approval_core::approval::Verdict::role_workspace), or
+    /// `None` if the caller's scope is all workspaces.
     pub(crate) fn check<'a>(
         &self,
         approval: &Approval,
@@ -177,8 +179,9 @@ impl CommitPermissions {
         Self { people: access.policy.people().clone(), commits: access.commits.clone(), ..self }
     }
 
-    /// Makes the answer [`RetryCause::TermsUnchecked`] for a pending request that this policy
-    /// [may have outdated](Policy::may_have_outdated).
+    /// Adds a check: if `policy` [may have outdated](Policy::may_have_outdated) the pending
+    /// request's terms, the executor returns [`RetryCause::TermsUnchecked`], so that the handler
+    /// compares the terms first.
     pub fn with_terms_check(self, policy: Arc<Policy>) -> Self {
         Self { terms_check: Some(policy), ..self }
     }

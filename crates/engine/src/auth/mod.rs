@@ -46,7 +46,7 @@ pub struct Access {
     issuers: Arc<Issuers>,
     mtls: Option<mtls::SubjectKind>,
     policy: Arc<Policy>,
-    /// Commits under this policy and these tokens.
+    /// The database commits in progress that this policy and these tokens have authorized.
     commits: Commits,
 }
 

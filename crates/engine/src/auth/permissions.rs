@@ -17,7 +17,7 @@ pub enum GrantedFor {
     AllActions,
     /// Approvals that the caller requested, in the namespaces of the binding.
     Own,
-    /// Everything: the call has no namespace.
+    /// Having the role anywhere is enough, as for `GetStatus`. This gives access to no workspace.
     Everything,
 }
 

@@ -11,8 +11,8 @@ use super::{
     Access, Caller, Credential, Credentials, Identity, jwt::Issuers, permissions::ANYBODY,
 };
 
-/// Makes the callers of sessions, and says when and how they logged in. Its holder can name any
-/// person, so the program gives it only to the inbox. Cheap to clone.
+/// Creates the [`Caller`] for a session, and sets when and how that user logged in. Code with a
+/// `SignIn` can impersonate anybody, so the server gives it only to the inbox. Cheap to clone.
 ///
 /// ```
 /// # use approval_engine::auth::{Caller, SignIn};
