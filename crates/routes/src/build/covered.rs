@@ -36,7 +36,11 @@ pub fn without_hidden_values(text: &str) -> String {
     visible
 }
 
-/// The values that an approval leaves out of one part of a request, and those that it hides there.
+/// Renders one part of a request, such as its query, as the approval covers it.
+///
+/// Values are covered and shown, with two kinds of exception. An *ignored* value is left out, so it
+/// may change after the approval. A *hidden* value is replaced by its keyed hash, so approvers
+/// cannot read it, but it cannot change.
 pub(crate) struct Covered<'a> {
     /// The paths of values that the approval does not cover.
     pub(crate) ignored: Vec<Vec<String>>,
@@ -50,7 +54,7 @@ pub(crate) struct Covered<'a> {
 
 impl Covered<'_> {
     /// Whether the route neither ignores nor hides anything.
-    pub(crate) fn is_all(&self) -> bool {
+    pub(crate) fn has_no_exceptions(&self) -> bool {
         self.ignored.is_empty() && self.hidden.is_empty()
     }
 
@@ -64,7 +68,8 @@ impl Covered<'_> {
     /// Hides each JWT in a value. The rest stays visible, or a sender could conceal any value from
     /// approvers by appending a JWT to it.
     fn hide_jwts(&self, value: &str) -> Result<String, String> {
-        // Such a value would match the approval of a request with the real JWT in its place.
+        // Refuse a value that already contains `hidden <hash>`. It would match the approval of a
+        // request that had the real JWT in that place.
         let starts_with_hash = |rest: &str| {
             rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2 * HIDDEN_HASH_BYTES
         };
@@ -93,9 +98,9 @@ impl Covered<'_> {
             all.iter().any(|names| matches_pattern(&names[0], name))
         };
         let covered = headers.iter().filter(|(name, _)| {
-            let is_free =
+            let is_ignored =
                 name.starts_with(':') || is_volatile_header(name) || has(&self.ignored, name);
-            !is_free || has(&self.hidden, name)
+            !is_ignored || has(&self.hidden, name)
         });
         let shown = covered.map(|(name, value)| {
             let is_secret = is_secret(Place::Header, name) && !is_switch(value);
@@ -126,7 +131,7 @@ impl Covered<'_> {
     /// A query. Credentials are hidden even if the route does not name them.
     pub(crate) fn query(&self, text: &str) -> Result<String, String> {
         self.fields(text, |pair| {
-            let field = credentials::query_field(pair);
+            let field = credentials::credential_name(pair);
             match field.map(|field| format!("the query field {field}")) {
                 Some(place) => self.hide_pair(pair, &place),
                 None if self.secrets.is_in_pair(pair) => {
@@ -222,11 +227,14 @@ impl Covered<'_> {
     /// A value in compact form. `None`: nothing is left.
     pub(crate) fn json(&self, value: &RawValue) -> Result<Option<String>, String> {
         let ignored = self.ignored.iter().map(Vec::as_slice).collect();
-        let shown = self.below(value, ignored, self.hidden.iter().map(Vec::as_slice).collect())?;
+        let shown =
+            self.mask_json(value, ignored, self.hidden.iter().map(Vec::as_slice).collect())?;
         shown.map(|shown| self.hide_secrets(&shown)).transpose()
     }
 
-    fn below(
+    /// Removes the `ignored` values and replaces the `hidden` ones. The paths are relative to
+    /// `value`, so an empty path means `value` itself.
+    fn mask_json(
         &self,
         value: &RawValue,
         ignored: Vec<&[String]>,
@@ -251,7 +259,7 @@ impl Covered<'_> {
             let hidden = hidden.iter().filter(|names| is_field(&names[0], &name));
             let ignored = ignored.map(|all| &all[1..]);
             let hidden = hidden.map(|all| &all[1..]);
-            let value = self.below(value, ignored.collect(), hidden.collect())?;
+            let value = self.mask_json(value, ignored.collect(), hidden.collect())?;
             shown.extend(value.map(|value| (name, value)));
         }
         Ok(Some(json::object(shown.into_iter())))

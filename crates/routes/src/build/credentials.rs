@@ -35,7 +35,7 @@ pub(crate) const SIGN_IN_HEADERS: &[&str] = &[
 
 /// The credential field that a `name=value` pair of a query sets, in lower case. Names that are
 /// also secret in a body follow the rules of [`Secrets`](super::secrets::Secrets) instead.
-pub(crate) fn query_field(pair: &str) -> Option<String> {
+pub(crate) fn credential_name(pair: &str) -> Option<String> {
     let is_plain = |name: &str| name.chars().all(|c| c.is_ascii_alphabetic() || "-_".contains(c));
     let found = pairs(pair).into_iter().find(|(name, _)| {
         is_plain(name) && is_secret(Place::Query, name) && !is_secret(Place::Body, name)

@@ -45,8 +45,8 @@ const HASHABLE_FIELDS: [&str; 3] = [GRAPHQL_FIELD, "arguments", "body"];
 struct Content {
     /// The context fields that bind it.
     bound: Map<String, Value>,
-    /// The content in normalised form, for denials.
-    plain: String,
+    /// The normalised content that goes into the denial hash.
+    denial_content: String,
 }
 
 impl GateRule {
@@ -58,14 +58,17 @@ impl GateRule {
             .any(|(location, _)| location == Location::Body)
     }
 
-    /// Builds the operation in the policy's terms. `resolved` has the path's fields after full
-    /// decoding and truncation at `#`, if that gives a different interpretation. `rival` is another
-    /// gated route that a backend may match for the path.
+    /// Builds the operation in the policy's terms.
+    ///
+    /// `decoded_path` is set if some backends read the path differently, because they decode it
+    /// again or truncate it at `#`. It has the path's fields as they see them: `a` for `%2561`.
+    ///
+    /// `rival_gate` is another gated route that a backend may match for the same path.
     pub(crate) fn operation(
         &self,
         parts: &RequestParts<'_>,
-        resolved: Option<&[Field]>,
-        rival: Option<&Template>,
+        decoded_path: Option<&[Field]>,
+        rival_gate: Option<&Template>,
         call: Option<&Call<'_>>,
         settings: &Settings,
     ) -> Result<GatedRequest, String> {
@@ -81,24 +84,25 @@ impl GateRule {
             Some(Value::Number(id)) => id.to_string(),
             Some(_) | None => return Err(format!("the request is missing {}", self.workspace_id)),
         };
-        let line = self.line(parts, settings).map_err(|why| format!("the request {why}"))?;
+        let head = self.of_head(parts, settings).map_err(|why| format!("the request {why}"))?;
         let content = match call {
             Some(call) => self.of_call(call, &named, key),
             None => self.of_body(parts, key),
         };
         let content = content.map_err(|why| format!("the body {why}"))?;
         let backend = [("backend".to_owned(), self.backend.as_str().into())];
-        let request = [line, content.bound].into_iter().flatten().chain(backend).collect();
+        let request = [head, content.bound].into_iter().flatten().chain(backend).collect();
         let context = context(&named, &request).map_err(|why| format!("the context {why}"))?;
         let tool = call.map(|call| call.name);
         // If `named` has all of the content, its encoding must not matter: `10` or `10.0`, JSON or
         // a form. Otherwise a budget would allow a variant of a denied request.
         let unnamed_content = self.unnamed_content(parts, call);
-        let plain = if unnamed_content.is_empty() { "" } else { &content.plain };
+        let denial_content = if unnamed_content.is_empty() { "" } else { &content.denial_content };
         // Nor must the encoding of the path: `a`, `%2561` or `a%23b`.
-        let path = resolved.unwrap_or(parts.path);
+        let path = decoded_path.unwrap_or(parts.path);
         for (name, source) in &self.context {
-            // Otherwise its run would not make the other requests in its series stale.
+            // A series field must have only one interpretation. Otherwise a request for `%2561`
+            // could act on `a` without making the other requests for `a` stale.
             if self.series_fields.contains(name) && source.text(path) != source.text(parts.path) {
                 return Err(format!(
                     "{name} identifies a series, but differs on backends that decode the path \
@@ -114,11 +118,12 @@ impl GateRule {
             }
             let denied = match call.map(|call| call.kind) {
                 Some(CallKind::Graphql) => {
-                    let plain: Value = serde_json::from_str(plain).unwrap_or_default();
-                    coerced(json!([workspace, self.action, named, tool, plain]))
+                    let denial_content: Value =
+                        serde_json::from_str(denial_content).unwrap_or_default();
+                    coerced(json!([workspace, self.action, named, tool, denial_content]))
                 }
                 Some(CallKind::Tool) | None => {
-                    json!([workspace, self.action, path, named, tool, plain])
+                    json!([workspace, self.action, path, named, tool, denial_content])
                 }
             };
             let denied = canonical(&denied).map_err(|error| error.to_string())?;
@@ -130,11 +135,11 @@ impl GateRule {
         let mut other_hashes = other_hashes.collect::<Result<BTreeSet<_>, String>>()?;
         other_hashes.remove(&own_hash);
         let unread_body = unnamed_content.is_empty() && call.is_none() && self.skips_body(parts);
-        let ambiguous = resolved.map(|_| "the other interpretations of the path".to_owned());
-        let ambiguous = ambiguous.or(rival.map(|gate| format!("a path that may be {gate}")));
-        let ambiguous = ambiguous.or_else(|| parts.body.unknown.first().cloned());
-        let is_ambiguous = ambiguous.is_some();
-        let unnamed = ambiguous.into_iter().chain(self.unnamed_in_line(parts, settings));
+        let ambiguity = decoded_path.map(|_| "the other interpretations of the path".to_owned());
+        let ambiguity = ambiguity.or(rival_gate.map(|gate| format!("a path that may be {gate}")));
+        let ambiguity = ambiguity.or_else(|| parts.body.unknown.first().cloned());
+        let is_ambiguous = ambiguity.is_some();
+        let unnamed = ambiguity.into_iter().chain(self.unnamed_outside_body(parts, settings));
         let unnamed =
             unnamed.chain(unnamed_content).chain(unread_body.then(|| "the body".to_owned()));
         Ok(GatedRequest {
@@ -162,8 +167,8 @@ impl GateRule {
         text.and_then(decimal).map_or(value, Value::Number)
     }
 
-    /// The method, the host, the path, the query and the headers.
-    fn line(
+    /// The context fields for the request's head: method, host, path, query and headers.
+    fn of_head(
         &self,
         parts: &RequestParts<'_>,
         settings: &Settings,
@@ -176,8 +181,8 @@ impl GateRule {
         if request.target.contains(char::REPLACEMENT_CHARACTER) {
             return Err("has a path or a query that is not UTF-8".to_owned());
         }
-        let mut line = Map::new();
-        let mut add = |name: &str, value: Value| line.insert(name.to_owned(), value);
+        let mut head = Map::new();
+        let mut add = |name: &str, value: Value| head.insert(name.to_owned(), value);
         add("method", request.method.into());
         add("host", request.host.into());
         add("path", request.path().into());
@@ -196,18 +201,18 @@ impl GateRule {
                     *copy = format!("{}?{query}", request.path()).into();
                 }
             }
-            if covered.is_all() || !query.is_empty() {
+            if covered.has_no_exceptions() || !query.is_empty() {
                 add("query", query.into());
             }
         }
         if !headers.is_empty() {
             add("headers", headers.into());
         }
-        Ok(line)
+        Ok(head)
     }
 
-    /// The call and its arguments. A named argument is already in the context, unless it was
-    /// altered there.
+    /// The call and its arguments. An argument is left out if `named` already shows it exactly as
+    /// it was sent. If `named` has a converted value, such as `5` for `"5.00"`, the original stays.
     fn of_call(
         &self,
         call: &Call<'_>,
@@ -222,14 +227,14 @@ impl GateRule {
             by_name.secrets.has_prefixes = name == "_meta";
             *value = by_name.hide_secrets(value.as_str().unwrap_or_default())?.into();
         }
-        let mut plain = String::new();
+        let mut denial_content = String::new();
         if let Some(arguments) = call.arguments {
             // If the tool names arguments, a denial applies regardless of the others.
             let is_named = |source: &Source| {
                 source.pointer().is_some_and(|(location, _)| location == Location::Arguments)
             };
             if !self.context.values().any(is_named) {
-                plain = covered.json(arguments)?.unwrap_or_default();
+                denial_content = covered.json(arguments)?.unwrap_or_default();
             }
             let shown = self.context.iter().filter(|(name, source)| {
                 named.get(*name).is_some_and(|value| source.is_written_as(value, arguments))
@@ -238,7 +243,7 @@ impl GateRule {
             let rest = covered.json(arguments)?.filter(|rest| rest != "{}");
             bound.extend(rest.map(|rest| ("arguments".to_owned(), rest.into())));
         }
-        Ok(Content { bound, plain })
+        Ok(Content { bound, denial_content })
     }
 
     /// The body, with everything that can change its meaning.
@@ -260,9 +265,11 @@ impl GateRule {
             Some(form) => (form.content_type.as_str(), Cow::Owned(covered.multipart(form)?)),
             None => (content_type, Cow::Borrowed(body.bytes)),
         };
-        let is_shown = |c: char| !c.is_control() || c.is_ascii_whitespace();
-        let is_text = request.header("content-encoding").is_none();
-        let text = str::from_utf8(&bytes).ok().filter(|text| is_text && text.chars().all(is_shown));
+        let is_printable = |c: char| !c.is_control() || c.is_ascii_whitespace();
+        let is_uncompressed = request.header("content-encoding").is_none();
+        let text = str::from_utf8(&bytes)
+            .ok()
+            .filter(|text| is_uncompressed && text.chars().all(is_printable));
         let json = body.json.filter(|_| body.kind == BodyKind::Json);
         let is_secret = |(name, value): &Field| covered.secrets.is_secret_field(name, value);
         let has_secret = body.kind == BodyKind::Form && body.form.iter().any(is_secret);
@@ -279,8 +286,9 @@ impl GateRule {
             Some(text) => ("body", text),
             None => ("body_sha256", sha256_hex(&bytes)),
         };
-        // A `DELETE` has no use for a body.
-        let plain = match body.kind {
+        // Backends usually ignore the body of a `DELETE`, so changing the body must not evade a
+        // denial. The approval still covers the body.
+        let denial_content = match body.kind {
             _ if request.method.eq_ignore_ascii_case("DELETE") => String::new(),
             BodyKind::Form => {
                 let mut fields = pairs(&value);
@@ -301,7 +309,7 @@ impl GateRule {
         {
             bound.insert("content-type".to_owned(), content_type.into());
         }
-        Ok(Content { bound, plain })
+        Ok(Content { bound, denial_content })
     }
 
     /// The values that an approval leaves out or hides in one part of a request.
@@ -310,15 +318,16 @@ impl GateRule {
         location: Location,
         key: Option<&'a hmac::Key>,
     ) -> Covered<'a> {
-        let there = |(other, names): (Location, Vec<String>)| (other == location).then_some(names);
+        let in_location =
+            |(other, names): (Location, Vec<String>)| (other == location).then_some(names);
         let ignored = self.ignore.iter().chain(&self.reason).filter_map(Source::pointer);
         let hidden = self.redact.iter().filter_map(Source::pointer);
         let exempt = self.read_sources().chain(&self.redact).filter_map(Source::pointer);
-        let exempt = exempt.filter_map(there).collect();
+        let exempt = exempt.filter_map(in_location).collect();
         Covered {
             secrets: Secrets { names: &self.secret_fields, exempt, has_prefixes: false },
-            ignored: ignored.filter_map(there).collect(),
-            hidden: hidden.filter_map(there).collect(),
+            ignored: ignored.filter_map(in_location).collect(),
+            hidden: hidden.filter_map(in_location).collect(),
             key,
         }
     }

@@ -15,22 +15,28 @@ pub(crate) struct PathVariant {
 }
 
 impl GateRule {
-    /// The path variants that differ from the request's own, at most 27. Only the path's last field
-    /// can have a format.
+    /// The other ways in which a backend may read the workspace and the path's fields.
+    ///
+    /// There are at most 27, because three steps have three choices each:
+    ///
+    /// 1. The last field may lose a format suffix: `a.tar.gz`, `a.tar` or `a`.
+    /// 2. The fields are unchanged, trimmed, or read as integers.
+    /// 3. The workspace is unchanged, in lower case, or read as an integer.
     pub(crate) fn path_variants(&self, workspace: &str, path: &[Field]) -> BTreeSet<PathVariant> {
         let mut paths = vec![path.to_vec()];
         if let Some(((name, value), earlier)) = path.split_last() {
             let stems = [value.split_once('.'), value.rsplit_once('.')].into_iter().flatten();
-            let with = |stem: &str| [earlier, &[(name.clone(), stem.to_owned())]].concat();
-            paths.extend(stems.map(|(stem, _)| with(stem)));
+            let with_last_field =
+                |stem: &str| [earlier, &[(name.clone(), stem.to_owned())]].concat();
+            paths.extend(stems.map(|(stem, _)| with_last_field(stem)));
         }
-        let mut trimmed: Vec<Vec<Field>> = Vec::new();
-        for read in [str::trim, as_integer] {
-            let field = |(name, value): &Field| (name.clone(), read(value).to_owned());
-            trimmed.extend(paths.iter().map(|path| path.iter().map(field).collect()));
+        let mut normalised: Vec<Vec<Field>> = Vec::new();
+        for normalise in [str::trim, as_integer] {
+            let field = |(name, value): &Field| (name.clone(), normalise(value).to_owned());
+            normalised.extend(paths.iter().map(|path| path.iter().map(field).collect()));
         }
         let mut variants = BTreeSet::new();
-        for path in paths.into_iter().chain(trimmed) {
+        for path in paths.into_iter().chain(normalised) {
             let text = self.workspace_id.text(&path).unwrap_or_else(|| workspace.trim().to_owned());
             if self.workspace_id.constant().is_none() {
                 variants.insert(PathVariant { workspace: text.to_lowercase(), path: path.clone() });

@@ -23,7 +23,8 @@ pub(crate) struct Secrets<'a> {
     pub(crate) names: &'a [String],
     /// The paths of values that stay as they are: the route reads them, or hides them itself.
     pub(crate) exempt: Vec<Vec<String>>,
-    /// Whether a slash ends a vendor's prefix, as in MCP's `_meta`. Otherwise it marks a path.
+    /// Whether names can have a vendor prefix, such as `example.com/password` in MCP's `_meta`.
+    /// Elsewhere, a name with a slash is taken for a path, and is not secret by default.
     pub(crate) has_prefixes: bool,
 }
 
@@ -36,8 +37,9 @@ impl Secrets<'_> {
             && (is_secret_name(unprefixed.unwrap_or(name)) || self.names.iter().any(is_listed))
     }
 
-    /// Whether a field of a form or a query holds a secret. In `user[password][0]`, the last name
-    /// that is not an index counts. Text with other punctuation is no name, but perhaps code.
+    /// Whether a form field or a query field holds a secret. The last part of the name that is not
+    /// an index decides: `password` in `user[password][0]`. A name with unusual punctuation may
+    /// really be code that was sent as a form, so its value stays visible.
     pub(crate) fn is_secret_field(&self, name: &str, value: &str) -> bool {
         let is_index = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
         let last = name.rsplit(['[', ']']).find(|part| !is_index(part)).unwrap_or_default();
@@ -90,7 +92,8 @@ impl Secrets<'_> {
                 // As in GraphQL's `password: {set: "…"}`.
                 let wraps_secret = is_secret && members.len() == 1;
                 for (name, value) in members {
-                    // Several words under another name may be a command.
+                    // In `password: {run: "rm -rf /"}`, the value may be a command. So a value with
+                    // spaces inherits secrecy only under the names `set` and `value`.
                     let is_data = ["set", "value"].contains(&&*name) || !value.get().contains(' ');
                     let is_secret = wraps_secret && is_data || self.has_name(&name);
                     descend(name, value, is_secret);
@@ -103,8 +106,11 @@ impl Secrets<'_> {
                 }
             }
             Some(b'"') if is_secret => {
-                let is_visible = |text: String| is_switch(&text);
-                found.extend((!json::text(value).is_some_and(is_visible)).then_some(value));
+                // A switch such as "true" or "off" is not a secret.
+                let stays_visible = json::text(value).is_some_and(|text| is_switch(&text));
+                if !stays_visible {
+                    found.push(value);
+                }
             }
             Some(_) | None => {}
         }

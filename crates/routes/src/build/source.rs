@@ -80,14 +80,14 @@ pub(crate) struct RequestParts<'a> {
 struct SeenField {
     /// The names that backends may treat as equal to its own, in the form that [`plain`] returns.
     names: [String; 2],
-    /// A value in JSON.
-    json: Option<String>,
+    /// The field's value if it is in a JSON body, without the quotes of a string.
+    json_value: Option<String>,
 }
 
 impl SeenField {
-    fn new(name: &str, json: Option<String>) -> Self {
+    fn new(name: &str, json_value: Option<String>) -> Self {
         let last = name.rsplit('.').next().unwrap_or_default();
-        Self { names: [plain(name), plain(last)], json }
+        Self { names: [plain(name), plain(last)], json_value }
     }
 }
 
@@ -148,16 +148,19 @@ impl Source {
             return Err("must select a field, not everything".into());
         }
         // CGI reads `x_team` as `x-team`.
-        let in_cgi =
+        let cgi_name =
             |name: &str| name.to_ascii_lowercase().replace(|c: char| !c.is_alphanumeric(), "_");
-        let matches = |read: &str, own: &str| match own.strip_suffix('*') {
-            Some(prefix) => in_cgi(read).starts_with(&in_cgi(prefix)),
-            None => is_field(read, own),
+        let matches = |read: &str, unread: &str| match unread.strip_suffix('*') {
+            Some(prefix) => cgi_name(read).starts_with(&cgi_name(prefix)),
+            None => is_field(read, unread),
         };
         let overlaps = |other: &&&Self| {
-            other.pointer().is_some_and(|(other_location, other)| {
+            other.pointer().is_some_and(|(other_location, other_pointer)| {
                 other_location == location
-                    && other.iter().zip(&pointer).all(|(read, own)| matches(read, own))
+                    && other_pointer
+                        .iter()
+                        .zip(&pointer)
+                        .all(|(read, unread)| matches(read, unread))
             })
         };
         match others.iter().find(overlaps) {
@@ -173,7 +176,8 @@ impl Source {
         self.pointer().is_some() && self.text.ends_with('*')
     }
 
-    /// The location, and the path to the value within it. `None` if the value cannot be ignored.
+    /// The part of the request, and the path to the value within that part: `body:/a/b` gives
+    /// `(Body, ["a", "b"])`. `None` for a constant, or a string with path fields such as `db-{id}`.
     pub(crate) fn pointer(&self) -> Option<(Location, Vec<String>)> {
         match &self.kind {
             SourceKind::Query(name) => Some((Location::Query, vec![name.clone()])),
@@ -310,7 +314,8 @@ impl<'a> RequestParts<'a> {
         let cookies = cookies.filter_map(|cookie| Some(cookie.split_once('=')?.0.trim()));
         let others = query.iter().map(|(name, _)| name.as_str()).chain(headers).chain(cookies);
         let mut fields: Vec<SeenField> = others.map(|name| SeenField::new(name, None)).collect();
-        // Only the arguments of a tool call are fields.
+        // In a tool call, the body's own fields are just the JSON-RPC envelope, so they are
+        // skipped.
         if call.is_none() {
             let members = body.members().into_iter();
             fields.extend(members.map(|(name, value)| SeenField::new(&name, Some(value))));
@@ -325,10 +330,12 @@ impl<'a> RequestParts<'a> {
         let known = plain(name);
         let others = self.fields.iter().filter(|field| field.names.contains(&known));
         // A `PUT` often repeats the id of its path in the body.
-        let repeats = |field: &&SeenField| {
-            field.json.is_some() && field.json.as_ref() == path.map(|(_, value)| value)
+        let repeats_path_value = |field: &&SeenField| {
+            field.json_value.is_some() && field.json_value.as_ref() == path.map(|(_, value)| value)
         };
-        match others.filter(|field| !repeats(field)).count() + usize::from(path.is_some()) {
+        let times_in_path = usize::from(path.is_some());
+        let times_elsewhere = others.filter(|field| !repeats_path_value(field)).count();
+        match times_in_path + times_elsewhere {
             0 | 1 => Ok(()),
             _ => Err(format!("the request has the field {name:?} twice, or in two places")),
         }
@@ -386,13 +393,15 @@ pub(crate) fn decimal(text: &str) -> Option<Number> {
     serde_json::from_str(text).ok().filter(|number| is_exact(number, text))
 }
 
+/// Whether a double is sure to preserve the number that was `written`.
 fn is_exact(number: &Number, written: &str) -> bool {
     let value = number.as_f64().unwrap_or(f64::NAN);
     let mantissa = written.split(['e', 'E']).next().unwrap_or_default();
     let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
     let digits = digits.trim_start_matches('0').len();
-    value.abs() <= LARGEST_INTEGER
-        && (!number.is_f64() || digits <= EXACT_DIGITS && (value != 0.0 || digits == 0))
+    let underflows = value == 0.0 && digits > 0;
+    let may_be_rounded = number.is_f64() && (digits > EXACT_DIGITS || underflows);
+    value.abs() <= LARGEST_INTEGER && !may_be_rounded
 }
 
 impl TryFrom<String> for Source {

@@ -29,7 +29,7 @@ pub(crate) fn shortened(names: impl Iterator<Item = String>) -> Vec<String> {
 
 impl GateRule {
     /// The unnamed values of the path, the query and the headers.
-    pub(crate) fn unnamed_in_line(
+    pub(crate) fn unnamed_outside_body(
         &self,
         parts: &RequestParts<'_>,
         settings: &Settings,
