@@ -24,8 +24,8 @@ pub struct Extensions {
     pub backend: Option<String>,
     /// The sender of the request. It replaces `proxy.on_behalf_of`.
     pub user: Option<OnBehalfOf>,
-    /// The header in which the backend gets `user`, in lower case. Like the one in
-    /// `proxy.on_behalf_of`, it is never hidden, and a case need not name it.
+    /// The lower-case name of the header that passes `user` to the backend. Like the header in
+    /// `proxy.on_behalf_of`, it is never hidden from approvers, and routes need not declare it.
     pub user_header: Option<String>,
     /// The same in all checks of one request, so that a check can be retried after a lost response.
     pub request_id: Option<String>,

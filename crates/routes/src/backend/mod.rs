@@ -69,7 +69,8 @@ impl Backend {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backends(BTreeMap<BackendName, Backend>);
 
-/// Why a check has no backend. The sender of the request reads the message, so it lists no others.
+/// Why a check has no backend. The request's sender sees this error, so it does not reveal which
+/// backends exist.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnknownBackend {
     #[error(

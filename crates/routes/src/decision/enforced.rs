@@ -81,18 +81,20 @@ impl ParsedRequest<'_> {
             Transport::McpStdio if !has_tools => return false,
             Transport::McpStdio => self.check_stdio(),
             Transport::Http => {
-                let longer = self.longer_gates();
-                let mut gates: Vec<&Template> = longer.iter().collect();
+                let widened = self.widened_gates();
+                let mut gates: Vec<&Template> = widened.iter().collect();
                 gates.extend_from_slice(&self.gates);
                 let is_gated = self.may_have_route_of(&gates);
                 let Ok(is_on_gated_path) = self.check_fields_against(&gates) else { return true };
-                // Another method matters only on a gated path, and a tool can be on any path.
-                let has_other_header = if is_on_gated_path || has_tools {
+                // A header that overrides the path always matters. Other overrides, such as of the
+                // method, matter only on a gated path, or if there are tools, which can be on any
+                // path.
+                let has_overriding_header = if is_on_gated_path || has_tools {
                     self.request.check_headers().is_err()
                 } else {
                     self.request.has_path_header()
                 };
-                if is_gated || has_other_header {
+                if is_gated || has_overriding_header {
                     return true;
                 }
                 self.check_body(None, is_on_gated_path)
@@ -105,18 +107,19 @@ impl ParsedRequest<'_> {
         }
     }
 
-    /// The gated routes with `{name...}` as their last field, if that field may hold slashes: no
-    /// route continues the path, or the policy has such a copy without `enforce = true`.
-    fn longer_gates(&self) -> Vec<Template> {
-        let longer = self.gates.iter().filter_map(|gate| {
-            let longer = gate.with_rest()?;
-            let has_copy = self.routes.iter().any(|route| route.request == longer);
-            (has_copy || self.policy.is_leaf(gate)).then_some(longer)
+    /// Copies of the gated routes whose last field also matches slashes: `/files/{name...}` for
+    /// `/files/{name}`. A route is widened if no route continues its path, as `/files/{name}/tags`
+    /// would, or if the policy already has the widened route, perhaps without `enforce = true`.
+    fn widened_gates(&self) -> Vec<Template> {
+        let widened = self.gates.iter().filter_map(|gate| {
+            let widened = gate.with_rest()?;
+            let has_copy = self.routes.iter().any(|route| route.request == widened);
+            (has_copy || self.policy.is_leaf(gate)).then_some(widened)
         });
-        longer.collect()
+        widened.collect()
     }
 
-    /// Whether the method and the path may lead to one of `gates`, which include the longer ones.
+    /// Whether the method and the path may lead to one of `gates`, which include the widened ones.
     fn may_have_route_of(&self, gates: &[&Template]) -> bool {
         let method = self.request.method;
         let has_gate =

@@ -44,7 +44,9 @@ impl Routes {
 }
 
 impl Backend {
-    /// The enforced route whose last field would stop holding slashes once `request` is added.
+    /// The enforced route that would protect fewer paths if `request` were added as a route. For
+    /// example, `/files/{name}` also protects `/files/a/b`, but only until a route such as
+    /// `/files/{name}/tags` continues its path.
     pub fn continued_leaf(&self, request: &Template) -> Option<&Template> {
         let enforced = self.enforced.as_ref()?;
         let gated = enforced.routes.iter().filter(|route| route.is_guarded());

@@ -25,12 +25,13 @@ impl Judgement<'_> {
             Treatment::Gated(_) => TrafficOutcome::Held,
             Treatment::Refused(_) => TrafficOutcome::Refused,
         };
-        // Queries that a pattern allows are ordinary reads, and would only crowd the report.
-        let is_named = |field: &&String| {
+        // Report the field's name unless its rule already spells it out. Skip allowed reads too,
+        // which would only crowd the report.
+        let is_worth_reporting = |field: &&String| {
             let is_read = outcome == TrafficOutcome::Allowed && !field.starts_with("mutation ");
             !is_read && self.rule.is_none_or(|rule| rule.tool.contains('*'))
         };
-        let target = self.field.as_ref().filter(is_named).map(|field| {
+        let target = self.field.as_ref().filter(is_worth_reporting).map(|field| {
             let is_kept = field.split(' ').all(is_name);
             if is_kept { field.clone() } else { OTHER.to_owned() }
         });

@@ -38,6 +38,7 @@ impl ParsedRequest<'_> {
                 (TrafficOutcome::Refused, Some(rule), route)
             }
         };
+        // Start from the overflow group, because all its strings are empty.
         let mut group = Group { rule, ..Group::overflow(outcome) };
         let gate = route.and_then(|route| route.gate.as_ref());
         if let (Some(call), None) = (call, gate) {
@@ -66,11 +67,12 @@ impl ParsedRequest<'_> {
             if route.is_some_and(Route::is_fallback) {
                 group.target = self.policy.held_template(&self.path);
             }
-            if let Some(method) = self.grpc_method_beyond(route) {
+            if let Some(method) = self.grpc_method_to_report(route) {
                 group.target = method.to_owned();
             }
         }
-        // Otherwise the report would mistake the refusal for one that a newer policy has fixed.
+        // The path was refused, but its template matches a route. Count it as a lookalike, or the
+        // report would conclude that a newer policy has added the missing route.
         if matches!(rule, Some(RefusalRule::UnlistedRoute | RefusalRule::EncodedPath))
             && self.policy.lists(&group.method, &example_path(&group.target))
         {

@@ -4,7 +4,7 @@ use crate::{ParsedRequest, Route, read::field_names::is_name};
 
 impl ParsedRequest<'_> {
     /// The path of a gRPC call, unless its route names it in full or it may hold a secret.
-    pub(super) fn grpc_method_beyond(&self, route: Option<&Route>) -> Option<&str> {
+    pub(super) fn grpc_method_to_report(&self, route: Option<&Route>) -> Option<&str> {
         let is_named = route.is_some_and(|route| !route.request.path().contains('{'));
         if is_named || !self.request.is_grpc() {
             return None;

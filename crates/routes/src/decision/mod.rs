@@ -28,7 +28,7 @@ mod path_template;
 pub struct Decision {
     /// The same in both modes.
     pub treatment: Treatment,
-    /// The client's part, if the request calls a tool.
+    /// For a tool call: what is needed to answer the MCP client, such as the JSON-RPC id.
     pub client: Option<ClientRequest>,
     /// Whether the sender expects a GraphQL response.
     pub is_graphql: bool,
@@ -97,8 +97,12 @@ impl Backend {
             Treatment::Refused(Refusal::Incomplete(_)) => {
                 let is_gated = !decision.group.action.is_empty();
                 let passes = is_gated && decision.is_waived && self.routes.descriptors.is_none();
-                (decision.group.outcome, decision.group.rule) = (TrafficOutcome::WouldHold, None);
-                passes.then_some(decision)
+                if !passes {
+                    return None;
+                }
+                decision.group.outcome = TrafficOutcome::WouldHold;
+                decision.group.rule = None;
+                Some(decision)
             }
             Treatment::Ungated | Treatment::Refused(_) => Some(decision),
         }

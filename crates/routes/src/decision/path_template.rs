@@ -47,7 +47,8 @@ impl Routes {
         let template = self.path_template(path);
         let mut segments = path.readings().flat_map(|path| path.segments.iter().flatten());
         let hides_verb = !is_destructive(&template) && segments.any(|one| is_destructive(one));
-        // No route is offered for a template that ends in a field, so that one can be listed.
+        // Skip the last segment. If it becomes `{id}`, the report suggests no route for the
+        // template, so listing the template is harmless.
         let mut inner = path.segments.iter().flatten().rev().skip(1);
         let hides_operation =
             inner.any(|one| words::has_verb(one) && self.segment_template(one).contains(ID));
