@@ -45,7 +45,8 @@ pub struct Graphql {
     pub rules: Vec<Tool>,
     /// The query fields that a `POST` may have, such as a label for logs.
     pub ignored_query: Vec<String>,
-    /// `POST` and `GET` for the path and all below it, which many servers treat alike.
+    /// For `/graphql`: `POST /graphql/{rest...}` and `GET /graphql/{rest...}`. Many servers treat
+    /// every path below the endpoint as the endpoint, so route matching counts both as gated.
     pub(crate) mounts: [Template; 2],
 }
 
@@ -129,10 +130,12 @@ impl ParsedRequest<'_> {
             None => {
                 Treatment::Refused(Refusal::Unlisted(format!("the policy does not list {name}")))
             }
-            Some(Tool { gate: Some(gate), .. }) => match self.hold(gate, &operation, field) {
-                Ok(gated) => Treatment::Gated(Box::new(gated)),
-                Err(why) => Treatment::Refused(Refusal::Invalid(why)),
-            },
+            Some(Tool { gate: Some(gate), .. }) => {
+                match self.gated_graphql_request(gate, &operation, field) {
+                    Ok(gated) => Treatment::Gated(Box::new(gated)),
+                    Err(why) => Treatment::Refused(Refusal::Invalid(why)),
+                }
+            }
             Some(_) => Treatment::Ungated,
         };
         Some(Judgement { treatment, field: Some(name), rule, is_graphql_client: true })
@@ -225,7 +228,7 @@ impl ParsedRequest<'_> {
         }
     }
 
-    fn hold(
+    fn gated_graphql_request(
         &self,
         rule: &GateRule,
         operation: &Operation,
@@ -257,8 +260,8 @@ impl ParsedRequest<'_> {
             bound: bound.into_iter().map(|(key, text)| (key.to_owned(), text.into())).collect(),
             unnamed: Vec::new(),
         };
-        // The view covers the query string of a `GET`, which would reveal what is hidden. Some
-        // proxies copy it into a header.
+        // Drop the query string, and any header into which a proxy has copied the target. In a
+        // `GET`, they contain the unmasked operation, and `view` already has the masked one.
         let sent = self.request;
         let is_copy = |value: &str| sent.query().is_some() && value == sent.target;
         let headers: Vec<(&str, &str)> =
@@ -267,7 +270,8 @@ impl ParsedRequest<'_> {
         let body = Body::decoded(&[], None, Vec::new());
         let parts = RequestParts::new(&request, &[], &body, Some(&call));
         let mut gated = rule.operation(&parts, None, None, Some(&call), self.settings)?;
-        // Not even a case with a smaller quorum applies to what it has not seen.
+        // The policy's cases see only the values that the rule reads. If the operation has
+        // undeclared inputs, no case applies, not even one that only lowers the quorum.
         gated.is_ambiguous =
             !view.other_inputs.is_empty() || !rule.unnamed_content(&parts, Some(&call)).is_empty();
         gated.unnamed = unnamed::shortened(gated.unnamed.into_iter().chain(view.other_inputs));

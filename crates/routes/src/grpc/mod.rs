@@ -17,7 +17,7 @@ use crate::decode::{
 /// The context field of a request that lists what the descriptors don't describe.
 pub const UNKNOWN_FIELD: &str = "not_in_descriptors";
 
-/// Its only entry if the backend has no descriptors.
+/// The only entry of [`UNKNOWN_FIELD`] if the backend has no descriptors.
 pub const UNKNOWN_MESSAGE: &str = "the message";
 
 /// Why a call is refused that gRPC clients must see as `UNIMPLEMENTED`.
@@ -64,8 +64,8 @@ impl HttpRequest<'_> {
 }
 
 impl ParsedRequest<'_> {
-    /// Checks what needs no complete body in a request on a gated route. `None`: it is not a gRPC
-    /// call, and not for a method in the descriptors.
+    /// Validates a gRPC call on a gated route, as far as possible without the complete body.
+    /// Returns `None` if the request is not gRPC, and its path is not a method in the descriptors.
     pub(crate) fn grpc_call(&self) -> Result<Option<Call<'_>>, Refusal> {
         let request = self.request;
         let descriptors = self.policy.descriptors.as_ref();
@@ -131,6 +131,11 @@ impl ParsedRequest<'_> {
     }
 }
 
+/// `/etcdserverpb.KV` for `/etcdserverpb.KV/Put`.
+fn service_of(method_path: &str) -> Option<&str> {
+    method_path.rsplit_once('/').map(|(service, _)| service)
+}
+
 fn path_in_body(source: &Source) -> Option<Vec<String>> {
     source.pointer().filter(|(location, _)| *location == Location::Body).map(|(_, path)| path)
 }
@@ -142,10 +147,11 @@ impl Routes {
         let mut missing = Vec::new();
         for route in self.routes.iter().filter(|route| route.is_guarded()) {
             let path = route.request.path();
-            let service = path.rsplit_once('/').filter(|_| !path.contains('{'));
+            let service = if path.contains('{') { None } else { service_of(path) };
             let is_in_service = |known: &str| {
-                let both = known.rsplit_once('/').zip(service);
-                both.is_some_and(|((known, _), (service, _))| is_same(known, service))
+                service_of(known)
+                    .zip(service)
+                    .is_some_and(|(known, service)| is_same(known, service))
             };
             match descriptors.methods().find(|(known, _)| is_same(known, path)) {
                 Some((_, method)) => {

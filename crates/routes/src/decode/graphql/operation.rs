@@ -46,7 +46,9 @@ impl Operation {
         while let Some(at) = unread.pop() {
             for name in &definitions[at].spreads {
                 let fragment = expansion.fragment(name)?;
-                unread.extend(running.insert(fragment).then_some(fragment));
+                if running.insert(fragment) {
+                    unread.push(fragment);
+                }
             }
         }
         let mut fields = expansion.fields;

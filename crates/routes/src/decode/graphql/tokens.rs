@@ -75,8 +75,9 @@ pub(super) fn checked(document: &str) -> Result<String, String> {
     Ok(spaced)
 }
 
-/// Whether a string ends at the same place for a parser that lacks block strings' one escape, or
-/// that takes as many quotes as it can.
+/// Whether parsers agree on where a string token ends. Some don't know the escape `\"""` in a block
+/// string, and some take a quote that follows the string as part of it. `rest` is the document
+/// after the token.
 fn has_clear_end(string: &str, rest: Option<&str>) -> bool {
     let is_unusual =
         if string.starts_with("\"\"\"") { string.contains("\\\"") } else { string.contains('\n') };

@@ -176,7 +176,9 @@ impl<'a> Editor<'a> {
         Ok(())
     }
 
-    /// Makes the text of a value say no more than `shown`, and no less. `None`: it is ignored.
+    /// Edits a value in the document so that it reveals exactly what the mask shows. `resolved` is
+    /// the value with its variables filled in. `shown` is `resolved` after masking, or `None` if
+    /// the value is ignored.
     fn edit(
         &mut self,
         value: &'a Value,
@@ -189,7 +191,8 @@ impl<'a> Editor<'a> {
         match (&value.kind, shown.and_then(json::members), shown.and_then(json::items)) {
             (ValueKind::Variable(name), ..) => {
                 self.masked.extend(is_masked.then_some(name.as_str()));
-                // Approvers see the top-level field's arguments above the document.
+                // Insert the value after the variable, as in `$limit<10>`. The top-level field does
+                // not need that, because approvers see its arguments above the document.
                 if !is_top_level {
                     self.replace(&(value.span.end..value.span.end), text);
                 }

@@ -116,6 +116,7 @@ impl Decoder<'_> {
                 let number = record.number;
                 let name = descriptor.full_name();
                 self.unknown.insert(format!("field {number} of {name}"));
+                // A placeholder, which the hash replaces after the loop.
                 fields.insert(UNKNOWN_FIELD.to_owned(), Value::Null);
                 continue;
             };
@@ -132,7 +133,9 @@ impl Decoder<'_> {
                 return Err(format!("has two members of the oneof {}", oneof.full_name()));
             }
         }
-        // The backend cannot tell whether such a field was written, so a denial must cover both.
+        // If a field does not track presence, the backend cannot tell an explicit zero from a
+        // missing field. Drop the zero, so that a denial covers both encodings. A list such as
+        // `[0]` stays.
         for field in zeros {
             if empty_collection(&field).is_none_or(|empty| fields.get(field.name()) == Some(&empty))
             {

@@ -30,8 +30,10 @@ impl WellKnown {
         }
     }
 
-    /// `fields` include their defaults. `None`: the message has no form in JSON, and its fields
-    /// would read like another `Struct`.
+    /// Converts a decoded message, whose `fields` include their defaults.
+    ///
+    /// Returns `None` if the message has no JSON form, such as a `Value` that holds NaN. Showing
+    /// its fields instead would make it look like a `Struct` with those keys.
     pub(super) fn to_json(self, fields: Map<String, Value>) -> Option<Value> {
         let number = |name| fields.get(name).and_then(Value::as_i64);
         let time = number("seconds").zip(number("nanos")).filter(|_| fields.len() == 2);
@@ -39,8 +41,10 @@ impl WellKnown {
             Self::Wrapper | Self::Json if fields.len() == 1 => {
                 let (name, value) = fields.into_iter().next()?;
                 return match name.as_str() {
+                    // A known enum value was decoded to its name, here `NULL_VALUE`.
                     "null_value" => value.is_string().then_some(Value::Null),
                     "number_value" => value.is_number().then_some(value),
+                    // `@unknown` stands for fields that the descriptors lack.
                     name => (!name.starts_with('@')).then_some(value),
                 };
             }
