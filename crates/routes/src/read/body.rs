@@ -47,57 +47,30 @@ impl<'a> Body<'a> {
     /// without a type is JSON.
     pub(crate) fn read(request: &HttpRequest<'a>, max_bytes: usize, assume_json: bool) -> Self {
         let bytes = request.body;
-        let is_partial = request.says_partial();
-        let has_length = !is_partial && request.has_length();
-        let reads = ["GET", "HEAD", "OPTIONS"].contains(&request.method);
-        let is_grpc_json = |text: &str| text.contains("application/grpc") && text.contains("json");
-        let (kind, is_usual) = match request.header("content-type").map(str::to_ascii_lowercase) {
-            _ if bytes.is_empty() && has_length => (BodyKind::Empty, true),
-            // Otherwise no page on a gated path could be read behind a proxy that sends no bodies.
-            None if bytes.is_empty() && reads => (BodyKind::Empty, true),
-            // A gRPC message begins with 0 or 1. Some backends parse any `+json` as JSON.
-            Some(text) if is_grpc_json(&text) && bytes.first() > Some(&1) => {
-                (BodyKind::Mixed, false)
-            }
-            Some(text) if !text.trim().is_empty() => kind(&text),
-            Some(_) | None if assume_json => (BodyKind::Json, true),
-            Some(_) | None if request.is(&["POST"]) => (BodyKind::Form, true),
-            // S3 clients upload objects without a type.
-            Some(_) | None => (BodyKind::Other, true),
-        };
+        let (kind, has_unambiguous_type) = body_kind(request, assume_json);
         let encoding = request.header("content-encoding").unwrap_or("identity");
-        let is_usual = is_usual && encoding.trim().eq_ignore_ascii_case("identity");
-        let has_brackets = matches!(bytes.trim_ascii_start(), [b'{' | b'[', ..]);
-        let read = (kind == BodyKind::Json || has_brackets).then(|| json::written(bytes));
+        let has_unambiguous_headers =
+            has_unambiguous_type && encoding.trim().eq_ignore_ascii_case("identity");
+
+        let may_be_json = kind == BodyKind::Json || starts_with_bracket(bytes);
+        let parsed_json = if may_be_json { Some(json::written(bytes)) } else { None };
+        let json = match parsed_json {
+            Some(Ok(json)) if has_unambiguous_headers && kind != BodyKind::Mixed => Some(json),
+            _ => None,
+        };
+
         let content_type = request.header("content-type").filter(|_| kind == BodyKind::Multipart);
         let multipart = content_type.and_then(|content_type| Multipart::parse(content_type, bytes));
-        let form = match kind {
-            BodyKind::Form => Some(pairs(&String::from_utf8_lossy(bytes))),
-            BodyKind::Multipart => multipart.as_ref().map(fields),
-            BodyKind::Empty | BodyKind::Json | BodyKind::Other | BodyKind::Mixed => {
-                Some(Vec::new())
-            }
+        let form = match (kind, &multipart) {
+            (BodyKind::Form, _) => pairs(&String::from_utf8_lossy(bytes)),
+            (BodyKind::Multipart, Some(multipart)) => fields(multipart),
+            (BodyKind::Multipart, None) => possible_values(bytes),
+            (BodyKind::Empty | BodyKind::Json | BodyKind::Other | BodyKind::Mixed, _) => Vec::new(),
         };
-        let error = match (kind, &read) {
-            (BodyKind::Empty | BodyKind::Other, _) => None,
-            (BodyKind::Mixed, _) => Some("has a Content-Type with two media types"),
-            (BodyKind::Form | BodyKind::Multipart, Some(_)) => {
-                Some("looks like JSON, but is a form")
-            }
-            (BodyKind::Multipart, None) if form.is_none() => {
-                Some("is a malformed or ambiguous multipart form")
-            }
-            (_, None | Some(Ok(_))) if is_usual && form.is_some() => None,
-            (_, Some(Err(error))) if is_usual && error.is_data() => {
-                Some("has a duplicate field, or is nested more than 32 levels deep")
-            }
-            _ => Some("is ambiguous: send it uncompressed, in UTF-8 and with a Content-Type"),
-        };
-        let json = read.and_then(Result::ok).filter(|_| is_usual && kind != BodyKind::Mixed);
-        // A body shorter than the proxy's limit was not truncated.
-        let has_end = has_brackets && json.is_some() && bytes.len() < max_bytes && !is_partial;
-        let is_complete = has_length || has_end && request.header("content-length").is_none();
-        let form = form.unwrap_or_else(|| possible_values(bytes));
+
+        let error =
+            ambiguity(kind, has_unambiguous_headers, parsed_json.as_ref(), multipart.as_ref());
+        let is_complete = is_complete(request, json, max_bytes);
         let length = request.header("content-length").and_then(|text| text.parse::<usize>().ok());
         let reached_limit = (length.unwrap_or(bytes.len()) >= max_bytes).then_some(max_bytes);
         Self {
@@ -165,6 +138,80 @@ impl<'a> Body<'a> {
     }
 }
 
+/// The kind of a request's body, and whether all backends interpret the content type the same way.
+fn body_kind(request: &HttpRequest<'_>, assume_json: bool) -> (BodyKind, bool) {
+    let is_empty = request.body.is_empty();
+    if is_empty && !request.says_partial() && request.length_proves_complete() {
+        return (BodyKind::Empty, true);
+    }
+    let is_safe_method = ["GET", "HEAD", "OPTIONS"].contains(&request.method);
+    match request.header("content-type").map(str::to_ascii_lowercase) {
+        // A proxy that sends only headers cannot prove that a `GET` has no body. Assume that it has
+        // none, so that pages on a gated path can still be read behind such a proxy.
+        None if is_empty && is_safe_method => (BodyKind::Empty, true),
+        Some(text) if may_be_json_labelled_grpc(&text, request.body) => (BodyKind::Mixed, false),
+        Some(text) if !text.trim().is_empty() => content_type_kind(&text),
+        Some(_) | None if assume_json => (BodyKind::Json, true),
+        Some(_) | None if request.is(&["POST"]) => (BodyKind::Form, true),
+        // S3 clients upload objects without a type.
+        Some(_) | None => (BodyKind::Other, true),
+    }
+}
+
+/// Whether a body has a type such as `application/grpc+json`, but does not begin with the byte 0 or
+/// 1, as a gRPC message does. Some backends parse any `+json` body as JSON.
+fn may_be_json_labelled_grpc(content_type: &str, bytes: &[u8]) -> bool {
+    content_type.contains("application/grpc")
+        && content_type.contains("json")
+        && bytes.first().is_some_and(|flag| *flag > 1)
+}
+
+/// Why backends may find different fields in a body. Completes the sentence "the body ...".
+///
+/// `parsed_json` is `None` if neither the body's kind nor an opening bracket suggests JSON.
+fn ambiguity(
+    kind: BodyKind,
+    has_unambiguous_headers: bool,
+    parsed_json: Option<&serde_json::Result<&RawValue>>,
+    multipart: Option<&Multipart<'_>>,
+) -> Option<&'static str> {
+    const UNREADABLE: &str = "is ambiguous: send it uncompressed, in UTF-8 and with a Content-Type";
+    match (kind, parsed_json) {
+        (BodyKind::Empty | BodyKind::Other, _) => None,
+        (BodyKind::Mixed, _) => Some("has a Content-Type with two media types"),
+        (BodyKind::Form | BodyKind::Multipart, Some(_)) => Some("looks like JSON, but is a form"),
+        (BodyKind::Multipart, None) if multipart.is_none() => {
+            Some("is a malformed or ambiguous multipart form")
+        }
+        _ if !has_unambiguous_headers => Some(UNREADABLE),
+        (BodyKind::Json, Some(Err(error))) if error.is_data() => {
+            Some("has a duplicate field, or is nested more than 32 levels deep")
+        }
+        (BodyKind::Json, Some(Err(_))) => Some(UNREADABLE),
+        (BodyKind::Json | BodyKind::Form | BodyKind::Multipart, _) => None,
+    }
+}
+
+/// Whether the request proves that the proxy has sent the complete body.
+fn is_complete(request: &HttpRequest<'_>, json: Option<&RawValue>, max_bytes: usize) -> bool {
+    if request.says_partial() {
+        return false;
+    }
+    if request.length_proves_complete() {
+        return true;
+    }
+    // Without a length, the closing bracket of valid JSON marks the end, unless the body has
+    // reached the limit at which the proxy truncates it.
+    let has_closing_bracket = json.is_some() && starts_with_bracket(request.body);
+    request.header("content-length").is_none()
+        && has_closing_bracket
+        && request.body.len() < max_bytes
+}
+
+fn starts_with_bracket(bytes: &[u8]) -> bool {
+    matches!(bytes.trim_ascii_start(), [b'{' | b'[', ..])
+}
+
 /// Each name of each part, with the first line of its value.
 fn fields(form: &Multipart<'_>) -> Vec<Field> {
     let mut fields = Vec::new();
@@ -190,8 +237,8 @@ fn possible_values(bytes: &[u8]) -> Vec<Field> {
 const ASCII_CHARSETS: [&str; 5] = ["utf-8", "utf8", "us-ascii", "iso-8859-1", "windows-1252"];
 
 /// The kind of a lower-case content type, and whether all backends interpret it the same way. Some
-/// look for a word anywhere in it.
-fn kind(content_type: &str) -> (BodyKind, bool) {
+/// backends look for a word such as `json` anywhere in the header.
+fn content_type_kind(content_type: &str) -> (BodyKind, bool) {
     let has = |word: &str| content_type.contains(word);
     // The bare letters `json` can appear in a random boundary, and in `application/grpc+json`.
     let needs_slash = content_type.starts_with("multipart/") || has("application/grpc");
@@ -206,12 +253,14 @@ fn kind(content_type: &str) -> (BodyKind, bool) {
         _ => BodyKind::Other,
     };
     let mut parts = content_type.split(';').map(str::trim);
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/+-._".contains(c);
-    let is_usual = |parameter: &str| match parameter.strip_prefix("charset=") {
+    let has_one_media_type = parts.next().is_some_and(|media| {
+        media.chars().all(|c| c.is_ascii_alphanumeric() || "/+-._".contains(c))
+    });
+    let is_ascii_compatible = parts.all(|parameter| match parameter.strip_prefix("charset=") {
         Some(charset) => ASCII_CHARSETS.contains(&charset.trim_matches('"')),
         None => !parameter.contains("charset"),
-    };
-    (kind, parts.next().is_some_and(|media| media.chars().all(is_plain)) && parts.all(is_usual))
+    });
+    (kind, has_one_media_type && is_ascii_compatible)
 }
 
 #[cfg(test)]
@@ -241,7 +290,7 @@ mod tests {
             ("text/plain, application/json", BodyKind::Json, false),
             ("application/x-www-form-urlencoded x", BodyKind::Form, false),
         ] {
-            let found = kind(&content_type.to_ascii_lowercase());
+            let found = content_type_kind(&content_type.to_ascii_lowercase());
             assert_eq!(found, (expected, is_usual), "{content_type}");
         }
         let empty = [("content-type", "application/json"), ("content-length", "0")];

@@ -6,7 +6,8 @@ use crate::Refusal;
 /// Set by Envoy if it sent the beginning of a longer body.
 const PARTIAL_BODY_HEADER: &str = "x-envoy-auth-partial-body";
 
-/// Parts of the names of headers that replace the path for some backends.
+/// Some backends take the path from a header whose name, without punctuation, contains one of these
+/// strings. `originalur` covers both `X-Original-URL` and `X-Original-URI`.
 const PATH_HEADERS: [&str; 6] =
     ["originalur", "rewriteur", "forwardeduri", "forwardedpath", "pathinfo", "scriptname"];
 
@@ -60,7 +61,8 @@ pub enum BodySent {
     HeadersOnly,
 }
 
-/// Whether a header or field name indicates a method override.
+/// Whether a header or field name indicates a method override, as `_method` and
+/// `X-HTTP-Method-Override` do. A name with any other word, such as `payment_method`, does not.
 pub(crate) fn names_method(name: &str) -> bool {
     let name = plain(name);
     let words = ["method", "override", "http", "x"];
@@ -127,12 +129,12 @@ impl<'a> HttpRequest<'a> {
             || self.header(PARTIAL_BODY_HEADER).is_some_and(|partial| partial != "false")
     }
 
-    /// Whether the client's content length, or the length prefix of a single gRPC message, proves
-    /// that the body is complete.
+    /// Whether the body is as long as the client declared, in `Content-Length` or in the prefix of
+    /// a single gRPC message. An empty body needs no length if no header implies a body.
     ///
-    /// The proxy's own header does not: without `with_request_body` in Envoy, it comes from the
-    /// client.
-    pub(crate) fn has_length(&self) -> bool {
+    /// `x-envoy-auth-partial-body: false` is no proof: without `with_request_body` in Envoy, that
+    /// header comes from the client.
+    pub(crate) fn length_proves_complete(&self) -> bool {
         // Envoy does not report that a body is chunked, but a content type also implies a body.
         let has_type = self.is(&["POST", "PUT", "PATCH"]) && self.header("content-type").is_some();
         match (self.header("content-length"), self.body) {
@@ -150,12 +152,13 @@ impl<'a> HttpRequest<'a> {
     pub(crate) fn has_path_header(&self) -> bool {
         self.headers.iter().any(|&(name, value)| {
             let letters: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
-            self.is_other_path(&letters, value)
+            self.overrides_path(&letters, value)
         })
     }
 
-    /// `letters`: the letters and digits of a header's name.
-    fn is_other_path(&self, letters: &str, value: &str) -> bool {
+    /// Whether a header such as `X-Original-URL` names a path other than the request's own.
+    /// `letters` is the header's name without punctuation.
+    fn overrides_path(&self, letters: &str, value: &str) -> bool {
         PATH_HEADERS.iter().any(|word| letters.contains(word))
             && ![self.target, self.path()].contains(&value)
     }
@@ -169,7 +172,7 @@ impl<'a> HttpRequest<'a> {
             letters.extend(name.chars().filter(char::is_ascii_alphanumeric));
             let has = |word: &str| letters.contains(word);
             let replaced = match value {
-                _ if self.is_other_path(&letters, value) => "the path",
+                _ if self.overrides_path(&letters, value) => "the path",
                 _ if has("method") && names_method(name) && !self.is(&[value]) => "the method",
                 _ if GATE_HEADERS.iter().any(|own| is_cgi_alias(name, own)) => "another header",
                 _ => continue,

@@ -10,7 +10,7 @@ impl HttpRequest<'_> {
             && self.header("upgrade").is_some_and(|name| name.eq_ignore_ascii_case("websocket"))
             && self.body.is_empty()
             && self.header("transfer-encoding").is_none()
-            && self.has_length()
+            && self.length_proves_complete()
             && !self.says_partial()
     }
 }
