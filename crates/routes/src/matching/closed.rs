@@ -1,6 +1,11 @@
-//! Gated routes close their paths to wildcards, because many frameworks run one handler for all
-//! methods. Refused routes also close them to gated routes, so that nobody is asked about another
-//! path variant. This module finds the closed paths, and the routes that would open them.
+//! Finds closed paths, and the routes that would open them.
+//!
+//! If `POST /purge` is gated, the wildcard `GET /{rest...}` does not allow `GET /purge`, because
+//! many frameworks run one handler for all methods. The gated route *closes* its path to the
+//! wildcard. An `allow` route with the same fixed segments, `GET /purge`, *opens* the path.
+//!
+//! A refused route also closes its path to gated routes. If `/purge` is refused, nobody is asked to
+//! approve a path variant such as `/purge.json`.
 
 use approval_api::names::Text;
 
@@ -41,7 +46,7 @@ impl Route {
         let is_wider_write = other.is_wildcard() && !other.is_for("GET") && !refused.is_wildcard();
         self.refuse.is_some()
             && may_share_handler(refused, &other.method)
-            && (refused.is_hidden_from(other, path) || is_wider_write && refused.is_in(path))
+            && (refused.may_be_bypassed_by(other, path) || is_wider_write && refused.is_in(path))
     }
 }
 
@@ -58,9 +63,12 @@ impl ParsedRequest<'_> {
         self.routes.iter().find(|one| one.closes(&route.request, path))?.indirect_refusal()
     }
 
-    /// Refuses a lookalike of an earlier gated route, such as `/purge.json` for `/purge`. Under
-    /// `held`, it would escape that route's quorum, stops and denials. An action with refusals also
-    /// closes the other methods.
+    /// Refuses a lookalike of an earlier gated route, such as `/purge.json` for `/purge`. `held` is
+    /// the gated route that the path matches. If it applied, the request would escape the earlier
+    /// route's quorum, stops and denials.
+    ///
+    /// If `held` is a wildcard, a route whose action has refusal conditions is protected even if
+    /// that route comes later, or is for another method.
     pub(crate) fn check_evades_no_gate(
         &self,
         held: &Route,
@@ -68,7 +76,7 @@ impl ParsedRequest<'_> {
     ) -> Result<(), Refusal> {
         let position = self.routes.iter().position(|route| route.request == held.request);
         let evaded = self.routes.iter().enumerate().find(|(at, route)| {
-            // Such a route would get the usual form of the path.
+            // Whether `route`, rather than `held`, would get a request for `/purge` itself.
             let has_precedence = position.is_none_or(|position| *at < position)
                 && route.request.is_for(self.request.method)
                 && route.request.may_overlap(&held.request);
@@ -185,7 +193,8 @@ pub(crate) fn closing_gate<'a>(
     path: &Path<'_>,
 ) -> Option<&'a Template> {
     let mut gates = gates.iter().copied();
-    gates.find(|gate| may_share_handler(gate, &route.method) && gate.is_hidden_from(route, path))
+    gates
+        .find(|gate| may_share_handler(gate, &route.method) && gate.may_be_bypassed_by(route, path))
 }
 
 /// Whether a backend may run the handler of a gated route for a method. Frameworks often run one

@@ -54,9 +54,10 @@ impl Routes {
     pub fn add_route(&mut self, route: Route) {
         let index = &mut self.index;
         let at = self.routes.len();
-        // Other literals can be equal to a segment although they fold differently.
-        let is_plain = |literal: &&str| literal.bytes().all(|byte| byte.is_ascii_graphic());
-        match route.request.last_literal().filter(is_plain) {
+        // Only visible ASCII is indexed. A literal with other characters can match a segment
+        // although the two fold to different strings, so a lookup could miss it.
+        let is_indexable = |literal: &&str| literal.bytes().all(|byte| byte.is_ascii_graphic());
+        match route.request.last_literal().filter(is_indexable) {
             Some(literal) => {
                 index.max_literal_bytes = index.max_literal_bytes.max(literal.len());
                 index.by_literal.entry(fold(literal)).or_default().push(at);
@@ -134,7 +135,8 @@ impl Routes {
             found.extend(self.index.tools_by_letters.get(&letters(name)).into_iter().flatten());
         }
         let similar = found.into_iter().map(|at| &self.tools[at]);
-        // If an entry matches the name as it was sent, an earlier pattern is its exception.
+        // An entry that matches the name as it was sent is not a lookalike. The policy's order
+        // decides there: an earlier `drop_tmp_*` can allow what `drop_*` would gate.
         similar.filter(move |tool| tool.is_guarded() && !glob_matches(&tool.tool, name))
     }
 
@@ -177,7 +179,7 @@ impl RouteIndex {
         }
     }
 
-    /// Adds each literal for which [`is_named`](crate::read::path::is_named) holds.
+    /// Adds each literal that the segment [may match](crate::read::path::may_match_literal).
     fn add_literals_in<'i>(&'i self, segment: &str, found: &mut BTreeSet<&'i str>) {
         let mut look_up = |word: Option<&str>| {
             let entry = word.and_then(|word| self.by_literal.get_key_value(word));

@@ -48,6 +48,8 @@ impl ParsedRequest<'_> {
         let may_reach = |gate: &&Template| !gate.is_catch_all() && gate.is_in(path);
         let has_one_workspace =
             gate.as_ref().is_some_and(|gate| gate.workspace_id.constant().is_some());
+        // Encoded slashes don't matter if a fallback holds the request in a constant workspace, and
+        // no interpretation of the path reaches a more specific gated or refused route.
         if route.is_fallback() && has_one_workspace && !self.gates.iter().any(may_reach) {
             return Ok(route);
         }
@@ -63,11 +65,11 @@ impl ParsedRequest<'_> {
         plain.is_none_or(agrees).then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
     }
 
-    /// The first route that matches a path. It allows no gated path without naming its fixed
-    /// segments.
+    /// The first route that matches a path, and to which the path is not [`closed`]. For example,
+    /// if `POST /purge` is gated, `GET /{rest...}` does not allow `GET /purge`.
     fn find(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
         let method = self.request.method;
-        let mut too_narrow = None;
+        let mut rejects_escapes = None;
         let mut closed_by = None;
         let mut refused = None;
         let routes = self.routes.iter().copied().filter(|route| route.request.is_for(method));
@@ -83,28 +85,30 @@ impl ParsedRequest<'_> {
                     None => continue,
                 }
             }
-            match (route.request.takes_escapes_of(path), &route.gate) {
-                (true, Some(_)) => {
-                    return self.check_evades_no_gate(route, path).map(|()| route);
-                }
-                (true, None)
-                    if route.request.is_catch_all() && self.request.is_read_with_body() => {}
-                (true, None) => match closing_gate(&self.gates, &route.request, path) {
-                    None => return Ok(route),
-                    gate => closed_by = gate,
-                },
-                (false, None) => too_narrow = Some(&route.request),
+            if !route.request.takes_escapes_of(path) {
+                rejects_escapes = Some(&route.request);
                 // A later route must not allow what this one gates.
-                (false, Some(_)) => {
-                    too_narrow = Some(&route.request);
-                    break;
+                match route.gate {
+                    Some(_) => break,
+                    None => continue,
                 }
+            }
+            if route.gate.is_some() {
+                return self.check_evades_no_gate(route, path).map(|()| route);
+            }
+            // A `GET` with a body may be a write, so a catch-all route does not allow it.
+            if route.request.is_catch_all() && self.request.is_read_with_body() {
+                continue;
+            }
+            match closing_gate(&self.gates, &route.request, path) {
+                None => return Ok(route),
+                Some(gate) => closed_by = Some(gate),
             }
         }
         if let Some(refusal) = refused.or_else(|| self.lookalike_refusal(path)) {
             return Err(refusal);
         }
-        let why = match (too_narrow, closed_by) {
+        let why = match (rejects_escapes, closed_by) {
             (Some(route), _) => {
                 format!(": to accept %25 or %23, write the field of {route} as {{+name}}")
             }

@@ -8,7 +8,7 @@ use crate::{
     InvalidValue,
     read::{
         form_fields::Field,
-        path::{Path, is_named, is_same, may_end_with},
+        path::{Path, is_same, may_end_with, may_match_literal},
     },
 };
 
@@ -42,7 +42,7 @@ impl Segment {
     /// Whether a backend may match a path segment to this one.
     fn may_match(&self, segment: &str) -> bool {
         match self.kind {
-            SegmentKind::Fixed => is_named(&self.name, segment),
+            SegmentKind::Fixed => may_match_literal(&self.name, segment),
             SegmentKind::Field | SegmentKind::Slashes | SegmentKind::Rest => {
                 self.suffix.is_empty() || may_end_with(segment, &self.suffix)
             }
@@ -122,11 +122,15 @@ impl Template {
         self.path.get(at).is_some_and(|part| part.kind == SegmentKind::Slashes)
     }
 
-    /// Whether a backend may match a path to this template, and `route` does not name the fixed
-    /// segments and suffixes that it finds there. `route` matches the path.
-    pub(crate) fn is_hidden_from(&self, route: &Self, path: &Path<'_>) -> bool {
-        let is_named_there = |word| literals(&route.path).any(|name| is_named(word, name));
-        self.found_in(path).any(|form| {
+    /// Whether a backend may match a path to this template, although `route`, which matches the
+    /// path, does not spell out the template's fixed segments and suffixes.
+    ///
+    /// For `POST /dbs/{db}/drop` and the path `/dbs/a/drop`, this is true if `route` is
+    /// `GET /dbs/{rest...}`, and false if it is `GET /dbs/{name}/drop`.
+    pub(crate) fn may_be_bypassed_by(&self, route: &Self, path: &Path<'_>) -> bool {
+        let is_literal_of_route =
+            |word| literals(&route.path).any(|name| may_match_literal(word, name));
+        self.tails_found_in(path).any(|tail| {
             let Some(segments) = &path.segments else { return true };
             let is_in_a_field = |suffix| {
                 segments.iter().enumerate().any(|(at, segment)| {
@@ -134,7 +138,7 @@ impl Template {
                     may_end_with(segment, suffix) && !may_end_with(literal, suffix)
                 })
             };
-            !literals(form).all(is_named_there) || suffixes(form).any(is_in_a_field)
+            !literals(tail).all(is_literal_of_route) || suffixes(tail).any(is_in_a_field)
         })
     }
 
@@ -147,11 +151,12 @@ impl Template {
         })
     }
 
-    /// Whether a backend may match a path to this template.
+    /// Whether a lenient backend may match a path to this template. Unlike [`Self::matches`], this
+    /// finds `/v1/purge` in `/v1/purge.json`, `/en/v1/purge`, `/v1%2Fpurge` and `/purge`.
     pub fn is_in(&self, path: &Path<'_>) -> bool {
         path.readings().any(|path| {
             let plain = path.with_plain_slashes(|_| false);
-            plain.iter().chain([path]).any(|path| self.found_in(path).next().is_some())
+            plain.iter().chain([path]).any(|path| self.tails_found_in(path).next().is_some())
         })
     }
 
@@ -159,27 +164,31 @@ impl Template {
     pub(crate) fn is_below_prefix(&self, path: &Path<'_>) -> bool {
         let segments = path.segments.as_deref().unwrap_or_default();
         self.path.first().is_some_and(|first| first.kind == SegmentKind::Fixed)
-            && (1..segments.len()).any(|start| may_be(&self.path, &segments[start..], false))
+            && (1..segments.len())
+                .any(|start| may_match_segments(&self.path, &segments[start..], false))
     }
 
     /// Whether a backend that takes the path from a field may find this template in its value.
-    pub(crate) fn is_value(&self, value: &str) -> bool {
+    pub(crate) fn may_match_field_text(&self, value: &str) -> bool {
         let segments = || value.split('/').filter(|segment| !segment.is_empty());
         value.contains('/')
             && literals(&self.path).chain(suffixes(&self.path)).next().is_some()
-            && self.forms().any(|form| may_be(form, segments(), false))
+            && self.tails().any(|tail| may_match_segments(tail, segments(), false))
     }
 
-    /// The parts that a backend may find in a path: all of them, or the last ones.
-    fn found_in(&self, path: &Path<'_>) -> impl Iterator<Item = &[Segment]> {
-        self.forms().filter(move |form| match &path.segments {
-            Some(found) => may_be(form, found, form.len() == self.path.len()),
-            None => path.may_hold(literals(form).chain(suffixes(form))),
+    /// The [tails](Self::tails) that a backend may match to a path. Only the complete template may
+    /// come after extra segments.
+    fn tails_found_in(&self, path: &Path<'_>) -> impl Iterator<Item = &[Segment]> {
+        self.tails().filter(move |tail| match &path.segments {
+            Some(found) => may_match_segments(tail, found, tail.len() == self.path.len()),
+            None => path.may_contain_all(literals(tail).chain(suffixes(tail))),
         })
     }
 
-    /// The path, and what remains of it below a prefix that a proxy removes.
-    fn forms(&self) -> impl Iterator<Item = &[Segment]> {
+    /// The template's path, and what remains of it if a proxy removes a prefix. `/v1/orgs/{org}`
+    /// has the tails `/v1/orgs/{org}` and `/orgs/{org}`: the last of the leading fixed segments
+    /// stays.
+    fn tails(&self) -> impl Iterator<Item = &[Segment]> {
         let prefix = self.path.iter().take_while(|part| part.kind == SegmentKind::Fixed).count();
         (0..prefix.max(1)).map(move |start| &self.path[start..])
     }
@@ -281,20 +290,35 @@ fn min_segments(path: &[Segment]) -> usize {
     path.len() - usize::from(path.last().is_some_and(may_be_empty))
 }
 
-/// Whether a backend may find a template's path in some segments. It may drop segments between two
-/// fixed ones, and with `drops` also before the first.
-fn may_be(path: &[Segment], segments: impl IntoIterator<Item: AsRef<str>>, drops: bool) -> bool {
-    let is_fixed = |at: usize| path[at].kind == SegmentKind::Fixed;
-    let may_drop = |at: usize| is_fixed(at) && at.checked_sub(1).map_or(drops, is_fixed);
-    // A bit set of the template positions that are reachable after the segments so far.
-    let states = segments.into_iter().fold(1_u64, |states, segment| {
-        (0..path.len()).filter(|at| states >> at & 1 == 1).fold(0, |next, at| {
-            let advances = path[at].may_match(segment.as_ref());
-            let stays = path[at].kind == SegmentKind::Rest || may_drop(at);
-            next | u64::from(advances) << (at + 1) | u64::from(stays) << at
-        })
-    });
-    states >> min_segments(path) != 0
+/// Whether a backend may match a request's segments to a template. The backend may skip segments
+/// between two fixed ones, so `/v1/x/orgs` matches `/v1/orgs`. With `may_skip_prefix`, it may also
+/// skip segments before a fixed first one, as in `/en/v1/orgs`.
+fn may_match_segments(
+    template: &[Segment],
+    segments: impl IntoIterator<Item: AsRef<str>>,
+    may_skip_prefix: bool,
+) -> bool {
+    let is_fixed = |at: usize| template[at].kind == SegmentKind::Fixed;
+    // Bit `n` is set if the segments so far can match the first `n` parts of the template.
+    let mut reachable = 1_u64;
+    for segment in segments {
+        let mut next = 0_u64;
+        for (at, part) in template.iter().enumerate() {
+            if reachable & (1 << at) == 0 {
+                continue;
+            }
+            if part.may_match(segment.as_ref()) {
+                next |= 1 << (at + 1);
+            }
+            let may_skip = is_fixed(at) && if at == 0 { may_skip_prefix } else { is_fixed(at - 1) };
+            if may_skip || part.kind == SegmentKind::Rest {
+                next |= 1 << at;
+            }
+        }
+        reachable = next;
+    }
+    // Whether all the required parts can be matched.
+    reachable >> min_segments(template) != 0
 }
 
 impl TryFrom<String> for Template {
@@ -414,8 +438,14 @@ mod tests {
         {
             assert!(!is_in(path), "{path}");
         }
-        assert!(secrets.is_value("orgs/o/secrets/a") && !secrets.is_value("/x/orgs/o/secrets/a"));
-        assert!(!template("POST /{a}/{b}").is_value("x/y"), "every text with a slash would be one");
+        assert!(
+            secrets.may_match_field_text("orgs/o/secrets/a")
+                && !secrets.may_match_field_text("/x/orgs/o/secrets/a")
+        );
+        assert!(
+            !template("POST /{a}/{b}").may_match_field_text("x/y"),
+            "every text with a slash would be one"
+        );
     }
 
     #[test]

@@ -20,14 +20,16 @@ impl ParsedRequest<'_> {
         let fields = query.iter().chain(&body.form);
         let mut is_on_gated_path = path.segments.is_none();
         for gate in gates {
-            let is_named =
-                fields.clone().any(|(name, value)| gate.is_value(name) || gate.is_value(value));
+            // As in `?/dbs/prod/drop` or `?route=/dbs/prod/drop`.
+            let is_in_field = fields.clone().any(|(name, value)| {
+                gate.may_match_field_text(name) || gate.may_match_field_text(value)
+            });
             if destination.as_ref().is_some_and(|path| gate.is_in(path)) {
                 return invalid(format!("the Destination header is the path of {gate}"));
-            } else if is_named && gate.is_for(request.method) {
+            } else if is_in_field && gate.is_for(request.method) {
                 return invalid(format!("a field is the path of {gate}"));
             }
-            is_on_gated_path |= is_named || gate.is_in(path);
+            is_on_gated_path |= is_in_field || gate.is_in(path);
         }
         if !is_on_gated_path {
             return Ok(false);
@@ -36,12 +38,15 @@ impl ParsedRequest<'_> {
         let members = if request.is(&["POST"]) { body.members() } else { Vec::new() };
         let fields = fields.chain(members.iter().filter(|(name, _)| name != "method"));
         let methods = policy.index.gated_methods.iter().map(String::as_str).chain(METHODS);
-        let is_other = |text| methods.clone().any(|one| is_same(one, text) && !request.is(&[one]));
+        let is_other_method =
+            |text| methods.clone().any(|one| is_same(one, text) && !request.is(&[one]));
         for (name, value) in fields.filter(|(name, _)| names_method(name)) {
-            // Backends disagree about where the value of a part begins, so its name is enough.
-            let is_part = body.kind == BodyKind::Multipart && name != "method";
+            // Backends disagree about where a multipart value begins, so a name such as `_method`
+            // is refused whatever its value.
+            let is_multipart_override = body.kind == BodyKind::Multipart && name != "method";
             // The value can be a list.
-            if is_part || value.split([',', '"']).map(str::trim).any(is_other) {
+            if is_multipart_override || value.split([',', '"']).map(str::trim).any(is_other_method)
+            {
                 return invalid(format!("{name:?} overrides the method"));
             }
         }

@@ -49,18 +49,19 @@ impl<'a> Path<'a> {
         segments.filter(|(_, segment)| has_escape(segment)).map(|(at, _)| at)
     }
 
-    /// The path as seen by a backend that treats an encoded slash as a separator, except in the
-    /// segments that it `keeps`. `None` if the path has no encoded slash.
-    pub(crate) fn with_plain_slashes(&self, keeps: impl Fn(usize) -> bool) -> Option<Self> {
+    /// The path as seen by a backend that treats an encoded slash as a separator: `/a%2Fb` becomes
+    /// `/a/b`. `stays_unsplit` exempts segments by position. `None` if the path has no encoded
+    /// slash.
+    pub(crate) fn with_plain_slashes(&self, stays_unsplit: impl Fn(usize) -> bool) -> Option<Self> {
         let all = self.segments.as_ref().filter(|all| all.iter().any(|one| one.contains('/')))?;
-        let all = all.iter().zip((0..).map(keeps));
-        let parts = all.flat_map(|(one, is_kept)| one.split(move |c| c == '/' && !is_kept));
+        let all = all.iter().zip((0..).map(stays_unsplit));
+        let parts = all.flat_map(|(one, is_unsplit)| one.split(move |c| c == '/' && !is_unsplit));
         let parts = parts.filter(|part| !part.is_empty()).map(|part| part.to_owned().into());
         Some(Self::reading(self.written, parts.collect()))
     }
 
     /// Whether a backend may find all the words in the path under some interpretation.
-    pub(crate) fn may_hold<'w>(&self, mut words: impl Iterator<Item = &'w str>) -> bool {
+    pub(crate) fn may_contain_all<'w>(&self, mut words: impl Iterator<Item = &'w str>) -> bool {
         let text = (0..MAX_DECODE_ROUNDS).fold(self.written.to_owned(), |text, _| {
             percent_decode_str(&text).decode_utf8_lossy().into_owned()
         });
@@ -84,10 +85,12 @@ fn segments(path: &str) -> Option<Segments<'_>> {
 
 /// Decodes a segment once. `None`: backends disagree about the result.
 fn decode(encoded: &str) -> Option<Cow<'_, str>> {
-    percent_decode_str(encoded).decode_utf8().ok().filter(|decoded| is_plain(decoded))
+    percent_decode_str(encoded).decode_utf8().ok().filter(|decoded| is_unambiguous(decoded))
 }
 
-fn is_plain(segment: &str) -> bool {
+/// Whether a decoded segment has none of the syntax that only some backends interpret, such as `;`,
+/// a backslash or `..`.
+fn is_unambiguous(segment: &str) -> bool {
     let is_odd = |c| matches!(c, '\\' | ';' | '?' | char::REPLACEMENT_CHARACTER);
     // IIS decodes `%u0061`.
     let is_wide_escape =
@@ -107,8 +110,10 @@ fn has_escape(segment: &str) -> bool {
 }
 
 /// The readings that differ from the first. Each proxy on the way may decode the path once more,
-/// and may treat a decoded `#` as the start of a fragment. `None`: one of them is not plain, or the
-/// path is encoded more times than that, or its slashes are encoded to different depths.
+/// and may treat a decoded `#` as the start of a fragment.
+///
+/// `None` if a reading has an ambiguous segment, if [`MAX_DECODE_ROUNDS`] rounds don't decode the
+/// path fully, or if slashes are encoded to different depths, as in `/a%2Fb%252Fc`.
 fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
     if !first.iter().any(|segment| has_escape(segment)) {
         return Some(Vec::new());
@@ -118,8 +123,11 @@ fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
             .iter()
             .map(|segment| Some(decode(segment)?.into_owned().into()))
             .collect::<Option<_>>()?;
-        // A backend that splits the path between these two rounds would find yet other segments.
-        [0, slash_count(&decoded)].contains(&slash_count(reading)).then_some(decoded)
+        // All encoded slashes must appear in the same round. Otherwise a backend that splits the
+        // path between two rounds would find segments that no reading has.
+        let slashes_before = slash_count(reading);
+        let has_mixed_depths = slashes_before > 0 && slash_count(&decoded) != slashes_before;
+        if has_mixed_depths { None } else { Some(decoded) }
     };
     let mut all = Vec::new();
     let mut round = vec![first.clone()];
@@ -127,6 +135,7 @@ fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
         let cut: Vec<_> = round.iter().map(without_fragment).collect::<Option<_>>()?;
         round.extend(cut);
         for reading in &round {
+            // A repeated reading moves to the end, so the fully decoded and cut one comes last.
             all.retain(|earlier| earlier != reading);
             all.push(reading.clone());
         }
@@ -141,7 +150,7 @@ fn slash_count(reading: &Segments<'_>) -> usize {
     reading.iter().map(|segment| segment.matches('/').count()).sum()
 }
 
-/// The segments before the first `#`. `None`: the last of them is not plain.
+/// The segments before the first `#`. `None`: the cut leaves an ambiguous segment.
 fn without_fragment<'a>(reading: &Segments<'a>) -> Option<Segments<'a>> {
     let mut kept = Vec::new();
     for segment in reading {
@@ -149,7 +158,7 @@ fn without_fragment<'a>(reading: &Segments<'a>) -> Option<Segments<'a>> {
             None => kept.push(segment.clone()),
             Some(("", _)) => break,
             Some((start, _)) => {
-                kept.push(is_plain(start).then(|| start.to_owned().into())?);
+                kept.push(is_unambiguous(start).then(|| start.to_owned().into())?);
                 break;
             }
         }
@@ -163,8 +172,9 @@ pub(crate) fn is_same(one: &str, other: &str) -> bool {
         || !(one.is_ascii() && other.is_ascii()) && fold(one) == fold(other)
 }
 
-/// Whether a backend may find a word as the name in a segment, such as `word.json` or `word `.
-pub(crate) fn is_named(word: &str, segment: &str) -> bool {
+/// Whether a backend may match a path segment to `word`, a fixed segment of a template. For
+/// `orders`, that includes `ORDERS`, `orders.json` and `x~orders`, but not `suborders`.
+pub(crate) fn may_match_literal(word: &str, segment: &str) -> bool {
     is_same(word, segment)
         || !segment.chars().all(is_name_char) && {
             let word = fold(word);
@@ -279,7 +289,7 @@ mod tests {
 
     #[test]
     fn a_word_is_found_however_a_backend_decodes_the_path() {
-        let holds = |path| Path::read(path).may_hold(["orders", "é"].into_iter());
+        let holds = |path| Path::read(path).may_contain_all(["orders", "é"].into_iter());
         for path in ["/x;/orders/%C3%A9", "/%256frders//é", "/%25256frders/é/", "/%u006f", "/%ff"]
         {
             assert!(holds(path), "{path}");
@@ -290,10 +300,10 @@ mod tests {
     #[test]
     fn a_name_is_found_beside_other_characters() {
         for segment in ["Orders", "orders.json", "orders ", "index.php~orders", "orders:batch"] {
-            assert!(is_named("orders", segment), "{segment}");
+            assert!(may_match_literal("orders", segment), "{segment}");
         }
         for segment in ["suborders", "orders-old", "orders2", "x.orders.y"] {
-            assert!(!is_named("orders", segment), "{segment}");
+            assert!(!may_match_literal("orders", segment), "{segment}");
         }
     }
 
