@@ -18,7 +18,7 @@ pub(crate) struct Call<'a> {
     pub(crate) arguments: Option<&'a RawValue>,
     /// The context fields that bind everything but the arguments.
     pub(crate) bound: Map<String, Value>,
-    /// The other parameters of a tool call that prevent a case from allowing it.
+    /// [`ToolCall::unnamed`], each with the prefix `params.`. Empty for GraphQL.
     pub(crate) unnamed: Vec<String>,
 }
 

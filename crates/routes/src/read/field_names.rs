@@ -9,7 +9,10 @@ const MAX_NAME_BYTES: usize = 64;
 /// A name with more digits than this may be a token.
 const MAX_NAME_DIGITS: usize = 3;
 
-/// Maximum number of header names, and of query field names, that a group keeps.
+/// A longer query field name without a value may be a token, as in `?SECRET`.
+const MAX_BARE_NAME_BYTES: usize = 12;
+
+/// Maximum number of header names, and of query field names, in one [`FieldNames`].
 const MAX_NAMES: usize = 24;
 
 /// The names of some headers, without those that may be secrets.
@@ -25,9 +28,11 @@ pub fn field_names(request: &HttpRequest<'_>) -> FieldNames {
     // Not split at `;`, which can be part of a value.
     let query = form_urlencoded::parse(request.query().unwrap_or_default().as_bytes());
     let query: Vec<(String, String)> = query.into_owned().collect();
-    // In `?SECRET`, the name is the value, and Base64 can end with `==`.
-    let query =
-        query.iter().filter(|(name, value)| value.contains(|c: char| c != '=') || name.len() <= 12);
+    let query = query.iter().filter(|(name, value)| {
+        // Base64 padding, as in `?SECRET==`, is not a value.
+        let has_value = value.contains(|c: char| c != '=');
+        has_value || name.len() <= MAX_BARE_NAME_BYTES
+    });
     FieldNames {
         headers: names(request.headers.iter().map(|(name, _)| *name)),
         query: names(query.map(|(name, _)| name.as_str())),

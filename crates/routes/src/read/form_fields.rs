@@ -28,8 +28,9 @@ pub(crate) fn matches_pattern(pattern: &str, name: &str) -> bool {
     pattern.strip_suffix('*').map_or(name == pattern, |prefix| name.starts_with(prefix))
 }
 
-/// The letters and digits of a name, up to the first `[` that is closed. Some backends truncate a
-/// name at U+0000, and read `[a]` as `a`.
+/// Normalises a name for comparison: `Workspace-Id[0]` becomes `workspaceid`. Keeps the case-folded
+/// letters and digits up to the first `[` that is closed. Some backends truncate a name at U+0000,
+/// and read `[a]` as `a`.
 pub(crate) fn plain(name: &str) -> String {
     let name = name.trim_start_matches('[').split('\0').next().unwrap_or_default();
     let closed = name.split_once('[').filter(|(_, rest)| rest.contains(']'));
@@ -70,21 +71,32 @@ pub(crate) fn names(pointer: &str) -> impl Iterator<Item = String> {
     pointer.split('/').skip(1).map(|name| name.replace("~1", "/").replace("~0", "~"))
 }
 
-/// The JSON pointers to the parts of a value that none of `pointers` leads to.
+/// The JSON pointers to the parts of a value that none of `pointers` leads to. In
+/// `{"a":{"b":1,"c":2}}`, the pointer `["a", "b"]` leaves `/a/c` uncovered. An empty pointer, in
+/// the argument or in the result, means the entire value.
 pub(crate) fn uncovered(value: &RawValue, pointers: &[Vec<String>]) -> Vec<String> {
     if pointers.iter().any(Vec::is_empty) {
         return Vec::new();
     }
     let Some(members) = json::members(value) else { return vec![String::new()] };
-    let of_member = |(name, value): (String, &RawValue)| {
-        let through = pointers.iter().filter(|pointer| pointer[0] == name);
-        let below: Vec<_> = through.map(|pointer| pointer[1..].to_vec()).collect();
-        // An empty object can be meaningful, so a pointer must lead to it or into it.
-        let rests = if below.is_empty() { vec![String::new()] } else { uncovered(value, &below) };
-        let name = name.replace('~', "~0").replace('/', "~1");
-        rests.into_iter().map(move |rest| format!("/{name}{rest}"))
-    };
-    members.into_iter().flat_map(of_member).collect()
+    let mut found = Vec::new();
+    for (name, value) in members {
+        let inner_pointers: Vec<_> = pointers
+            .iter()
+            .filter(|pointer| pointer[0] == name)
+            .map(|pointer| pointer[1..].to_vec())
+            .collect();
+        let escaped_name = name.replace('~', "~0").replace('/', "~1");
+        if inner_pointers.is_empty() {
+            // Even an empty object is reported, because it can be meaningful.
+            found.push(format!("/{escaped_name}"));
+        } else {
+            for inner in uncovered(value, &inner_pointers) {
+                found.push(format!("/{escaped_name}{inner}"));
+            }
+        }
+    }
+    found
 }
 
 /// How many times a field occurs in a value, at any depth. Backends disagree about which one

@@ -23,7 +23,7 @@ pub(crate) struct Multipart<'a> {
 pub(crate) struct Part<'a> {
     /// The field's name. Empty if it has none.
     pub(crate) name: String,
-    /// Its file name and its `Content-ID`, after which some backends name it.
+    /// The part's file name and `Content-ID`, which some backends use as the field's name.
     pub(crate) aliases: Vec<String>,
     /// All between the boundary and the value.
     pub(crate) head: &'a [u8],

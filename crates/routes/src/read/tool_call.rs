@@ -47,14 +47,15 @@ pub struct ClientRequest {
 /// A JSON-RPC request that calls a tool.
 #[derive(Debug)]
 pub(crate) struct ToolCall<'a> {
-    /// The client's part.
+    /// What the gate needs to respond to the client.
     pub(crate) client: ClientRequest,
     pub(crate) name: String,
     pub(crate) arguments: Option<&'a RawValue>,
     /// The other parameters in compact form. Without metadata that differs in each attempt, and
     /// without the client's response to our own request to show a page.
     pub(crate) others: BTreeMap<String, String>,
-    /// The names of the parameters that prevent a case from allowing the call.
+    /// The keys of `others`, except for a `_meta` that only describes the conversation. No rule
+    /// names these parameters, so the action's cases cannot allow a call that has any.
     pub(crate) unnamed: Vec<String>,
 }
 
@@ -97,7 +98,7 @@ impl<'a> McpMessage<'a> {
             if calls_tool(&message) {
                 return Err(BATCH_ERROR.to_owned());
             }
-            if chooses(&message) {
+            if answers_server_question(&message) {
                 found = Self::Response(Response::InBatch);
             }
         }
@@ -105,7 +106,7 @@ impl<'a> McpMessage<'a> {
     }
 
     fn of(message: &Message<'a>) -> Result<Self, String> {
-        Ok(match (chooses(message), calls_tool(message)) {
+        Ok(match (answers_server_question(message), calls_tool(message)) {
             (true, true) => Self::Response(Response::InToolCall),
             (true, false) => Self::Response(Response::Alone),
             (false, true) => Self::ToolCall(ToolCall::parse(message)?),
@@ -154,7 +155,8 @@ impl<'a> ToolCall<'a> {
         if shown.is_some() {
             params.remove(INPUT_RESPONSES_PARAM);
         }
-        // The server may be asking its own questions. Ours would replace them.
+        // Any remaining parameter may answer a question from the MCP server. If we asked the client
+        // to show a page, its retry would answer us instead of the server.
         let shows_pages = params.is_empty()
             && capabilities.pointer(URL_ELICITATION_POINTER).is_some_and(Value::is_object);
         let compact = |(name, value): (&String, &&RawValue)| (name.clone(), json::compact(value));
@@ -205,8 +207,8 @@ fn is_json_rpc(message: &Message<'_>) -> bool {
 }
 
 /// Whether a message answers a question that a server asks in the middle of a call (MCP 2025-06-18
-/// and older), other than with "no" or a list of roots. It does not say which tool asks.
-fn chooses(message: &Message<'_>) -> bool {
+/// and older), other than with "no" or a list of roots. The answer does not say which tool asked.
+fn answers_server_question(message: &Message<'_>) -> bool {
     let mut answers = message.iter().filter(|(name, _)| is_same(name, "result"));
     let is_empty_or_no = |answer: &RawValue| {
         let says_no =
