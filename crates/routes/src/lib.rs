@@ -132,7 +132,7 @@ pub struct Tool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GateRule {
     pub action: Action,
-    /// An approval covers the name, but denials and budgets don't.
+    /// An approval is valid only for this backend, but denials and budgets apply across backends.
     pub backend: BackendName,
     pub namespace: Namespace,
     pub workspace_id: Source,
@@ -229,7 +229,7 @@ impl Routes {
         let derived = hmac::sign(key, format!("sender\0{sender}").as_bytes());
         let redaction_key = Some(hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()));
         let settings = Settings { redaction_key, ..settings.clone() };
-        // The key changes nothing but the hashes, so the request is gated again.
+        // This pattern always matches, because the key changes nothing but the hashes.
         if let (Treatment::Gated(own), _) = self.gating(request, &settings) {
             gated.context = own.context;
         }
@@ -326,7 +326,7 @@ impl ParsedRequest<'_> {
         let is_post = request.is(&["POST"]);
         let is_message = self.is_for_mcp && is_post;
         // Whether the body can name a method or call a tool. A tool can be called on any path.
-        let is_read = match body.kind {
+        let can_select_operation = match body.kind {
             BodyKind::Empty | BodyKind::Other => false,
             BodyKind::Form | BodyKind::Multipart => is_on_gated_path,
             BodyKind::Json => is_post && (is_on_gated_path || has_tools),
@@ -339,7 +339,7 @@ impl ParsedRequest<'_> {
         if gate.is_some() || is_message {
             let is_needed = is_message || gate.is_some_and(GateRule::reads_body);
             body.check_complete(request.sent, is_needed)?;
-        } else if is_read {
+        } else if can_select_operation {
             let cause = if is_on_gated_path {
                 "a held route, such as a wildcard, also matches its path, and a field such as \
                  _method could select that route"
@@ -359,7 +359,9 @@ impl ParsedRequest<'_> {
             && request.header("content-encoding").is_none();
         let json = if has_tools { body.json } else { None };
         let message = match body.error {
-            Some(why) if (is_read || is_shown_json) && !is_message => Err(why.to_owned()),
+            Some(why) if (can_select_operation || is_shown_json) && !is_message => {
+                Err(why.to_owned())
+            }
             _ if is_message => McpMessage::parse(json),
             _ => McpMessage::find(json),
         };
@@ -395,8 +397,9 @@ impl ParsedRequest<'_> {
         Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))
     }
 
-    /// Another gated route that a backend may match for this path. It would close the path to an
-    /// `allow` route with this template, so it must close it to a case, too.
+    /// Another gated or refused route that a backend may match for this path. An `allow` route with
+    /// this template could not allow such a request, so the action's cases must not allow it
+    /// either.
     fn rival_gate(&self, template: &Template) -> Option<&Template> {
         let plain = self.path.with_plain_slashes(|at| template.has_slashes(at));
         plain.iter().chain([&self.path]).find_map(|path| closing_gate(&self.gates, template, path))

@@ -75,7 +75,8 @@ pub(crate) fn has_verb(name: &str) -> bool {
     split(name).iter().any(|word| is_read_verb(word) || is_write_verb(word))
 }
 
-/// Whether a word has a destructive verb, as `deleteuser` has, and is not just a form of it.
+/// Whether a word has a destructive verb, as `deleteuser` has. Inflections such as `deleted` and
+/// `transfers` don't count.
 fn is_destructive_compound(word: &str) -> bool {
     let mut stems = ENDINGS.split(' ').filter_map(|ending| word.strip_suffix(ending));
     is_destructive(&[word.to_owned()]) && !stems.any(is_destructive_verb)
@@ -134,14 +135,17 @@ impl Wording {
     pub fn is_write(&self) -> bool {
         // Ids such as `getUsersDelete` are generated from the method and the path.
         let deletes = self.id.last().is_some_and(|word| is_in(DELETING_VERBS, word));
-        // Elsewhere, a verb is often a noun, as in `deploy_keys_list`.
         let says_read = self.is_read() || self.id.last().is_some_and(|word| word == "list");
-        let mut others = self.path.first().map(String::as_str).into_iter().chain(self.id_verb());
+        // These words may be nouns, as `deploy` is in `deploy_keys_list`. So if the operation says
+        // that it reads, only a deleting verb counts.
+        let mut possible_verbs =
+            self.path.first().map(String::as_str).into_iter().chain(self.id_verb());
         deletes
             || self.path.last().is_some_and(|word| is_write_verb(word))
             || self.path.last().is_some_and(|word| is_destructive_compound(word) && !says_read)
             || self.verb.as_deref().is_some_and(is_write_verb)
-            || others.any(|word| is_in(DELETING_VERBS, word) || is_write_verb(word) && !says_read)
+            || possible_verbs
+                .any(|word| is_in(DELETING_VERBS, word) || is_write_verb(word) && !says_read)
     }
 
     /// Whether a `POST` sounds like a read.
