@@ -52,7 +52,7 @@ pub use self::{
     },
     read::{
         field_names::{field_names, header_names, is_name},
-        form_fields::{is_field, pairs},
+        form_fields::{is_same_field, pairs},
         path::{Path, glob_matches},
         request::{
             BodySent, HEADER_SEPARATOR, HttpRequest, Transport, changes_request, is_cgi_alias,

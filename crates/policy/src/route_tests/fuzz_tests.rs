@@ -2,7 +2,7 @@
 //! workspace for a request that was allowed, or a different workspace from the approved one.
 
 use approval_fuzz as fuzz;
-use approval_routes::{HttpRequest, Refusal, Settings, Treatment, is_field, pairs};
+use approval_routes::{HttpRequest, Refusal, Settings, Treatment, is_same_field, pairs};
 use percent_encoding::percent_decode_str;
 use proptest::{
     collection::vec,
@@ -169,7 +169,8 @@ impl Backend {
             fields.into_iter().chain(headers).filter(|_| self.prefers_fields).collect();
         let field = |names: &[&str]| {
             let mut fields = fields.iter();
-            let found = fields.find(|(field, _)| names.iter().any(|name| is_field(field, name)));
+            let found =
+                fields.find(|(field, _)| names.iter().any(|name| is_same_field(field, name)));
             found.map(|(_, value)| value.as_str())
         };
         let method =

@@ -9,7 +9,7 @@ use super::{credentials, secrets::Secrets, volatile::is_volatile_header};
 use crate::{
     HEADER_SEPARATOR,
     read::{
-        form_fields::{is_field, matches_pattern, pairs},
+        form_fields::{is_same_field, matches_pattern, pairs},
         multipart::Multipart,
     },
 };
@@ -211,7 +211,8 @@ impl Covered<'_> {
                 names.len() == 1 && fields.iter().all(|(name, _)| matches_pattern(&names[0], name))
             };
             let is_hidden = |names: &Vec<String>| {
-                let matches = |name| is_field(name, &names[0]) || matches_pattern(&names[0], name);
+                let matches =
+                    |name| is_same_field(name, &names[0]) || matches_pattern(&names[0], name);
                 fields.iter().any(|(name, _)| matches(name))
             };
             if let Some(names) = self.hidden.iter().find(|names| is_hidden(names)) {
@@ -256,7 +257,7 @@ impl Covered<'_> {
         for (name, value) in members {
             let ignored = ignored.iter().filter(|names| names[0] == name);
             // Some backends read `Value` as `value`.
-            let hidden = hidden.iter().filter(|names| is_field(&names[0], &name));
+            let hidden = hidden.iter().filter(|names| is_same_field(&names[0], &name));
             let ignored = ignored.map(|all| &all[1..]);
             let hidden = hidden.map(|all| &all[1..]);
             let value = self.mask_json(value, ignored.collect(), hidden.collect())?;

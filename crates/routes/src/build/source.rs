@@ -13,7 +13,7 @@ use crate::{
     read::{
         body::{Body, BodyKind},
         call::Call,
-        form_fields::{Field, at, is_field, matches_pattern, names, pairs, plain},
+        form_fields::{Field, at, is_same_field, matches_pattern, names, normalise_name, pairs},
     },
 };
 
@@ -78,7 +78,7 @@ pub(crate) struct RequestParts<'a> {
 
 /// A field, to be compared with others.
 struct SeenField {
-    /// The names that backends may treat as equal to its own, in the form that [`plain`] returns.
+    /// The names that backends may treat as equal to its own, after [`normalise_name`].
     names: [String; 2],
     /// The field's value if it is in a JSON body, without the quotes of a string.
     json_value: Option<String>,
@@ -87,7 +87,7 @@ struct SeenField {
 impl SeenField {
     fn new(name: &str, json_value: Option<String>) -> Self {
         let last = name.rsplit('.').next().unwrap_or_default();
-        Self { names: [plain(name), plain(last)], json_value }
+        Self { names: [normalise_name(name), normalise_name(last)], json_value }
     }
 }
 
@@ -152,7 +152,7 @@ impl Source {
             |name: &str| name.to_ascii_lowercase().replace(|c: char| !c.is_alphanumeric(), "_");
         let matches = |read: &str, unread: &str| match unread.strip_suffix('*') {
             Some(prefix) => cgi_name(read).starts_with(&cgi_name(prefix)),
-            None => is_field(read, unread),
+            None => is_same_field(read, unread),
         };
         let overlaps = |other: &&&Self| {
             other.pointer().is_some_and(|(other_location, other_pointer)| {
@@ -326,8 +326,8 @@ impl<'a> RequestParts<'a> {
 
     /// Refuses a field that appears twice, or in two places.
     fn check_once(&self, name: &str) -> Result<(), String> {
-        let path = self.path.iter().find(|(other, _)| is_field(other, name));
-        let known = plain(name);
+        let path = self.path.iter().find(|(other, _)| is_same_field(other, name));
+        let known = normalise_name(name);
         let others = self.fields.iter().filter(|field| field.names.contains(&known));
         // A `PUT` often repeats the id of its path in the body.
         let repeats_path_value = |field: &&SeenField| {
@@ -356,7 +356,7 @@ impl<'a> RequestParts<'a> {
 
 /// The value of a field, which must be named exactly as in the policy.
 fn named<'a>(fields: &'a [(String, String)], name: &str) -> Result<Option<&'a str>, String> {
-    match fields.iter().find(|(other, _)| is_field(other, name)) {
+    match fields.iter().find(|(other, _)| is_same_field(other, name)) {
         Some((other, _)) if other != name => {
             Err(format!("the request has {other:?} instead of {name:?}"))
         }

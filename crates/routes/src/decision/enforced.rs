@@ -6,7 +6,7 @@
 use crate::{
     GateRule, ParsedRequest, Refusal, RefuseRule, Route, Routes, Template, Tool, Transport,
     matching::closed::may_share_handler,
-    read::{form_fields::is_field, path::Path},
+    read::{form_fields::is_same_field, path::Path},
 };
 
 impl Routes {
@@ -65,7 +65,7 @@ impl Routes {
         }
         self.find_tool(name).is_some_and(Tool::is_guarded)
             || self.other_guarded_tools(name).next().is_some()
-            || self.tools.iter().any(|tool| tool.is_guarded() && is_field(&tool.tool, name))
+            || self.tools.iter().any(|tool| tool.is_guarded() && is_same_field(&tool.tool, name))
     }
 }
 

@@ -17,7 +17,7 @@ use super::{
     read::{
         body::{Body, BodyKind},
         call::{Call, CallKind},
-        form_fields::{is_field, matches_pattern},
+        form_fields::{is_same_field, matches_pattern},
         path::{glob_matches, glob_matches_exactly, is_same},
     },
 };
@@ -74,7 +74,7 @@ impl Graphql {
     /// GraphQL's own parameters are never ignored, because a server may prefer them to the body.
     fn ignores(&self, name: &str) -> bool {
         self.ignored_query.iter().any(|pattern| matches_pattern(pattern, name))
-            && !PARAMETERS.iter().any(|own| is_field(own, name))
+            && !PARAMETERS.iter().any(|own| is_same_field(own, name))
     }
 
     /// The first rule for a name such as `query volumes`. Names that differ in case are different

@@ -16,11 +16,13 @@ pub fn pairs(text: &str) -> Vec<Field> {
 
 /// Whether a backend may treat two names as equal: some read `workspace-id[]` or
 /// `model.WorkspaceId` as `workspace_id`.
-pub fn is_field(one: &str, other: &str) -> bool {
-    let last = |name: &str| name.rsplit('.').next().map(plain);
-    let one_plain = plain(one);
-    let other_plain = plain(other);
-    one_plain == other_plain || last(one) == Some(other_plain) || last(other) == Some(one_plain)
+pub fn is_same_field(one: &str, other: &str) -> bool {
+    let last = |name: &str| name.rsplit('.').next().map(normalise_name);
+    let one_normalised = normalise_name(one);
+    let other_normalised = normalise_name(other);
+    one_normalised == other_normalised
+        || last(one) == Some(other_normalised)
+        || last(other) == Some(one_normalised)
 }
 
 /// Whether a name equals a pattern, in which a final `*` matches any suffix.
@@ -31,7 +33,7 @@ pub(crate) fn matches_pattern(pattern: &str, name: &str) -> bool {
 /// Normalises a name for comparison: `Workspace-Id[0]` becomes `workspaceid`. Keeps the case-folded
 /// letters and digits up to the first `[` that is closed. Some backends truncate a name at U+0000,
 /// and read `[a]` as `a`.
-pub(crate) fn plain(name: &str) -> String {
+pub(crate) fn normalise_name(name: &str) -> String {
     let name = name.trim_start_matches('[').split('\0').next().unwrap_or_default();
     let closed = name.split_once('[').filter(|(_, rest)| rest.contains(']'));
     let name = closed.map_or(name, |(before, _)| before);
@@ -44,7 +46,7 @@ pub(crate) fn member<'a>(
     members: &BTreeMap<String, &'a RawValue>,
     name: &str,
 ) -> Result<Option<&'a RawValue>, String> {
-    match members.keys().find(|other| *other != name && is_field(other, name)) {
+    match members.keys().find(|other| *other != name && is_same_field(other, name)) {
         Some(other) => Err(format!("has {other:?}, which some backends treat as {name:?}")),
         None => Ok(members.get(name).copied()),
     }
@@ -105,7 +107,7 @@ pub(crate) fn count(value: &RawValue, name: &str) -> usize {
     let items = json::items(value).unwrap_or_default();
     let members = json::members(value).unwrap_or_default();
     let below = items.into_iter().chain(members.values().copied());
-    members.keys().filter(|own| is_field(own, name)).count()
+    members.keys().filter(|own| is_same_field(own, name)).count()
         + below.map(|value| count(value, name)).sum::<usize>()
 }
 
@@ -140,9 +142,13 @@ mod tests {
             "a[b",
             "x.a_b",
         ] {
-            assert!(is_field(field, "a_b"), "{field}");
+            assert!(is_same_field(field, "a_b"), "{field}");
         }
-        assert!(!is_field("a_c", "a_b") && !is_field("x_a_b", "a_b") && !is_field("b[a_b]", "a_b"));
+        assert!(
+            !is_same_field("a_c", "a_b")
+                && !is_same_field("x_a_b", "a_b")
+                && !is_same_field("b[a_b]", "a_b")
+        );
     }
 
     #[test]

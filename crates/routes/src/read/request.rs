@@ -1,6 +1,6 @@
 //! An HTTP request, as a proxy describes it.
 
-use super::{form_fields::plain, path::Path};
+use super::{form_fields::normalise_name, path::Path};
 use crate::Refusal;
 
 /// Set by Envoy if it sent the beginning of a longer body.
@@ -64,7 +64,7 @@ pub enum BodySent {
 /// Whether a header or field name indicates a method override, as `_method` and
 /// `X-HTTP-Method-Override` do. A name with any other word, such as `payment_method`, does not.
 pub(crate) fn names_method(name: &str) -> bool {
-    let name = plain(name);
+    let name = normalise_name(name);
     let words = ["method", "override", "http", "x"];
     name.contains("method")
         && words.iter().fold(name, |rest, word| rest.replace(word, "")).is_empty()
@@ -73,11 +73,11 @@ pub(crate) fn names_method(name: &str) -> bool {
 /// Whether a header, under any alias, can change the method, the path or the meaning of the body,
 /// or is the gate's own. A proxy must not set it after the check.
 pub fn changes_request(name: &str) -> bool {
-    let letters = plain(name);
+    let letters = normalise_name(name);
     names_method(name)
         || letters == "destination"
         || PATH_HEADERS.iter().any(|word| letters.contains(word))
-        || GATE_HEADERS.iter().any(|own| plain(own) == letters)
+        || GATE_HEADERS.iter().any(|own| normalise_name(own) == letters)
 }
 
 /// Whether some backends confuse a header with another: CGI reads `x_user` as `x-user`.
