@@ -202,7 +202,7 @@ impl Routes {
         self.routes.iter().map(|route| &route.gate).chain(tools).flatten()
     }
 
-    /// The treatment of a request, and the client's part if it calls a tool.
+    /// The treatment of a request. For a tool call, also what is needed to answer the MCP client.
     pub fn gating(
         &self,
         request: &HttpRequest<'_>,
@@ -216,8 +216,9 @@ impl Routes {
         (treatment, call.map(|call| call.client))
     }
 
-    /// Gives the hidden values of a gated request hashes that only this sender gets. Otherwise a
-    /// viewer could guess a short secret by sending requests. A denial still covers all senders.
+    /// Hashes a gated request's hidden values again, with a key that is specific to the sender.
+    /// Otherwise a viewer could guess a short secret by sending requests and comparing the hashes.
+    /// A denial still covers all senders.
     pub fn bind_to_sender(
         &self,
         gated: &mut GatedRequest,
@@ -300,17 +301,19 @@ impl ParsedRequest<'_> {
     fn check(&self) -> Result<(Option<&Route>, Option<ToolCall<'_>>), Refusal> {
         let route = self.route_unless_mcp()?;
         self.request.check_headers()?;
-        Ok((route, self.check_body(route, self.check_fields()?)?))
+        let is_on_gated_path = self.check_fields()?;
+        Ok((route, self.check_body(route, is_on_gated_path)?))
     }
 
-    /// The transport of an MCP server needs no route.
+    /// The request's route. A `GET`, `POST` or `DELETE` on an MCP server's path needs no route, and
+    /// gets `None` if it has none. A route can still refuse such a request.
     pub(crate) fn route_unless_mcp(&self) -> Result<Option<&Route>, Refusal> {
-        let is_transport = self.is_for_mcp
+        let is_mcp_request = self.is_for_mcp
             && self.request.is(&["GET", "POST", "DELETE"])
             && self.path.escaped_segments().next().is_none();
         match self.route() {
             Err(refusal @ Refusal::ByPolicy(_)) => Err(refusal),
-            Err(_) if is_transport => Ok(None),
+            Err(_) if is_mcp_request => Ok(None),
             route => route.map(Some),
         }
     }
@@ -324,7 +327,7 @@ impl ParsedRequest<'_> {
         let Self { policy, request, body, .. } = self;
         let has_tools = !policy.tools.is_empty();
         let is_post = request.is(&["POST"]);
-        let is_message = self.is_for_mcp && is_post;
+        let is_mcp_message = self.is_for_mcp && is_post;
         // Whether the body can name a method or call a tool. A tool can be called on any path.
         let can_select_operation = match body.kind {
             BodyKind::Empty | BodyKind::Other => false,
@@ -334,11 +337,12 @@ impl ParsedRequest<'_> {
         };
         let gate = route.and_then(|route| route.gate.as_ref());
         if gate.is_some() {
+            // Only validates the gRPC call, if it is one. `treatment` decodes the message.
             self.grpc_call()?;
         }
-        if gate.is_some() || is_message {
-            let is_needed = is_message || gate.is_some_and(GateRule::reads_body);
-            body.check_complete(request.sent, is_needed)?;
+        if gate.is_some() || is_mcp_message {
+            let policy_reads_body = is_mcp_message || gate.is_some_and(GateRule::reads_body);
+            body.check_complete(request.sent, policy_reads_body)?;
         } else if can_select_operation {
             let cause = if is_on_gated_path {
                 "a held route, such as a wildcard, also matches its path, and a field such as \
@@ -353,16 +357,17 @@ impl ParsedRequest<'_> {
                 other => other,
             })?;
         }
-        // Approvers would see invalid JSON with its secrets. A compressed body is only hashed.
+        // On a gated route, invalid JSON is refused, because its secrets could not be hidden from
+        // approvers. A compressed body is exempt, because approvers see only its hash.
         let is_shown_json = gate.is_some()
             && body.kind == BodyKind::Json
             && request.header("content-encoding").is_none();
         let json = if has_tools { body.json } else { None };
         let message = match body.error {
-            Some(why) if (can_select_operation || is_shown_json) && !is_message => {
+            Some(why) if (can_select_operation || is_shown_json) && !is_mcp_message => {
                 Err(why.to_owned())
             }
-            _ if is_message => McpMessage::parse(json),
+            _ if is_mcp_message => McpMessage::parse(json),
             _ => McpMessage::find(json),
         };
         let call = message.and_then(|message| policy.check_message(message));
@@ -386,14 +391,14 @@ impl ParsedRequest<'_> {
         };
         let fields_in = |path| template.map(|template| template.fields(path)).unwrap_or_default();
         let fields = fields_in(&self.path);
-        let resolved = self.path.other_readings.last().map(fields_in);
+        let decoded_path = self.path.other_readings.last().map(fields_in);
         let message = if template.is_some() { self.grpc_message(rule)? } else { None };
         let decoded = message.as_ref().map(grpc::Message::body);
         let body = decoded.as_ref().unwrap_or(&self.body);
         let call = call.as_ref();
         let parts = RequestParts::new(self.request, &fields, body, call);
         let rival = template.and_then(|template| self.rival_gate(template));
-        let operation = rule.operation(&parts, resolved.as_deref(), rival, call, self.settings);
+        let operation = rule.operation(&parts, decoded_path.as_deref(), rival, call, self.settings);
         Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))
     }
 

@@ -106,10 +106,15 @@ impl<'a> Body<'a> {
         }
     }
 
-    /// Refuses a partial body. With `is_needed`, also refuses a body that the proxy has dropped.
-    pub(crate) fn check_complete(&self, sent: BodySent, is_needed: bool) -> Result<(), Refusal> {
+    /// Refuses a partial body. [`BodySent::NoBody`] can pass, because the backend gets no body
+    /// either, but not if the policy reads the body.
+    pub(crate) fn check_complete(
+        &self,
+        sent: BodySent,
+        policy_reads_body: bool,
+    ) -> Result<(), Refusal> {
         let why = match sent {
-            BodySent::NoBody | BodySent::HeadersOnly if is_needed => {
+            BodySent::NoBody | BodySent::HeadersOnly if policy_reads_body => {
                 "the policy reads the body, but the proxy did not send it: Envoy and Traefik can"
             }
             BodySent::HeadersOnly => {
@@ -158,8 +163,8 @@ fn body_kind(request: &HttpRequest<'_>, assume_json: bool) -> (BodyKind, bool) {
     }
 }
 
-/// Whether a body has a type such as `application/grpc+json`, but does not begin with the byte 0 or
-/// 1, as a gRPC message does. Some backends parse any `+json` body as JSON.
+/// Whether a body has a type such as `application/grpc+json`, but begins with a byte other than
+/// gRPC's flag, which is 0 or 1. Some backends parse any `+json` body as JSON.
 fn may_be_json_labelled_grpc(content_type: &str, bytes: &[u8]) -> bool {
     content_type.contains("application/grpc")
         && content_type.contains("json")

@@ -46,6 +46,7 @@ fn names<'a>(all: impl Iterator<Item = &'a str>) -> Vec<String> {
     names.into_iter().take(MAX_NAMES).map(str::to_owned).collect()
 }
 
+/// Whether a string looks like a name rather than a token, and so may be stored and shown.
 pub fn is_name(text: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.[]".contains(&byte))

@@ -18,6 +18,7 @@ impl ParsedRequest<'_> {
         let Self { policy, request, path, query, destination, body, .. } = self;
         let invalid = |why: String| Err(Refusal::Invalid(why + " for some backends"));
         let fields = query.iter().chain(&body.form);
+        // An ambiguous path has no segments, and could be any gated path.
         let mut is_on_gated_path = path.segments.is_none();
         for gate in gates {
             // As in `?/dbs/prod/drop` or `?route=/dbs/prod/drop`.

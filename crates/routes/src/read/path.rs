@@ -6,8 +6,8 @@ use std::borrow::Cow;
 use approval_core::approval::case_fold::fold;
 use percent_encoding::percent_decode_str;
 
-/// Maximum number of path segments. No real resource is deeper, and a template needs one bit for
-/// each.
+/// Maximum number of path segments. No real resource is deeper, and template matching tracks the
+/// positions in the bits of a `u64`.
 const MAX_SEGMENTS: usize = 63;
 
 /// How many times a backend and its proxies may decode a path.
@@ -46,7 +46,7 @@ impl<'a> Path<'a> {
     /// The positions of the segments that were sent with `%25` or `%23`.
     pub(crate) fn escaped_segments(&self) -> impl Iterator<Item = usize> {
         let segments = self.segments.iter().flatten().enumerate();
-        segments.filter(|(_, segment)| has_escape(segment)).map(|(at, _)| at)
+        segments.filter(|(_, segment)| has_percent_or_hash(segment)).map(|(at, _)| at)
     }
 
     /// The path as seen by a backend that treats an encoded slash as a separator: `/a%2Fb` becomes
@@ -105,7 +105,7 @@ fn starts_with_hex(text: &str, digits: usize) -> bool {
     text.as_bytes().get(..digits).is_some_and(|start| start.iter().all(u8::is_ascii_hexdigit))
 }
 
-fn has_escape(segment: &str) -> bool {
+fn has_percent_or_hash(segment: &str) -> bool {
     segment.contains(['%', '#'])
 }
 
@@ -115,7 +115,7 @@ fn has_escape(segment: &str) -> bool {
 /// `None` if a reading has an ambiguous segment, if [`MAX_DECODE_ROUNDS`] rounds don't decode the
 /// path fully, or if slashes are encoded to different depths, as in `/a%2Fb%252Fc`.
 fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
-    if !first.iter().any(|segment| has_escape(segment)) {
+    if !first.iter().any(|segment| has_percent_or_hash(segment)) {
         return Some(Vec::new());
     }
     let decode_all = |reading: &Segments<'a>| -> Option<Segments<'a>> {

@@ -116,8 +116,9 @@ impl<'a> McpMessage<'a> {
 }
 
 impl Routes {
-    /// The tool call in a message. A response is refused if any tool is gated, because it does not
-    /// say which tool asked.
+    /// The tool call in a message. If any tool is gated, a client's response to a question from the
+    /// server is refused: the gated tool may have asked, and the response could change what it
+    /// does.
     pub(crate) fn check_message<'a>(
         &self,
         message: McpMessage<'a>,
