@@ -82,7 +82,7 @@ fn is_destructive_compound(word: &str) -> bool {
     is_destructive(&[word.to_owned()]) && !stems.any(is_destructive_verb)
 }
 
-/// Whether a name has a verb such as `search`, and no verb that writes, as `delete_by_query` has.
+/// Whether a name has a query verb and no write verb: `search_users`, but not `delete_by_query`.
 pub fn is_query(words: &[String]) -> bool {
     words.iter().any(|word| is_in(QUERY_VERBS, word))
         && !words.iter().any(|word| is_write_verb(word))
@@ -93,7 +93,7 @@ pub fn is_output(argument: &str) -> bool {
     split(argument).iter().any(|word| is_in(OUTPUT_WORDS, word))
 }
 
-/// What a description says about an operation.
+/// The words that an API description, such as an OpenAPI document, uses for one operation.
 pub struct Wording {
     /// The words of the last fixed part of its path.
     path: Vec<String>,
@@ -116,9 +116,9 @@ impl Wording {
         // AWS has `GET_DeleteDBInstance`, FastAPI `purge_get`, Springfox `purgeUsingGET`, and
         // Django REST framework `purge_retrieve`, `purge_read` and `purge_create`.
         let mut id = split(id.strip_prefix(method).unwrap_or(id));
-        let own = if method == "GET" { "get retrieve read" } else { "post create" };
+        let generated_suffixes = if method == "GET" { "get retrieve read" } else { "post create" };
         if id.len() > 1 {
-            id.pop_if(|last| is_in(own, last));
+            id.pop_if(|last| is_in(generated_suffixes, last));
         }
         Self { path: split(last_literal), verb, id }
     }

@@ -42,7 +42,8 @@ impl Route {
     /// Whether this route is refused, and closes a path to another route that matches it.
     fn closes(&self, other: &Template, path: &Path<'_>) -> bool {
         let refused = &self.request;
-        // A wildcard can repeat the literal segments without being meant for this path.
+        // `POST /dbs/{rest...}` has all the fixed segments of a refused `DELETE /dbs/{db}`, but was
+        // not written for that path, so it must not open it.
         let is_wider_write = other.is_wildcard() && !other.is_for("GET") && !refused.is_wildcard();
         self.refuse.is_some()
             && may_share_handler(refused, &other.method)
@@ -68,7 +69,7 @@ impl ParsedRequest<'_> {
     /// route's quorum, stops and denials.
     ///
     /// If `held` is a wildcard, a route whose action has refusal conditions is protected even if
-    /// that route comes later, or is for another method.
+    /// that route comes later, or is for another method that may share the handler.
     pub(crate) fn check_evades_no_gate(
         &self,
         held: &Route,
@@ -112,7 +113,7 @@ pub struct ClosedPath<'a> {
 }
 
 impl Routes {
-    /// The methods that each gated or refused route closes on its own path, in the file's order.
+    /// One entry for each method that a gated or refused route closes on its path, in file order.
     pub fn closed_paths(&self) -> Vec<ClosedPath<'_>> {
         let gated = self.routes.iter().filter(|route| route.is_guarded());
         let gates: Vec<&Template> = gated.map(|route| &route.request).collect();

@@ -116,7 +116,8 @@ impl Routes {
             .find_map(|tool| tool.refuse.as_ref())
     }
 
-    /// The gated and refused tools that a server may run for a name that only a pattern lists.
+    /// The gated and refused tools that a server may confuse with `name`, such as `drop_db` for
+    /// `drop-db`. Empty unless the first entry that matches `name` is a pattern, such as `*`.
     pub(crate) fn lookalike_tools(&self, name: &str) -> impl Iterator<Item = &Tool> {
         let has_pattern = self.find_tool(name).is_some_and(|tool| tool.tool.contains('*'));
         has_pattern.then(|| self.other_guarded_tools(name)).into_iter().flatten()

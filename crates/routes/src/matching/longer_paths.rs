@@ -4,7 +4,8 @@
 use crate::{GateRule, Route, Routes, Template};
 
 impl Route {
-    /// Whether this is the other route with `{name...}` as its last field, for the same operation.
+    /// Whether this route widens the last field of `other`, as `/files/{name...}` widens
+    /// `/files/{name}`, and has the same action, namespace and workspace, if any.
     pub(crate) fn extends(&self, other: &Self) -> bool {
         let operation = |gate: &GateRule| {
             (gate.action.clone(), gate.namespace.clone(), gate.workspace_id.clone())

@@ -40,8 +40,8 @@ impl ParsedRequest<'_> {
         all_agree.then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
     }
 
-    /// The route for one interpretation of the path, whether or not the backend decodes encoded
-    /// slashes.
+    /// The route for one interpretation of the path. Refuses a path with `%2F` if a backend that
+    /// splits the path there could run a different operation.
     pub(crate) fn route_of(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
         let route = self.find(path)?;
         let Route { request: template, gate, .. } = route;

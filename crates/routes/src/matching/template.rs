@@ -96,11 +96,11 @@ impl Template {
             && self.path.iter().zip(segments).all(|(part, segment)| part_matches(part, segment))
     }
 
-    /// Whether a matching path has `%25` and `%23` only in fields that accept them.
+    /// Whether a matching path has `%25` and `%23` only in `{+name}` and `{name...}` fields.
     pub(crate) fn takes_escapes_of(&self, path: &Path<'_>) -> bool {
-        let is_plain =
+        let rejects_escapes =
             |at| self.path.get(at).is_some_and(|part: &Segment| part.kind == SegmentKind::Field);
-        !path.escaped_segments().any(is_plain)
+        !path.escaped_segments().any(rejects_escapes)
     }
 
     /// The values of the fields in a path that matches.
@@ -142,7 +142,8 @@ impl Template {
         })
     }
 
-    /// The literal text that a segment of a matching path ends with.
+    /// The text that this template requires at the end of the path's segment `at`. The suffix of
+    /// `{name...}:destroy` applies only if that segment `is_last` in the path.
     fn literal_at(&self, at: usize, is_last: bool) -> &str {
         self.path.get(at).or(self.path.last()).map_or("", |part| match part.kind {
             SegmentKind::Fixed => &part.name,
