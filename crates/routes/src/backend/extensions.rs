@@ -31,7 +31,8 @@ pub struct Extensions {
     pub request_id: Option<String>,
     /// `approval_id` and `consume`. A check that consumes nothing lets no gated request pass.
     pub consumes: Consumes,
-    /// The policy's `wait` applies only to a check that consumes nothing, which is safe to cancel.
+    /// If set, only a check that consumes nothing waits for a decision, because the proxy can
+    /// safely cancel such a check. Other checks ignore the policy's `wait`.
     pub separate_wait: bool,
     /// The body of the gRPC call is still to come. The check never reaches the gate.
     pub headers_only: bool,

@@ -144,7 +144,9 @@ impl Covered<'_> {
 
     /// A form. Fields that are neither hidden nor ignored stay as they were written.
     pub(crate) fn form(&self, text: &str) -> Result<String, String> {
-        // curl labels any body as a form. In SQL, all that follows `WHERE password=` would vanish.
+        // curl labels any body as a form by default, even SQL. Hiding the "value" after
+        // `WHERE password=` would conceal the rest of the statement. A real form encodes its
+        // spaces.
         let is_encoded = !text.trim_end().contains(char::is_whitespace);
         self.fields(text, |pair| {
             if !self.secrets.is_in_pair(pair) {
@@ -169,7 +171,8 @@ impl Covered<'_> {
 
     /// The parts of a form with their headers. Their lengths come first, in place of a boundary.
     pub(crate) fn multipart(&self, form: &Multipart<'_>) -> Result<Vec<u8>, String> {
-        // In a batch, the backend runs a part whatever its name is.
+        // Only form fields are hidden. In a type such as `multipart/mixed`, a part may be a request
+        // that the backend runs whatever the part's name is, so it must not be hidden.
         let has_fields = form.content_type.split(';').next() == Some("multipart/form-data");
         let mut parts = Vec::new();
         for part in &form.parts {

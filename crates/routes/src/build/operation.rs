@@ -73,6 +73,7 @@ impl GateRule {
         settings: &Settings,
     ) -> Result<GatedRequest, String> {
         let key = settings.redaction_key.as_ref();
+        // The context fields that the rule declares, with their values from this request.
         let mut named = Map::new();
         for (name, source) in &self.context {
             if let Some(value) = source.value(parts)? {
@@ -201,6 +202,7 @@ impl GateRule {
                     *copy = format!("{}?{query}", request.path()).into();
                 }
             }
+            // If `nonce` is ignored, `/a?nonce=1` must equal `/a`, so omit the emptied query.
             if covered.has_no_exceptions() || !query.is_empty() {
                 add("query", query.into());
             }
@@ -229,7 +231,8 @@ impl GateRule {
         }
         let mut denial_content = String::new();
         if let Some(arguments) = call.arguments {
-            // If the tool names arguments, a denial applies regardless of the others.
+            // If the rule's `context` reads some arguments, changing the other arguments must not
+            // evade a denial, so they stay out of the denial hash.
             let is_named = |source: &Source| {
                 source.pointer().is_some_and(|(location, _)| location == Location::Arguments)
             };

@@ -21,7 +21,8 @@ impl GateRule {
     ///
     /// 1. The last field may lose a format suffix: `a.tar.gz`, `a.tar` or `a`.
     /// 2. The fields are unchanged, trimmed, or read as integers.
-    /// 3. The workspace is unchanged, in lower case, or read as an integer.
+    /// 3. The workspace is unchanged, in lower case, or read as an integer. A workspace from the
+    ///    query, a header, the body or the arguments is trimmed first.
     pub(crate) fn path_variants(&self, workspace: &str, path: &[Field]) -> BTreeSet<PathVariant> {
         let mut paths = vec![path.to_vec()];
         if let Some(((name, value), earlier)) = path.split_last() {

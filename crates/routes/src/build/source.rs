@@ -78,7 +78,7 @@ pub(crate) struct RequestParts<'a> {
 
 /// A field, to be compared with others.
 struct SeenField {
-    /// The names that backends may treat as equal to its own, after [`normalise_name`].
+    /// The normalised name and its last part: `modelid` and `id` for `model.Id`.
     names: [String; 2],
     /// The field's value if it is in a JSON body, without the quotes of a string.
     json_value: Option<String>,
@@ -393,7 +393,7 @@ pub(crate) fn decimal(text: &str) -> Option<Number> {
     serde_json::from_str(text).ok().filter(|number| is_exact(number, text))
 }
 
-/// Whether a double is sure to preserve the number that was `written`.
+/// Whether the `written` number fits a double's precision, and does not underflow to zero.
 fn is_exact(number: &Number, written: &str) -> bool {
     let value = number.as_f64().unwrap_or(f64::NAN);
     let mantissa = written.split(['e', 'E']).next().unwrap_or_default();
