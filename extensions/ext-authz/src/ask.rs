@@ -48,6 +48,8 @@ impl AuthorizationService {
         slot: &Arc<CallSlot>,
         counted: &mut Option<CheckedRequest>,
     ) -> Result<Pass, Rejection> {
+        // A client that changes a header on every retry creates a new request each time. Refuse the
+        // call once too many such requests are pending.
         if call.consumes.named().is_none() && unnamed.iter().any(|name| name.starts_with("header:"))
         {
             let variants =
@@ -119,7 +121,8 @@ impl AuthorizationService {
                 return response::pass_or_rejection(&answer)
                     .map(|pass| Pass { is_exclusive: !retry_may_pass, ..pass });
             }
-            // The proxy checks one request twice, so the backend has not received it yet.
+            // A repeated request id means that the proxy is retrying its own check, so the backend
+            // has not received the request. Don't tell the sender that it was let through.
             Err(Error::StoppedAfterUse { id, by, reason }) if has_proxy_key => {
                 return Err(Error::Stopped { id, by, reason }.into());
             }

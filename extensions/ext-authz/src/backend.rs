@@ -22,7 +22,8 @@ pub(super) fn named_backend<'a>(
     let why = if !backend.principals.selects(caller.principal()) {
         format!("the proxy is not among the principals of the backend {name}")
     } else if caller.scope(&backend.namespace).is_none() {
-        // Its ungated requests would evade every stop.
+        // Stops are looked up only in namespaces where the proxy is a requester, so this proxy's
+        // ungated requests would evade them.
         format!("the proxy is not a requester in the namespace of the backend {name}")
     } else if extensions.user.is_none() && *users == UserSource::Unset {
         NO_USER_SOURCE.to_owned()

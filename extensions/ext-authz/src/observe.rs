@@ -57,8 +57,8 @@ impl Observed {
             _ if sender.stopped_namespaces.is_empty() => None,
             Treatment::Gated(gated) if !gated.is_ambiguous => {
                 sender.stopped_namespaces.retain(|namespace| *namespace == gated.namespace);
-                // A stop of `w1` must also cover `w1.json`, because no approver sees this request
-                // and could notice the path variant.
+                // A stop of `w1` must also cover `w1.json`. No approver sees this request, so
+                // nobody would notice the path variant.
                 let mut workspaces = vec![gated.workspace_id.clone()];
                 workspaces.extend_from_slice(&gated.other_workspaces);
                 Some(workspaces)

@@ -292,7 +292,8 @@ fn choose_key(
         }
         (key, _) => ChosenKey { key, is_from_proxy: false },
     };
-    // A key could replay an approval, and so let the request pass.
+    // A check that consumes nothing must not let the request pass. With a key, the gate could
+    // replay an earlier permission.
     if !consumes.may_consume() {
         chosen.key = None;
     }

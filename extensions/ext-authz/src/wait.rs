@@ -79,7 +79,7 @@ impl Waiting {
             }
             return Ok(answer);
         }
-        // A caller that uses `consume` or `approval_id` does its own waiting.
+        // A proxy that names an approval, or asks not to consume one, does its own waiting.
         if is_separate || wait.is_zero() || call.consumes != Consumes::Any {
             return approvals.ask_gate(deadline, slot, caller, call).await;
         }
@@ -91,7 +91,8 @@ impl Waiting {
         let Some(pending) = pending else { return Ok(answer) };
         let id = pending.id.parse().map_err(Error::internal)?;
         drop(answer);
-        // Without the id, the second of two identical waiters would ask the approvers again.
+        // Name the approval. If two identical requests wait, the first consumes the approval, and
+        // the second must then fail instead of creating a new request.
         let call = ParsedRequire { consumes: Consumes::Only(id), wait, ..call };
         // `wait` already ends before the deadline.
         approvals.ask_gate(None, slot, caller, call).await

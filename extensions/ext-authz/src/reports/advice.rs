@@ -199,7 +199,8 @@ impl<'a> Adviser<'a> {
             let Some(gate) = self.new_gate(backend, &format!("{method}_{word}")) else {
                 return Advice::text("No route lists this.");
             };
-            // Otherwise its requests would begin to pass while the backend is observed.
+            // If the request may reach an enforced route, observe mode refuses it today. Enforce
+            // the new route too, or adding it would let the request pass.
             Some(GateRule { enforce: backend.may_reach_enforced(method, &example), ..gate })
         };
         let route = Route { request, gate, refuse: None, websocket: false };

@@ -28,7 +28,7 @@ pub(super) const FIELD_WARNING: &str =
 /// Query fields that choose the operation, as in AWS and MediaWiki.
 const DISPATCHER_FIELDS: &str = "action op cmd command";
 
-/// Each offer copies its backend's routes.
+/// The maximum number of routes to try for one backend. Each attempt copies the backend's routes.
 const MAX_ATTEMPTS: usize = 200;
 
 /// Remembers its offers, so that all of them are valid together.
@@ -53,7 +53,7 @@ impl<'a> Offers<'a> {
     ) -> Self {
         let counted = counts.iter().filter(|(group, _)| group.outcome == TrafficOutcome::Denied);
         let counted = counted.map(|(group, _)| (group.method.clone(), example_path(&group.target)));
-        // A denial is counted only if the client tries again.
+        // The traffic counts show a denial only if the client retried, so add the stored denials.
         let stored = denied.iter().filter_map(RequestLine::of);
         let stored = stored.filter(|line| line.backend == backend.name.as_str());
         let denied = counted.chain(stored.map(|line| (line.method, line.path))).collect();

@@ -29,7 +29,8 @@ impl From<Error> for Rejection {
             | Error::Cancelled(_)
             | Error::WorkspaceDeleted => Self::plain(RejectionKind::Refused, why),
             Error::Refused { reason } => Self::plain(RejectionKind::RefusedByPolicy, reason),
-            // These concern a call that is repeated after its approval's page was shown.
+            // The call names an approval that it cannot use. For example, an MCP client names one
+            // when it repeats a call after showing the approval's page to its user.
             Error::NotApproved(_) | Error::ApprovalNotFound | Error::OtherOperation => {
                 Self::plain(RejectionKind::Repeated, why)
             }

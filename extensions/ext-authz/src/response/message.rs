@@ -76,7 +76,7 @@ impl Rejection {
             Some(seconds) => format!(" Do not call again within {seconds} seconds."),
         };
         let verdicts = self.approval.as_deref().map(ApprovalSummary::sentences).unwrap_or_default();
-        let others = verdicts + &self.hints.sentences();
+        let details = verdicts + &self.hints.sentences();
         match self.kind {
             RejectionKind::Pending if !self.blocked_reason.is_empty() => format!(
                 "Approval {id} is pending, but it cannot be approved: {}. Nothing was executed.",
@@ -84,7 +84,7 @@ impl Rejection {
             ),
             RejectionKind::Pending => format!(
                 "Approval {id} is pending. Nothing was executed. Call again with the same arguments after a person has \
-                 approved it.{others}"
+                 approved it.{details}"
             ),
             RejectionKind::Denied => {
                 format!("A person denied this call: {reason}. Nothing was executed.{wait}")

@@ -40,8 +40,8 @@ pub(super) mod tool_call;
 
 pub(super) const UPGRADE_HEADER: &str = "upgrade";
 
-/// Headers with which some senders can make Envoy send a request twice. It asks about the request
-/// only once.
+/// Headers with which some senders can make Envoy retry a request. Envoy does not check a retry, so
+/// one approval could run the operation twice.
 const RETRY_HEADERS: [&str; 6] = [
     "x-envoy-retry-on",
     "x-envoy-retry-grpc-on",
@@ -213,8 +213,8 @@ pub(super) fn would_pass(answer: &RequireApprovalResponse) -> bool {
     answer.outcome() == Outcome::NotRequired || state == Some(proto::ApprovalState::Approved)
 }
 
-/// What the gate's answer means for a request. A replayed answer passes too, so the caller must
-/// refuse it first unless the request may pass again.
+/// What the gate's answer means for a request. This ignores `answer.replayed`. If a retry must not
+/// reach the backend, the caller must check that field first.
 pub(super) fn pass_or_rejection(answer: &RequireApprovalResponse) -> Result<Pass, Rejection> {
     let outcome = answer.outcome();
     let Some(approval) = &answer.approval else {
