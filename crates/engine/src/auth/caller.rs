@@ -358,7 +358,7 @@ impl Caller {
                             GrantedFor::Actions | GrantedFor::AllActions => {
                                 matches!(binding.actions, Selector::All)
                             }
-                            GrantedFor::Own | GrantedFor::Everything => false,
+                            GrantedFor::Own | GrantedFor::RoleOnly => false,
                         }
                 })
         })
@@ -389,7 +389,7 @@ impl Caller {
                     {
                         return Some(Scope::All);
                     }
-                    (GrantedFor::Actions | GrantedFor::Own | GrantedFor::Everything, _) => false,
+                    (GrantedFor::Actions | GrantedFor::Own | GrantedFor::RoleOnly, _) => false,
                 };
                 match &binding.workspaces {
                     _ if !grant_applies => {}

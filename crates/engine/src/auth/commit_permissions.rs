@@ -37,7 +37,7 @@ impl Commits {
 }
 
 /// The permissions of a caller that depend on the approval. The executor checks them under its
-/// locks, because a workspace can move until then.
+/// locks, because the approval's workspace can get another parent before the locks are taken.
 #[derive(Clone)]
 pub(crate) struct ScopeCheck {
     /// Holds the grants of the call, and the bindings that they apply to.

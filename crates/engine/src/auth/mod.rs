@@ -145,7 +145,7 @@ impl Access {
     ) -> Result<Caller, Error> {
         let credential = match (credentials.bearer, self.with_subject(credentials.certificate)) {
             (Some(bearer), None) if jwt::looks_like_jwt(bearer) => {
-                // Boxed, so that other calls do not copy its state.
+                // Boxed, so that this large future does not slow down calls without a JWT.
                 Credential::Jwt(Box::pin(self.issuers.authenticate(bearer, now)).await?)
             }
             (Some(bearer), None) => {

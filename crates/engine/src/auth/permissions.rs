@@ -4,7 +4,7 @@
 use approval_core::error::Error;
 use approval_policy::Role::{self, Admin, Approver, Requester, Viewer};
 
-use self::GrantedFor::{Actions, AllActions, Everything, Own, Workspaces};
+use self::GrantedFor::{Actions, AllActions, Own, RoleOnly, Workspaces};
 
 /// The extent of a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum GrantedFor {
     /// Approvals that the caller requested, in the namespaces of the binding.
     Own,
     /// Having the role anywhere is enough, as for `GetStatus`. This gives access to no workspace.
-    Everything,
+    RoleOnly,
 }
 
 /// A role that permits a call, and its extent.
@@ -98,7 +98,7 @@ pub const READERS_AND_REQUESTER: &[Grant] =
 
 /// Any role.
 pub const ANYBODY: &[Grant] =
-    &[(Requester, Everything), (Viewer, Everything), (Approver, Everything), (Admin, Everything)];
+    &[(Requester, RoleOnly), (Viewer, RoleOnly), (Approver, RoleOnly), (Admin, RoleOnly)];
 
 /// The roles that may call a path from the network. Empty for an unknown path.
 pub fn grants_for(path: &str) -> &'static [Grant] {

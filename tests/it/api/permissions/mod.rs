@@ -67,7 +67,7 @@ fn rendered() -> String {
                 GrantedFor::Actions => " workspaces and actions",
                 GrantedFor::AllActions => " workspaces, with all actions",
                 GrantedFor::Own => " own",
-                GrantedFor::Everything => " yes",
+                GrantedFor::RoleOnly => " yes",
             });
             format!("{} |", words.collect::<Vec<_>>().join(","))
         });

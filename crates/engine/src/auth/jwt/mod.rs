@@ -235,7 +235,8 @@ impl Issuer {
         let aliases = self.alias_claim.as_ref().and_then(|claim| claims.texts(claim).ok()?);
         let aliases = aliases.unwrap_or_default();
         let alias = join_aliases(&aliases);
-        // With several names, another token of this person may contain only some of them.
+        // Approving needs exactly one name. With several, another token of this person may contain
+        // only some of them, and so pass for a second person.
         let is_known = aliases.len() == 1 && alias.is_some();
         (alias, self.alias_claim.is_none() || is_known)
     }
