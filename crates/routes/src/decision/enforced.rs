@@ -24,7 +24,8 @@ impl Routes {
                 websocket: false,
             });
         }
-        // Tools restrict every JSON body, which only an enforced tool needs.
+        // If there are any tools, JSON bodies get stricter checks, because they could be tool
+        // calls. So copy the tools only if at least one is enforced.
         if self
             .tools
             .iter()
@@ -140,8 +141,11 @@ impl ParsedRequest<'_> {
                 plain.any(|path| has_gate(&path)) || self.gates.iter().any(is_prefixed)
             }
             Err(_) => {
-                let mut shared = self.gates.iter().filter(|gate| may_share_handler(gate, method));
-                has_gate(&self.path) || shared.any(|gate| gate.is_in(&self.path))
+                // No route accepts the request. The backend may still run a gated route's handler,
+                // even one for another method.
+                let mut same_handler =
+                    self.gates.iter().filter(|gate| may_share_handler(gate, method));
+                has_gate(&self.path) || same_handler.any(|gate| gate.is_in(&self.path))
             }
         }
     }

@@ -93,7 +93,8 @@ impl Backend {
         let mut decision = self.decide(&request, settings);
         match &decision.treatment {
             Treatment::Gated(_) => None,
-            // Without descriptors, the call can be a stream, which observe mode must not block.
+            // Only descriptors say whether a method is a client stream. Without them, waiting for
+            // the body could block a stream, so observe mode lets a gated call pass now.
             Treatment::Refused(Refusal::Incomplete(_)) => {
                 let is_gated = !decision.group.action.is_empty();
                 let passes = is_gated && decision.is_waived && self.routes.descriptors.is_none();

@@ -46,13 +46,14 @@ impl Routes {
         let is_destructive = |text: &str| words::is_destructive(&words::split(text));
         let template = self.path_template(path);
         let mut segments = path.readings().flat_map(|path| path.segments.iter().flatten());
-        let hides_verb = !is_destructive(&template) && segments.any(|one| is_destructive(one));
+        let hides_destructive_word =
+            !is_destructive(&template) && segments.any(|one| is_destructive(one));
         // Skip the last segment. If it becomes `{id}`, the report suggests no route for the
         // template, so listing the template is harmless.
         let mut inner = path.segments.iter().flatten().rev().skip(1);
-        let hides_operation =
+        let hides_inner_verb =
             inner.any(|one| words::has_verb(one) && self.segment_template(one).contains(ID));
-        if hides_verb || hides_operation { String::new() } else { template }
+        if hides_destructive_word || hides_inner_verb { String::new() } else { template }
     }
 
     fn segment_template<'s>(&self, segment: &'s str) -> Cow<'s, str> {

@@ -160,7 +160,8 @@ impl ParsedRequest<'_> {
         if request.transport != Transport::Http || is_bare || !mount.is_in(&self.path) {
             return false;
         }
-        // A path such as `/repos/graphql/issues` belongs to a route that names those segments.
+        // `/repos/graphql/issues` contains the endpoint `/graphql`, but does not start with it.
+        // Such a path counts as GraphQL unless its route has `graphql` as a literal segment.
         let names_segments = |route: &Template| {
             mount.words().all(|word| route.words().any(|own| is_same(word, own)))
         };

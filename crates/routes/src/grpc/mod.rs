@@ -20,7 +20,7 @@ pub const UNKNOWN_FIELD: &str = "not_in_descriptors";
 /// The only entry of [`UNKNOWN_FIELD`] if the backend has no descriptors.
 pub const UNKNOWN_MESSAGE: &str = "the message";
 
-/// Why a call is refused that gRPC clients must see as `UNIMPLEMENTED`.
+/// The refusal reason for an unknown method. gRPC clients get it with the code `UNIMPLEMENTED`.
 pub const UNKNOWN_METHOD: &str =
     "a gated gRPC call must name a method in the backend's descriptors exactly";
 

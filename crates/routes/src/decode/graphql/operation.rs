@@ -15,7 +15,7 @@ const MAX_EXPANSIONS: usize = 2;
 /// The operation that a server runs for a request.
 pub struct Operation {
     pub operation_type: OperationType,
-    /// The top-level fields, never none. Each alias or repetition is another entry, whatever
+    /// The top-level fields: at least one. Each alias or repetition is another entry, whatever
     /// `@skip`, `@include` or a type condition say.
     pub fields: Vec<Field>,
     pub(super) request: Request,

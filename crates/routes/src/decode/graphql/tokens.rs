@@ -10,7 +10,7 @@ const MAX_TOKENS: usize = 20_000;
 /// Maximum nesting of brackets, and of fragments.
 pub(super) const MAX_DEPTH: usize = 64;
 
-/// Errors quote names.
+/// Names are limited because error messages quote them.
 const MAX_NAME_BYTES: usize = 256;
 
 /// Some parsers end a comment at these, and so would run what follows them.

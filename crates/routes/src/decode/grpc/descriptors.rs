@@ -48,7 +48,8 @@ impl Descriptors {
             .map_err(DescriptorError)?;
         for file in &mut set.file {
             file.source_code_info = None;
-            // prost-reflect has no editions. Like proto2, they track presence by default.
+            // prost-reflect does not support protobuf editions. Clear `syntax`, so that such a file
+            // is read as proto2, which also tracks field presence by default.
             file.syntax.take_if(|syntax| syntax != "proto3");
         }
         let pool = DescriptorPool::from_file_descriptor_set(set)

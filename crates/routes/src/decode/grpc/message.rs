@@ -220,8 +220,9 @@ impl Decoder<'_> {
         Ok(json!({ "type_url": url, "value": value }))
     }
 
-    /// Only the fields that a route reads get their defaults. All others would bury the fields that
-    /// were sent, and keep every case from applying.
+    /// Only the fields that a route reads get their defaults. Defaults for all fields would bury
+    /// the fields that were sent. They would also count as values that the route does not read,
+    /// which keep the policy's cases from matching.
     fn add_defaults(
         &mut self,
         descriptor: &MessageDescriptor,
@@ -277,6 +278,7 @@ impl Decoder<'_> {
                 Ok(value.name().into())
             }
             (kind, payload) => match scalar(&kind, payload).ok_or_else(|| invalid_value(field))? {
+                // Map keys, and the values that the route reads, are not redacted here.
                 Value::String(text) if !is_map_key(field) && !self.read.contains(&self.path) => {
                     (self.redact)(&self.fields, text).map(Value::String)
                 }
