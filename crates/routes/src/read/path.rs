@@ -67,7 +67,7 @@ impl<'a> Path<'a> {
         });
         // Some backends support more encodings.
         text.contains(char::REPLACEMENT_CHARACTER)
-            || text.contains("%u")
+            || text.to_ascii_lowercase().contains("%u")
             || words.all(|word| fold(&text).contains(&fold(word)))
     }
 }
@@ -290,8 +290,14 @@ mod tests {
     #[test]
     fn a_word_is_found_however_a_backend_decodes_the_path() {
         let holds = |path| Path::read(path).may_contain_all(["orders", "é"].into_iter());
-        for path in ["/x;/orders/%C3%A9", "/%256frders//é", "/%25256frders/é/", "/%u006f", "/%ff"]
-        {
+        for path in [
+            "/x;/orders/%C3%A9",
+            "/%256frders//é",
+            "/%25256frders/é/",
+            "/%u006f",
+            "/%U006f",
+            "/%ff",
+        ] {
             assert!(holds(path), "{path}");
         }
         assert!(!holds("/x;/orders") && !holds("/100%25"));
