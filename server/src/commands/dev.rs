@@ -19,7 +19,7 @@ use approval_inbox::auth::login::{LoginMethod, OneTimeLink};
 use approval_policy::parse::document::{self, FileError};
 use approval_runtime::process::stop_signal;
 use approval_service::urls::PublicUrl;
-use approval_store::postgres::IfMissing;
+use approval_store::postgres::{IfMissing, check_path};
 use nix::unistd::geteuid;
 use tokio::{
     net::TcpListener,
@@ -105,11 +105,17 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
             dir.display()
         );
     }
+    if let Err(why) = check_path(&dir.join(DATA_DIR)) {
+        bail!("{why}. Pass --data-dir, as in: make run ARGS=\"--data-dir '$HOME/.approvals'\"");
+    }
     let _lock = lock(&dir)?;
     // Fail before the database starts, whose shutdown would bury this error in warnings.
     let listen = arguments.listen;
     drop(TcpListener::bind(listen).await.with_context(|| {
-        format!("cannot listen on {listen}; stop the other server, or pass --listen")
+        format!(
+            "cannot listen on {listen}; stop the other server, or pass --listen, as in: \
+             make run ARGS=\"--listen 127.0.0.1:50052\""
+        )
     })?);
     // A tunnel forwards to a fixed port, so there is no fallback to another one.
     let tunnel_target = arguments.inbox.unwrap_or(DEFAULT_INBOX_ADDRESS);
@@ -366,9 +372,9 @@ fn welcome(dir: &Path, environment: &Path) -> Result<()> {
         format!(
             "Then ask as the backend, approve as {FIRST_APPROVER}, and ask again:
 
-approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
+approvalctl require --token-file \"$BACKEND_TOKEN_FILE\" w1 delete_workspace
 approvalctl approve w1
-approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace"
+approvalctl require --token-file \"$BACKEND_TOKEN_FILE\" w1 delete_workspace"
         )
     } else {
         format!(

@@ -246,3 +246,19 @@ async fn mistake_in_the_extra_configuration_names_that_file() {
         assert!(ran.err.contains(expected) && !ran.err.contains("dev.toml"), "{ran:?}");
     }
 }
+
+#[tokio::test]
+async fn dev_starts_in_a_company_logins_home_and_explains_a_longer_path() {
+    let parent = Dev::new_dir();
+    let with_length = |bytes: usize| parent.join("d".repeat(bytes - parent.as_os_str().len() - 1));
+    // The default in a home of 41 bytes. `/home/firstname.lastname@corp.example` has 37.
+    let longest = 41 + "/.local/state/approval-authority/dev".len();
+    let dev = Dev::start_in(&with_length(longest)).await;
+    drop(dev);
+
+    let too_long = with_length(longest + 1);
+    let command = crate::program::bare_server(&["dev", "--data-dir", too_long.to_str().unwrap()]);
+    let refused = crate::program::run(command).await;
+    assert!(refused.err.contains("ARGS=\"--data-dir "), "{refused:?}");
+    std::fs::remove_dir_all(parent).unwrap();
+}

@@ -19,9 +19,11 @@ use nix::{
 use super::installation::Installation;
 use crate::postgres::libpq_variables;
 
-/// The longest path of a server's directory. The path of its socket must fit into the 108 bytes of
-/// `sockaddr_un`.
-const MAX_DIR_PATH_BYTES: usize = 78;
+/// The longest path of a socket: `sun_path` in `sockaddr_un`, without the final zero.
+const MAX_SOCKET_PATH_BYTES: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
+
+/// The longest path of a server's directory.
+const MAX_DIR_PATH_BYTES: usize = MAX_SOCKET_PATH_BYTES - "/socket/.s.PGSQL.5432".len();
 
 /// Under root, PostgreSQL runs as this user if it exists. Every process of the server's user can
 /// connect as the superuser.

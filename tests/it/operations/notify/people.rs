@@ -250,7 +250,7 @@ async fn dev_sends_ntfy_notifications() {
     let mut phone = Receiver::new().await;
     let topic = format!("http://{}/approvals-1", phone.address);
     let dev = Dev::start_with(&Dev::new_dir(), &["--ntfy", &topic]).await;
-    let ask = "approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace";
+    let ask = "approvalctl require --token-file \"$BACKEND_TOKEN_FILE\" w1 delete_workspace";
     assert!(read("docs/guides/notifications.md").contains(ask));
     let socket = dev.dir.join("postgres/socket");
     let owner_url = format!("host='{}' user=authority dbname=approvals", socket.display());
