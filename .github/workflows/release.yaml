@@ -77,6 +77,11 @@ jobs:
           path: dist
       - run: git config --global --add safe.directory "$PWD"
       - run: scripts/dist/build linux "$ARCH" && make dist-test
+      - name: Check that the build left the tree clean
+        run: |
+          changes=$(git status --porcelain)
+          echo "$changes"
+          test -z "$changes"
       - uses: actions/upload-artifact@v6
         with:
           name: dist-${{ matrix.arch }}-linux
