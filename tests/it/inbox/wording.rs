@@ -58,7 +58,7 @@ fn tokens_text() -> String {
 struct Scene {
     site: Site,
     /// A second server, whose notifications have no delay.
-    notifier: TestServer,
+    notifier: Option<TestServer>,
     chat: Receiver,
     public_key: String,
     id: String,
@@ -79,7 +79,7 @@ impl Scene {
         let delays = Delays { message_interval: Duration::ZERO, ..SHORT_DELAYS };
         let notifier = ServerBuilder::new(&site.database.url).notify(&endpoint.config, delays);
         let mut scene = Self {
-            notifier: notifier.start().await,
+            notifier: Some(notifier.start().await),
             site,
             chat,
             public_key,
@@ -95,7 +95,7 @@ impl Scene {
     }
 
     async fn reload(&mut self, policy: &str) {
-        self.notifier.reload(policy, &tokens_text()).await;
+        self.notifier.as_ref().unwrap().reload(policy, &tokens_text()).await;
         self.site.process.write("policy.toml", policy);
         self.site.process.write("tokens.toml", &tokens_text());
         self.site.process.signal(Signal::SIGHUP);
@@ -295,6 +295,9 @@ async fn expires_after_one_approval() -> String {
 
 async fn expiry_is_noticed_late() -> String {
     let mut scene = Scene::start("It expires while no server runs", &policy("", GROUPS)).await;
+    // This server has no `[evidence]`. If it noticed the expiry first, that event would have no
+    // leaf, and never appear in the receipt.
+    scene.notifier.take().unwrap().drain().await;
     scene.expire().await;
     let Approval { close_time, expire_time, .. } = scene.approval().await;
     assert!(close_time.unwrap().seconds > expire_time.unwrap().seconds + 86_400);
