@@ -1,4 +1,4 @@
-//! What a cycle writes on a quiet server with proofs, where each call gets its own checkpoint.
+//! Measures a cycle's writes on a quiet server with proofs, which signs each call separately.
 
 use std::{path::Path, time::Duration};
 

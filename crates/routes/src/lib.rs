@@ -202,7 +202,7 @@ impl Routes {
         self.routes.iter().map(|route| &route.gate).chain(tools).flatten()
     }
 
-    /// The treatment of a request. For a tool call, also what is needed to answer the MCP client.
+    /// The treatment of a request and, for a tool call, the data for a response to the MCP client.
     pub fn gating(
         &self,
         request: &HttpRequest<'_>,

@@ -84,7 +84,8 @@ impl AuthorizationService {
         let of_sender = |active: &StopsByNamespace| sender.stops(caller, active);
         let stop = match &workspaces {
             Some(workspaces) => {
-                stops.find_covering(of_sender, &Vec::from_iter(workspaces), ignores_case).await?
+                let workspaces: Vec<_> = workspaces.iter().collect();
+                stops.find_covering(of_sender, &workspaces, ignores_case).await?
             }
             None => of_sender(stops.active().await?.as_ref()).into_iter().next(),
         };

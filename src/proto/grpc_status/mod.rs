@@ -69,7 +69,7 @@ impl CallerSummary {
     }
 }
 
-/// The first groups of a caller to whom the policy gives no role at all, so that they can spot a
+/// Lists the first few groups of a caller without any role, so that the caller can spot a
 /// different spelling: `corp:Finance, corp:staff`. `None` if the caller has a role, or no groups.
 pub fn groups_without_role(caller: &Caller) -> Option<String> {
     let groups = caller.groups();

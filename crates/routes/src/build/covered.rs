@@ -36,7 +36,7 @@ pub fn without_hidden_values(text: &str) -> String {
     visible
 }
 
-/// Renders one part of a request, such as its query, as the approval covers it.
+/// Renders one part of a request, such as the query, for the approval's context.
 ///
 /// Values are covered and shown, with two kinds of exception. An *ignored* value is left out, so it
 /// may change after the approval. A *hidden* value is replaced by its keyed hash, so approvers

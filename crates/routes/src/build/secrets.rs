@@ -37,8 +37,8 @@ impl Secrets<'_> {
             && (is_secret_name(unprefixed.unwrap_or(name)) || self.names.iter().any(is_listed))
     }
 
-    /// Whether a form field or a query field holds a secret. The last part of the name that is not
-    /// an index decides: `password` in `user[password][0]`. A name with unusual punctuation may
+    /// Whether a form field or a query field holds a secret. Only the name's last part counts,
+    /// ignoring indexes: `password` in `user[password][0]`. A name with unusual punctuation may
     /// really be code that was sent as a form, so its value stays visible.
     pub(crate) fn is_secret_field(&self, name: &str, value: &str) -> bool {
         let is_index = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());

@@ -393,7 +393,7 @@ pub(crate) fn decimal(text: &str) -> Option<Number> {
     serde_json::from_str(text).ok().filter(|number| is_exact(number, text))
 }
 
-/// Whether the `written` number fits a double's precision, and does not underflow to zero.
+/// Whether the `written` number is within a double's precision, and does not underflow to zero.
 fn is_exact(number: &Number, written: &str) -> bool {
     let value = number.as_f64().unwrap_or(f64::NAN);
     let mantissa = written.split(['e', 'E']).next().unwrap_or_default();

@@ -28,7 +28,7 @@ mod path_template;
 pub struct Decision {
     /// The same in both modes.
     pub treatment: Treatment,
-    /// For a tool call: what is needed to answer the MCP client, such as the JSON-RPC id.
+    /// For a tool call: the data for a response to the MCP client, such as the JSON-RPC id.
     pub client: Option<ClientRequest>,
     /// Whether the sender expects a GraphQL response.
     pub is_graphql: bool,

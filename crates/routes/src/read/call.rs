@@ -16,7 +16,7 @@ pub(crate) struct Call<'a> {
     /// The tool, or the operation's type and the field, as in `mutation volumeDelete`.
     pub(crate) name: &'a str,
     pub(crate) arguments: Option<&'a RawValue>,
-    /// What the approval covers besides the arguments, as context fields: `{"tool": "drop_db"}`.
+    /// The approval covers these context fields besides the arguments: `{"tool": "drop_db"}`.
     pub(crate) bound: Map<String, Value>,
     /// [`ToolCall::unnamed`], each with the prefix `params.`. Empty for GraphQL.
     pub(crate) unnamed: Vec<String>,

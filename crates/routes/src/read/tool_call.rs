@@ -47,7 +47,7 @@ pub struct ClientRequest {
 /// A JSON-RPC request that calls a tool.
 #[derive(Debug)]
 pub(crate) struct ToolCall<'a> {
-    /// What the gate needs to respond to the client.
+    /// The data for a response to the client.
     pub(crate) client: ClientRequest,
     pub(crate) name: String,
     pub(crate) arguments: Option<&'a RawValue>,
@@ -117,8 +117,8 @@ impl<'a> McpMessage<'a> {
 
 impl Routes {
     /// The tool call in a message. If any tool is gated, a client's response to a question from the
-    /// server is refused: the gated tool may have asked, and the response could change what it
-    /// does.
+    /// server is refused: the gated tool may have asked, and the response could change the
+    /// tool's effect.
     pub(crate) fn check_message<'a>(
         &self,
         message: McpMessage<'a>,

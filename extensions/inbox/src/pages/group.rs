@@ -207,7 +207,7 @@ impl RequestLine {
     }
 }
 
-/// A request's first reason and those that its retries have added, in one line.
+/// Joins a request's reasons into one line, including the reasons from retries.
 fn own_reasons(card: &Card, common_reason: &str) -> String {
     let added = card.reasons.iter().filter(|reason| **reason != card.reason);
     let mut reasons: Vec<&str> =

@@ -267,7 +267,7 @@ impl Card {
         self.summary.result() == proto::OperationResult::Failed
     }
 
-    /// The warnings of its own page, for its row in a group. The row already has its flags and
+    /// The request's warnings, for a row of a group. The row separately shows `flags` and
     /// `command_warnings`.
     pub(crate) fn row_warnings(&self) -> Vec<Notice> {
         let mut warnings = self.notices.clone();

@@ -19,7 +19,7 @@ pub struct StoppedCall<'a> {
     pub namespace: &'a Namespace,
     pub stop_id: Uuid,
     pub principal: &'a Principal,
-    /// `None` for a proxied request that is not gated.
+    /// `None` for a request on a proxy's ungated route.
     pub operation: Option<(&'a WorkspaceId, &'a Action)>,
 }
 

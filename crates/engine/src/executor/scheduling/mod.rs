@@ -18,7 +18,7 @@ use approval_core::approval::ApprovalKey;
 use super::job::Job;
 
 pub(super) struct Scheduler {
-    /// Excludes the promoted jobs, of which there can be half as many again.
+    /// The limit for ordinary jobs. A batch can also have half this number of promoted jobs.
     max_batch_size: usize,
     /// The approvals on which the previous batch ran a promoted job ahead of an older command.
     overtaken: HashSet<ApprovalKey>,

@@ -33,7 +33,7 @@ impl WellKnown {
     /// Converts a decoded message, whose `fields` include their defaults.
     ///
     /// Returns `None` if the message has no JSON form, such as a `Value` that holds NaN. Showing
-    /// its fields instead would make it look like a `Struct` with those keys.
+    /// the raw fields instead would make the message look like a `Struct` with those keys.
     pub(super) fn to_json(self, fields: Map<String, Value>) -> Option<Value> {
         let number = |name| fields.get(name).and_then(Value::as_i64);
         let time = number("seconds").zip(number("nanos")).filter(|_| fields.len() == 2);

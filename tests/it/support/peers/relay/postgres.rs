@@ -55,7 +55,7 @@ pub(super) struct Faults {
     sessions: Mutex<Vec<SessionLog>>,
 }
 
-/// The statements of one session. Each is recorded by its label, or by its text if it has none.
+/// The labels of one session's statements. An unlabelled statement is recorded in full.
 #[derive(Default)]
 struct SessionLog {
     prepared: HashMap<String, String>,
