@@ -246,6 +246,12 @@ impl Authority {
         approval_display::suggested_command(&self.namespace, arguments)
     }
 
+    /// The failure of a call, with the advice that depends on this authority's address or
+    /// namespace.
+    pub(super) fn failure(&self, error: impl Into<CommandFailure>) -> CommandFailure {
+        error.into().at(&self.server, &self.namespace)
+    }
+
     /// Makes a call without a wait.
     pub(super) async fn call<Req: Clone + Namespaced, Resp, Fut>(
         &self,
@@ -257,7 +263,7 @@ impl Authority {
     {
         let call = |channel, request| call(ApprovalServiceClient::new(channel), request);
         let response = self.gate.call_service(Duration::ZERO, |_| request.clone(), call).await;
-        response.map_err(|error| CommandFailure::from(error).at(&self.server, &self.namespace))
+        response.map_err(|error| self.failure(error))
     }
 
     /// Like [`Self::call`], for the experimental reports.
@@ -271,7 +277,7 @@ impl Authority {
     {
         let call = |channel, request| call(ReportServiceClient::new(channel), request);
         let response = self.gate.call_service(Duration::ZERO, |_| request.clone(), call).await;
-        response.map_err(|error| CommandFailure::from(error).at(&self.server, &self.namespace))
+        response.map_err(|error| self.failure(error))
     }
 
     pub(super) async fn status(&self) -> Result<GetStatusResponse, CommandFailure> {
@@ -285,7 +291,7 @@ impl Authority {
                 CommandFailure::new(Exit::Refused, Sentence(status.message()))
                     .with_advice("ask the policy's maintainer")
             }
-            error => CommandFailure::from(error).at(&self.server, &self.namespace),
+            error => self.failure(error),
         })
     }
 
@@ -303,7 +309,7 @@ impl Authority {
                 return CommandFailure::from(error).with_advice(&advice);
             }
         }
-        CommandFailure::from(error).at(&self.server, &self.namespace)
+        self.failure(error)
     }
 
     /// Returns the policy's settings for an action. Empty if the policy does not list it.

@@ -171,8 +171,7 @@ pub(super) async fn require(
             Err(error @ Error::Unavailable(_)) if Instant::now() < end => {
                 // The cause may be a wrong option, which the user should not have to wait for.
                 if !mem::replace(&mut is_outage_reported, true) {
-                    let failure =
-                        CommandFailure::from(error).at(&authority.server, &authority.namespace);
+                    let failure = authority.failure(error);
                     print_stderr(&format!("retrying: {}", failure.message()));
                 }
                 sleep_until(end.min(started + MIN_CALL_INTERVAL)).await;

@@ -91,8 +91,7 @@ impl Watch {
                     print(output, message, cursor)?;
                 }
                 Err(status) => {
-                    let failure =
-                        CommandFailure::from(status).at(&authority.server, &authority.namespace);
+                    let failure = authority.failure(status);
                     // The server may not be up yet. Other failures are mistakes in the command.
                     if !was_connected && !failure.is_unreachable() {
                         return Err(failure);

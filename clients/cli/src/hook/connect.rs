@@ -171,8 +171,7 @@ async fn send_test_request(
     let request =
         operation.reason("A test from `approvalctl connect`. Nothing runs.").validate()?;
     let response = authority.gate.require_with_key(&request, &key).await;
-    let response = response
-        .map_err(|error| CommandFailure::from(error).at(&authority.server, &authority.namespace))?;
+    let response = response.map_err(|error| authority.failure(error))?;
     let url = response.url.clone();
     let blocked_reason = response.blocked_reason.clone();
     let Answer::Pending(approval) = answer::validate(&request, response)? else {

@@ -265,8 +265,6 @@ async fn consume(
         Ok(permit) => Ok(Answer::Permitted(permit.approval().cloned().map(Box::new))),
         Err(ApprovalError::Pending(pending)) => Ok(Answer::Pending(pending.approval)),
         Err(ApprovalError::Denied(denied)) => Ok(Answer::Denied(denied)),
-        Err(ApprovalError::Call(error)) => {
-            Err(CommandFailure::from(error).at(&authority.server, &authority.namespace))
-        }
+        Err(ApprovalError::Call(error)) => Err(authority.failure(error)),
     }
 }

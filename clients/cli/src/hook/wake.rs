@@ -123,7 +123,7 @@ async fn find(authority: &Authority, id: &str) -> Result<Option<Approval>, Comma
     match authority.gate.get_approval(request).await {
         Ok(approval) => Ok(Some(approval)),
         Err(error) if error.reason() == "APPROVAL_NOT_FOUND" => Ok(None),
-        Err(error) => Err(CommandFailure::from(error).at(&authority.server, &authority.namespace)),
+        Err(error) => Err(authority.failure(error)),
     }
 }
 

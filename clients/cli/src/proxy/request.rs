@@ -132,7 +132,8 @@ impl Rules {
                 (None, None) => headers.insert(TRANSFER_ENCODING, chunked),
             };
         }
-        // Other upgrades never pass. Java offers `h2c` with each request, which would end a case.
+        // Other upgrades are dropped. Java offers `h2c` with each request, and no case in the
+        // policy can allow a request that has an undeclared header.
         let protocol = protocol.filter(|_| method == Method::GET && body.is_end_stream());
         let upgrade = protocol.zip(extensions.remove::<OnUpgrade>()).map(|(protocol, upgrade)| {
             headers.insert(UPGRADE, protocol);

@@ -136,7 +136,7 @@ impl Put {
                 "you need the admin role for the workspace and, to move it, for both parents. A \
                  new workspace needs it for the new id, and a root or a change of tags for *",
             ),
-            _ => CommandFailure::from(error).at(&authority.server, &authority.namespace),
+            _ => authority.failure(error),
         })?;
         // The server may have shortened the name.
         let stored = put.workspace.clone().unwrap_or_default();
@@ -214,7 +214,7 @@ impl Delete {
                 Exit::StateChanged,
                 format!("{id} has children; move them first, or add --force to delete them too"),
             ),
-            _ => CommandFailure::from(error).at(&authority.server, &authority.namespace),
+            _ => authority.failure(error),
         })?;
         output.print(&deleted, || format!("deleted: {id}{descendants}\n"))?;
         // The call succeeds for any id, so a typo would go unnoticed.
@@ -239,9 +239,7 @@ impl Authority {
             let page = self.gate.call(request, async |channel, it| {
                 WorkspaceServiceClient::new(channel).list_workspaces(it).await
             });
-            let page = page
-                .await
-                .map_err(|error| CommandFailure::from(error).at(&self.server, &self.namespace))?;
+            let page = page.await.map_err(|error| self.failure(error))?;
             workspaces.extend(page.workspaces);
             if page.next_page_token.is_empty() {
                 return Ok(workspaces);
