@@ -393,13 +393,14 @@ pub(crate) fn decimal(text: &str) -> Option<Number> {
     serde_json::from_str(text).ok().filter(|number| is_exact(number, text))
 }
 
-/// Whether the `written` number is within a double's precision, and does not underflow to zero.
+/// Whether the `written` number is within a double's precision, and does not underflow. Subnormal
+/// doubles have fewer digits: `3e-324` would be shown as `5e-324`.
 fn is_exact(number: &Number, written: &str) -> bool {
     let value = number.as_f64().unwrap_or(f64::NAN);
     let mantissa = written.split(['e', 'E']).next().unwrap_or_default();
     let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
     let digits = digits.trim_start_matches('0').len();
-    let underflows = value == 0.0 && digits > 0;
+    let underflows = value.abs() < f64::MIN_POSITIVE && digits > 0;
     let may_be_rounded = number.is_f64() && (digits > EXACT_DIGITS || underflows);
     value.abs() <= LARGEST_INTEGER && !may_be_rounded
 }
@@ -474,6 +475,9 @@ mod tests {
             ("123456789012345678901234567890", false),
             ("0.1234567890123456789", false),
             ("1e-400", false),
+            ("3e-324", false),
+            ("-3e-324", false),
+            ("3e-308", true),
             ("0.000", true),
         ] {
             let list = format!("[{written}]");
