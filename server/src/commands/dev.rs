@@ -221,7 +221,9 @@ fn write_installation(dir: &Path, arguments: &DevArgs) -> Result<()> {
 /// Writes the configuration, followed by the sections of `extra_file`, and loads it.
 fn write_config(dir: &Path, settings: &Settings, extra_file: Option<&Path>) -> Result<Config> {
     let file = dir.join(DEV_CONFIG_FILE);
-    let own = templates::config(settings);
+    let how_to_change =
+        "`dev` overwrites this file at each start. Add sections with --extra-config.";
+    let own = templates::config(settings, how_to_change);
     write_private(&file, own.trim_end())?;
     let config = Config::load_without_environment(&file).map_err(Error::msg)?;
     let Some(extra_file) = extra_file else { return Ok(config) };

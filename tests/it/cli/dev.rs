@@ -223,6 +223,9 @@ async fn banner_has_no_migration_log_and_suggests_commands_only_for_the_sample_p
     let policy = std::fs::read_to_string(&file).expect("a policy");
     let first_action = policy.lines().find(|line| line.starts_with("[actions."));
     assert_eq!(first_action, Some("[actions.delete_workspace]"));
+    // Unlike the policy, the configuration does not keep edits.
+    let config = std::fs::read_to_string(dir.join("dev.toml")).expect("a configuration");
+    assert!(config.contains("--extra-config"), "{config}");
 
     std::fs::write(&file, policy.replace("tokens:workspace-server", "tokens:shop")).unwrap();
     let banner = banner_in(&dir).await;

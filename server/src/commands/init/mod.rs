@@ -69,7 +69,10 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
         has_personal_topics: true,
     };
     let mut files = vec![
-        NewFile::new(CONFIG_FILE, &templates::config(&settings)),
+        NewFile::new(
+            CONFIG_FILE,
+            &templates::config(&settings, "Restart the server after a change."),
+        ),
         NewFile::new(POLICY_FILE, &templates::policy(&approvers)),
         NewFile::new(CADDYFILE, &templates::caddyfile(&url, listen, inbox)),
     ];

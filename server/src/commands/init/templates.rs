@@ -45,7 +45,7 @@ impl NewFile {
 /// The settings that differ between installations.
 pub(in crate::commands) struct Settings {
     pub(in crate::commands) listen: SocketAddr,
-    /// `None`: no metrics and probes.
+    /// The listener for metrics and probes.
     pub(in crate::commands) admin: SocketAddr,
     /// The listener and the public address of a page with passkeys.
     pub(in crate::commands) inbox: Option<(SocketAddr, PublicUrl)>,
@@ -55,7 +55,8 @@ pub(in crate::commands) struct Settings {
     pub(in crate::commands) has_personal_topics: bool,
 }
 
-pub(in crate::commands) fn config(settings: &Settings) -> String {
+/// The configuration file. `how_to_change` becomes a comment at its top.
+pub(in crate::commands) fn config(settings: &Settings, how_to_change: &str) -> String {
     let Settings { listen, admin, inbox, has_external_database, has_ntfy, has_personal_topics } =
         settings;
     let database = if *has_external_database {
@@ -64,7 +65,8 @@ pub(in crate::commands) fn config(settings: &Settings) -> String {
         format!("data_dir = \"{DATA_DIR}\"")
     };
     let mut config = format!(
-        r#"# docs/reference/configuration.md lists every key. Restart the server after a change.
+        r#"# docs/reference/configuration.md lists every key.
+# {how_to_change}
 
 [server]
 listen = "{listen}"
