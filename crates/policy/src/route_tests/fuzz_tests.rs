@@ -133,6 +133,40 @@ fn backends() -> impl Iterator<Item = Backend> {
     })
 }
 
+/// What a request's query, form or headers name instead of its request line.
+#[derive(Default)]
+struct Overrides {
+    method: Option<String>,
+    path: Option<String>,
+    workspace: Option<String>,
+}
+
+impl Overrides {
+    fn of(request: &HttpRequest<'_>) -> Self {
+        let is_form = request.method == "POST" || request.header("content-type") != Some("");
+        let body = String::from_utf8_lossy(if is_form { request.body } else { b"" });
+        let mut fields = [request.query().unwrap_or_default(), &body].map(pairs).concat();
+        let headers = request.headers.iter();
+        fields.extend(headers.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+        let field = |names: &[&str]| {
+            let mut fields = fields.iter();
+            let found =
+                fields.find(|(field, _)| names.iter().any(|name| is_same_field(field, name)));
+            found.map(|(_, value)| value.clone())
+        };
+        Self {
+            method: field(&[
+                "_method",
+                "x-http-method",
+                "x-http-method-override",
+                "x-method-override",
+            ]),
+            path: field(&["x-original-url", "s"]),
+            workspace: field(&["workspace_id"]),
+        }
+    }
+}
+
 fn decoded(text: &str, times: usize) -> String {
     (0..times)
         .fold(text.to_owned(), |text, _| percent_decode_str(&text).decode_utf8_lossy().into_owned())
@@ -159,24 +193,11 @@ impl Backend {
     }
 
     /// The workspace that it deletes for a request.
-    fn deletes(self, request: &HttpRequest<'_>) -> Option<String> {
-        let is_form = request.method == "POST" || request.header("content-type") != Some("");
-        let body = String::from_utf8_lossy(if is_form { request.body } else { b"" });
-        let fields = [request.query().unwrap_or_default(), &body].map(pairs).concat();
-        let headers =
-            request.headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let fields: Vec<_> =
-            fields.into_iter().chain(headers).filter(|_| self.prefers_fields).collect();
-        let field = |names: &[&str]| {
-            let mut fields = fields.iter();
-            let found =
-                fields.find(|(field, _)| names.iter().any(|name| is_same_field(field, name)));
-            found.map(|(_, value)| value.as_str())
-        };
-        let method =
-            field(&["_method", "x-http-method", "x-http-method-override", "x-method-override"]);
-        let path = match method.unwrap_or(request.method).to_ascii_uppercase().as_str() {
-            "DELETE" => field(&["x-original-url", "s"]).unwrap_or(request.path()),
+    fn deletes(self, request: &HttpRequest<'_>, overrides: &Overrides) -> Option<String> {
+        let overrides = if self.prefers_fields { overrides } else { &Overrides::default() };
+        let method = overrides.method.as_deref().unwrap_or(request.method);
+        let path = match method.to_ascii_uppercase().as_str() {
+            "DELETE" => overrides.path.as_deref().unwrap_or(request.path()),
             "POST" | "PUT" if self.runs_all_methods => request.path(),
             _ => return None,
         };
@@ -189,7 +210,7 @@ impl Backend {
             _ => self.drops_segments && above.iter().any(|one| one == "v1"),
         };
         let is_found = is_there && collection.split('.').next() == Some("workspaces");
-        is_found.then(|| field(&["workspace_id"]).unwrap_or(workspace).to_owned())
+        is_found.then(|| overrides.workspace.as_ref().unwrap_or(workspace).clone())
     }
 }
 
@@ -254,7 +275,9 @@ fn check_deletions(text: &str) {
                 body: body.as_bytes(),
                 ..HttpRequest::default()
             };
-            let read = || backends().map(|backend| (backend, backend.deletes(&request)));
+            let overrides = Overrides::of(&request);
+            let read =
+                || backends().map(|backend| (backend, backend.deletes(&request, &overrides)));
             match treatment(&policy, &request) {
                 // Approvers see the path of an observed route that resembles the enforced one.
                 Treatment::Gated(gated) if gated.action.as_str() == "secret_write" => Ok("held"),
