@@ -1,6 +1,9 @@
-//! The name of somebody who has decided or changed an approval.
+//! The name of somebody who has requested, decided or changed an approval.
 
 use approval_api::{escape::quoted, proto::Approval};
+
+/// Stands for a requester whose name was erased.
+pub const ERASED_REQUESTER: &str = "someone (erased)";
 
 /// Somebody who has acted. Both names are [`quoted`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,6 +47,43 @@ impl Actor {
         let Self { principal, alias } = self;
         if alias.is_empty() { principal.clone() } else { format!("{alias} ({principal})") }
     }
+}
+
+/// The requester: the principal, and the person or agent for whom it asks.
+pub fn requester(approval: &Approval) -> String {
+    requester_with(approval, quoted)
+}
+
+/// Like [`requester`], but formats names with `name`.
+pub fn requester_with(approval: &Approval, name: fn(&str) -> String) -> String {
+    if approval.erase_time.is_some() {
+        return ERASED_REQUESTER.to_owned();
+    }
+    let requester = name(&approval.requested_by);
+    match approval.on_behalf_of.as_str() {
+        "" => requester,
+        person => format!("{requester} for {}", name(person)),
+    }
+}
+
+/// The requester for a request's own page: `corp:00u1 (sam@corp.example) for bob`. A requester may
+/// be able to choose its alias, so the alias only follows `principal`, and lists leave it out.
+pub fn requester_with_alias(
+    approval: &Approval,
+    principal: &str,
+    name: fn(&str) -> String,
+) -> String {
+    if approval.erase_time.is_some() {
+        return ERASED_REQUESTER.to_owned();
+    }
+    let mut text = name(principal);
+    if !approval.requester_alias.is_empty() {
+        text += &format!(" ({})", name(&approval.requester_alias));
+    }
+    if !approval.on_behalf_of.is_empty() {
+        text += &format!(" for {}", name(&approval.on_behalf_of));
+    }
+    text
 }
 
 #[cfg(test)]

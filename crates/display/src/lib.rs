@@ -13,7 +13,7 @@ use approval_api::{
 use jiff::Timestamp;
 use prost_types::Timestamp as ProtoTimestamp;
 
-pub use self::actor::Actor;
+pub use self::actor::{Actor, ERASED_REQUESTER, requester, requester_with, requester_with_alias};
 
 mod actor;
 pub mod block;
@@ -45,9 +45,6 @@ pub const ERASED: &str = "erased";
 pub fn short_id(id: &str) -> &str {
     id.len().checked_sub(SHORT_ID_DIGITS).and_then(|at| id.get(at..)).unwrap_or(id)
 }
-
-/// Stands for a requester whose name was erased.
-pub const ERASED_REQUESTER: &str = "someone (erased)";
 
 const SIGNED: &str = "signed with a passkey";
 
@@ -284,43 +281,6 @@ pub fn reasons(approval: &Approval) -> impl Iterator<Item = &str> {
 /// A principal without its authenticator: `alice` for `corp:alice`.
 pub fn subject(principal: &str) -> &str {
     principal.split_once(':').map_or(principal, |(_, subject)| subject)
-}
-
-/// The requester: the principal, and the person or agent for whom it asks.
-pub fn requester(approval: &Approval) -> String {
-    requester_with(approval, quoted)
-}
-
-/// Like [`requester`], but formats names with `name`.
-pub fn requester_with(approval: &Approval, name: fn(&str) -> String) -> String {
-    if approval.erase_time.is_some() {
-        return ERASED_REQUESTER.to_owned();
-    }
-    let requester = name(&approval.requested_by);
-    match approval.on_behalf_of.as_str() {
-        "" => requester,
-        person => format!("{requester} for {}", name(person)),
-    }
-}
-
-/// The requester for a request's own page: `corp:00u1 (sam@corp.example) for bob`. A requester may
-/// be able to choose its alias, so the alias only follows `principal`, and lists leave it out.
-pub fn requester_with_alias(
-    approval: &Approval,
-    principal: &str,
-    name: fn(&str) -> String,
-) -> String {
-    if approval.erase_time.is_some() {
-        return ERASED_REQUESTER.to_owned();
-    }
-    let mut text = name(principal);
-    if !approval.requester_alias.is_empty() {
-        text += &format!(" ({})", name(&approval.requester_alias));
-    }
-    if !approval.on_behalf_of.is_empty() {
-        text += &format!(" for {}", name(&approval.on_behalf_of));
-    }
-    text
 }
 
 /// Whether the title ends with `for bob`, because the request is for Bob in his own workspace. A
