@@ -42,6 +42,11 @@ jobs:
       - run: scripts/dist/test-npm dist/approval-client-*.tgz
       - run: scripts/dist/test-crates
       - run: cargo publish --dry-run --locked --no-verify --package approval-api --package approval-client
+      - name: Check that the build left the tree clean
+        run: |
+          changes=$(git status --porcelain)
+          echo "$changes"
+          test -z "$changes"
       - uses: actions/upload-artifact@v6
         with:
           name: dist-packages
