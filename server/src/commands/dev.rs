@@ -106,7 +106,11 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         );
     }
     if let Err(why) = check_path(&dir.join(DATA_DIR)) {
-        bail!("{why}. Pass --data-dir, as in: make run ARGS=\"--data-dir '$HOME/.approvals'\"");
+        // The home directory's name is the usual cause, so the example is outside it.
+        bail!(
+            "{why}. Pass --data-dir, as in: \
+             make run ARGS=\"--data-dir /var/tmp/approvals-$(id -u)\""
+        );
     }
     let _lock = lock(&dir)?;
     // Fail before the database starts, whose shutdown would bury this error in warnings.

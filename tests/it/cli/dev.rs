@@ -262,6 +262,6 @@ async fn dev_starts_in_a_company_logins_home_and_explains_a_longer_path() {
     let too_long = with_length(longest + 1);
     let command = crate::program::bare_server(&["dev", "--data-dir", too_long.to_str().unwrap()]);
     let refused = crate::program::run(command).await;
-    assert!(refused.err.contains("ARGS=\"--data-dir "), "{refused:?}");
+    assert!(refused.err.contains("ARGS=\"--data-dir /var/tmp/"), "{refused:?}");
     std::fs::remove_dir_all(parent).unwrap();
 }
