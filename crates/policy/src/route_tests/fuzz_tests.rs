@@ -133,7 +133,7 @@ fn backends() -> impl Iterator<Item = Backend> {
     })
 }
 
-/// What a request's query, form or headers name instead of its request line.
+/// A request's query, form or headers can override these parts of its request line.
 #[derive(Default)]
 struct Overrides {
     method: Option<String>,
