@@ -197,8 +197,7 @@ CREATE TABLE approval_authority.approvals (
     CONSTRAINT approvals_version_check CHECK (version >= 1),
     CONSTRAINT approvals_pending_undecided_check CHECK (state <> 'PENDING' OR decide_time IS NULL),
     CONSTRAINT approvals_decide_time_check
-        CHECK (state NOT IN ('APPROVED', 'DENIED', 'CONSUMED', 'REVOKED')
-            OR decide_time IS NOT NULL),
+        CHECK (state NOT IN ('APPROVED', 'DENIED', 'CONSUMED') OR decide_time IS NOT NULL),
     CONSTRAINT approvals_consume_time_check
         CHECK ((state = 'CONSUMED') = (consume_time IS NOT NULL)),
     CONSTRAINT approvals_consumed_by_check CHECK ((state = 'CONSUMED') = (consumed_by IS NOT NULL)),

@@ -128,7 +128,6 @@ impl Server {
             store: store.clone(),
             executor,
             feed,
-            verdicts_in_flight: Default::default(),
             access: access.clone(),
             write_timeout: limits.write_timeout,
             draining: CancellationToken::new(),

@@ -69,8 +69,8 @@ func (g *Gate) WithdrawApproval(ctx context.Context, request *pb.WithdrawApprova
 	return g.callForApproval(ctx, request, &pb.WithdrawApprovalResponse{})
 }
 
-// RevokeApproval revokes an approved, unused request. It needs the approver role and a reason, and
-// is refused with NOT_APPROVED if the request is pending, or was closed in another way.
+// RevokeApproval revokes a pending or approved request. It needs the approver role and a reason, and
+// is refused with NOT_APPROVED if the request was closed in another way.
 func (g *Gate) RevokeApproval(ctx context.Context, request *pb.RevokeApprovalRequest) (*pb.Approval, error) {
 	return g.callForApproval(ctx, request, &pb.RevokeApprovalResponse{})
 }

@@ -88,21 +88,12 @@ impl ApprovalService {
         id: Uuid,
         reason: Text,
     ) -> Result<proto::Approval, Error> {
-        let command = Command::Revoke { approver: caller.principal().clone(), reason };
-        let rpc = Rpc::RevokeApproval;
-        let revoke = || self.command(caller.calling(rpc), rpc, namespace, id, |_| command.clone());
-        let earlier_verdicts = self.verdicts_in_flight.of(&(namespace.clone(), id));
-        match revoke().await {
-            // The revocation may have overtaken the verdict that it is meant to take back.
-            Err(Error::NotApproved(State::Pending)) if !earlier_verdicts.is_empty() => {
-                caller.call().roll_back();
-                for verdict in earlier_verdicts {
-                    verdict.cancelled().await;
-                }
-                revoke().await
-            }
-            answer => answer,
-        }
+        let command = |caller: &Caller| Command::Revoke {
+            approver: caller.actor(),
+            is_identified: caller.may_approve(),
+            reason: reason.clone(),
+        };
+        self.command(caller, Rpc::RevokeApproval, namespace, id, command).await
     }
 
     /// `LiftDenial`, after parsing.
@@ -148,13 +139,6 @@ impl ApprovalService {
         let attempt = |caller: Caller, last_cause| {
             let command = build_command(&caller);
             self.attempt_command(caller, namespace, id, command, last_cause)
-        };
-        let key = (namespace.clone(), id);
-        let _in_flight = match build_command(&caller) {
-            Command::Decide { decision: Decision::Approve, .. } => {
-                Some(self.verdicts_in_flight.add(key))
-            }
-            _ => None,
         };
         self.repeat_until_done(caller.into_calling(rpc), attempt).await
     }

@@ -25,7 +25,6 @@ mod scope;
 mod stats;
 mod status;
 pub mod stop;
-mod verdicts_in_flight;
 pub mod wait;
 pub mod watch;
 pub(crate) mod workspaces;
@@ -72,7 +71,6 @@ pub struct ApprovalService {
     /// The address of the inbox page, if there is one.
     pub(crate) inbox: Option<PublicUrl>,
     pub(crate) stops: Stops,
-    pub(crate) verdicts_in_flight: verdicts_in_flight::VerdictsInFlight,
 }
 
 impl ApprovalService {

@@ -2,8 +2,8 @@
 //! `report-result`.
 
 use approval_client::proto::{
-    Approval, ApprovalState, GetApprovalResponse, LiftDenialRequest, OperationResult,
-    ReportResultRequest, RevokeApprovalRequest, WithdrawApprovalRequest,
+    Approval, ApprovalState, GetApprovalResponse, GetStatusRequest, LiftDenialRequest,
+    OperationResult, ReportResultRequest, RevokeApprovalRequest, WithdrawApprovalRequest,
 };
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -11,13 +11,13 @@ use super::{
     ask::Reason,
     authority::{Authority, CommonArgs, expect_approval},
     exit::{CommandFailure, Exit},
-    find::{ApprovalRef, for_each_approval},
+    find::{ApprovalRef, Wanted, for_each_approval},
     output::describe,
 };
 
 #[derive(Subcommand)]
 pub enum ChangeCommand {
-    /// Revoke an approval that has not been used.
+    /// Revoke an unused approval or a pending request.
     Revoke(Revoke),
     /// Withdraw your own request or unused approval.
     Withdraw(Withdraw),
@@ -35,7 +35,7 @@ Examples:
   approvalctl revoke payments-staging
   approvalctl revoke 2233aabb --reason \"approved the wrong one\"")]
 pub struct Revoke {
-    /// An id, a short id, or a workspace with one approved request
+    /// An id, a short id, or a workspace with one request that is approved or has your approval
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
     approvals: Vec<ApprovalRef>,
     /// The reason, shown to everyone who can see the approval. Prompts if omitted
@@ -149,7 +149,7 @@ impl ApprovalChange {
     ) -> Result<(), CommandFailure> {
         use ApprovalState::{Approved, Consumed, Denied, Pending, Revoked, Withdrawn};
         let (before, question, done): (&[ApprovalState], _, _) = match self {
-            Self::Revoke => (&[Approved], "Reason to revoke it:", "revoked"),
+            Self::Revoke => (&[Pending, Approved], "Reason to revoke it:", "revoked"),
             Self::Withdraw => (&[Pending, Approved], "Reason to withdraw it:", "withdrawn"),
             Self::LiftDenial => (&[Denied], "Reason to lift it:", "can be requested again"),
             Self::Report(_) => (&[Consumed], "How do you know?", "recorded"),
@@ -216,23 +216,17 @@ impl ApprovalChange {
     }
 }
 
-/// Finds an approval to revoke. For a pending request, the failure points to `deny`.
+/// A workspace stands for a pending request only if the caller has approved it. Otherwise this
+/// could close the agent's next request, and the caller would not learn that the first has run.
 async fn find_to_revoke(
     authority: &Authority,
     target: &ApprovalRef,
 ) -> Result<Approval, CommandFailure> {
-    let found = match authority.find(target, &[ApprovalState::Approved]).await {
-        Err(unknown) if unknown.exit == Exit::Failure => {
-            authority.find(target, &[ApprovalState::Pending]).await.map_err(|_| unknown)?
-        }
-        found => found?,
+    let request = GetStatusRequest { namespace: authority.namespace.clone() };
+    let caller = authority.call(request, async |mut api, it| api.get_status(it).await).await?;
+    let wanted = Wanted {
+        states: &[ApprovalState::Pending, ApprovalState::Approved],
+        pending_approved_by: Some(&caller.principal),
     };
-    if found.state() == ApprovalState::Pending {
-        let command = authority.suggest(&format!("deny {}", found.id));
-        let why = format!(
-            "the request is still pending, so it cannot be revoked. To refuse it, run:\n{command}"
-        );
-        return Err(CommandFailure::new(Exit::StateChanged, why));
-    }
-    Ok(found)
+    authority.find_wanted(target, wanted).await
 }

@@ -24,6 +24,36 @@ const MIN_ID_DIGITS: usize = 4;
 /// history. This is one full page from the server.
 const MAX_SEARCHED_APPROVALS: usize = 500;
 
+/// The approvals for which the name of their workspace can stand.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) states: &'a [ApprovalState],
+    /// The caller's principal, if a pending request must have the caller's approval.
+    pub(super) pending_approved_by: Option<&'a str>,
+}
+
+impl<'a> Wanted<'a> {
+    fn in_states(states: &'a [ApprovalState]) -> Self {
+        Self { states, pending_approved_by: None }
+    }
+
+    fn matches(self, approval: &Approval) -> bool {
+        match (approval.state(), self.pending_approved_by) {
+            (ApprovalState::Pending, Some(caller)) => display::is_approved_by(approval, caller),
+            (state, _) => self.states.contains(&state),
+        }
+    }
+
+    /// `pending or approved`.
+    fn describe(self) -> String {
+        let words = self.states.iter().map(|state| match (state, self.pending_approved_by) {
+            (ApprovalState::Pending, Some(_)) => "pending with your approval",
+            _ => display::state_word(*state),
+        });
+        words.collect::<Vec<_>>().join(" or ")
+    }
+}
+
 /// A reference to an approval, as the user typed it.
 #[derive(Clone)]
 pub(super) struct ApprovalRef {
@@ -43,21 +73,16 @@ impl ApprovalRef {
         Ok(Self { text: text.to_owned(), digits })
     }
 
-    /// The approvals that it may refer to. Those matched by workspace must be in one of these
-    /// states.
-    fn candidates<'a>(
-        &self,
-        approvals: &'a [Approval],
-        states: &[ApprovalState],
-    ) -> Vec<&'a Approval> {
+    /// The approvals that it may refer to.
+    fn candidates<'a>(&self, approvals: &'a [Approval], wanted: Wanted<'_>) -> Vec<&'a Approval> {
         let (by_id, others): (Vec<_>, Vec<_>) =
             approvals.iter().partition(|approval| self.is_part_of(&approval.id));
         if !by_id.is_empty() && self.digits.len() >= SHORT_ID_DIGITS {
             return by_id;
         }
-        let in_workspace = others.into_iter().filter(|approval| {
-            approval.workspace_id == self.text && states.contains(&approval.state())
-        });
+        let in_workspace = others
+            .into_iter()
+            .filter(|approval| approval.workspace_id == self.text && wanted.matches(approval));
         by_id.into_iter().chain(in_workspace).collect()
     }
 
@@ -90,13 +115,21 @@ impl Authority {
         target: &ApprovalRef,
         states: &[ApprovalState],
     ) -> Result<Approval, CommandFailure> {
+        self.find_wanted(target, Wanted::in_states(states)).await
+    }
+
+    pub(super) async fn find_wanted(
+        &self,
+        target: &ApprovalRef,
+        wanted: Wanted<'_>,
+    ) -> Result<Approval, CommandFailure> {
         let Ok(id) = Uuid::parse_str(&target.digits) else {
-            return self.search(target, states).await;
+            return self.search(target, wanted).await;
         };
         match self.get(&id.to_string()).await {
             // Workspaces can have such ids, too.
             Err(unknown) if unknown.exit == Exit::Failure => {
-                match self.search(target, states).await {
+                match self.search(target, wanted).await {
                     Err(failure) if failure.exit != Exit::Usage => Err(unknown),
                     found => found,
                 }
@@ -108,8 +141,9 @@ impl Authority {
     async fn search(
         &self,
         target: &ApprovalRef,
-        states: &[ApprovalState],
+        wanted: Wanted<'_>,
     ) -> Result<Approval, CommandFailure> {
+        let states = wanted.states;
         let is_open = |state: &ApprovalState| {
             [ApprovalState::Pending, ApprovalState::Approved].contains(state)
         };
@@ -124,7 +158,7 @@ impl Authority {
                 ),
                 _ => failure,
             })?;
-            match target.candidates(&listed, states).as_slice() {
+            match target.candidates(&listed, wanted).as_slice() {
                 [] => {}
                 [one] => return Ok((*one).clone()),
                 several => {
@@ -133,7 +167,7 @@ impl Authority {
                 }
             }
         }
-        Err(unknown(self, target, states))
+        Err(unknown(self, target, wanted))
     }
 }
 
@@ -159,13 +193,8 @@ fn ambiguous(target: &ApprovalRef, approvals: &[Approval], listing: &Listing) ->
     CommandFailure::new(Exit::Usage, message)
 }
 
-fn unknown(
-    authority: &Authority,
-    target: &ApprovalRef,
-    states: &[ApprovalState],
-) -> CommandFailure {
-    let states: Vec<&str> = states.iter().map(|state| display::state_word(*state)).collect();
-    let states = states.join(" or ");
+fn unknown(authority: &Authority, target: &ApprovalRef, wanted: Wanted<'_>) -> CommandFailure {
+    let states = wanted.describe();
     let text = quoted(&target.text);
     let place = authority.in_namespace();
     let mut message =
@@ -219,7 +248,8 @@ mod tests {
         let denied = ApprovalState::Denied;
         let other = "0198c0de-0000-7abc-8def-001122330000";
         let meant = |text: &str, approvals: &[Approval]| -> Vec<String> {
-            let meant = named(text).candidates(approvals, &[pending]).into_iter();
+            let meant =
+                named(text).candidates(approvals, Wanted::in_states(&[pending])).into_iter();
             meant.map(|approval| approval.id.clone()).collect()
         };
         for (text, ids) in [("2233aabb", &[ID][..]), ("aabb", &[ID, other]), ("w1", &[other])] {

@@ -65,11 +65,11 @@ impl Gate {
         required(response.approval)
     }
 
-    /// Revokes an approved, unused request. Requires the approver role and a reason.
+    /// Revokes a pending or approved request. Requires the approver role and a reason.
     ///
     /// # Errors
     ///
-    /// `NOT_APPROVED` if it is still pending, or was closed in another way.
+    /// `NOT_APPROVED` if it was closed in another way.
     pub async fn revoke_approval(
         &self,
         request: proto::RevokeApprovalRequest,

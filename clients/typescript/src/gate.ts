@@ -247,8 +247,8 @@ export class Gate {
   }
 
   /**
-   * Revokes an approved, unused request. Needs the approver role and a `reason`. Throws `Closed`
-   * if it is pending, or was closed in another way.
+   * Revokes a pending or approved request. Needs the approver role and a `reason`. Throws `Closed`
+   * if it was closed in another way.
    */
   async revokeApproval(request: Fields<typeof proto.RevokeApprovalRequestSchema>): Promise<Approval> {
     const response = await this.call((approvals, options) => approvals.revokeApproval(request, options));

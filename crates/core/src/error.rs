@@ -107,8 +107,8 @@ errors! {
     /// The approval is not pending any more.
     #[error("the approval is not pending; it is {}", .0.word())]
     NotPending(State) => FailedPrecondition, "NOT_PENDING";
-    /// There is no unused approval to revoke.
-    #[error("only an approved, unused request can be used or revoked; it is {}", .0.word())]
+    /// The approval is closed.
+    #[error("the request can no longer be used or revoked; it is {}", .0.word())]
     NotApproved(State) => FailedPrecondition, "NOT_APPROVED";
     /// The approval that a call to the gate names was cancelled.
     #[error("the request was cancelled, because {0}")]

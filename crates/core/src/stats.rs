@@ -113,14 +113,13 @@ impl Tally {
                 self.used += 1;
                 self.failed += u32::from(result == Some(OperationResult::Failed));
             }
-            (State::Revoked, _)
-            | (State::Expired | State::Withdrawn | State::Cancelled, Some(_)) => {
+            (State::Expired | State::Withdrawn | State::Revoked | State::Cancelled, Some(_)) => {
                 self.approved += 1;
                 self.unused += 1;
             }
             (State::Expired, None) => self.expired += 1,
             (State::Withdrawn, None) => self.withdrawn += 1,
-            (State::Cancelled, None) => self.cancelled += 1,
+            (State::Revoked | State::Cancelled, None) => self.cancelled += 1,
         }
         // After a failover, the clock can go back.
         let seconds = decide_time.map(|time| time.duration_since(record.time).as_secs().max(0));
@@ -190,6 +189,7 @@ mod tests {
             (State::Expired, None, [0, 0, 1, 0, 0, 0, 0, 0]),
             (State::Cancelled, Some(1), [1, 0, 0, 0, 0, 0, 1, 0]),
             (State::Cancelled, None, [0, 0, 0, 1, 0, 0, 0, 0]),
+            (State::Revoked, None, [0, 0, 0, 1, 0, 0, 0, 0]),
             (State::Withdrawn, None, [0, 0, 0, 0, 0, 0, 0, 1]),
         ] {
             let mut t = Tally::default();

@@ -6,8 +6,8 @@ use approval_api::{
     escape::{Visible, quoted},
     names::Namespace,
     proto::{
-        Approval, ApprovalState, CancellationCause, Decision, FollowUp, OperationResult,
-        PolicyChange,
+        Approval, ApprovalState, CancellationCause, Decision, Eligibility, FollowUp,
+        OperationResult, PolicyChange,
     },
 };
 use jiff::Timestamp;
@@ -263,6 +263,13 @@ pub fn approvals(approval: &Approval) -> impl Iterator<Item = Line> {
         note: if verdict.signed_with_passkey { SIGNED.to_owned() } else { String::new() },
         reason: verdict.reason.clone(),
     })
+}
+
+/// Whether the reader has approved a request, as `principal` or with another of their principals.
+pub fn is_approved_by(approval: &Approval, principal: &str) -> bool {
+    let mut own = approval.verdicts.iter().filter(|verdict| verdict.approver == principal);
+    own.any(|verdict| verdict.decision() == Decision::Approve)
+        || approval.reader_view.iter().any(|view| view.approve() == Eligibility::AlreadyCounted)
 }
 
 /// The names of everybody who has approved: `sam@corp.example, tokens:bob`. Empty if nobody has, or

@@ -163,22 +163,3 @@ async fn extension_cannot_shut_the_server_down() {
     bare.approvals().draining().cancel();
     assert!(!bare.approvals().draining().is_cancelled());
 }
-
-/// A verdict with a subtree's role needs a read before it is queued, and this revocation does not.
-#[tokio::test]
-async fn revocation_takes_back_an_earlier_verdict_that_it_has_overtaken() {
-    let Fixture { database, backend, .. } = Fixture::new().await;
-    let id = id(&backend.require("tree", "delete_workspace").await).parse().unwrap();
-    let namespace = &Namespace::default_namespace();
-    let (bare, sign_in) = bare_server(&database.url).await;
-    let service = bare.approvals();
-    let approver = caller(&sign_in, "tree-approver", Rpc::Decide).await;
-    let alice = caller(&sign_in, "alice", Rpc::RevokeApproval).await;
-    let (approved, revoked) = tokio::join!(
-        biased;
-        service.record_verdict(approver, namespace, id, approval()),
-        service.record_revocation(alice, namespace, id, reason()),
-    );
-    assert_eq!(approved.unwrap().state(), ApprovalState::Approved);
-    assert_eq!(revoked.unwrap().state(), ApprovalState::Revoked);
-}

@@ -6,8 +6,9 @@ use prost_types::{ListValue, Struct, Value, value::Kind};
 use super::{asked, pending, short};
 use crate::{
     fixture::Fixture,
-    harness::{TestServer, request},
+    harness::{TestServer, id, request},
     program::Person,
+    server::policy_text,
     watch,
 };
 
@@ -381,12 +382,22 @@ async fn a_person_stops_and_resumes_from_a_terminal() {
 }
 
 #[tokio::test]
-async fn revoking_a_pending_request_points_to_deny() {
-    let Fixture { server, .. } = Fixture::new().await;
-    let request = pending(&server, "w1").await;
-    for target in ["w1", &request.id] {
-        let ran = Person::of("alice", server.address).runs(&["revoke", target, "-r", "no"]).await;
-        assert_eq!(ran.code, Some(6), "{ran:?}");
-        assert!(ran.err.contains(&format!("approvalctl deny {}", request.id)), "{ran:?}");
-    }
+async fn workspace_revokes_a_pending_request_only_for_somebody_who_approved_it() {
+    let policy = policy_text() + "[actions.launch]\napprovals_required = 3\n";
+    let Fixture { server, backend, alice, .. } = Fixture::with_policy(&policy).await;
+    let reviewed = alice.approve(&id(&backend.require("w1", "launch").await)).await;
+    let untouched = pending(&server, "w1").await;
+    let revoke = async |subject, target| {
+        Person::of(subject, server.address).runs(&["revoke", target, "-r", "no"]).await
+    };
+    let ran = revoke("bob", "w1").await;
+    assert!(ran.code == Some(1) && ran.err.contains("pending with your approval"), "{ran:?}");
+
+    assert_eq!(revoke("alice", "w1").await.code, Some(0));
+    assert_eq!(alice.state(&reviewed.id).await, ApprovalState::Revoked);
+    assert_eq!(revoke("alice", "w1").await.code, Some(1));
+    assert_eq!(alice.state(&untouched.id).await, ApprovalState::Pending);
+
+    assert_eq!(revoke("bob", short(&untouched)).await.code, Some(0));
+    assert_eq!(alice.state(&untouched.id).await, ApprovalState::Revoked);
 }

@@ -60,7 +60,6 @@ async fn each_outcome_has_its_exit_code() {
         (5, "viewer", &approve, "someone else has to decide"),
         (5, "alice", &["approve", &own, "--request-hash", &own_hash], "someone else"),
         (6, "alice", &too_late, "already denied"),
-        (6, "alice", &["revoke", &open.id, "--reason", "x"], "is still pending"),
     ];
     for (code, subject, arguments, words) in table {
         let ran = Person::of(subject, server.address).runs(arguments).await;

@@ -118,7 +118,7 @@ async fn each_error_reason_has_its_exit_code() {
     let reused = ["require", "w3", "delete_workspace", "--idempotency-key", "attempt"];
     runs.run_cases(&[
         (Reason::NotPending, 6, "bob", &approve, "not recorded: the request is already used"),
-        (Reason::NotApproved, 6, "alice", &revoke, "can be used or revoked; it is used"),
+        (Reason::NotApproved, 6, "alice", &revoke, "can no longer be used or revoked; it is used"),
         (Reason::IdempotencyKeyReused, 2, "backend", &reused, "the same key for its retries"),
     ])
     .await;

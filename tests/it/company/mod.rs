@@ -5,5 +5,6 @@ mod fixture;
 mod incident;
 mod pages;
 mod questions;
+mod revocations;
 mod routing;
 mod week;

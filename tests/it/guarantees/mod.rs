@@ -17,4 +17,5 @@ mod nothing_is_lost;
 mod once;
 mod one_request;
 mod patroni;
+mod revocations;
 mod stricter_policy;

@@ -7,20 +7,19 @@ use std::cell::Cell;
 
 use approval_api::{
     digest::Context,
-    names::{Namespace, Text, WorkspaceId},
+    names::{Namespace, WorkspaceId},
 };
 use approval_core::{
     approval::{
         Decision, Operation,
         gate::{GateOutcome, Require},
-        transition::Command,
     },
     error::Error,
 };
 use futures_util::future::join_all;
 use tokio::task::unconstrained;
 
-use crate::service::{Service, call, principal};
+use crate::service::{Service, call, revocation};
 
 /// The usual call, in the workspace with this number.
 fn call_in(workspace: usize) -> Require {
@@ -68,17 +67,14 @@ async fn denial_overtakes_queued_calls() {
     assert!(earlier_calls <= 256, "{earlier_calls} calls committed first");
 }
 
-fn revocation() -> Command {
-    Command::Revoke { approver: principal("bob"), reason: Text::empty() }
-}
-
+/// The requester may not revoke its own pending request.
 #[tokio::test]
 async fn refused_revocations_cannot_starve_a_verdict() {
     let service = Service::new().await;
     let held = service.pending().await;
     let refused = Cell::new(0);
     let revokers = join_all((0..8).map(|_| async {
-        while refused.get() < 100 && service.command(held, revocation()).await.is_err() {
+        while refused.get() < 100 && service.command(held, revocation("backend")).await.is_err() {
             refused.set(refused.get() + 1);
         }
     }));
@@ -88,17 +84,4 @@ async fn refused_revocations_cannot_starve_a_verdict() {
         approved = service.decide(held, Decision::Approve) => drop(approved.unwrap()),
     }
     assert!(refused.get() <= 2 * 8, "the verdict waited for {refused:?} revocations");
-}
-
-#[tokio::test]
-async fn revocation_takes_back_the_verdict_that_is_queued_before_it() {
-    let service = Service::new().await;
-    let held = service.pending().await;
-    let (approved, revoked) = tokio::join!(
-        biased;
-        service.decide(held, Decision::Approve),
-        service.command(held, revocation()),
-    );
-    assert!(approved.is_ok() && revoked.is_ok(), "{approved:?} {revoked:?}");
-    assert_ne!(service.pending().await, held);
 }

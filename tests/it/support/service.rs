@@ -82,6 +82,11 @@ pub fn verdict(approver: Principal, decision: Decision) -> Command {
     }
 }
 
+pub fn revocation(subject: &str) -> Command {
+    let approver = Actor { principal: principal(subject), alias: None };
+    Command::Revoke { approver, is_identified: true, reason: Text::empty() }
+}
+
 /// Gives each call an id, as the executor does.
 pub fn jobs<'a>(calls: impl IntoIterator<Item = &'a Require>) -> Calls<'a> {
     calls.into_iter().map(|call| (JobId::unique(), call)).collect()

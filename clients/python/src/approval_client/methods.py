@@ -58,8 +58,8 @@ class Methods(ABC):
         return approval_of(self.call(request))
 
     def revoke_approval(self, approval_id: str, *, reason: str, namespace: str = "default") -> proto.Approval:
-        """Revokes an approved, unused request. Needs the approver role. Raises Closed if it is
-        pending, or was closed in another way.
+        """Revokes a pending or approved request. Needs the approver role. Raises Closed if it
+        was closed in another way.
         """
         request = build(proto.RevokeApprovalRequest, namespace=namespace, approval_id=approval_id, reason=reason)
         return approval_of(self.call(request))

@@ -70,7 +70,7 @@ event_kinds! {
         "Expired", "let the approval expire";
     Withdrawn: [Pending | Approved] -> Withdrawn,
         "Withdrawn", "withdrew the request";
-    Revoked: [Approved] -> Revoked,
+    Revoked: [Pending | Approved] -> Revoked,
         "Revoked", "revoked the approval";
     Cancelled: [Pending | Approved] -> Cancelled,
         "Cancelled", "cancelled the request";

@@ -37,7 +37,7 @@ pub enum State {
     Expired,
     /// Withdrawn by its requester, undecided or unused.
     Withdrawn,
-    /// Revoked before it was consumed.
+    /// Revoked while undecided or unused.
     Revoked,
     /// Cancelled while undecided or unused. The approval records the cause.
     Cancelled,

@@ -145,18 +145,16 @@ impl Job {
         matches!(self.command(), Some(Command::Decide { decision: Decision::Deny, .. }))
     }
 
-    /// Whether it is an approving verdict.
-    pub(super) fn approves(&self) -> bool {
-        matches!(self.command(), Some(Command::Decide { decision: Decision::Approve, .. }))
-    }
-
     pub(super) fn revokes(&self) -> bool {
         matches!(self.command(), Some(Command::Revoke { .. }))
     }
 
     /// Whether it depends on the stops of the approval's workspace.
     pub(super) fn needs_stops(&self) -> bool {
-        matches!(self.command(), Some(Command::Withdraw { .. } | Command::LiftDenial { .. }))
+        matches!(
+            self.command(),
+            Some(Command::Withdraw { .. } | Command::Revoke { .. } | Command::LiftDenial { .. })
+        )
     }
 
     /// Whether it reads or changes approvals other than its own.

@@ -23,6 +23,7 @@ use approval_policy::{
     unshown::Unshown,
 };
 use approval_service::{
+    extension::auth::Rpc,
     proto::{
         convert,
         links::{group_page, page_of},
@@ -109,6 +110,8 @@ pub(crate) struct Card {
     /// The state's class in the stylesheet.
     pub(crate) colour: &'static str,
     pub(crate) buttons: Buttons,
+    /// Whether the person has approved this pending request, and may still revoke it.
+    pub(crate) can_revoke_pending: bool,
 }
 
 impl Card {
@@ -199,6 +202,9 @@ impl Card {
                 | ApprovalState::Cancelled
                 | ApprovalState::Unspecified => "",
             },
+            can_revoke_pending: is_pending
+                && display::is_approved_by(&summary, reader.caller().principal().as_str())
+                && reader.may_call(Rpc::RevokeApproval, approval),
             id: summary.id.clone(),
             hash: summary.request_hash.clone(),
             title: summary.title.clone(),

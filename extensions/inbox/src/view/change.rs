@@ -20,11 +20,13 @@ use approval_service::{
 use jiff::Timestamp;
 use uuid::Uuid;
 
-/// A change of an approval that is no longer pending.
+/// A change of an approval, other than a verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ApprovalChange {
     /// Revokes an unused approval.
     Revoke,
+    /// Revokes a request that the person has approved, and that still waits for others.
+    RevokePending,
     /// Ends the cooldown of a denial.
     LiftDenial,
     /// Records the result of an operation, which is unknown so far.
@@ -52,7 +54,7 @@ pub(crate) struct Button {
 }
 
 impl ApprovalChange {
-    /// The change that applies to an approval, regardless of the caller's roles.
+    /// The change that applies to a decided approval, regardless of the caller's roles.
     pub(crate) fn of(approval: &Approval, caller: &Caller, now: Timestamp) -> Option<Self> {
         let is_unknown = approval.status.result == Some(OperationResult::Unknown);
         match approval.state() {
@@ -69,17 +71,17 @@ impl ApprovalChange {
 
     pub(crate) fn rpc(self) -> Rpc {
         match self {
-            Self::Revoke => Rpc::RevokeApproval,
+            Self::Revoke | Self::RevokePending => Rpc::RevokeApproval,
             Self::LiftDenial => Rpc::LiftDenial,
             Self::Report => Rpc::ReportResult,
         }
     }
 
     /// Whether it grants a permission, and so needs the same confirmation as a decision.
-    pub(super) fn needs_confirmation(self) -> bool {
+    pub(crate) fn needs_confirmation(self) -> bool {
         match self {
             Self::LiftDenial => true,
-            Self::Revoke | Self::Report => false,
+            Self::Revoke | Self::RevokePending | Self::Report => false,
         }
     }
 
@@ -90,6 +92,11 @@ impl ApprovalChange {
                 effect: "",
                 question: "Reason",
                 buttons: &[Button { value: "revoke", text: "Revoke", class: "no" }],
+            },
+            Self::RevokePending => ChangeForm {
+                summary: "Revoke your approval",
+                effect: "This closes the request for all approvers. It can be requested again.",
+                ..Self::Revoke.form()
             },
             Self::LiftDenial => ChangeForm {
                 summary: "Lift this denial",

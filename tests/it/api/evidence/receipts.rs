@@ -258,3 +258,17 @@ async fn requests_that_a_series_has_overtaken_pass_audits_and_erasure() {
     site.database.move_clock("1 day").await;
     site.verify_receipts_and_audit_erasure(&overtaken).await;
 }
+
+#[tokio::test]
+async fn audit_and_verify_accept_the_revocation_of_a_pending_request() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let held = server.caller("backend").await.require("w1", "delete_workspace").await;
+    let held = held.approval.unwrap().id;
+    server.caller("alice").await.revoke(&held, "a mistake").await.unwrap();
+    site.audit(&site.database.store(), &site.until_signed().await).await.unwrap();
+    site.run(&["receipt", &held, "--output", "receipt.json"]).await;
+    let verified = site.verify(&["receipt.json", "--key", &site.key]).await;
+    let text = String::from_utf8_lossy(&verified.stdout);
+    assert!(verified.status.success() && text.contains("tokens:alice revoked"), "{verified:?}");
+}

@@ -60,8 +60,6 @@ async fn requester_gives_back_an_approval_until_it_is_consumed() {
 async fn an_approval_can_be_revoked_until_it_is_consumed() {
     let Fixture { backend, alice, bob, .. } = Fixture::new().await;
     let held = id(&backend.require("w1", "secret_write").await);
-    let pending = alice.revoke(&held, "too early").await.expect_err("pending");
-    assert_eq!(refusal(&pending), precondition("NOT_APPROVED"));
     alice.approve(&held).await;
     let silent = alice.revoke(&held, " ").await.expect_err("no reason");
     assert_eq!(refusal(&silent), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));

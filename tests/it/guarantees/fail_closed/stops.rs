@@ -9,6 +9,7 @@ use approval_client::proto::{
 };
 use approval_core::{
     approval::{
+        State,
         gate::{Consumes, GateOutcome, Require},
         stop::Stop,
     },
@@ -28,7 +29,7 @@ use crate::{
     harness::{Caller, id, is_stopped, refusal, request},
     requests::{for_person, with_key, with_wait},
     server::{ServerBuilder, policy_text},
-    service::{Service, call, principal},
+    service::{Service, call, principal, revocation},
     watch,
 };
 
@@ -123,13 +124,8 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     assert_eq!(received, events);
 }
 
-/// There is no server here that would revoke them.
-#[tokio::test]
-async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
-    let service = Service::new().await;
-    let id = service.pending().await;
-    service.decide(id, approval_core::approval::Decision::Approve).await.expect("approved");
-    let everything = Stop {
+fn stop_of_everything() -> Stop {
+    Stop {
         id: Uuid::new_v4(),
         namespace: Namespace::default_namespace(),
         workspace_id: WorkspaceId::wildcard(),
@@ -141,8 +137,25 @@ async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
         stop_time: jiff::Timestamp::now(),
         is_resumed: false,
         is_merged: false,
-    };
-    let stop = service.store.stop(everything).await.expect("stopped");
+    }
+}
+
+#[tokio::test]
+async fn stop_that_is_not_swept_yet_cancels_before_a_revocation() {
+    let service = Service::new().await;
+    let id = service.pending().await;
+    service.store.stop(stop_of_everything()).await.unwrap();
+    let revoked = service.command(id, revocation("bob")).await;
+    assert_eq!(revoked.err(), Some(Error::NotApproved(State::Cancelled)));
+}
+
+/// There is no server here that would revoke them.
+#[tokio::test]
+async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
+    let service = Service::new().await;
+    let id = service.pending().await;
+    service.decide(id, approval_core::approval::Decision::Approve).await.expect("approved");
+    let stop = service.store.stop(stop_of_everything()).await.expect("stopped");
     let refused = service.require(call()).await;
     assert!(matches!(refused, Err(Error::Stopped { .. })), "{refused:?}");
     service.store.resume(&stop, &principal("alice"), &[], Text::empty()).await.expect("lifted");

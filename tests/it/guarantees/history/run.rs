@@ -103,6 +103,7 @@ const REQUIRED_COVERAGE: &[&str] = &[
     "DENIAL_LIFTED",
     "MARKED_STALE",
     "REVIEWED",
+    "REVOKED while pending",
     "ESCALATED",
     "EXPIRED",
 ];

@@ -13,7 +13,7 @@ use approval_core::{
 };
 use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 
-use crate::service::{Service, call, principal, verdict};
+use crate::service::{Service, call, principal, revocation, verdict};
 
 /// Each command, with the state in which it leaves a pending request.
 fn commands() -> [(Command, State); 8] {
@@ -25,7 +25,7 @@ fn commands() -> [(Command, State); 8] {
         (verdict(principal("bob"), Decision::Approve), State::Approved),
         (verdict(principal("bob"), Decision::Deny), State::Denied),
         (Command::Withdraw { requester: requester.clone(), reason: reason() }, State::Withdrawn),
-        (Command::Revoke { approver: principal("bob"), reason: reason() }, State::Pending),
+        (revocation("bob"), State::Revoked),
         (Command::LiftDenial { approver, reason: reason(), passkeys: Vec::new() }, State::Pending),
         (Command::Report { reporter: requester, result, detail: reason() }, State::Pending),
         (Command::Cancel { cause: CancelCause::RequesterRemoved, by: None }, State::Cancelled),

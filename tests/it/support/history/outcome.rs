@@ -161,7 +161,12 @@ impl Figures {
             };
             *self.answers.entry(format!("{asked}: {label}")).or_default() += 1;
         }
+        let mut states = BTreeMap::new();
         for event in &history.events {
+            let before = states.insert(event.approval, event.state);
+            if (before, event.state) == (Some(State::Pending), State::Revoked) {
+                *self.events.entry("REVOKED while pending").or_default() += 1;
+            }
             *self.events.entry(event.kind.as_str()).or_default() += 1;
             if event.is_caused_by_policy() {
                 *self.events.entry("CANCELLED by the policy").or_default() += 1;

@@ -39,9 +39,11 @@ impl Batch {
         self.void_removed_passkeys(key, people);
         // If a stop is about to cancel the approval, record that cancellation first, because it
         // starts a budget block. A withdrawal or another cancellation could close the approval
-        // without starting one.
-        if let (Command::Withdraw { .. } | Command::Cancel { .. }, Some(stops)) =
-            (command, self.state.stops.get(key))
+        // without starting one. A revocation would hide that the stop came first.
+        if let (
+            Command::Withdraw { .. } | Command::Revoke { .. } | Command::Cancel { .. },
+            Some(stops),
+        ) = (command, self.state.stops.get(key))
         {
             let ended = cancel_if_stopped(&self.state.whole(key)?.into(), stops, people, now);
             self.record(ended);

@@ -193,7 +193,7 @@ impl System {
             }
             Deny(on) | DenyAndAllowRetry(on) => (on, decide("alice", Decision::Deny, None)),
             Lift(on) => (on, Command::LiftDenial { approver: alice, reason, passkeys: Vec::new() }),
-            Revoke(on) => (on, Command::Revoke { approver: alice.principal, reason }),
+            Revoke(on) => (on, Command::Revoke { approver: alice, is_identified: true, reason }),
             Withdraw(on) => {
                 (on, Command::Withdraw { requester: example_principal("backend"), reason })
             }
@@ -285,7 +285,7 @@ impl System {
                 State::Pending => {
                     let by = if approval.status.verdicts.is_empty() { "alice" } else { "bob" };
                     calls.extend([0, 1].map(|missed| Approve { on, by, missed }));
-                    calls.extend([Deny(on), DenyAndAllowRetry(on), Withdraw(on)]);
+                    calls.extend([Deny(on), DenyAndAllowRetry(on), Revoke(on), Withdraw(on)]);
                 }
                 State::Approved => calls.extend([Revoke(on), Withdraw(on)]),
                 State::Denied => calls.push(Lift(on)),

@@ -225,8 +225,8 @@ impl Model for Approvals {
                 after.world.apply(on, &Command::Withdraw { requester, reason });
             }
             ApprovalStep::Revoke { on } => {
-                let approver = example_principal("alice");
-                after.world.apply(on, &Command::Revoke { approver, reason });
+                let approver = Actor::example("alice");
+                after.world.apply(on, &Command::Revoke { approver, is_identified: true, reason });
             }
             ApprovalStep::ApplyDeadlines { on } => {
                 after.world.commit(&[Input::Deadlines(on)]);
@@ -390,7 +390,16 @@ impl Model for Approvals {
                 let mut withdrawn = approvals.filter(|a| a.state() == State::Withdrawn);
                 withdrawn.any(|approval| approval.status.decide_time.is_some())
             }),
-            sometimes("revoked", |_, current| current.any(State::Revoked)),
+            sometimes("revoked undecided", |_, current| {
+                let approvals = current.world.approvals.iter();
+                let mut revoked = approvals.filter(|a| a.state() == State::Revoked);
+                revoked.any(|approval| approval.status.decide_time.is_none())
+            }),
+            sometimes("revoked unused", |_, current| {
+                let approvals = current.world.approvals.iter();
+                let mut revoked = approvals.filter(|a| a.state() == State::Revoked);
+                revoked.any(|approval| approval.status.decide_time.is_some())
+            }),
             sometimes("cancelled", |model, current| !model.stops || current.any(State::Cancelled)),
             sometimes("expired undecided", |_, current| {
                 let approvals = current.world.approvals.iter();

@@ -36,8 +36,14 @@ pub enum Command {
     },
     /// The requester withdraws a pending request, or gives back an unused approval.
     Withdraw { requester: Principal, reason: Text },
-    /// An approver revokes an unused approval.
-    Revoke { approver: Principal, reason: Text },
+    /// An approver revokes an unused approval or a pending request.
+    Revoke {
+        approver: Actor,
+        /// Whether the approver's credential identifies a person. Only then can they revoke a
+        /// pending request.
+        is_identified: bool,
+        reason: Text,
+    },
     /// An approver lifts a denial's cooldown, so that the operation can be requested again.
     LiftDenial { approver: Actor, reason: Text, passkeys: Vec<Uuid> },
     /// The consumer reports the operation's result. If it is unknown, an approver can settle it.

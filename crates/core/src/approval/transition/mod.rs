@@ -102,7 +102,9 @@ pub fn apply(
             verdict::record(approval, last_run, submission, people)
         }
         Command::Withdraw { requester, reason } => withdraw(approval, requester, reason, now),
-        Command::Revoke { approver, reason } => revoke(approval, approver, reason, now),
+        Command::Revoke { approver, is_identified, reason } => {
+            revoke(approval, approver, *is_identified, reason, people, now)
+        }
         Command::LiftDenial { approver, reason, passkeys } => {
             let lifted = lift_denial(approval, approver, reason, people, now);
             lifted.map(|event| event.map(|event| Event { passkeys: passkeys.clone(), ..event }))
@@ -149,20 +151,29 @@ fn withdraw(
     )))
 }
 
+/// Closes an open approval, and keeps its verdicts. A pending request can be revoked too, so it
+/// does not matter whether the revocation or the last verdict commits first.
 fn revoke(
     approval: &Approval,
-    approver: &Principal,
+    approver: &Actor,
+    is_identified: bool,
     reason: &Text,
+    people: &People,
     now: Timestamp,
 ) -> Result<Option<Event>, Error> {
-    // Whoever revoked it, the caller has what they asked for.
-    if approval.state() == State::Revoked {
-        return Ok(None);
+    match approval.state() {
+        State::Approved => {}
+        // This closes the request before anybody can deny it with a cooldown. So it needs the same
+        // checks as a denial with `allow_retry`.
+        State::Pending if !is_identified => return Err(Error::NotAnApprover),
+        State::Pending => quorum::may_approve(&approval.request, approver, people)?,
+        // Whoever revoked it, the caller has what they asked for.
+        State::Revoked => return Ok(None),
+        State::Denied | State::Consumed | State::Expired | State::Withdrawn | State::Cancelled => {
+            return Err(Error::NotApproved(approval.state()));
+        }
     }
-    if approval.state() != State::Approved {
-        return Err(Error::NotApproved(approval.state()));
-    }
-    Ok(Some(revoke_by(approval, Some(approver), Some(reason), now)))
+    Ok(Some(revoke_by(approval, Some(&approver.principal), Some(reason), now)))
 }
 
 /// Ends a denial's cooldown. The requester may not do this, because it could then ask again
@@ -284,7 +295,7 @@ pub(super) fn expire<A: HasStatus>(approval: &A, now: Timestamp) -> Event<A> {
     close(approval, EventKind::Expired, State::Expired, None, None, now)
 }
 
-/// Revokes an unused approval.
+/// Revokes an open approval.
 pub(super) fn revoke_by<A: HasStatus>(
     approval: &A,
     by: Option<&Principal>,

@@ -1,4 +1,4 @@
-//! The three properties of the order, over many batches.
+//! The two properties of the order, over many batches.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -30,15 +30,15 @@ enum Kind {
 type Arrival = (Kind, u128);
 
 fn command(kind: Kind) -> Command {
-    let principal = Principal::parse("tokens:alice").unwrap();
+    let approver = Actor { principal: Principal::parse("tokens:alice").unwrap(), alias: None };
     let decision = match kind {
         Approve => Decision::Approve,
         Deny => Decision::Deny,
-        Revoke => return Command::Revoke { approver: principal, reason: Text::empty() },
+        Revoke => return Command::Revoke { approver, is_identified: true, reason: Text::empty() },
         Other => return Command::Recount,
     };
     Command::Decide {
-        approver: Actor { principal, alias: None },
+        approver,
         decision,
         reason: Text::empty(),
         request_hash: None,
@@ -104,33 +104,12 @@ fn later_arrivals_at_most_about_double_a_wait() {
     });
 }
 
-#[test]
-fn revocation_never_overtakes_an_approving_verdict() {
-    run("revocations", &["after a verdict"], vec(arrivals(10), 1..8), |waves| {
-        let numbers = batch_numbers(&waves);
-        let jobs = waves.concat();
-        let mut outcome = "without a verdict";
-        for (later, &(kind, approval)) in jobs.iter().enumerate() {
-            for earlier in 0..later {
-                if kind == Revoke && jobs[earlier] == (Approve, approval) {
-                    prop_assert!(numbers[earlier] < numbers[later]);
-                    outcome = "after a verdict";
-                }
-            }
-        }
-        Ok(outcome)
-    });
-}
-
 /// Meanwhile, another approver keeps sending revocations for another approval.
 #[test]
 fn denial_or_revocation_skips_a_flood_and_older_commands() {
     let older = vec(select(vec![Approve, Other]), 0..4);
     let cases = (0..60u128, older, select(vec![Deny, Revoke]), 0..6usize);
-    run("floods", &["promoted", "behind a verdict"], cases, |(size, older, urgent, arrival)| {
-        if urgent == Revoke && older.contains(&Approve) {
-            return Ok("behind a verdict");
-        }
+    run("floods", &["promoted"], cases, |(size, older, urgent, arrival)| {
         let mut waves = vec![vec![(Revoke, 2); 3]; arrival + 1];
         waves[0].extend(flood(size));
         waves[arrival].extend(older.into_iter().chain([urgent]).map(|kind| (kind, 1)));

@@ -1,15 +1,13 @@
 //! Chooses the jobs for a lane's next batch.
 //!
 //! Jobs run in order of arrival, except that denials and revocations are *promoted*: they skip the
-//! queue, because they may be about to prevent an operation. The order has three properties:
+//! queue, because they may be about to prevent an operation. The order has two properties:
 //!
 //! 1. Later arrivals can only about double the number of batches that a job waits. Promoted jobs
 //!    take no other job's place in a batch, and overtake the other commands on their approval at
 //!    most in every second batch.
-//! 2. A revocation never overtakes an approving verdict on its approval. It would find nothing to
-//!    revoke, and the verdict would then allow the operation.
-//! 3. Within these limits, a requester cannot delay a denial or a revocation with its own calls,
-//!    and a denial overtakes an approving verdict.
+//! 2. Within that limit, a requester cannot delay a denial or a revocation with its own calls, and
+//!    both overtake an approving verdict.
 
 use std::{collections::HashSet, mem};
 
@@ -60,14 +58,12 @@ impl Scheduler {
         // The approvals of the jobs that the loop has seen so far.
         let mut with_promoted_job = HashSet::new();
         let mut with_older_command = HashSet::new();
-        let mut with_older_approving_verdict = HashSet::new();
         for job in waiting {
             let Some(approval) = job.target() else {
                 others.push(job);
                 continue;
             };
-            let is_urgent = job.denies()
-                || (job.revokes() && !with_older_approving_verdict.contains(&approval));
+            let is_urgent = job.denies() || job.revokes();
             let is_fair = promoted.len() < self.max_batch_size / 2
                 && !overtaken_last_time.contains(&approval);
             if is_urgent && is_fair && with_promoted_job.insert(approval.clone()) {
@@ -76,9 +72,6 @@ impl Scheduler {
                 }
                 promoted.push(job);
             } else {
-                if job.approves() {
-                    with_older_approving_verdict.insert(approval.clone());
-                }
                 with_older_command.insert(approval);
                 others.push(job);
             }

@@ -51,7 +51,7 @@ fn next(from: Option<State>, kind: EventKind) -> Option<State> {
         (Some(State::Pending | State::Approved), EventKind::Expired) => Some(State::Expired),
         (Some(State::Pending | State::Approved), EventKind::Cancelled) => Some(State::Cancelled),
         (Some(State::Approved), EventKind::Consumed) => Some(State::Consumed),
-        (Some(State::Approved), EventKind::Revoked) => Some(State::Revoked),
+        (Some(State::Pending | State::Approved), EventKind::Revoked) => Some(State::Revoked),
         (Some(State::Consumed), EventKind::ResultReported) => Some(State::Consumed),
         _ => None,
     }

@@ -16,6 +16,7 @@ use crate::{
 mod commands;
 mod denials;
 mod groups;
+mod revocations;
 mod stale;
 mod table;
 
@@ -50,7 +51,11 @@ fn withdraw(requester: &str) -> Command {
 }
 
 fn revoke(approver: &str) -> Command {
-    Command::Revoke { approver: example_principal(approver), reason: text("Wrong workspace") }
+    Command::Revoke {
+        approver: Actor::example(approver),
+        is_identified: true,
+        reason: text("Wrong workspace"),
+    }
 }
 
 fn report(reporter: &str, result: OperationResult) -> Command {

@@ -40,8 +40,8 @@ fn in_time(state: State, command: &Command) -> Row {
         (Command::Withdraw { .. }, Denied | Consumed | Expired | Revoked | Cancelled) => {
             refused(Error::NotPending(state))
         }
-        (Command::Revoke { .. }, Approved) => moves(Revoked, EventKind::Revoked),
-        (Command::Revoke { .. }, Pending | Denied | Consumed | Expired | Withdrawn | Cancelled) => {
+        (Command::Revoke { .. }, Pending | Approved) => moves(Revoked, EventKind::Revoked),
+        (Command::Revoke { .. }, Denied | Consumed | Expired | Withdrawn | Cancelled) => {
             refused(Error::NotApproved(state))
         }
         // Its cooldown is over.
