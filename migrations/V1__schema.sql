@@ -525,6 +525,7 @@ CREATE TABLE approval_authority.events (
     stale_time   timestamptz,
     cancellation jsonb,
     actor        text,
+    actor_alias  text,
     note         text,
     passkeys     jsonb,
     event_time   timestamptz NOT NULL,
@@ -595,6 +596,8 @@ COMMENT ON COLUMN approval_authority.events.cooldown_end IS 'As in approvals, af
 COMMENT ON COLUMN approval_authority.events.result IS 'As in approvals, after the change';
 COMMENT ON COLUMN approval_authority.events.actor IS
     'The principal that caused it; null: the service itself';
+COMMENT ON COLUMN approval_authority.events.actor_alias IS
+    'For STOPPED and RESUMED: the name that the actor''s issuer vouches for; null: none';
 COMMENT ON COLUMN approval_authority.events.note IS
     'The actor''s reason, where no verdict holds it';
 COMMENT ON COLUMN approval_authority.events.passkeys IS
@@ -1028,6 +1031,7 @@ CREATE TABLE approval_authority.stops (
     aliases      text[] COLLATE "C" NOT NULL,
     reason       text        NOT NULL,
     stopped_by   text        NOT NULL,
+    stopped_by_alias text,
     stop_time    timestamptz NOT NULL,
     resume_time  timestamptz,
     is_swept     boolean     NOT NULL DEFAULT false,
@@ -1052,6 +1056,8 @@ COMMENT ON COLUMN approval_authority.stops.aliases IS
     'The keys under which the stop''s requester is looked up in used_aliases.name';
 COMMENT ON COLUMN approval_authority.stops.reason IS 'Why operations were stopped';
 COMMENT ON COLUMN approval_authority.stops.stopped_by IS 'The principal that has stopped them';
+COMMENT ON COLUMN approval_authority.stops.stopped_by_alias IS
+    'The name that the issuer of that principal vouches for; null: none';
 COMMENT ON COLUMN approval_authority.stops.stop_time IS
     'When the stop began. '
     'Open approvals from before this time are cancelled, even if the stop is resumed before that '
@@ -1217,7 +1223,7 @@ BEGIN
         FOR UPDATE SKIP LOCKED));
     -- As in `erase --all`. Until a stop is swept, its requester decides which approvals it cancels.
     UPDATE approval_authority.stops AS s
-    SET stopped_by = 'erased:erased', reason = '', aliases = '{}',
+    SET stopped_by = 'erased:erased', stopped_by_alias = NULL, reason = '', aliases = '{}',
         requester = CASE WHEN s.requester IS NOT NULL THEN 'erased:erased' END
     WHERE s.namespace = namespace_ AND s.id = ANY (ARRAY(
         SELECT o.id FROM approval_authority.stops AS o

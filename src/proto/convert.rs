@@ -261,6 +261,7 @@ pub fn event(
     policy: &Policy,
 ) -> Result<proto::Event, Error> {
     let mut workspace_id = entry.workspace_id().to_string();
+    let mut actor_alias = String::new();
     let (actor, note, subject) = match entry {
         Entry::Approval(event) => {
             let subject = Subject::Approval(approval(&event.approval, annotations, policy)?);
@@ -272,6 +273,7 @@ pub fn event(
         Entry::Stop(event) => {
             let stop = stop_of_event(namespace, event);
             workspace_id.clone_from(&stop.workspace_id);
+            actor_alias = name(event.actor_alias.as_ref());
             (event.actor.to_string(), event.reason.to_string(), Subject::Stop(stop))
         }
         Entry::Workspace(event) => {
@@ -289,6 +291,7 @@ pub fn event(
         revision,
         r#type: entry_type(entry.kind()).into(),
         actor,
+        actor_alias,
         time: Some(timestamp(entry.time())),
         namespace: namespace.to_string(),
         workspace_id,
@@ -306,6 +309,7 @@ pub fn stop(stop: &Stop) -> proto::Stop {
         requester: name(stop.requester.as_ref()),
         reason: stop.reason.to_string(),
         stopped_by: stop.stopped_by.to_string(),
+        stopped_by_alias: name(stop.stopped_by_alias.as_ref()),
         stop_time: Some(timestamp(stop.stop_time)),
     }
 }

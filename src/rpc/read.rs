@@ -67,8 +67,7 @@ impl ApprovalService {
         let _turn = self.page_turn(&caller).await?;
         let approval = self.visible(&caller, &namespace, id).await?;
         let notices = self.notices_from_history(&caller, &approval).await?;
-        let page = std::slice::from_ref(&approval);
-        let reader = self.reader(&caller, &namespace, page, Timestamp::now()).await?;
+        let reader = self.detailed_reader(&caller, &approval, Timestamp::now()).await?;
         Ok(proto::GetApprovalResponse { approval: Some(reader.message(&approval, &notices)?) })
     }
 

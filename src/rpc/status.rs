@@ -64,11 +64,15 @@ impl ApprovalService {
         let as_requester = StopVisibility::read(&store, &requester, namespace, &stops).await?;
         let actor = caller.actor();
         let view = |stop: &Stop| {
-            // A refused call reveals the same information: who stopped it, and why.
+            // A refused call reveals the principal and the reason too, but not the alias.
             if as_requester.overlaps(stop)
                 && stop.applies_to(&actor, None, caller.policy().people())
             {
-                Some(convert::stop(stop))
+                let mut view = convert::stop(stop);
+                if !as_reader.overlaps(stop) {
+                    view.stopped_by_alias.clear();
+                }
+                Some(view)
             } else {
                 as_reader.view(stop)
             }

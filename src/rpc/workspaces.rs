@@ -135,7 +135,12 @@ impl WorkspaceService {
         id: WorkspaceId,
         kind: ChangeKind,
     ) -> Result<Node, Error> {
-        let change = &Change { id, kind, actor: caller.principal().clone() };
+        let change = &Change {
+            id,
+            kind,
+            actor: caller.principal().clone(),
+            actor_alias: caller.actor().alias,
+        };
         let executor = &self.approvals.executor;
         let submit = |caller: Caller, _| async move {
             let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;

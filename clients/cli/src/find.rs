@@ -160,7 +160,8 @@ impl Authority {
             })?;
             match target.candidates(&listed, wanted).as_slice() {
                 [] => {}
-                [one] => return Ok((*one).clone()),
+                // A list lacks the details that come from stops and earlier requests.
+                [one] => return self.get(&one.id).await,
                 several => {
                     let several: Vec<Approval> = several.iter().copied().cloned().collect();
                     return Err(ambiguous(target, &several, &Listing::new(self, &several).await));

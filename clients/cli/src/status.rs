@@ -145,7 +145,7 @@ fn pending(count: i32, is_only_requester: bool, authority: &Authority) -> String
 
 fn stopped(stop: &Stop) -> String {
     let what = display::stopped(&stop.workspace_id, &stop.requester);
-    let by = quoted(&stop.stopped_by);
+    let by = display::Actor::of_stop(stop).name().to_owned();
     let since = times::moment(stop.stop_time);
     let reason = after(": ", &Sentence(&stop.reason).to_string());
     format!("{what}, by {by}, {since}{reason}\nan approver can resume with:")

@@ -152,7 +152,7 @@ fn table(stops: &[Stopped]) -> String {
             short_id(&stop.id).to_owned(),
             display::stopped(&stop.workspace_id, &stop.requester),
             times::date(stop.stop_time),
-            stop.stopped_by.clone(),
+            display::Actor::of_stop(stop).name().to_owned(),
             stop.reason.clone(),
         ]);
     }

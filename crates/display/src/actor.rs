@@ -1,6 +1,9 @@
 //! The name of somebody who has requested, decided or changed an approval.
 
-use approval_api::{escape::quoted, proto::Approval};
+use approval_api::{
+    escape::quoted,
+    proto::{Approval, Stop},
+};
 
 /// Stands for a requester whose name was erased.
 pub const ERASED_REQUESTER: &str = "someone (erased)";
@@ -23,14 +26,20 @@ impl Actor {
         }
         match approval.verdicts.iter().rfind(|verdict| verdict.approver == principal) {
             Some(verdict) if principal != approval.requested_by => {
-                Self { principal: quoted(principal), alias: quoted(&verdict.approver_alias) }
+                Self::new(principal, &verdict.approver_alias)
             }
-            Some(_) | None => Self::without_alias(principal),
+            Some(_) | None => Self::new(principal, ""),
         }
     }
 
-    pub fn without_alias(principal: &str) -> Self {
-        Self { principal: quoted(principal), alias: String::new() }
+    /// Whoever created a stop.
+    pub fn of_stop(stop: &Stop) -> Self {
+        Self::new(&stop.stopped_by, &stop.stopped_by_alias)
+    }
+
+    /// `alias` is empty if there is none.
+    pub fn new(principal: &str, alias: &str) -> Self {
+        Self { principal: quoted(principal), alias: quoted(alias) }
     }
 
     pub fn is_empty(&self) -> bool {

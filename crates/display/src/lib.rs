@@ -88,6 +88,17 @@ pub fn time_left(approval: &Approval, now: Timestamp) -> String {
 
 /// The state: how it ended, or who must still approve and how much time is left.
 pub fn state(approval: &Approval, now: Timestamp) -> Line {
+    if was_stopped(approval) {
+        // The approval has only the principal, which tells nobody whom to call.
+        let stop = approval.reader_view.as_ref().and_then(|view| view.stop.as_ref());
+        return Line {
+            word: "stopped",
+            by: stop.map(Actor::of_stop).unwrap_or_default(),
+            time: approval.close_time,
+            note: String::new(),
+            reason: stop.map(|stop| stop.reason.clone()).unwrap_or_default(),
+        };
+    }
     let left = time_left(approval, now);
     let note = match approval.state() {
         ApprovalState::Pending => match quorum::clauses(approval).as_str() {
@@ -121,6 +132,11 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
         note,
         reason: approval.close_reason.clone(),
     }
+}
+
+/// Whether a stop has cancelled the approval.
+pub fn was_stopped(approval: &Approval) -> bool {
+    approval.cancellation.as_ref().is_some_and(|it| it.cause() == CancellationCause::Stop)
 }
 
 /// When an approval closed. `None` while it is open. For an expiry, the API has the time at which a

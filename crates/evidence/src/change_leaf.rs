@@ -37,6 +37,7 @@ struct ChangeLeaf<'a> {
 struct ChangePrivate<'a> {
     salt: Option<Hex>,
     actor: &'a str,
+    actor_alias: Option<&'a str>,
     requester: Option<&'a str>,
     stop_aliases: Option<&'a [String]>,
     note: Option<&'a str>,
@@ -46,10 +47,11 @@ struct ChangePrivate<'a> {
 impl ChangePrivate<'_> {
     /// Whether everything is as `erase` leaves it.
     fn is_erased(&self) -> bool {
-        let Self { salt, actor, requester, stop_aliases, note, passkeys } = self;
+        let Self { salt, actor, actor_alias, requester, stop_aliases, note, passkeys } = self;
         let is_erased = |name: &str| name.strip_prefix(ERASED) == Some("erased");
         salt.is_none()
             && is_erased(actor)
+            && actor_alias.is_none()
             && requester.is_none_or(is_erased)
             && stop_aliases.is_none()
             && note.is_none()
@@ -80,6 +82,7 @@ pub fn texts(
         passkeys,
         event_time,
         actor: Some(actor),
+        actor_alias,
         batch_id,
     } = event
     else {
@@ -88,6 +91,7 @@ pub fn texts(
     let private = ChangePrivate {
         salt: salt.map(Hex),
         actor,
+        actor_alias: *actor_alias,
         requester: *requester,
         stop_aliases: stop_aliases.as_deref(),
         note: *note,

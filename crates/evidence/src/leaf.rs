@@ -262,6 +262,7 @@ pub struct PlainLeaf<'a> {
     pub passkeys: Option<Vec<Uuid>>,
     pub event_time: Timestamp,
     pub actor: Option<&'a str>,
+    pub actor_alias: Option<&'a str>,
     pub batch_id: Uuid,
 }
 
@@ -298,6 +299,7 @@ impl<'a> PlainLeaf<'a> {
             Entry::Stop(event) => Self {
                 stop_id: Some(event.stop_id),
                 is_merged_stop: event.is_merged,
+                actor_alias: event.actor_alias.as_ref().map(Alias::as_str),
                 stop_aliases: Some(event.aliases.clone()).filter(|aliases| !aliases.is_empty()),
                 requester: event.requester.as_ref().map(OnBehalfOf::as_str),
                 note: Some(event.reason.as_str()),

@@ -95,6 +95,7 @@ pub fn texts(
         note,
         event_time,
         actor: Some(actor),
+        actor_alias: None,
         batch_id,
     } = event
     else {

@@ -153,10 +153,7 @@ impl Inbox {
         let namespace = &user.namespace;
         let caller = user.deciding_on(&[id]);
         let approval = self.service.visible(&caller, namespace, id).await?;
-        let reader = self
-            .service
-            .reader(&caller, namespace, std::slice::from_ref(&approval), user.now)
-            .await?;
+        let reader = self.service.detailed_reader(&caller, &approval, user.now).await?;
         let path = reader.path(&approval);
         let can_list = caller.scope_for(Rpc::ListApprovals, namespace).is_some();
         let has_receipt = self.service.may_read_receipt(&reader, &approval).await?;

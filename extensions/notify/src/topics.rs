@@ -175,6 +175,7 @@ mod tests {
             reason: Text::empty(),
             resumes: false,
             actor: example_principal("alice"),
+            actor_alias: None,
             passkeys: Vec::new(),
             time: Timestamp::UNIX_EPOCH,
         });

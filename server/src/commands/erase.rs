@@ -164,6 +164,7 @@ async fn stop_permanently(store: &Store, namespace: &Namespace) -> Result<usize>
         reason: Text::parse("the namespace was erased, and cannot be resumed")
             .map_err(anyhow::Error::msg)?,
         stopped_by: owner(store).await?,
+        stopped_by_alias: None,
         stop_time: Timestamp::now(),
         is_resumed: false,
         is_merged: false,

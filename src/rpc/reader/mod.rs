@@ -35,6 +35,8 @@ pub struct Reader<'a> {
     placements: HashMap<WorkspaceId, Placement>,
     names: HashMap<WorkspaceId, String>,
     runs: HashMap<RequestHash, EarlierRuns>,
+    /// Only [`ApprovalService::detailed_reader`] sets this.
+    stop: Option<proto::Stop>,
 }
 
 impl ApprovalService {
@@ -58,8 +60,27 @@ impl ApprovalService {
             placements: store.placements(namespace, &workspaces).await?,
             names: store.registered_names(namespace, &workspaces).await?,
             runs: store.earlier_runs(namespace, &pending).await?,
+            stop: None,
         };
         caller.check_again()?;
+        Ok(reader)
+    }
+
+    /// A reader for one approval's own page. It also has the details that are too expensive to
+    /// read for a list.
+    pub async fn detailed_reader<'a>(
+        &self,
+        caller: &'a Caller,
+        approval: &ApprovalView,
+        now: Timestamp,
+    ) -> Result<Reader<'a>, Error> {
+        let namespace = &approval.request.namespace;
+        let mut reader =
+            self.reader(caller, namespace, std::slice::from_ref(approval), now).await?;
+        if reader.may_list(approval) && approval.erase_time.is_none() {
+            reader.stop = self.cancelling_stop(caller, approval).await?;
+            caller.check_again()?;
+        }
         Ok(reader)
     }
 
@@ -163,6 +184,7 @@ impl<'a> Reader<'a> {
             workspace_display_name: name.to_owned(),
             notices: Vec::new(),
             repetition: runs.map(convert::repetition),
+            stop: self.stop.clone(),
         });
         summary
     }

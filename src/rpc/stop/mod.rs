@@ -7,7 +7,7 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::{people::target::Target, stop::Stop},
+    approval::{Approval, CancelCause, people::target::Target, stop::Stop},
     error::Error,
 };
 use approval_engine::auth::{Caller, Scope, permissions::Rpc};
@@ -132,8 +132,9 @@ impl ApprovalService {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
         })?;
-        let resumer = caller.may_approve().then(|| caller.actor());
-        stop.check_resumer(resumer.as_ref(), &stops, caller.policy().people())?;
+        let actor = caller.actor();
+        let resumer = caller.may_approve().then_some(&actor);
+        stop.check_resumer(resumer, &stops, caller.policy().people())?;
         // Resuming restores permission for all actions, so it needs the confirmation for all of
         // them.
         caller.confirm_all(Timestamp::now())?;
@@ -143,18 +144,11 @@ impl ApprovalService {
             if !scope.covers(path) {
                 return Err(Error::RoleMissing);
             }
-            stop.check_resumer(resumer.as_ref(), active, caller.policy().people())?;
+            stop.check_resumer(resumer, active, caller.policy().people())?;
             caller.commit_permissions().begin_commit()?.or_fail()
         };
-        let resume = || {
-            self.store.resume_if(
-                stop,
-                caller.principal(),
-                caller.passkeys(),
-                reason.clone(),
-                permit,
-            )
-        };
+        let resume =
+            || self.store.resume_if(stop, &actor, caller.passkeys(), reason.clone(), permit);
         match commit(&self.store, namespace, caller, resume).await {
             Ok(()) => tracing::warn!(actor = %caller.principal(), %namespace, "operations resumed"),
             // The stop exists, so an earlier call has resumed it.
@@ -181,6 +175,21 @@ impl ApprovalService {
         let caller = caller.calling(Rpc::ListStops);
         let visibility = StopVisibility::read(&self.store, &caller, namespace, &stops).await?;
         Ok(stops.iter().filter_map(|stop| visibility.view(stop)).collect())
+    }
+
+    /// The stop that has cancelled an approval, as far as the caller may see it.
+    pub(super) async fn cancelling_stop(
+        &self,
+        caller: &Caller,
+        approval: &Approval,
+    ) -> Result<Option<proto::Stop>, Error> {
+        let Some(CancelCause::Stop(id)) = approval.cancellation() else { return Ok(None) };
+        let namespace = &approval.request.namespace;
+        let store = self.store.for_reader(caller.principal());
+        let Some(stop) = store.stop_by_id(namespace, id).await? else { return Ok(None) };
+        let caller = caller.calling(Rpc::ListStops);
+        let visibility = StopVisibility::read(&store, &caller, namespace, &[&stop]).await?;
+        Ok(visibility.view(&stop))
     }
 
     /// Whether a caller may create or resume a stop. A namespace-wide stop requires a role in all

@@ -44,6 +44,7 @@ impl NewStop {
             users: Vec::new(),
             reason: Text::empty(),
             stopped_by: caller.principal().clone(),
+            stopped_by_alias: caller.actor().alias,
             stop_time: Timestamp::now(),
             is_resumed: false,
             is_merged: false,

@@ -1,12 +1,19 @@
 //! Approvers revoke or stop an operation, and the agent asks again.
 
-use approval_client::proto::ApprovalState;
+use approval_client::proto::{ApprovalState, WatchStart};
+use approval_display::short_id;
 
 use super::{
-    fixture::{Company, DANA, JONAS},
+    fixture::{Company, DANA, JONAS, policy},
     week::migrate,
 };
-use crate::browser::PHONE;
+use crate::{
+    browser::PHONE,
+    notify::{Endpoint, until_followed},
+    program::Person,
+    receiver::Receiver,
+    watch,
+};
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
@@ -26,4 +33,38 @@ async fn first_of_three_approvers_revokes_on_the_page() {
     jonas.press("button", "Revoke").await;
     jonas.see("Revoked by").await;
     assert_eq!(company.ops_agent.state(&first).await, ApprovalState::Revoked);
+}
+
+#[tokio::test]
+async fn approvers_learn_who_stopped_but_the_agent_does_not() {
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
+    let company = Company::with(&policy(), &endpoint.config).await;
+    until_followed(&company.database, "chat").await;
+    let agent = &company.ops_agent;
+    let call = migrate("orders", "ANALYZE orders;", "The plans are slow");
+    let held = company.request(agent, call.clone(), &[]).await;
+    let stop = company.caller(DANA).await.stop("platform-prod", "").await.unwrap();
+    agent.until_state(&held, ApprovalState::Cancelled).await;
+
+    let jonas = company.terminal(JONAS);
+    for command in [&["stops"][..], &["status"], &["show", short_id(&held)]] {
+        let shown = jonas.runs(command).await;
+        assert!(shown.out.contains(&DANA.address()), "{shown:?}");
+    }
+    let row = jonas.runs(&["list"]).await.out;
+    assert!(row.contains("stopped") && !row.contains(&DANA.subject()), "{row}");
+    while !chat.next().await.json().to_string().contains(DANA.name) {}
+
+    let status =
+        Person::of("ops-agent", company.server.address).runs(&["status", "-o", "json"]).await;
+    assert!(status.out.contains(&stop), "{status:?}");
+    let error = agent.ask(call).await.unwrap_err();
+    let own_request = agent.get(&held).await.unwrap();
+    let events = watch::events(agent, watch::from(WatchStart::Oldest), 2).await;
+    let seen = format!("{status:?} {error:?} {own_request:?} {events:?}");
+    assert!(!seen.contains(DANA.name), "{seen}");
+
+    company.caller(JONAS).await.resume(&stop).await.unwrap();
+    while !chat.next().await.json().to_string().contains(JONAS.name) {}
 }

@@ -9,6 +9,7 @@ use approval_core::{
         ApprovalView, Decision, Operation,
         gate::{Consumes, GateOutcome, Require},
         people::Actor,
+        stop::Stop,
         transition::Command,
     },
     error::Error,
@@ -85,6 +86,23 @@ pub fn verdict(approver: Principal, decision: Decision) -> Command {
 pub fn revocation(subject: &str) -> Command {
     let approver = Actor { principal: principal(subject), alias: None };
     Command::Revoke { approver, is_identified: true, reason: Text::empty() }
+}
+
+pub fn stop_of_everything() -> Stop {
+    Stop {
+        id: Uuid::new_v4(),
+        namespace: Namespace::default_namespace(),
+        workspace_id: WorkspaceId::wildcard(),
+        requester: None,
+        aliases: Vec::new(),
+        users: Vec::new(),
+        reason: Text::empty(),
+        stopped_by: principal("alice"),
+        stopped_by_alias: None,
+        stop_time: jiff::Timestamp::now(),
+        is_resumed: false,
+        is_merged: false,
+    }
 }
 
 /// Gives each call an id, as the executor does.

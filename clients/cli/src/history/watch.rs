@@ -166,7 +166,8 @@ fn workspace_line(event: &Event, workspace: &Workspace) -> String {
 
 fn stop_line(event: &Event, stop: &Stop) -> String {
     let kind = if event.r#type() == EventType::Resumed { "resumed" } else { "stopped" };
-    let details = with_note(by(&event.actor), &event.note);
+    let actor = Actor::new(&event.actor, &event.actor_alias);
+    let details = with_note(after("by ", actor.name()), &event.note);
     let time = times::date(event.time);
     let what = display::stopped(&stop.workspace_id, &stop.requester);
     format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  {what}  {details}\n")

@@ -146,6 +146,7 @@ mod tests {
             users: Vec::new(),
             reason: Text::empty(),
             stopped_by: principal.clone(),
+            stopped_by_alias: None,
             stop_time: Timestamp::UNIX_EPOCH,
             is_resumed: false,
             is_merged: false,

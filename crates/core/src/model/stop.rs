@@ -1,6 +1,6 @@
 //! Stops and their events.
 
-use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
+use approval_api::names::{Alias, Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
 use jiff::Timestamp;
 use uuid::Uuid;
 
@@ -21,6 +21,8 @@ pub struct Stop {
     pub users: Vec<Principal>,
     pub reason: Text,
     pub stopped_by: Principal,
+    /// The name that the issuer of `stopped_by` vouches for. Requesters must not see it.
+    pub stopped_by_alias: Option<Alias>,
     pub stop_time: Timestamp,
     /// Whether it was resumed. Approvals that predate it are still cancelled.
     pub is_resumed: bool,
@@ -47,6 +49,8 @@ pub struct StopEvent {
     pub resumes: bool,
     /// The principal that did it.
     pub actor: Principal,
+    /// The name that the actor's issuer vouches for.
+    pub actor_alias: Option<Alias>,
     /// The passkeys with which the actor resumed it.
     pub passkeys: Vec<Uuid>,
     pub time: Timestamp,
@@ -77,18 +81,20 @@ impl Stop {
             reason: self.reason.clone(),
             resumes: false,
             actor: self.stopped_by.clone(),
+            actor_alias: self.stopped_by_alias.clone(),
             passkeys: Vec::new(),
             time: self.stop_time,
         }
     }
 
-    /// The event that records its end, without passkeys.
+    /// The event that records its end, without an alias or passkeys.
     pub fn resume_event(&self, actor: Principal, reason: Text, time: Timestamp) -> StopEvent {
         StopEvent {
             resumes: true,
             aliases: Vec::new(),
             is_merged: false,
             actor,
+            actor_alias: None,
             reason,
             time,
             ..self.event()

@@ -45,7 +45,7 @@ WHERE a.namespace = $1 AND a.id > $2 ORDER BY a.namespace, a.id LIMIT $3 FOR UPD
 macro_rules! erase_stops {
     () => {
         "approval_authority.stops AS s
-SET stopped_by = 'erased:erased', reason = '', aliases = '{}',
+SET stopped_by = 'erased:erased', stopped_by_alias = NULL, reason = '', aliases = '{}',
     requester = CASE WHEN s.requester IS NOT NULL THEN 'erased:erased' END
 WHERE s.namespace = $1 AND s.stopped_by <> 'erased:erased' AND s.resume_time IS NOT NULL"
     };
@@ -57,7 +57,7 @@ const ERASE_PLAIN_EVENTS: &str = concat!(
 WITH /* erase_plain_events() */ erased_events AS (
     UPDATE approval_authority.events AS e
     SET salt = NULL, private_hash = n.private_hash, note = NULL, passkeys = NULL,
-        stop_aliases = NULL,
+        stop_aliases = NULL, actor_alias = NULL,
         actor = CASE WHEN e.type = 'BUDGET_USED' THEN e.actor ELSE 'erased:erased' END,
         requester = CASE WHEN e.type <> 'BUDGET_USED' AND e.requester IS NOT NULL
             THEN 'erased:erased' END,

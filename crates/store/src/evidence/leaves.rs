@@ -272,6 +272,7 @@ pub(crate) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError>
         passkeys: columns.optional_json("passkeys")?,
         event_time: columns.get("event_time")?,
         actor: columns.get("actor")?,
+        actor_alias: columns.get("actor_alias")?,
         batch_id: columns.get("batch_id")?,
     };
     let salt = hash(columns, "salt")?;

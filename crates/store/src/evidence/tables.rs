@@ -13,7 +13,7 @@ use crate::{StoreError, client::rows::Columns};
 
 const STOPS: &str = "\
 SELECT /* stops_to_check() */ s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by,
-    s.stop_time, s.resume_time, s.is_swept, s.is_merged
+    s.stopped_by_alias, s.stop_time, s.resume_time, s.is_swept, s.is_merged
 FROM approval_authority.stops AS s WHERE s.namespace = $1";
 
 const DENIALS: &str = "\
@@ -67,6 +67,7 @@ fn stop(columns: Columns<'_>) -> Result<TableRow, StoreError> {
         aliases: columns.get("aliases")?,
         reason: columns.get("reason")?,
         stopped_by: columns.get("stopped_by")?,
+        stopped_by_alias: columns.get("stopped_by_alias")?,
         stop_time: columns.get("stop_time")?,
         resume_time: columns.get("resume_time")?,
         is_swept: columns.get("is_swept")?,

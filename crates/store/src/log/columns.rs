@@ -79,6 +79,7 @@ static COLUMNS: &[Column] = &[
         "jsonb",
         optional!(|e| e.plain.stop_aliases.as_ref().map(Json)),
     ),
+    NonApproval.column("actor_alias", "text", optional!(|e| e.plain.actor_alias)),
     NonApproval.column("is_merged_stop", "boolean", each!(|e| e.plain.is_merged_stop)),
 ];
 

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
+use approval_api::names::{Alias, Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
 use approval_core::{
     approval::{
         Annotations, Entry, Event, EventKind,
@@ -353,6 +353,7 @@ fn logged_event(
                     reason,
                     resumes,
                     actor,
+                    actor_alias: columns.parse_optional("actor_alias", Alias::parse)?,
                     passkeys,
                     time,
                 })

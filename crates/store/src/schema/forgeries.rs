@@ -22,7 +22,8 @@ WHERE principal = ANY ($1::text[])";
 const REPLACE_STOP: &str = "\
 UPDATE /* replace_stop() */ approval_authority.stops AS s
 SET workspace_id = '*', requester = NULL, aliases = '{}', stopped_by = 'unknown:unknown',
-    reason = 'replaces a stop that could not be read', stop_time = approval_authority.clock()
+    stopped_by_alias = NULL, reason = 'replaces a stop that could not be read',
+    stop_time = approval_authority.clock()
 WHERE s.namespace = $1 AND s.id = $2";
 
 /// A stop in the future ends the idempotency keys of all calls until then, even once it is resumed.

@@ -28,7 +28,7 @@ const MAX_SCANNED_PAGES: usize = 20;
 macro_rules! stop {
     () => {
         "s.id, s.namespace, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by,
-    s.stop_time, s.resume_time IS NOT NULL AS is_resumed, s.is_merged,
+    s.stopped_by_alias, s.stop_time, s.resume_time IS NOT NULL AS is_resumed, s.is_merged,
     ARRAY(
         SELECT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY (s.aliases)
     ) AS users"
@@ -135,9 +135,10 @@ LIMIT 1"
 );
 
 const INSERT: &str = "\
-INSERT /* insert_stop() */ INTO approval_authority.stops
-    (namespace, workspace_id, requester, reason, stopped_by, id, aliases, stop_time, is_merged)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)";
+INSERT /* insert_stop() */ INTO approval_authority.stops (
+    namespace, workspace_id, requester, reason, stopped_by, stopped_by_alias, id, aliases,
+    stop_time, is_merged)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
 
 /// The approvals that a stop has cancelled. Searches the newest events, because servers start
 /// closing approvals as soon as a stop is active.
@@ -248,7 +249,7 @@ impl Store {
         Ok(stop)
     }
 
-    /// Resumes a stop.
+    /// Resumes a stop as a principal without an alias.
     ///
     /// # Errors
     ///
@@ -262,7 +263,7 @@ impl Store {
         passkeys: &[Uuid],
         reason: Text,
     ) -> Result<(), Error> {
-        self.resume_if(stop, actor, passkeys, reason, |_, _| Ok(())).await
+        self.resume_if(stop, &Actor::without_alias(actor), passkeys, reason, |_, _| Ok(())).await
     }
 
     /// Like [`Self::resume`], but calls `permit` once it holds the log's lock, and keeps the result
@@ -275,7 +276,7 @@ impl Store {
     pub async fn resume_if<Permit>(
         &self,
         stop: &Stop,
-        actor: &Principal,
+        actor: &Actor,
         passkeys: &[Uuid],
         reason: Text,
         permit: impl FnOnce(&[WorkspaceId], &[Stop]) -> Result<Permit, Error>,
@@ -306,8 +307,9 @@ impl Store {
             log.tx.commit().await?;
             return Err(Error::StopNotFound);
         }
-        let event = stop.resume_event(actor.clone(), reason, time);
-        let event = StopEvent { passkeys: passkeys.to_vec(), ..event };
+        let event = stop.resume_event(actor.principal.clone(), reason, time);
+        let event =
+            StopEvent { actor_alias: actor.alias.clone(), passkeys: passkeys.to_vec(), ..event };
         Ok(log.commit(Entry::Stop(event)).await?)
     }
 
@@ -405,12 +407,13 @@ async fn active_in(on: &Lease, namespace: &Namespace) -> Result<Vec<Stop>, Store
 
 /// Stores an active stop. The same transaction must append its event.
 pub(super) async fn insert(tx: &Lease, stop: &Stop) -> Result<(), StoreError> {
-    let parameters: [&(dyn ToSql + Sync); 9] = [
+    let parameters: [&(dyn ToSql + Sync); 10] = [
         &stop.namespace.as_str(),
         &stop.workspace_id.as_str(),
         &stop.requester.as_ref().map(OnBehalfOf::as_str),
         &stop.reason.as_str(),
         &stop.stopped_by.as_str(),
+        &stop.stopped_by_alias.as_ref().map(Alias::as_str),
         &stop.id,
         &stop.aliases,
         &stop.stop_time,
@@ -439,6 +442,7 @@ pub(super) fn stop(columns: &Columns<'_>) -> Result<Stop, StoreError> {
         aliases: columns.get("aliases")?,
         reason: columns.parse("reason", Text::parse)?,
         stopped_by: columns.parse("stopped_by", Principal::parse)?,
+        stopped_by_alias: columns.parse_optional("stopped_by_alias", Alias::parse)?,
         stop_time: columns.get("stop_time")?,
         is_resumed: columns.get("is_resumed")?,
         is_merged: columns.get("is_merged")?,

@@ -50,7 +50,7 @@ impl ActiveStop {
     pub(crate) fn new(stop: &proto::Stop) -> Self {
         let line = display::Line {
             word: "stopped",
-            by: display::Actor::without_alias(&stop.stopped_by),
+            by: display::Actor::of_stop(stop),
             time: stop.stop_time,
             note: String::new(),
             reason: stop.reason.clone(),

@@ -6,10 +6,10 @@ use std::collections::HashSet;
 use approval_api::{
     digest::Context,
     escape::quoted,
-    names::{Namespace, Principal, Text, WorkspaceId},
+    names::{Alias, Namespace, Principal, Text, WorkspaceId},
     proto::{Approval, ApprovalState},
 };
-use approval_core::approval::{self, Annotations, Event, EventKind, stop::StopEvent};
+use approval_core::approval::{self, Annotations, CancelCause, Event, EventKind, stop::StopEvent};
 use approval_display as display;
 use approval_display::groups;
 use approval_policy::Policy;
@@ -123,6 +123,10 @@ fn summary(
 fn actors(event: &Event, approval: &Approval) -> String {
     if event.kind == EventKind::Approved {
         return display::approvers(approval);
+    }
+    // The stop's own message names the person.
+    if display::was_stopped(approval) {
+        return String::new();
     }
     let principal = event.actor.as_ref().map_or("", Principal::as_str);
     display::Actor::of(approval, principal).name().to_owned()
@@ -317,6 +321,11 @@ fn heading(event: &Event) -> &'static str {
     let age = event.time.duration_since(event.approval.request.create_time);
     match event.kind {
         EventKind::Escalated if age > STILL_WAITING_THRESHOLD => "Still waiting for approval",
+        EventKind::Cancelled
+            if matches!(event.approval.cancellation(), Some(CancelCause::Stop(_))) =>
+        {
+            "Cancelled by a stop"
+        }
         kind => kind.heading(),
     }
 }
@@ -464,11 +473,10 @@ impl Message {
                 (format!(" in {} namespaces", many.len()), ("Namespaces", abridged(names)), None)
             }
         };
-        let details = vec![
-            names,
-            ("By", escape(event.actor.as_str())),
-            ("Why", escape_lines(event.reason.as_str())),
-        ];
+        let alias = event.actor_alias.as_ref().map_or("", Alias::as_str);
+        let actor = display::Actor::new(event.actor.as_str(), alias);
+        let details =
+            vec![names, ("By", escape(actor.name())), ("Why", escape_lines(event.reason.as_str()))];
         let subject = format!("{word}{scope}: {}", escape(&what));
         let fixed_subject = format!("{fixed_subject}{scope}");
         Self {

@@ -103,6 +103,7 @@ mod tests {
             reason: Text::parse("a restore").unwrap(),
             resumes: false,
             actor: Principal::parse("database:owner").unwrap(),
+            actor_alias: None,
             passkeys: Vec::new(),
             time: Timestamp::UNIX_EPOCH,
         }

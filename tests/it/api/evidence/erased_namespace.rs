@@ -20,7 +20,9 @@ use crate::{
 
 const ERASE: [&str; 5] = ["erase", "--namespace", "default", "--all", "--yes"];
 
-const PRIVATE_TEXTS: [&str; 9] = [
+const PRIVATE_TEXTS: [&str; 11] = [
+    "stopper@example.com",
+    "resumer@example.com",
     "sam@example.com",
     ",sam,",
     "mallory",
@@ -50,6 +52,7 @@ impl Tenant {
         server.caller("admin").await.put_tagged("w1", "", &["trial"]).await.unwrap();
         alice.stop("", "mallory@example.com").await.unwrap();
         alice.resume(&alice.stop("w9", "").await.unwrap()).await.unwrap();
+        site.stop_and_resume_with_aliases().await;
         use_budget(&backend, refund("w1", "order-1", 20)).await;
         one_operation(&server, "w1").await;
         let denied = id(&backend.ask(refund("w1", "order-2", 500)).await.unwrap());

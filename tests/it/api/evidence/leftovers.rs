@@ -252,3 +252,16 @@ async fn cooldown_that_holds_back_retention_is_logged() {
     let lines = builder().spawn().await.logs("a denial holds back retention").await;
     assert!(lines.concat().contains(&denied), "{lines:?}");
 }
+
+#[tokio::test]
+async fn aliases_of_a_stop_do_not_outlive_its_events() {
+    let site = Site::new().await;
+    let _server = site.server().await;
+    site.stop_and_resume_with_aliases().await;
+    site.database.until_swept().await;
+    site.audit(&site.database.store(), &site.until_signed().await).await.unwrap();
+    let aliases = ["stopper@example.com", "resumer@example.com"].map(str::to_owned);
+    assert_eq!(site.stored_among(&aliases).await, aliases);
+    prune_after(&site.database, "2 days").await;
+    assert!(site.stored_among(&aliases).await.is_empty());
+}

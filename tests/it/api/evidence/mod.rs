@@ -14,8 +14,9 @@ mod tables;
 
 use std::{path::PathBuf, process::Output};
 
-use approval_api::names::Namespace;
+use approval_api::names::{Alias, Namespace, Text, WorkspaceId};
 use approval_client::proto::{OperationResult, RequireApprovalRequest};
+use approval_core::approval::{people::Actor, stop::Stop};
 use approval_evidence::{VerifyError, checkpoint::Checkpoint, counts::Counts, note::PublicKey};
 use approval_store::{Store, evidence::trees::Tree};
 use tempfile::TempDir;
@@ -27,6 +28,7 @@ use crate::{
     poll::{eventually, until_some},
     program::approvalctl,
     server::{Process, program, write_deployment},
+    service::{principal, stop_of_everything},
 };
 
 /// A deployment with a key.
@@ -91,6 +93,22 @@ impl Site {
             tree.filter(|tree| tree.newest > 0 && tree.signed_size() == tree.newest)
         })
         .await
+    }
+
+    /// Uses the store, because the tests' tokens have no aliases.
+    async fn stop_and_resume_with_aliases(&self) {
+        let store = self.database.store().with_leaves();
+        let stop = Stop {
+            workspace_id: WorkspaceId::parse("unused").unwrap(),
+            stopped_by_alias: Alias::parse("stopper@example.com").ok(),
+            ..stop_of_everything()
+        };
+        let stop = store.stop(stop).await.unwrap();
+        let resumer = Actor {
+            principal: principal("alice"),
+            alias: Alias::parse("resumer@example.com").ok(),
+        };
+        store.resume_if(&stop, &resumer, &[], Text::empty(), |_, _| Ok(())).await.unwrap();
     }
 
     /// Audits the log in this process.

@@ -30,7 +30,7 @@ fn workspace(id: &str) -> WorkspaceId {
 fn put(id: &str, parent: &str) -> Change {
     let parent_id = WorkspaceId::parse(parent).ok();
     let kind = ChangeKind::Put { parent_id, display_name: String::new(), tags: None };
-    Change { id: workspace(id), kind, actor: principal("admin") }
+    Change { id: workspace(id), kind, actor: principal("admin"), actor_alias: None }
 }
 
 async fn submit(executor: &Executor, change: Change, scope: Scope) -> Result<Node, Error> {
@@ -196,7 +196,7 @@ fn random_change(rng: &mut Rng, ids: &[WorkspaceId]) -> (Change, Scope) {
         }
     };
     let scope = if rng.u8(..4) == 0 { Scope::Subtrees(vec![scope]) } else { Scope::All };
-    (Change { id, kind, actor: principal("admin") }, scope)
+    (Change { id, kind, actor: principal("admin"), actor_alias: None }, scope)
 }
 
 /// A transaction reads only a part of the tree, and only once. The rules must still decide as they

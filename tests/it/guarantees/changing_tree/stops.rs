@@ -123,6 +123,7 @@ async fn move_sees_the_stops_that_its_own_transaction_has_carried() {
         id: WorkspaceId::parse(name).unwrap(),
         kind: ChangeKind::Put { parent_id: None, display_name: String::new(), tags: None },
         actor: principal("admin"),
+        actor_alias: None,
     });
     let store = tenant.database.store();
     let namespace = Namespace::default_namespace();

@@ -11,7 +11,6 @@ use approval_core::{
     approval::{
         State,
         gate::{Consumes, GateOutcome, Require},
-        stop::Stop,
     },
     error::Error,
 };
@@ -21,7 +20,6 @@ use approval_service::proto::envoy::{
 };
 use approval_store::postgres::{Cluster, Keep};
 use tonic::{Code, Status};
-use uuid::Uuid;
 
 use crate::{
     database::{cluster_dir, deploy, installation},
@@ -29,7 +27,7 @@ use crate::{
     harness::{Caller, id, is_stopped, refusal, request},
     requests::{for_person, with_key, with_wait},
     server::{ServerBuilder, policy_text},
-    service::{Service, call, principal, revocation},
+    service::{Service, call, principal, revocation, stop_of_everything},
     watch,
 };
 
@@ -122,22 +120,6 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     let events =
         events.map(|(resumed, who, why)| (resumed, format!("tokens:{who}"), why.to_owned()));
     assert_eq!(received, events);
-}
-
-fn stop_of_everything() -> Stop {
-    Stop {
-        id: Uuid::new_v4(),
-        namespace: Namespace::default_namespace(),
-        workspace_id: WorkspaceId::wildcard(),
-        requester: None,
-        aliases: Vec::new(),
-        users: Vec::new(),
-        reason: Text::empty(),
-        stopped_by: principal("alice"),
-        stop_time: jiff::Timestamp::now(),
-        is_resumed: false,
-        is_merged: false,
-    }
 }
 
 #[tokio::test]

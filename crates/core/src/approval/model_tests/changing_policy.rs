@@ -206,7 +206,9 @@ impl PolicyState {
         }
         self.invalidated = self.world.approvals.len();
         let kind = ChangeKind::Put { parent_id, display_name: String::new(), tags: None };
-        self.world.change_tree(&Change { id, kind, actor: example_principal("admin") }).ok()
+        self.world
+            .change_tree(&Change { id, kind, actor: example_principal("admin"), actor_alias: None })
+            .ok()
     }
 }
 

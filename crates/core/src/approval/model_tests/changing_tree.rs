@@ -104,7 +104,8 @@ impl TreeState {
         let old_placement = self.placement();
         let was_deleted = self.is_deleted();
         let stopped: Vec<_> = REQUESTERS.into_iter().filter(|name| self.is_stopped(name)).collect();
-        let change = Change { id: id(name), kind, actor: example_principal("admin") };
+        let change =
+            Change { id: id(name), kind, actor: example_principal("admin"), actor_alias: None };
         match self.world.change_tree(&change) {
             Ok(()) => {}
             Err(Error::Stopped { .. }) => self.has_stop_refused_change = true,

@@ -61,6 +61,7 @@ pub(super) fn stop_of_everything(now: Timestamp) -> Stop {
         users: Vec::new(),
         reason: Text::empty(),
         stopped_by: example_principal("alice"),
+        stopped_by_alias: None,
         stop_time: now,
         is_resumed: false,
         is_merged: false,

@@ -36,7 +36,12 @@ fn calls() -> impl Strategy<Value = (WorkspaceId, ChangeKind, Delivery)> {
 }
 
 fn send(tree: &mut Tree, id: &WorkspaceId, kind: &ChangeKind) -> Result<(), Error> {
-    let change = Change { id: id.clone(), kind: kind.clone(), actor: example_principal("admin") };
+    let change = Change {
+        id: id.clone(),
+        kind: kind.clone(),
+        actor: example_principal("admin"),
+        actor_alias: None,
+    };
     let plan = tree.plan(&change, &[], &|_| true, Timestamp::UNIX_EPOCH)?;
     tree.apply(&plan);
     Ok(())

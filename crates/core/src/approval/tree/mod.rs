@@ -9,7 +9,7 @@
 
 use std::{collections::BTreeMap, iter, sync::Arc};
 
-use approval_api::names::{Principal, WorkspaceId};
+use approval_api::names::{Alias, Principal, WorkspaceId};
 use jiff::Timestamp;
 
 pub use self::stops::CarriedStop;
@@ -49,6 +49,8 @@ pub struct Change {
     pub id: WorkspaceId,
     pub kind: ChangeKind,
     pub actor: Principal,
+    /// Stored in the stops that a move creates.
+    pub actor_alias: Option<Alias>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

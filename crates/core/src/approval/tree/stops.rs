@@ -118,6 +118,7 @@ fn merge(originals: &[&Stop], change: &Change, now: Timestamp) -> Result<Stop, E
         users: users.into_iter().cloned().collect(),
         reason: Text::parse(&reason).map_err(Error::internal)?,
         stopped_by: change.actor.clone(),
+        stopped_by_alias: change.actor_alias.clone(),
         // It must invalidate the same idempotency keys, even if the clock was set back.
         stop_time: originals.iter().map(|stop| stop.stop_time).fold(now, Timestamp::max),
         is_resumed: false,

@@ -13,6 +13,7 @@ fn active(stop_time: Timestamp) -> Stop {
         users: Vec::new(),
         reason: Text::parse("Incident").unwrap(),
         stopped_by: example_principal("alice"),
+        stopped_by_alias: None,
         stop_time,
         is_resumed: false,
         is_merged: false,

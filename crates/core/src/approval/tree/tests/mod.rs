@@ -22,7 +22,7 @@ fn tags(names: &[&str]) -> Tags {
 }
 
 fn change(workspace: &str, kind: ChangeKind) -> Change {
-    Change { id: id(workspace), kind, actor: example_principal("admin") }
+    Change { id: id(workspace), kind, actor: example_principal("admin"), actor_alias: None }
 }
 
 fn put_row(workspace: &str, parent: Option<&str>, name: &str, tags: Option<Tags>) -> Change {

@@ -19,6 +19,7 @@ fn active_stop(workspace_id: WorkspaceId) -> Stop {
         users: Vec::new(),
         reason: Text::empty(),
         stopped_by: example_principal("alice"),
+        stopped_by_alias: None,
         stop_time: EARLIER,
         is_resumed: false,
         is_merged: false,
