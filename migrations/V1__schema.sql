@@ -302,7 +302,7 @@ COMMENT ON COLUMN approval_authority.approvals.erase_time IS
     'When its names, reasons and context were erased. Only the schema''s owner can do this';
 
 -- Updates of an approval stay within its page and write no index entries (HOT), because indexes
--- hold only immutable columns. The exceptions are written once, when it is consumed or cancelled.
+-- hold only immutable columns. The exceptions are written once, when it is closed.
 ALTER TABLE approval_authority.approvals SET (fillfactor = 70);
 -- Not compressed, so that pg_column_size() tells a reader their size without reading them.
 ALTER TABLE approval_authority.approvals ALTER COLUMN verdicts SET STORAGE EXTERNAL;
@@ -325,6 +325,20 @@ CREATE INDEX approvals_restored_idx ON approval_authority.approvals (request_has
     WHERE cancellation = '{"cause": "RESTORE"}';
 COMMENT ON INDEX approval_authority.approvals_restored_idx IS
     'Finds the approvals of an operation that may have run after a backup';
+-- The predicate cannot read the state, or no decision would be a HOT update. So it recognises a
+-- revocation by its actor: the requester withdraws, and an expiry has no actor.
+CREATE INDEX approvals_revoked_or_stopped_idx
+    ON approval_authority.approvals (coalesce(denial_hash, request_hash), namespace)
+    WHERE cancellation IS NULL AND closed_by <> requested_by OR cancellation ->> 'cause' = 'STOP';
+-- Statistics would keep unsalted hashes after an erasure.
+ALTER INDEX approval_authority.approvals_revoked_or_stopped_idx ALTER COLUMN 1 SET STATISTICS 0;
+COMMENT ON INDEX approval_authority.approvals_revoked_or_stopped_idx IS
+    'Finds the approvals of an operation that a person revoked, or a stop cancelled';
+CREATE INDEX approvals_proxied_runs_idx
+    ON approval_authority.approvals (denial_hash, namespace, consume_time)
+    WHERE denial_hash IS NOT NULL AND consume_time IS NOT NULL;
+COMMENT ON INDEX approval_authority.approvals_proxied_runs_idx IS
+    'Finds the last run of any variant of a proxied request';
 CREATE UNIQUE INDEX approvals_idempotency_key
     ON approval_authority.approvals (namespace, requested_by, consumed_key)
     WHERE consumed_key IS NOT NULL;

@@ -212,6 +212,8 @@ pub fn repetition(runs: &EarlierRuns) -> proto::Repetition {
     proto::Repetition {
         last_run_time: runs.last_time.map(timestamp),
         restore_time: runs.restore_time.map(timestamp),
+        revoke_time: runs.revoked.map(|request| timestamp(request.close_time)),
+        stop_time: runs.stopped.map(|request| timestamp(request.close_time)),
         result: runs.last_result.map_or(proto::OperationResult::Unspecified, result).into(),
         recent_count: runs.recent_count.cast_signed(),
     }

@@ -34,6 +34,12 @@ impl Notice {
         Self { kind, before: message, time: None, after: String::new(), is_warning: true }
     }
 
+    /// The request that this notice about `approval` refers to. Approvals from a list have none.
+    pub fn earlier_request<'a>(&self, approval: &'a Approval) -> Option<&'a proto::EarlierRequest> {
+        let requests = &approval.reader_view.as_ref()?.earlier_requests;
+        requests.iter().find(|request| request.notice_kind() == self.kind)
+    }
+
     /// The notice as the API returns it.
     pub fn to_message(&self) -> proto::Notice {
         proto::Notice {
@@ -108,6 +114,8 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
     let commands =
         approval.display_hints.iter().flat_map(|hints| &hints.shell_warnings).map(command);
     commands
+        .chain(revoked_before(approval))
+        .chain(stopped_before(approval))
         .chain(blocked_by_policy(approval))
         .chain(no_longer_gated(approval))
         .chain(stale)
@@ -171,6 +179,28 @@ fn recent_denials(approval: &Approval) -> Option<Notice> {
     let message =
         format!("The same action was denied here {times} in the 24 hours before this request.");
     Some(Notice::warning(NoticeKind::RecentDenials, message))
+}
+
+/// Warns that a person has revoked the same operation.
+pub fn revoked_before(approval: &Approval) -> Option<Notice> {
+    Some(Notice {
+        kind: NoticeKind::RevokedBefore,
+        before: "An approver revoked an earlier request for this operation at ".to_owned(),
+        time: Some(approval.repetition()?.revoke_time?),
+        after: ".".to_owned(),
+        is_warning: true,
+    })
+}
+
+/// Warns that a stop has cancelled the same operation.
+pub fn stopped_before(approval: &Approval) -> Option<Notice> {
+    Some(Notice {
+        kind: NoticeKind::StoppedBefore,
+        before: "A stop cancelled an earlier request for this operation at ".to_owned(),
+        time: Some(approval.repetition()?.stop_time?),
+        after: ".".to_owned(),
+        is_warning: true,
+    })
 }
 
 /// Says that a pending request repeats an operation. That is routine only for a shell command.

@@ -29,14 +29,13 @@
 //! [`passkeys`]: crate::passkeys
 //! [`sessions`]: crate::sessions
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use approval_api::{
-    digest::RequestHash,
     names::{Namespace, WorkspaceId},
     selector::Selector,
 };
-use approval_core::error::Error;
+use approval_core::{approval::Request, error::Error};
 
 use crate::{
     Store, StoreError,
@@ -141,11 +140,8 @@ impl Deliveries {
     }
 
     /// See [`Store::earlier_runs`].
-    pub async fn earlier_runs(
-        &self,
-        namespace: &Namespace,
-        operations: &[RequestHash],
-    ) -> Result<HashMap<RequestHash, EarlierRuns>, StoreError> {
-        self.store.earlier_runs(namespace, operations).await
+    pub async fn earlier_runs(&self, request: &Request) -> Result<Option<EarlierRuns>, StoreError> {
+        let mut runs = self.store.earlier_runs(&request.namespace, &[request]).await?;
+        Ok(runs.remove(&request.id))
     }
 }

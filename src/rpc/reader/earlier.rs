@@ -1,12 +1,16 @@
 //! The earlier approvals that help to judge one request, as far as the caller may read them.
 
-use approval_api::{escape::Visible, proto::NoticeKind};
+use approval_api::{
+    escape::Visible,
+    proto::{EarlierRequest, NoticeKind},
+};
 use approval_core::{
     approval::{Approval, ApprovalView, State},
     error::Error,
 };
 use approval_display::{comparison::unconfirmed_claim, notices::Notice};
 use approval_engine::auth::{Caller, permissions::Rpc};
+use approval_store::approvals::runs::EarlierRuns;
 use uuid::Uuid;
 
 use crate::{
@@ -41,6 +45,35 @@ impl ApprovalService {
             notices.push(Notice { is_warning: false, ..notice });
         }
         Ok(notices)
+    }
+
+    /// The requests behind the notices about an operation's history.
+    pub(super) async fn earlier_requests(
+        &self,
+        caller: &Caller,
+        approval: &Approval,
+        runs: &EarlierRuns,
+    ) -> Result<Vec<EarlierRequest>, Error> {
+        let mut requests = Vec::new();
+        for (kind, id) in [
+            (NoticeKind::RevokedBefore, runs.revoked.map(|request| request.id)),
+            (NoticeKind::StoppedBefore, runs.stopped.map(|request| request.id)),
+            (NoticeKind::AlreadyRan, runs.last_approval_id),
+        ] {
+            let Some(earlier) = self.earlier_if_visible(caller, approval, id).await? else {
+                continue;
+            };
+            let reason = match self.cancelling_stop(caller, &earlier).await? {
+                Some(stop) => Some(stop.reason),
+                None => earlier.closing().and_then(|closing| Some(closing.reason?.to_string())),
+            };
+            requests.push(EarlierRequest {
+                notice_kind: kind.into(),
+                approval_id: earlier.id().to_string(),
+                reason: reason.unwrap_or_default(),
+            });
+        }
+        Ok(requests)
     }
 
     /// The requester's previous request for this workspace and action, if it was denied without a

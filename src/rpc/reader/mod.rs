@@ -3,7 +3,6 @@
 use std::collections::{BTreeSet, HashMap};
 
 use approval_api::{
-    digest::RequestHash,
     names::{Namespace, WorkspaceId},
     proto::{self, NoticeKind},
 };
@@ -19,6 +18,7 @@ use approval_policy::{
 };
 use approval_store::approvals::runs::EarlierRuns;
 use jiff::Timestamp;
+use uuid::Uuid;
 
 use super::ApprovalService;
 use crate::proto::{convert, policy::policy_change};
@@ -34,9 +34,11 @@ pub struct Reader<'a> {
     scope: Option<Scope>,
     placements: HashMap<WorkspaceId, Placement>,
     names: HashMap<WorkspaceId, String>,
-    runs: HashMap<RequestHash, EarlierRuns>,
-    /// Only [`ApprovalService::detailed_reader`] sets this.
+    /// By the id of the pending request.
+    runs: HashMap<Uuid, EarlierRuns>,
+    /// Only [`ApprovalService::detailed_reader`] sets this and `earlier_requests`.
     stop: Option<proto::Stop>,
+    earlier_requests: Vec<proto::EarlierRequest>,
 }
 
 impl ApprovalService {
@@ -51,7 +53,7 @@ impl ApprovalService {
         let workspaces = approvals.iter().map(|one| one.request.operation.workspace_id.clone());
         let workspaces = Vec::from_iter(workspaces.collect::<BTreeSet<_>>());
         let pending = approvals.iter().filter(|one| one.state() == State::Pending);
-        let pending: Vec<_> = pending.map(|one| one.request.operation.request_hash).collect();
+        let pending: Vec<_> = pending.map(|one| &*one.request).collect();
         let store = self.store.for_reader(caller.principal());
         let reader = Reader {
             caller,
@@ -61,6 +63,7 @@ impl ApprovalService {
             names: store.registered_names(namespace, &workspaces).await?,
             runs: store.earlier_runs(namespace, &pending).await?,
             stop: None,
+            earlier_requests: Vec::new(),
         };
         caller.check_again()?;
         Ok(reader)
@@ -79,6 +82,9 @@ impl ApprovalService {
             self.reader(caller, namespace, std::slice::from_ref(approval), now).await?;
         if reader.may_list(approval) && approval.erase_time.is_none() {
             reader.stop = self.cancelling_stop(caller, approval).await?;
+            if let Some(runs) = reader.runs.get(&approval.id()) {
+                reader.earlier_requests = self.earlier_requests(caller, approval, runs).await?;
+            }
             caller.check_again()?;
         }
         Ok(reader)
@@ -171,8 +177,7 @@ impl<'a> Reader<'a> {
         if !name.is_empty() {
             summary.title = description.title(name, Style::PLAIN);
         }
-        let runs = self.runs.get(&operation.request_hash);
-        let runs = runs.filter(|_| approval.state() == State::Pending && self.may_list(approval));
+        let runs = self.runs.get(&approval.id()).filter(|_| self.may_list(approval));
         if policy.reads_placement(&operation.action) {
             let placement = self.placements.get(&operation.workspace_id);
             let change = policy_change(approval, policy, placement);
@@ -185,6 +190,7 @@ impl<'a> Reader<'a> {
             notices: Vec::new(),
             repetition: runs.map(convert::repetition),
             stop: self.stop.clone(),
+            earlier_requests: self.earlier_requests.clone(),
         });
         summary
     }

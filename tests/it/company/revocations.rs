@@ -33,6 +33,14 @@ async fn first_of_three_approvers_revokes_on_the_page() {
     jonas.press("button", "Revoke").await;
     jonas.see("Revoked by").await;
     assert_eq!(company.ops_agent.state(&first).await, ApprovalState::Revoked);
+
+    let second = company.request(&company.ops_agent, call, &[]).await;
+    dana.open(&company.url(&format!("/approvals/{second}"))).await;
+    dana.see("locks the table").await;
+    dana.check().await;
+    dana.picture("company-revoked-before").await;
+    dana.press("link", "See that request").await;
+    dana.see("Revoked by").await;
 }
 
 #[tokio::test]
@@ -54,7 +62,7 @@ async fn approvers_learn_who_stopped_but_the_agent_does_not() {
     }
     let row = jonas.runs(&["list"]).await.out;
     assert!(row.contains("stopped") && !row.contains(&DANA.subject()), "{row}");
-    while !chat.next().await.json().to_string().contains(DANA.name) {}
+    while !chat.next().await.json().to_string().contains("By: `dana[.]okafor@") {}
 
     let status =
         Person::of("ops-agent", company.server.address).runs(&["status", "-o", "json"]).await;
@@ -66,5 +74,5 @@ async fn approvers_learn_who_stopped_but_the_agent_does_not() {
     assert!(!seen.contains(DANA.name), "{seen}");
 
     company.caller(JONAS).await.resume(&stop).await.unwrap();
-    while !chat.next().await.json().to_string().contains(JONAS.name) {}
+    while !chat.next().await.json().to_string().contains("By: `jonas[.]weber@") {}
 }

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The page of an approval, and the output of `show`.
-async fn views(site: &Site, id: &str) -> [String; 2] {
+pub(super) async fn views(site: &Site, id: &str) -> [String; 2] {
     let alice = Reader::new(site, "alice", &["approvers"]).await;
     [alice.read(&format!("/approvals/{id}")).await, show(site, &[id]).await]
 }

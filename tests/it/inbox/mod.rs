@@ -16,6 +16,7 @@ mod parameters;
 mod passkeys;
 mod reading;
 mod recipes;
+mod revoked_before;
 mod sessions;
 mod uuids;
 mod wording;

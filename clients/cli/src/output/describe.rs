@@ -55,6 +55,10 @@ pub(crate) fn full(
     for notice in display::notices::notices(approval).into_iter().chain(warning) {
         let label = if notice.is_warning { "warning" } else { "note" };
         lines.add(label, &notice.text(TimeZone::system()));
+        if let Some(earlier) = notice.earlier_request(approval) {
+            let reason = after(": ", &Visible(&earlier.reason).to_string());
+            lines.add("earlier", &format!("{}{reason}", Visible(&earlier.approval_id)));
+        }
     }
     lines.add("warning", &display::highlights(approval));
     if !is_open {

@@ -1,11 +1,9 @@
-//! Finds the earlier runs of operations, so that nobody approves a second payment unawares.
+//! Finds what became of earlier requests for an operation, so that nobody unknowingly approves a
+//! second payment, or an operation that a colleague has revoked.
 
 use std::collections::HashMap;
 
-use approval_api::{
-    digest::RequestHash,
-    names::{Namespace, OnBehalfOf},
-};
+use approval_api::names::{Namespace, OnBehalfOf};
 use approval_core::approval::{OperationResult, Request};
 use jiff::Timestamp;
 use tokio_postgres::types::ToSql;
@@ -16,9 +14,13 @@ use crate::{
     client::rows::{Columns, column, ordinal_to_index},
 };
 
-/// The earlier runs of each operation, with an approval or on a budget.
+/// The earlier runs of each operation, with an approval or on a budget, and its last revocation and
+/// stop. Those two use the denial hash, and count until a run that was *approved* after them. The
+/// time of the run would not do, because a requester can keep an older approval and use it later.
 const EARLIER_RUNS: &str = "\
-SELECT /* earlier_runs() */ q.ordinal, r.run_time, r.result,
+SELECT /* earlier_runs() */ q.ordinal, r.run_time, r.result, r.approval_id,
+    revoked.id AS revoked_id, revoked.close_time AS revoke_time,
+    stopped.id AS stopped_id, stopped.close_time AS stop_time,
     (
         SELECT count(*)::integer FROM (
             SELECT a.id FROM approval_authority.approvals AS a
@@ -35,20 +37,48 @@ SELECT /* earlier_runs() */ q.ordinal, r.run_time, r.result,
         ) AS c
         WHERE c.close_time > coalesce(r.run_time, '-infinity')
     ) AS restore_time
-FROM unnest($2::bytea[]) WITH ORDINALITY AS q (request_hash, ordinal)
+FROM unnest($2::bytea[], $3::bytea[]) WITH ORDINALITY AS q (request_hash, denial_hash, ordinal)
 LEFT JOIN LATERAL (
     (
-        SELECT a.consume_time AS run_time, a.result FROM approval_authority.approvals AS a
+        SELECT a.consume_time AS run_time, a.result, a.id AS approval_id
+        FROM approval_authority.approvals AS a
         WHERE a.request_hash = q.request_hash AND a.namespace = $1 AND a.consume_time IS NOT NULL
         ORDER BY a.consume_time DESC LIMIT 1
     )
     UNION ALL
     (
-        SELECT u.use_time, NULL FROM approval_authority.budget_uses AS u
+        SELECT u.use_time, NULL, NULL FROM approval_authority.budget_uses AS u
         WHERE u.request_hash = q.request_hash AND u.namespace = $1 ORDER BY u.use_time DESC LIMIT 1
     )
     ORDER BY run_time DESC LIMIT 1
-) AS r ON true";
+) AS r ON true
+CROSS JOIN LATERAL (
+    SELECT greatest(
+        (
+            SELECT a.decide_time FROM approval_authority.approvals AS a
+            WHERE a.request_hash = q.denial_hash AND a.namespace = $1 AND a.consume_time IS NOT NULL
+            ORDER BY a.consume_time DESC LIMIT 1
+        ),
+        (
+            SELECT a.decide_time FROM approval_authority.approvals AS a
+            WHERE a.denial_hash = q.denial_hash AND a.namespace = $1 AND a.consume_time IS NOT NULL
+            ORDER BY a.consume_time DESC LIMIT 1
+        ),
+        '-infinity'
+    ) AS decide_time
+) AS approved_run
+LEFT JOIN LATERAL (
+    SELECT a.id, a.close_time FROM approval_authority.approvals AS a
+    WHERE coalesce(a.denial_hash, a.request_hash) = q.denial_hash AND a.namespace = $1
+        AND a.cancellation IS NULL AND a.closed_by <> a.requested_by
+    ORDER BY a.close_time DESC LIMIT 1
+) AS revoked ON revoked.close_time >= approved_run.decide_time
+LEFT JOIN LATERAL (
+    SELECT a.id, a.close_time FROM approval_authority.approvals AS a
+    WHERE coalesce(a.denial_hash, a.request_hash) = q.denial_hash AND a.namespace = $1
+        AND a.cancellation ->> 'cause' = 'STOP'
+    ORDER BY a.close_time DESC LIMIT 1
+) AS stopped ON stopped.close_time >= approved_run.decide_time";
 
 /// The last approval of an action in a workspace, whether or not it was used. `max_pending` keeps
 /// the open approvals of a workspace few.
@@ -83,15 +113,34 @@ SELECT /* previous_request() */ a.id FROM (
 ) AS a
 WHERE a.action = $3 AND a.requested_by = $5 AND a.on_behalf_of = $6 ORDER BY a.id DESC LIMIT 1";
 
-/// The runs of one operation, by any requester.
+/// The runs of one operation, by any requester, and the runs that people have prevented.
 #[derive(Clone, Copy, Debug)]
 pub struct EarlierRuns {
     pub last_time: Option<Timestamp>,
     pub last_result: Option<OperationResult>,
+    /// The approval of the last run. `None` if a budget allowed it.
+    pub last_approval_id: Option<Uuid>,
     /// The approvals that it consumed in the last 24 hours, counted up to 100.
     pub recent_count: u32,
     /// When a restore cancelled an open approval for it, unless it has run since.
     pub restore_time: Option<Timestamp>,
+    /// The last request that a principal other than its requester revoked. `None` once the
+    /// operation has been approved again, and has run.
+    pub revoked: Option<ClosedRequest>,
+    /// The same for the last request that a stop cancelled.
+    pub stopped: Option<ClosedRequest>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ClosedRequest {
+    pub id: Uuid,
+    pub close_time: Timestamp,
+}
+
+impl ClosedRequest {
+    fn from_nullable(id: Option<Uuid>, close_time: Option<Timestamp>) -> Option<Self> {
+        Some(Self { id: id?, close_time: close_time? })
+    }
 }
 
 impl Store {
@@ -129,30 +178,44 @@ impl Store {
         rows.first().map(|row| Columns::of(row).get("id")).transpose()
     }
 
-    /// The runs of those operations that have any, except erased ones.
+    /// The history of each request's operation, by the request's id. Requests without a history are
+    /// left out, and erased approvals don't count.
     pub async fn earlier_runs(
         &self,
         namespace: &Namespace,
-        operations: &[RequestHash],
-    ) -> Result<HashMap<RequestHash, EarlierRuns>, StoreError> {
+        requests: &[&Request],
+    ) -> Result<HashMap<Uuid, EarlierRuns>, StoreError> {
         let mut found = HashMap::new();
-        if operations.is_empty() {
+        if requests.is_empty() {
             return Ok(found);
         }
-        let hashes = column(operations, |hash| &hash.as_bytes()[..]);
+        let hashes = column(requests, |request| &request.operation.request_hash.as_bytes()[..]);
+        let denial_hashes =
+            column(requests, |request| &request.operation.denial_hash.as_bytes()[..]);
         let lease = self.reading_connection().await?;
-        for row in &lease.rows(EARLIER_RUNS, &[&namespace.as_str(), &hashes]).await? {
+        for row in
+            &lease.rows(EARLIER_RUNS, &[&namespace.as_str(), &hashes, &denial_hashes]).await?
+        {
             let columns = Columns::of(row);
-            let operation =
-                operations[ordinal_to_index(columns.get("ordinal")?, operations.len())?];
+            let request = requests[ordinal_to_index(columns.get("ordinal")?, requests.len())?];
             let runs = EarlierRuns {
                 last_time: columns.get("run_time")?,
                 last_result: columns.parse_optional("result", str::parse)?,
+                last_approval_id: columns.get("approval_id")?,
                 recent_count: columns.count("recent_count")?,
                 restore_time: columns.get("restore_time")?,
+                revoked: ClosedRequest::from_nullable(
+                    columns.get("revoked_id")?,
+                    columns.get("revoke_time")?,
+                ),
+                stopped: ClosedRequest::from_nullable(
+                    columns.get("stopped_id")?,
+                    columns.get("stop_time")?,
+                ),
             };
-            if runs.last_time.or(runs.restore_time).is_some() {
-                found.insert(operation, runs);
+            let may_have_run = runs.last_time.is_some() || runs.restore_time.is_some();
+            if may_have_run || runs.revoked.is_some() || runs.stopped.is_some() {
+                found.insert(request.id, runs);
             }
         }
         Ok(found)

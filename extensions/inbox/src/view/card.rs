@@ -12,7 +12,7 @@ use approval_display::{
     comparison::Comparison,
     notices::{
         Notice, already_ran, blocked_by_policy, has_raw_values, ineligible, may_have_run,
-        no_longer_gated, notices,
+        no_longer_gated, notices, revoked_before, stopped_before,
     },
     parameters::Parameters,
 };
@@ -232,6 +232,11 @@ impl Card {
         sentence(&display::requester_with_alias(&self.summary, subject, text::name))
     }
 
+    /// The link to the page of an earlier request in the same namespace.
+    pub(crate) fn link_to(&self, earlier: &proto::EarlierRequest) -> String {
+        self.link.replacen(&self.id, &earlier.approval_id, 1)
+    }
+
     pub(crate) fn has_workspace_name(&self) -> bool {
         !self.summary.workspace_name().is_empty()
     }
@@ -299,6 +304,8 @@ fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
     let cause = summary.budget_excess.as_ref().map(proto::BudgetExcess::cause);
     let is_repeated = already_ran(summary).is_some_and(|notice| notice.is_warning);
     let flags = [
+        revoked_before(summary).map(|_| "Revoked before".to_owned()),
+        stopped_before(summary).map(|_| "Stopped before".to_owned()),
         summary.stale_time().map(|_| "Stale".to_owned()),
         is_repeated.then(|| "Already ran".to_owned()),
         may_have_run(summary).map(|_| "May have run".to_owned()),

@@ -380,6 +380,7 @@ impl Message {
 
     /// A message about some approvals that also says what became of earlier requests. It leaves out
     /// those with the title or the operation of a new request, which would seem to be decided.
+    /// Revocations always stay, and come first, because the chat may last have read "Approved".
     pub(crate) fn with_decisions(
         notices: Vec<Notice>,
         decisions: &[Notice],
@@ -387,13 +388,20 @@ impl Message {
     ) -> Self {
         let titles: HashSet<&String> = notices.iter().map(|new| &new.approval.title).collect();
         let hashes: HashSet<_> = notices.iter().map(|new| &new.approval.request_hash).collect();
-        let others = decisions.iter().filter(|Notice { approval, .. }| {
-            !titles.contains(&approval.title) && !hashes.contains(&approval.request_hash)
-        });
-        // A request of an earlier message may have the same title, and still be waiting.
-        let line =
-            |old: &Notice| format!("{} {}", display::short_id(old.approval_id()), old.heading);
-        let decisions = abridged(others.map(line).collect());
+        let mut revocations = Vec::new();
+        let mut others = Vec::new();
+        for Notice { approval, heading, .. } in decisions {
+            // A request of an earlier message may have the same title, and still be waiting.
+            let id = display::short_id(&approval.id);
+            if approval.state() == ApprovalState::Revoked {
+                revocations
+                    .push(format!("Earlier request {id} revoked: {}", escape(&approval.title)));
+            } else if !titles.contains(&approval.title) && !hashes.contains(&approval.request_hash)
+            {
+                others.push(format!("{id} {heading}"));
+            }
+        }
+        let decisions = abridged([revocations, others].concat());
         Self { decisions, ..Self::about(notices, public_url) }
     }
 

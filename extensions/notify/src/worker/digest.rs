@@ -354,8 +354,7 @@ impl EndpointWorker {
         let mut breadcrumbs =
             self.store.display_names(&approval.request.namespace, &logged.origin).await?;
         breadcrumbs.reverse();
-        let hash = approval.request.operation.request_hash;
-        let runs = self.store.earlier_runs(&approval.request.namespace, &[hash]).await?;
+        let runs = self.store.earlier_runs(&approval.request).await?;
         let policy = self.policy.get();
         // The event's path does not say whether the workspace is registered. That matters only for
         // a request that cannot be approved, so other requests are spared this read.
@@ -370,7 +369,7 @@ impl EndpointWorker {
         Ok(Notice::new(
             event,
             &logged.annotations,
-            runs.get(&hash),
+            runs.as_ref(),
             &path,
             &breadcrumbs,
             &policy,

@@ -52,7 +52,8 @@ impl FollowUps {
         (Self { waiting: Vec::new(), last_message: None, overtaken, queue }, receiver)
     }
 
-    /// It replaces an unsent one about the same request, because a message may show only some.
+    /// Keeps only each request's latest decision, so a truncated message cannot show an outdated
+    /// one.
     pub(super) fn add(&mut self, decision: Notice, source: Source) {
         self.waiting.retain(|(earlier, _)| earlier.approval_id() != decision.approval_id());
         if self.waiting.len() < MAX_FOLLOW_UPS {

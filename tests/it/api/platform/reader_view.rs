@@ -1,6 +1,6 @@
 //! `GetApproval` and `ListApprovals` say what our own page knows.
 
-use approval_client::proto::{Approval, Eligibility, ListApprovalsRequest, NoticeKind};
+use approval_client::proto::{Approval, Eligibility, ListApprovalsRequest, NoticeKind, ReaderView};
 use serde_json::json;
 
 use super::{ACME, GLOBEX, Platform, approve, view};
@@ -95,5 +95,6 @@ async fn names_and_notices_need_permission_to_list_the_workspace() {
     assert!(full.notices[0].message.starts_with("This operation already ran at "));
     let listed =
         lead.list(ListApprovalsRequest { namespace: ACME.into(), ..Default::default() }).await;
-    assert_eq!(listed.unwrap().approvals[0].reader_view, Some(full));
+    let without_links = ReaderView { earlier_requests: Vec::new(), ..full };
+    assert_eq!(listed.unwrap().approvals[0].reader_view, Some(without_links));
 }

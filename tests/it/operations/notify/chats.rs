@@ -106,8 +106,10 @@ async fn waiting_follow_up_is_sent_with_the_next_request() {
 
     chat.alice.approve(&fourth).await;
     chat.alice.revoke(&fourth, "a mistake").await.expect("revoked");
-    let (_, text) = chat.request("w4").await;
-    assert!(text.ends_with(" Revoked: Delete workspace w3`"), "{text}");
+    let (_, text) = chat.request("w3").await;
+    let revoked = format!("Earlier request {} revoked: Delete workspace w3`", short_id(&fourth));
+    assert!(text.ends_with(&revoked), "{text}");
+    assert!(text.contains("An approver revoked") && !text.contains("a mistake"), "{text}");
 }
 
 #[tokio::test]
