@@ -97,6 +97,7 @@ fn figures(mut tally: Tally) -> v1alpha::Stats {
         used: tally.used.cast_signed(),
         unused: tally.unused.cast_signed(),
         failed: tally.failed.cast_signed(),
+        unknown: tally.unknown.cast_signed(),
         budget_uses: tally.budget_uses.cast_signed(),
         decision_median,
         decision_p90,

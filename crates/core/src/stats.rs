@@ -46,6 +46,7 @@ pub struct Tally {
     pub used: u32,
     pub unused: u32,
     pub failed: u32,
+    pub unknown: u32,
     pub budget_uses: u32,
     decision_seconds: Vec<u32>,
 }
@@ -112,6 +113,7 @@ impl Tally {
                 self.approved += 1;
                 self.used += 1;
                 self.failed += u32::from(result == Some(OperationResult::Failed));
+                self.unknown += u32::from(result == Some(OperationResult::Unknown));
             }
             (State::Expired | State::Withdrawn | State::Revoked | State::Cancelled, Some(_)) => {
                 self.approved += 1;

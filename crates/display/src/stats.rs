@@ -10,7 +10,7 @@ use super::record::retention_warning;
 const MIN_SAMPLE_SIZE: i32 = 20;
 
 /// The headings of [`action_cells`].
-pub const ACTION_HEADINGS: [&str; 9] = [
+pub const ACTION_HEADINGS: [&str; 10] = [
     "Action",
     "Requests",
     "Approved",
@@ -18,6 +18,7 @@ pub const ACTION_HEADINGS: [&str; 9] = [
     "Expired",
     "Never used",
     "Failed",
+    "Unknown",
     "Median",
     "By budget",
 ];
@@ -30,13 +31,14 @@ pub fn settled(stats: &Stats) -> i32 {
 
 /// Advice about one action, where its figures are clear.
 pub fn hints(stats: &Stats) -> Vec<String> {
-    let Stats { approved, denied, expired, used, unused, failed, .. } = *stats;
+    let Stats { approved, denied, expired, cancelled, used, unused, failed, .. } = *stats;
     let settled = settled(stats);
     let reaches = |part: i32, whole: i32, percent: i64| {
         whole >= MIN_SAMPLE_SIZE && 100 * i64::from(part) >= percent * i64::from(whole)
     };
-    // One denial shows that the question can matter.
-    let always_approved = (denied == 0 && reaches(approved, settled, 90)).then(|| {
+    // One denial, revocation or stop shows that the question can matter.
+    let was_never_prevented = denied == 0 && unused == 0 && cancelled == 0;
+    let always_approved = (was_never_prevented && reaches(approved, settled, 90)).then(|| {
         let median = duration(stats.decision_median);
         format!("{approved} of {settled} approved, median {median}. Consider a case or a budget.")
     });
@@ -56,7 +58,7 @@ pub fn hints(stats: &Stats) -> Vec<String> {
             unused,
             used + unused,
             25,
-            "of approvals are never used. Check that the requester retries, or raise approved_ttl.",
+            "of approvals are never used. Check that the requester retries.",
         ),
         often(failed, used, 25, "of approved operations fail. Validate them before asking."),
     ];
@@ -64,7 +66,7 @@ pub fn hints(stats: &Stats) -> Vec<String> {
 }
 
 /// A row of the table of actions. The name is not escaped.
-pub fn action_cells(action: &ActionStats) -> [String; 9] {
+pub fn action_cells(action: &ActionStats) -> [String; 10] {
     let stats = action.stats.unwrap_or_default();
     let settled = settled(&stats);
     [
@@ -75,6 +77,7 @@ pub fn action_cells(action: &ActionStats) -> [String; 9] {
         share(stats.expired, settled),
         stats.unused.to_string(),
         stats.failed.to_string(),
+        stats.unknown.to_string(),
         duration(stats.decision_median),
         stats.budget_uses.to_string(),
     ]
@@ -174,6 +177,14 @@ mod tests {
             assert_eq!(hints.len(), usize::from(!expected.is_empty()), "{stats:?}: {hints:?}");
             assert!(hints.concat().starts_with(expected), "{hints:?}");
         }
+    }
+
+    #[test]
+    fn no_budget_is_suggested_after_a_revocation_or_a_stop() {
+        let routine = Stats { approved: 20, used: 20, unknown: 20, ..Stats::default() };
+        assert_eq!(hints(&routine).len(), 1);
+        assert!(hints(&Stats { approved: 21, unused: 1, ..routine }).is_empty());
+        assert!(hints(&Stats { cancelled: 1, ..routine }).is_empty());
     }
 
     #[test]

@@ -31,7 +31,7 @@ async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
     let text = all.out.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
     for words in [
         "requests: 5012 (3482 approved, 1500 denied, 30 expired, 0 withdrawn, 0 cancelled, 0 pending)",
-        "\nrun_command 412 100 % 0 % 0 % 0 14 4 s 0\n",
+        "\nrun_command 412 100 % 0 % 0 % 0 14 0 4 s 0\n",
         "\nrun_command: 412 of 412 approved, median 4 s. Consider a case or a budget.\n",
         "\ndeploy: 30 % expire undecided.",
     ] {
@@ -46,6 +46,17 @@ async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
     assert!(hidden.out.ends_with(": no requests in the namespace default\n"), "{hidden:?}");
     let too_long = viewer.runs(&["stats", "--since", "2001-01-01"]).await;
     assert!(too_long.code != Some(0) && too_long.err.contains("400 days"), "{too_long:?}");
+}
+
+#[tokio::test]
+async fn unknown_results_have_their_own_column() {
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
+    let used = alice.approve(&id(&backend.require("w1", "secret_write").await)).await;
+    backend.require("w1", "secret_write").await;
+    backend.report(&used.id, OperationResult::Unknown, "").await.unwrap();
+    let table = Person::of("viewer", server.address).runs(&["stats"]).await.out;
+    let words = table.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(words.contains("secret_write 1 100 % 0 % 0 % 0 0 1 "), "{table}");
 }
 
 #[tokio::test]
