@@ -3,6 +3,7 @@
 use std::fs;
 
 use approval_client::proto::{ApprovalState, OperationResult, Outcome};
+use futures_util::future::join_all;
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -102,8 +103,9 @@ async fn on_call_stops_two_tenants_and_resumes_one() {
     olga.expect(&format!("REASON=injected{script}"), 0, "in the namespace initech").await;
     agent.in_namespace(GLOBEX).until_state(&held, ApprovalState::Cancelled).await;
 
-    // One tenant's retries exceed the log's limit, but don't hide the other tenant's call.
-    for refused in futures_util::future::join_all((0..150).map(|_| attack(GLOBEX))).await {
+    // One tenant's calls exceed the log's limit, but don't hide the other tenant's call.
+    let calls = (0..150).map(|number| request(&format!("w{number}"), "read_secrets"));
+    for refused in join_all(calls.map(|call| agent.ask(in_namespace(GLOBEX, call)))).await {
         assert_eq!(refusal(&refused.unwrap_err()).1, "STOPPED");
     }
     agent
@@ -194,4 +196,14 @@ async fn stop_page_offers_a_teams_own_workspace() {
     phone.press("button", "Stop").await;
     phone.see("Stopped:").await;
     assert_eq!(company.caller(PRIYA).await.stops().await[0].workspace_id, "payments");
+}
+
+#[tokio::test]
+async fn identical_retries_do_not_hide_another_call_in_the_log() {
+    let Fixture { mut server, backend, alice, .. } = Fixture::spawn().await;
+    alice.stop("", "").await.unwrap();
+    join_all((0..60).map(|_| backend.ask(request("staging", "delete_workspace")))).await;
+    backend.ask(request("payments-prod", "delete_workspace")).await.unwrap_err();
+    let log = server.logs("payments-prod").await.concat();
+    assert!(log.matches("a stop refused a call").count() < 10, "{log}");
 }

@@ -1,17 +1,22 @@
 //! Logs the calls that stops refuse. They leave no event, but after an incident people need to know
 //! what the agent went on to try.
 //!
-//! A stopped agent may retry in a tight loop, so the rate is limited. Each namespace has its own
-//! limit, so that one tenant cannot hide another's lines.
+//! A stopped agent may retry in a tight loop, so the rate is limited, and a window logs each kind
+//! of call only once. Each namespace has its own limit, so that one tenant cannot hide another's
+//! lines.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use approval_api::names::{Action, Namespace, Principal, WorkspaceId};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
 const WINDOW: Duration = Duration::from_secs(5);
-const MAX_LINES_PER_WINDOW: u64 = 50;
+const MAX_LINES_PER_WINDOW: usize = 50;
 
 /// A call that a stop has refused. It has no reason, context or user, because `erase` cannot reach
 /// the server's log.
@@ -25,26 +30,32 @@ pub struct StoppedCall<'a> {
 
 #[derive(Clone, Default)]
 pub struct RefusalLog {
-    /// The number of refused calls in each namespace's current window.
-    counts: Arc<Mutex<HashMap<Namespace, u64>>>,
+    windows: Arc<Mutex<HashMap<Namespace, Window>>>,
+}
+
+/// The refused calls of one namespace in the current [`WINDOW`].
+#[derive(Default)]
+struct Window {
+    logged: HashSet<(Principal, Option<(WorkspaceId, Action)>)>,
+    omitted: u64,
 }
 
 impl RefusalLog {
-    /// Logs a call, or only counts it if its namespace has reached the limit.
+    /// Logs a call. It is only counted if the window already has a line with its principal,
+    /// workspace and action, or has reached the limit.
     pub fn record(
         &self,
         StoppedCall { namespace, stop_id, principal, operation }: StoppedCall<'_>,
     ) {
-        let count = *self
-            .counts
-            .lock()
-            .entry(namespace.clone())
-            .and_modify(|count| *count += 1)
-            .or_insert(1);
-        if count == 1 {
+        let mut windows = self.windows.lock();
+        let window = windows.entry(namespace.clone()).or_insert_with(|| {
             tokio::spawn(self.clone().close_window(namespace.clone()));
-        }
-        if count <= MAX_LINES_PER_WINDOW {
+            Window::default()
+        });
+        let names = operation.map(|(workspace, action)| (workspace.clone(), action.clone()));
+        let has_room = window.logged.len() < MAX_LINES_PER_WINDOW;
+        if has_room && window.logged.insert((principal.clone(), names)) {
+            drop(windows);
             tracing::info!(
                 %namespace,
                 workspace = operation.map(|(workspace, _)| workspace.as_str()),
@@ -53,14 +64,15 @@ impl RefusalLog {
                 %stop_id,
                 "a stop refused a call"
             );
+        } else {
+            window.omitted += 1;
         }
     }
 
     async fn close_window(self, namespace: Namespace) {
         tokio::time::sleep(WINDOW).await;
-        let count = self.counts.lock().remove(&namespace).unwrap_or_default();
-        if count > MAX_LINES_PER_WINDOW {
-            let omitted = count - MAX_LINES_PER_WINDOW;
+        let Window { omitted, .. } = self.windows.lock().remove(&namespace).unwrap_or_default();
+        if omitted > 0 {
             tracing::info!(%namespace, omitted, "a stop refused more calls than were logged");
         }
     }
