@@ -262,8 +262,7 @@ impl FieldParser {
         let Some(wait) = wait else {
             return Some(std::time::Duration::ZERO);
         };
-        let parsed = std::time::Duration::try_from(wait)
-            .ok()
+        let parsed = proto::checked_duration(wait)
             .filter(|wait| *wait <= MAX_WAIT)
             .ok_or_else(|| "must be between 0 and 60 s".to_owned());
         self.check("wait", parsed)

@@ -1,7 +1,7 @@
 //! Validates the authority's response. It permits an operation only if every field is known and
 //! matches the request.
 
-use std::time::Duration;
+use approval_api::proto::checked_duration;
 
 use super::{Denied, Error, operation::ValidOperation};
 use crate::proto::{Approval, ApprovalState, Outcome, RequireApprovalResponse};
@@ -54,7 +54,7 @@ pub fn validate(
         Outcome::Approved => Ok(Answer::Permitted(Some(approval))),
         Outcome::Pending => Ok(Answer::Pending(approval)),
         Outcome::Denied => {
-            let retry_after = response.retry_after.and_then(|after| Duration::try_from(after).ok());
+            let retry_after = response.retry_after.and_then(checked_duration);
             Ok(Answer::Denied(Denied { approval, retry_after: retry_after.unwrap_or_default() }))
         }
         Outcome::NotRequired => Err(invalid("it includes an approval, although none is required")),

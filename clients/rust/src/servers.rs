@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use approval_api::proto::checked_duration;
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use futures_util::TryFutureExt;
 use tokio::time::{Instant, sleep, timeout};
@@ -18,11 +19,10 @@ use tonic::{
     Code, Request, Response, Status,
     transport::{Channel, Endpoint},
 };
-use tonic_types::StatusExt;
 
 use super::{
     Error, reason,
-    status::{explain_error_page, is_refusal, is_temporary},
+    status::{explain_error_page, is_refusal, is_temporary, retry_info},
     tls::Connector,
     token::{Credential, Token},
 };
@@ -291,7 +291,7 @@ impl fmt::Debug for Servers {
 
 /// The retry delay that the server asks for, at most a minute.
 pub(super) fn server_retry_delay(status: &Status) -> Duration {
-    let asked = status.get_details_retry_info().and_then(|info| info.retry_delay);
+    let asked = retry_info(status).and_then(|info| checked_duration(info.retry_delay?));
     asked.unwrap_or_default().min(Duration::from_secs(60))
 }
 
@@ -322,7 +322,7 @@ impl Default for Backoff {
 
 #[cfg(test)]
 mod tests {
-    use tonic_types::ErrorDetails;
+    use tonic_types::{ErrorDetails, StatusExt};
 
     use super::*;
 

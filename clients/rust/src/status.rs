@@ -3,8 +3,9 @@
 use std::error::Error as _;
 
 use http::StatusCode;
+use prost::Message;
 use tonic::{Code, Status};
-use tonic_types::StatusExt;
+use tonic_types::{RetryInfo, pb};
 
 use crate::reason;
 
@@ -15,12 +16,20 @@ const HTTP_ERROR_PREFIX: &str = "the server or its load balancer answered HTTP "
 pub fn is_temporary(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => true,
-        Code::ResourceExhausted => status.get_details_retry_info().is_some(),
+        Code::ResourceExhausted => retry_info(status).is_some(),
         // The authority's own errors have a reason, so this is a load balancer's.
         Code::Internal | Code::Unknown => reason(status).is_empty() && !is_rejected_by_http(status),
         // An error with a source comes from the connection, not from a server.
         _ => status.source().is_some(),
     }
+}
+
+/// The status's `RetryInfo` as it was sent. `StatusExt` would convert its delay without checking
+/// the range.
+pub(super) fn retry_info(status: &Status) -> Option<pb::RetryInfo> {
+    let details = pb::Status::decode(status.details()).ok()?.details;
+    let detail = details.iter().find(|detail| detail.type_url == RetryInfo::TYPE_URL)?;
+    pb::RetryInfo::decode(detail.value.as_slice()).ok()
 }
 
 /// Whether the server rejected the call. A server failure is an outage, although not retried.
@@ -65,7 +74,7 @@ pub(super) fn explain_error_page(status: Status) -> Status {
 mod tests {
     use std::{collections::HashMap, sync::Arc, time::Duration};
 
-    use tonic_types::ErrorDetails;
+    use tonic_types::{ErrorDetails, StatusExt};
 
     use super::*;
 

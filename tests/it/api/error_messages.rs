@@ -1,6 +1,6 @@
 //! Errors reach generated clients and grpcurl, and say enough to correct the call.
 
-use approval_api::proto::v1alpha::GetStatsRequest;
+use approval_api::proto::v1alpha::{GetStatsRequest, GetTrafficRequest};
 use approval_client::proto::{ListApprovalsRequest, StopRequest, WatchApprovalsRequest};
 use tokio::process::Command;
 use tonic::{Code, transport::Endpoint};
@@ -77,4 +77,21 @@ async fn request_in_a_workspace_named_like_the_wildcard_can_be_shown() {
     let held = id(&backend.require("*", "delete_workspace").await);
     let ran = Person::of("alice", server.address).runs(&["show", &held]).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
+}
+
+#[tokio::test]
+async fn times_just_outside_their_range_are_invalid_fields() {
+    let Fixture { backend, mut viewer, .. } = Fixture::new().await;
+    let mut call = request("w1", "delete_workspace");
+    call.wait = Some(prost_types::Duration { seconds: 0, nanos: 1_000_000_000 });
+    let max_age = Some(prost_types::Duration { seconds: 315_576_000_001, nanos: 0 });
+    let traffic = GetTrafficRequest { max_age, ..Default::default() };
+    let end_time = Some(prost_types::Timestamp { seconds: 253_402_300_800, nanos: 0 });
+    for error in [
+        backend.ask(call).await.unwrap_err(),
+        viewer.reports.get_traffic(traffic).await.unwrap_err(),
+        viewer.list(ListApprovalsRequest { end_time, ..Default::default() }).await.unwrap_err(),
+    ] {
+        assert_eq!(refusal(&error).1, "FIELD_INVALID", "{error:?}");
+    }
 }

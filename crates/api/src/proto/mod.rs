@@ -1,10 +1,12 @@
 //! The protobuf messages, generated from `proto/approvals/v1`.
 
 pub mod context;
+mod duration;
 mod namespaced;
 mod object;
 mod shortcuts;
 
+pub use duration::checked_duration;
 pub use messages::*;
 pub use namespaced::{NAMESPACE_KEY, Namespaced};
 pub use object::Struct;

@@ -1,8 +1,9 @@
 //! `GetTraffic` and `ListObservedBackends`.
 
-use std::time::Duration;
-
-use approval_api::{names::BackendName, proto::v1alpha};
+use approval_api::{
+    names::BackendName,
+    proto::{checked_duration, v1alpha},
+};
 use approval_core::{
     approval::{Operation, State},
     error::Error,
@@ -78,7 +79,7 @@ pub(super) async fn traffic_report(
 
 fn since(max_age: Option<prost_types::Duration>) -> Result<Timestamp, String> {
     let Some(max_age) = max_age else { return Ok(Timestamp::UNIX_EPOCH) };
-    let max_age = Duration::try_from(max_age).map_err(|_| "must not be negative")?;
+    let max_age = checked_duration(max_age).ok_or("must be between 0 and 10,000 years")?;
     let since = Timestamp::now().checked_sub(max_age).unwrap_or_default();
     Ok(since.max(Timestamp::UNIX_EPOCH))
 }
