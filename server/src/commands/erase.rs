@@ -131,7 +131,17 @@ async fn erase_all(
 
 /// Stops a namespace permanently, and then erases it. It needs no server, and is safe to repeat.
 pub(super) async fn stop_and_erase(store: &Store, namespace: &Namespace) -> Result<()> {
-    let cancelled = stop_permanently(store, namespace).await?;
+    let stop = stop_permanently(store, namespace).await.with_context(|| {
+        format!("the erasure of {namespace} is recorded, but its stop is not confirmed")
+    })?;
+    erase_stopped(store, &stop)
+        .await
+        .with_context(|| format!("{namespace} is stopped permanently, but not fully erased"))
+}
+
+async fn erase_stopped(store: &Store, stop: &Stop) -> Result<()> {
+    let namespace = &stop.namespace;
+    let cancelled = close_approvals_and_stops(store, stop).await?;
     print_line!("Stopped {namespace}; open approvals cancelled: {cancelled}");
     let mut last_report = Instant::now();
     let report = |progress: Progress| {
@@ -152,8 +162,7 @@ pub(super) async fn stop_and_erase(store: &Store, namespace: &Namespace) -> Resu
     Ok(store.erase_namespace(namespace, report).await?)
 }
 
-/// Returns the number of approvals that were still open.
-async fn stop_permanently(store: &Store, namespace: &Namespace) -> Result<usize> {
+async fn stop_permanently(store: &Store, namespace: &Namespace) -> Result<Stop> {
     let stop = Stop {
         id: Stop::PERMANENT_ID,
         namespace: namespace.clone(),
@@ -169,11 +178,16 @@ async fn stop_permanently(store: &Store, namespace: &Namespace) -> Result<usize>
         is_resumed: false,
         is_merged: false,
     };
-    let stop = store.stop(stop).await?;
+    Ok(store.stop(stop).await?)
+}
+
+/// Closes everything but the permanent `stop`. Returns the number of approvals that were open.
+async fn close_approvals_and_stops(store: &Store, stop: &Stop) -> Result<usize> {
+    let namespace = &stop.namespace;
     let executor = Executor::new(store.clone());
     let cancelled =
         executor.cancel_open(namespace, Selection::All, |_| true, &stop.cancel_command()).await?;
-    store.mark_stop_swept(&stop).await?;
+    store.mark_stop_swept(stop).await?;
     // Other stops would stay in lists and alerts for ever, without a name or a reason.
     let reason = Text::parse("replaced by a permanent stop").map_err(anyhow::Error::msg)?;
     for other in store.active_stops_in(namespace).await?.iter().filter(|one| !one.is_permanent()) {

@@ -14,6 +14,7 @@ use approval_command::{
     generate::{Completions, Man},
     help,
 };
+use approval_core::error::Error;
 use approval_runtime::logs::{self, LogFormat};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 use futures_util::FutureExt;
@@ -317,8 +318,20 @@ fn describe_error(error: &anyhow::Error) -> String {
         // Each of these errors names its file.
         error.to_string()
     } else {
-        format!("approval-authority: {error:#}")
+        format!("approval-authority: {}", with_causes(error))
     }
+}
+
+/// An error and its causes, on one line. The API's errors promise that "this attempt changed
+/// nothing". That is left out, because a command has several steps, and earlier ones have taken
+/// effect.
+fn with_causes(error: &anyhow::Error) -> String {
+    let messages = error.chain().map(|cause| match cause.downcast_ref() {
+        Some(Error::StoreUnavailable | Error::TimedOut) => "the database is unavailable".to_owned(),
+        Some(Error::StoreFull) => "the database is out of disk space".to_owned(),
+        _ => cause.to_string(),
+    });
+    messages.collect::<Vec<_>>().join(": ")
 }
 
 fn in_runtime<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {

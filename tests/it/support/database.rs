@@ -234,3 +234,10 @@ pub fn label(statement: &str) -> Option<&str> {
     let (_, rest) = statement.split_once("/* ")?;
     Some(rest.split_once("() */")?.0)
 }
+
+/// Makes each change of an approval fail as if the disk were full, until `fail()` is dropped.
+pub const FAIL_UPDATES: &str = "
+    CREATE FUNCTION approval_authority.fail() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN RAISE disk_full; END';
+    CREATE TRIGGER fail BEFORE UPDATE ON approval_authority.approvals
+        FOR EACH ROW EXECUTE FUNCTION approval_authority.fail()";

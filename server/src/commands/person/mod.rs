@@ -28,6 +28,7 @@ use super::{
     open_store::open_as_owner,
     passkeys::{is_usable, print_invitation, remove_records},
     removals::{self, Removal},
+    with_causes,
 };
 use crate::config::Config;
 
@@ -123,50 +124,38 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
     let policy::Removed { text, principals, obstacle, mut kept_permissions } =
         policy::remove(&old_text, name, &holders, &named_by(policy_file))?;
 
-    let mut failures = Vec::new();
-    let mut is_known = obstacle.is_some();
-    let mut record_step = |what: &str, step: Result<bool>| match step {
-        Ok(found) => is_known |= found,
-        Err(error) => failures.push(format!("cannot remove {what}: {error:#}")),
-    };
-    record_step("the tokens", remove_tokens(config, tokens_file, &principals));
-    record_step("the topic", remove_topics(installation, name, &principals));
+    let mut steps = RemovalSteps::default();
+    steps.record("the tokens", remove_tokens(config, tokens_file, &principals));
+    steps.record("the topic", remove_topics(installation, name, &principals));
     let owner = open_as_owner(config).await;
     let passkeys = match &owner {
         Ok(owner) => remove_passkeys(&owner.store, installation, &principals).await,
         Err(error) => Err(anyhow!("{error:#}")),
     };
-    record_step("the passkeys", passkeys);
+    steps.record("the passkeys", passkeys);
     let logins = principals.iter().filter(|one| policy::is_external(one));
     removals::record(config, logins.map(|one| Removal::Login { principal: one.clone() }).collect());
-    // A repeated command needs the person's entry to know their principals.
-    let text = if failures.is_empty() || obstacle.is_some() {
-        text
-    } else {
-        policy::with_entry_of(&text, name, &installation.policy)
+    // A repeated command needs the person's entry to know their principals, so it goes last.
+    let with_entry = match obstacle {
+        Some(_) => text.clone(),
+        None => policy::with_entry_of(&text, name, &installation.policy),
     };
-    is_known |= text != old_text;
-    let validated = |current: &str| {
-        ensure!(current == old_text, CHANGED_MEANWHILE);
-        policy::parse(&text, &named_by(policy_file)).map(|_| text.clone())
-    };
-    if let Err(error) = Edit::new(policy_file, validated).and_then(|edit| apply(vec![edit])) {
-        failures.push(format!("cannot remove the roles: {error:#}"));
-    }
-    kept_permissions.extend(failures);
+    steps.record("the roles", replace_policy(policy_file, &old_text, &with_entry));
     // The token is void, whether or not its file is still there.
     drop(fs::remove_file(token_file(installation, name)));
     // Also for an unknown name, because an earlier command may have ended before these steps.
-    if let Err(error) = installation.reload().await {
-        kept_permissions.push(format!("{NOT_RELOADED}: {error:#}"));
-    }
+    steps.record_failure(installation.reload().await.context(NOT_RELOADED));
     if let Ok(owner) = &owner {
         // After the reload, so that the agent cannot make another request.
-        let cancelled = cancel_requests(&owner.store, &principals).await;
-        kept_permissions.extend(cancelled.err().map(|error| format!("{error:#}")));
+        steps.record_failure(cancel_requests(&owner.store, &principals).await);
         // Only a hint, so it must not fail the removal.
         drop(print_approvers_without_passkey(&owner.store, policy_file).await);
     }
+    if steps.failures.is_empty() && with_entry != text {
+        steps.record("the entry in [[people]]", replace_policy(policy_file, &with_entry, &text));
+        steps.record_failure(installation.reload().await.context(NOT_RELOADED));
+    }
+    kept_permissions.extend(steps.failures);
 
     if let Some(why) = &obstacle {
         print_line!("The policy still names {name}: {why}.");
@@ -177,17 +166,55 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
     for issuer in issuers_with_groups(installation) {
         print_line!("Groups of {issuer} have roles, so disable any account of {name} there.");
     }
-    ensure!(
-        kept_permissions.is_empty(),
-        "{name} is not fully removed: {}",
-        kept_permissions.join("; ")
-    );
+    if !kept_permissions.is_empty() {
+        let done =
+            if steps.removed.is_empty() { "nothing".to_owned() } else { steps.removed.join(", ") };
+        bail!(
+            "{name} is not fully removed: {}. This run removed: {done}",
+            kept_permissions.join("; ")
+        );
+    }
+    let is_known = obstacle.is_some() || !steps.removed.is_empty();
     ensure!(is_known, "nobody is named {name}; see `passkeys list`");
     match obstacle {
         Some(_) => print_line!("Removed the credentials of {name}."),
         None => print_line!("Removed {name}."),
     }
     Ok(())
+}
+
+/// What `person remove` has done so far. It continues after a failure.
+#[derive(Default)]
+struct RemovalSteps {
+    removed: Vec<&'static str>,
+    failures: Vec<String>,
+}
+
+impl RemovalSteps {
+    /// `step` says whether there was anything to remove.
+    fn record(&mut self, what: &'static str, step: Result<bool>) {
+        if let Ok(true) = step {
+            self.removed.push(what);
+        }
+        self.record_failure(step.with_context(|| format!("cannot remove {what}")));
+    }
+
+    fn record_failure<T>(&mut self, step: Result<T>) {
+        if let Err(error) = step {
+            self.failures.push(with_causes(&error));
+        }
+    }
+}
+
+/// Returns whether the texts differ. Fails if the file no longer has the text `old`.
+fn replace_policy(file: &Path, old: &str, new: &str) -> Result<bool> {
+    let edit = Edit::new(file, |current| {
+        ensure!(current == old, CHANGED_MEANWHILE);
+        policy::parse(new, &named_by(file))?;
+        Ok(new.to_owned())
+    })?;
+    apply(vec![edit])?;
+    Ok(new != old)
 }
 
 /// Returns whether there were any, like the next two functions.

@@ -9,7 +9,7 @@ use jiff::SignedDuration;
 
 use super::{Site, one_operation};
 use crate::{
-    database::connect,
+    database::{FAIL_UPDATES, connect},
     harness::{id, refusal, request},
     poll::eventually,
     program::RESUME_RESTORE,
@@ -376,4 +376,13 @@ async fn repeated_erasure_of_one_approval_is_recorded_once() {
     assert_fails(&site.owner_command(&erase).output().await.unwrap(), "already erased");
     let removals = std::fs::read_to_string(site.file("removals.jsonl")).unwrap();
     assert_eq!(removals.lines().count(), 1, "{removals}");
+}
+
+#[tokio::test]
+async fn failed_erasure_says_that_the_namespace_is_stopped() {
+    let Tenant { site, .. } = Tenant::new().await;
+    site.database.execute(FAIL_UPDATES).await;
+    let failed = site.owner_command(&ERASE).output().await.unwrap();
+    assert_fails(&failed, "default is stopped permanently, but not fully erased");
+    assert!(!String::from_utf8_lossy(&failed.stderr).contains("changed nothing"), "{failed:?}");
 }

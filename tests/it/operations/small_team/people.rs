@@ -201,6 +201,7 @@ async fn removal_is_not_confirmed_before_the_server_has_reloaded() {
     assert!(!installation.read("ntfy-topics.toml").contains("Bob"));
     agent.ask(request("bob", "deploy")).await.expect("the server still has the old files");
 
+    assert!(succeeded(remove(admin).await).contains("Removed bob."));
     assert!(remove(admin).await.err.contains("nobody is named bob"));
     let refused = agent.ask(request("bob", "deploy")).await;
     assert_eq!(refused.expect_err("no token").code(), Code::Unauthenticated);

@@ -12,6 +12,7 @@ use super::{
     private_database::terminate,
 };
 use crate::{
+    database::FAIL_UPDATES,
     harness::{id, request},
     poll::eventually,
     port::unused_address,
@@ -183,4 +184,23 @@ async fn token_and_roles_are_removed_without_the_database() {
     let policy = approval_policy::file::parse(&site.read("policy.toml")).unwrap();
     assert!(policy.named_roles().keys().all(|one| !one.as_str().contains("bob")));
     assert_eq!(policy.people().listed.len(), 2, "a repeated command needs his entry");
+}
+
+#[tokio::test]
+async fn failed_removal_says_what_was_done_and_can_be_repeated() {
+    let site = Installation::new(&[]).await;
+    let admin = unused_address();
+    let (_server, address) = start(with_admin(&site, admin, &["serve"])).await;
+    site.caller(address, "bob-agent").await.require("bob", "deploy").await;
+    let owner = site.connect_as_owner().await;
+    owner.batch_execute(FAIL_UPDATES).await.unwrap();
+    let remove = || run(with_admin(&site, admin, &["person", "remove", "bob"]));
+    let failed = remove().await;
+    assert_refused(&failed, "out of disk space. This run removed: the tokens");
+
+    owner.batch_execute("DROP FUNCTION approval_authority.fail CASCADE").await.unwrap();
+    let repeated = succeeded(remove().await);
+    assert!(repeated.contains("cancelled: 1") && repeated.contains("Removed bob."), "{repeated}");
+    let policy = approval_policy::file::parse(&site.read("policy.toml")).unwrap();
+    assert_eq!(policy.people().listed.len(), 1);
 }
