@@ -279,9 +279,8 @@ def check(receipt, keys, passkeys):
         2,
     )
     must(receipt["format"] == "approval-authority-receipt/1", "the format is unknown", 2)
-    must(receipt["limits"] == LIMITS, "the limits were changed")
     must(receipt["events"], "the receipt has no events", 2)
-    known = receipt.keys() == {"format", "limits", "events"}
+    known = receipt.keys() == {"format", "events"}
     known = known and all(
         {"leaf", "proof"} <= entry.keys() <= {"leaf", "private", "proof"} for entry in receipt["events"]
     )

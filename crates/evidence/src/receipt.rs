@@ -26,18 +26,10 @@ use super::{
 /// The value of a receipt's first field.
 const FORMAT: &str = "approval-authority-receipt/1";
 
-/// What a receipt does not prove.
-pub const LIMITS: [&str; 3] = [
-    "The authority vouches for the login of each person, not for who used it.",
-    "Events after the checkpoint are not part of this receipt.",
-    "The last events can be missing, such as a revocation: ask the authority for a new receipt.",
-];
-
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Receipt {
     format: String,
-    limits: Vec<String>,
     events: Vec<ReceiptEvent>,
 }
 
@@ -73,11 +65,7 @@ impl Receipt {
             private: texts.private,
             proof: proof.to_string(),
         };
-        Self {
-            format: FORMAT.to_owned(),
-            limits: LIMITS.map(str::to_owned).to_vec(),
-            events: events.into_iter().map(entry).collect(),
-        }
+        Self { format: FORMAT.to_owned(), events: events.into_iter().map(entry).collect() }
     }
 
     /// Serialises the receipt for its file.
@@ -106,9 +94,6 @@ impl Receipt {
         })?;
         if receipt.format != FORMAT {
             return Err(VerifyError::CannotVerify(format!("the receipt's format is not {FORMAT}")));
-        }
-        if receipt.limits != LIMITS {
-            return Err(VerifyError::Altered("the limits in the receipt were changed".to_owned()));
         }
         if let [entry] = receipt.events.as_slice()
             && entry.header().is_ok_and(|header| header.r#type == BudgetUseEvent::TYPE_NAME)

@@ -15,8 +15,15 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{
     leaf::{Leaf, LeafTerms, Private, PrivateRequest, StoredVerdict},
-    receipt::{LIMITS, VerifiedReceipt},
+    receipt::VerifiedReceipt,
 };
+
+/// What a receipt does not prove.
+const LIMITS: [&str; 3] = [
+    "The authority vouches for the login of each person, not for who used it.",
+    "Events after the checkpoint are not part of this receipt.",
+    "The last events can be missing, such as a revocation: ask the authority for a new receipt.",
+];
 
 /// Replaces a name that was erased or removed from the file. The proofs cannot tell which.
 const MISSING_NAME: &str = "someone (the name is not in this file)";
