@@ -195,6 +195,9 @@ pub struct Closing {
 }
 
 /// One approver's verdict.
+///
+/// A new field must be omitted when it is empty, because a stored verdict must serialise
+/// identically after it is read. The schema refuses any change to a decided approval's verdicts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Verdict {
     pub approver: Principal,
