@@ -1,5 +1,7 @@
 //! `list --since --until --output csv`, and the period of `ListApprovals` behind it.
 
+use std::process::Stdio;
+
 use approval_api::names::Namespace;
 use approval_client::proto::{
     BudgetUses, DecideRequest, Decision, LiftDenialRequest, ListApprovalsRequest, OperationResult,
@@ -7,7 +9,8 @@ use approval_client::proto::{
 use approval_display::record::HistoryRecord;
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
-use tokio::process::Command;
+use serde_json::Value;
+use tokio::{io::AsyncReadExt, process::Command};
 
 use crate::{
     database::Database,
@@ -16,7 +19,10 @@ use crate::{
     harness::{Caller, id, refusal},
     program::{Person, Terminal},
     requests::{for_person, with_reason},
-    samples::orders::{refund, start, use_budget},
+    samples::{
+        history::fill,
+        orders::{refund, start, use_budget},
+    },
 };
 
 /// Stops the database's clock at a time.
@@ -230,4 +236,28 @@ async fn export_of_several_pages_is_complete_and_shows_progress_on_a_terminal() 
     assert!(screen.trim_end().ends_with("rows exported: 20"), "{screen}");
     let rows = rows(&std::fs::read_to_string(&file).expect("an export"));
     assert!(rows.len() == 20 && rows.is_sorted_by(|newer, older| newer["id"] > older["id"]));
+}
+
+#[tokio::test]
+async fn json_export_has_all_rows_or_is_not_valid_json() {
+    let Fixture { database, server, backend, .. } = start().await;
+    fill(&database, 0).await;
+    use_budget(&backend, refund("w1", "A-1", 1)).await;
+    let viewer = Person::of("viewer", server.address);
+    let list = ["list", "--output", "json"];
+    let all: Value = serde_json::from_str(&viewer.runs(&list).await.out).unwrap();
+    assert_eq!(all["approvals"].as_array().unwrap().len(), 512);
+    assert_eq!(all["budgetUses"].as_array().unwrap().len(), 1);
+    assert!(all["watchCursor"].is_string() && all["nextPageToken"].is_null());
+
+    // The first page fills the pipe, so the second is requested only after the server has gone.
+    let mut command = viewer.command(&list);
+    let mut export = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let first_byte = export.stdout.as_mut().unwrap().read_u8().await.unwrap();
+    server.drain().await;
+    let failed = export.wait_with_output().await.unwrap();
+    assert!(!failed.status.success());
+    assert!(String::from_utf8_lossy(&failed.stderr).contains("the export is incomplete"));
+    let json = [vec![first_byte], failed.stdout].concat();
+    assert!(serde_json::from_slice::<Value>(&json).unwrap_err().is_eof());
 }

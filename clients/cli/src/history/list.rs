@@ -22,13 +22,13 @@ use jiff::Timestamp;
 use crate::{
     authority::{CALL_TIMEOUT, CommonArgs, ConnectionArgs},
     exit::{CommandFailure, Exit},
-    history::export,
+    history::export::Export,
     output::{
-        Output, TITLE, colour,
+        TITLE, colour,
         describe::{abbreviate, after, heading, notices, reader_note, shorten, statement},
         groups,
         listing::Listing,
-        print_stderr, times,
+        paged, print_stderr, times,
         wrap::INDENT,
     },
 };
@@ -100,8 +100,8 @@ pub struct List {
     /// Only approvals requested before the one with this id.
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     before: String,
-    /// Continue a search with the same filters. A search stops after five seconds, and prints this
-    /// token. A CSV export has no time limit.
+    /// Continue a search with the same filters. Text for a terminal stops after five seconds, and
+    /// prints this token. Other output has no time limit.
     #[arg(long, value_name = "TOKEN", default_value = "", hide_default_value = true)]
     page_token: String,
     /// The output format.
@@ -226,12 +226,18 @@ impl List {
             ..self.filter.request(self.states.into_iter().filter_map(State::of_approval))
         };
         let limit = self.limit.map_or(usize::MAX, NonZeroUsize::get);
-        let output = match self.output {
-            Format::Text => Output::Text,
-            Format::Json => Output::Json,
-            Format::Csv => return export::run(&authority, request, limit).await,
-        };
-        let listed = authority.list(request, limit, CALL_TIMEOUT).await?;
+        match self.output {
+            Format::Text => {}
+            Format::Json => {
+                return Export::start(&authority, request, limit).await?.write_json().await;
+            }
+            Format::Csv => {
+                return Export::start(&authority, request, limit).await?.write_csv().await;
+            }
+        }
+        // A script would take a part of the list for all of it.
+        let timeout = if io::stdout().is_terminal() { CALL_TIMEOUT } else { Duration::MAX };
+        let listed = authority.list(request, limit, timeout).await?;
         let listing = Listing::new(&authority, &listed.approvals).await;
         let records = HistoryRecord::all(&listed);
         let text = |record: &HistoryRecord<'_>| match record {
@@ -240,7 +246,7 @@ impl List {
             }
             HistoryRecord::BudgetUse(used) => entry(record.id(), budget_use(used)),
         };
-        output.print(&listed, || match records.as_slice() {
+        paged(&match records.as_slice() {
             [] if listed.next_page_token.is_empty() => {
                 format!("no matching approvals {}\n", authority.in_namespace())
             }
@@ -248,7 +254,7 @@ impl List {
         })?;
         if records.len() < limit && !listed.next_page_token.is_empty() {
             print_stderr(&format!(
-                "to search further back, add --page-token {}",
+                "the list is incomplete; to search further back, add --page-token {}",
                 listed.next_page_token
             ));
         }
