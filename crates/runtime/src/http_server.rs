@@ -28,7 +28,7 @@ pub struct HttpLimits {
 #[derive(Clone, Copy, Debug)]
 pub struct LocalClient;
 
-/// Serves requests until it is dropped.
+/// Serves requests until it is dropped. A handler is cancelled when its client disconnects.
 pub async fn serve(socket: TcpListener, app: Router, limits: HttpLimits) {
     let mut listener = Listener::new(socket, None, limits.connections, limits.max_connection_age);
     let mut connections = JoinSet::new();
@@ -60,4 +60,41 @@ async fn serve_connection(client: ClientConnection, app: Router, limits: HttpLim
         .serve_connection(TokioIo::new(client), service);
     // A client that disconnects or sends nothing is not a server error.
     let _ = timeout(limits.max_connection_age, closing.run_until_cancelled(connection)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::routing::get;
+    use tokio::{
+        io::AsyncWriteExt,
+        net::TcpStream,
+        sync::{mpsc, oneshot},
+    };
+
+    use super::*;
+
+    /// The inbox relies on this to end a long search.
+    #[tokio::test]
+    async fn handler_is_cancelled_when_its_client_disconnects() {
+        let (started, mut handlers) = mpsc::unbounded_channel();
+        let endless = move || async move {
+            let (_alive, ended) = oneshot::channel::<()>();
+            started.send(ended).unwrap();
+            std::future::pending::<()>().await;
+        };
+        let limits = HttpLimits {
+            connections: 8,
+            max_connection_age: Duration::from_hours(1),
+            header_timeout: Duration::from_hours(1),
+            header_bytes: 8_192,
+            keep_alive: true,
+        };
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(socket.local_addr().unwrap()).await.unwrap();
+        tokio::spawn(serve(socket, Router::new().route("/", get(endless)), limits));
+        client.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
+        let ended = handlers.recv().await.unwrap();
+        drop(client);
+        assert!(timeout(Duration::from_mins(1), ended).await.is_ok());
+    }
 }

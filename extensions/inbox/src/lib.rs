@@ -58,6 +58,9 @@ const LIMITS: HttpLimits = HttpLimits {
 /// Each page being rendered can hold a megabyte of contexts.
 const MAX_CONCURRENT_RENDERS: usize = 8;
 
+/// How many of those pages may be searches that read more than one batch of the history.
+const MAX_LONG_SEARCHES: usize = 2;
+
 /// The settings of the page, and its listener.
 pub struct Settings {
     pub listener: TcpListener,
@@ -80,6 +83,7 @@ struct Inbox {
     login: LoginMethod,
     /// Limits how many pages render concurrently.
     pages: Semaphore,
+    long_searches: Semaphore,
     /// The open pages of each person that listen for changes.
     refresh_streams: PersonLimit,
     /// The running downloads of each person.
@@ -114,6 +118,7 @@ pub async fn serve(
         public_url,
         login,
         pages,
+        long_searches: Semaphore::new(MAX_LONG_SEARCHES),
         refresh_streams,
         exports,
         logins,

@@ -1,22 +1,70 @@
 //! The text search of the inbox and the history.
 
+use std::time::{Duration, Instant};
+
 use approval_api::{escape::exact, names::Text};
 use approval_core::{
-    approval::{ApprovalView, Operation, budget::BudgetUseEvent},
+    approval::{ApprovalView, Operation, OperationResult, budget::BudgetUseEvent},
     error::Error,
 };
 use approval_display::{groups::fields, short_id};
 use approval_policy::{Policy, title::Style};
 use approval_routes::without_hidden_values;
-use approval_service::proto::policy::presentation;
+use approval_service::{extension::Page, proto::policy::presentation, rpc::read::ApprovalQuery};
 use uuid::Uuid;
 
 use super::{Inbox, auth::session::CurrentUser};
 
+/// How many rows a search reads at once. The database has no index for words.
+const BATCH_SIZE: usize = 500;
+
+/// After this time, a search reads no further batch, and shows what it has found.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
+
 impl Inbox {
+    /// Searches the history below `before` until it has at least `wanted` rows, or
+    /// [`SEARCH_TIMEOUT`] has passed. It reads only one batch if too many other searches are
+    /// running, because they share their permits with all pages, including the one for a stop.
+    pub(super) async fn search_history(
+        &self,
+        user: &CurrentUser,
+        query: &ApprovalQuery,
+        before: Option<Uuid>,
+        words: &str,
+        wanted: usize,
+    ) -> Result<Page, Error> {
+        let started = Instant::now();
+        let mut found = self.search_batch(user, query, before, words).await?;
+        let Ok(_permit) = self.long_searches.try_acquire() else { return Ok(found) };
+        while found.rest.is_some()
+            && found.approvals.len() + found.uses.len() < wanted
+            && started.elapsed() < SEARCH_TIMEOUT
+        {
+            let older = self.search_batch(user, query, found.rest, words).await?;
+            found.approvals.extend(older.approvals);
+            found.uses.extend(older.uses);
+            found.rest = older.rest;
+            found.deleted_until = older.deleted_until;
+        }
+        Ok(found)
+    }
+
+    async fn search_batch(
+        &self,
+        user: &CurrentUser,
+        query: &ApprovalQuery,
+        before: Option<Uuid>,
+        words: &str,
+    ) -> Result<Page, Error> {
+        let mut batch = self.find(user, query.clone(), before, BATCH_SIZE).await?;
+        self.retain_matching(user, &mut batch.approvals, words).await?;
+        batch.uses.retain(|event| matches_use(event, user.caller.policy(), words));
+        Ok(batch)
+    }
+
     /// Keeps the approvals in which each word occurs, ignoring case: in the title, the workspace's
     /// id or name, the requester, the reasons or the parameters. Hidden values never match. A word
-    /// also matches if it is the approval's id or short id.
+    /// also matches if it is the approval's id or short id, or "failed" if its operation failed.
     pub(super) async fn retain_matching(
         &self,
         user: &CurrentUser,
@@ -33,6 +81,7 @@ impl Inbox {
             let name = reader.workspace_name(one);
             operation_matches(
                 one.id(),
+                one.status.result,
                 &one.request.operation,
                 name,
                 reasons,
@@ -45,10 +94,11 @@ impl Inbox {
 }
 
 /// The same test for the use of a budget, which is shown without the workspace's name.
-pub(super) fn matches_use(event: &BudgetUseEvent, policy: &Policy, words: &str) -> bool {
+fn matches_use(event: &BudgetUseEvent, policy: &Policy, words: &str) -> bool {
     words.is_empty()
         || operation_matches(
             event.used.id,
+            None,
             &event.operation(),
             "",
             [&event.reason].into_iter(),
@@ -59,6 +109,7 @@ pub(super) fn matches_use(event: &BudgetUseEvent, policy: &Policy, words: &str) 
 
 fn operation_matches<'a>(
     id: Uuid,
+    result: Option<OperationResult>,
     operation: &Operation,
     workspace_name: &str,
     reasons: impl Iterator<Item = &'a Text>,
@@ -87,8 +138,8 @@ fn operation_matches<'a>(
     let occurs = |word: &str| text.contains(word) || text.contains(&exact(word));
     // Parts of an id do not match, or a search for "42" would find random requests.
     let id = id.to_string();
-    words
-        .to_lowercase()
-        .split_whitespace()
-        .all(|word| word == id || word == short_id(&id) || occurs(word))
+    let has_failed = result == Some(OperationResult::Failed);
+    words.to_lowercase().split_whitespace().all(|word| {
+        word == id || word == short_id(&id) || (has_failed && word == "failed") || occurs(word)
+    })
 }

@@ -17,6 +17,7 @@ mod passkeys;
 mod reading;
 mod recipes;
 mod revoked_before;
+mod search;
 mod sessions;
 mod uuids;
 mod wording;

@@ -24,7 +24,6 @@ use crate::{
     Inbox,
     auth::session::CurrentUser,
     form::FormFields,
-    search::matches_use,
     view::{
         budget_use::BudgetUseRow,
         card::Card,
@@ -34,9 +33,6 @@ use crate::{
 
 /// Approvals and budget uses on a page.
 const PAGE_SIZE: usize = 50;
-
-/// How many rows one page of a search for words reads. The database has no index for words.
-const SEARCH_SIZE: usize = 500;
 
 /// The states to choose from. Pending requests are on the list.
 const STATES: [ApprovalState; 7] = [
@@ -147,11 +143,13 @@ pub(crate) async fn page(
     let problem = |error| user.problem(&error);
     let (search, before) = search_by_state(&query, &STATES).map_err(problem)?;
     let words = query.get("words");
-    let size = if words.is_empty() { PAGE_SIZE } else { SEARCH_SIZE };
-    let mut found = inbox.find(&user, search, before, size).await.map_err(problem)?;
+    let found = match words {
+        "" => inbox.find(&user, search, before, PAGE_SIZE).await.map_err(problem)?,
+        words => {
+            inbox.search_history(&user, &search, before, words, PAGE_SIZE).await.map_err(problem)?
+        }
+    };
     let policy = user.caller.policy();
-    inbox.retain_matching(&user, &mut found.approvals, words).await.map_err(problem)?;
-    found.uses.retain(|event| matches_use(event, policy, words));
     let mut rows = Vec::new();
     let cards = inbox.cards(&user, &found.approvals).await.map_err(problem)?;
     for (approval, card) in found.approvals.iter().zip(cards) {

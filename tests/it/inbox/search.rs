@@ -1,0 +1,55 @@
+//! Searches in a history that is longer than one batch.
+
+use approval_client::proto::Outcome;
+use futures_util::future::join_all;
+
+use super::{
+    Site,
+    reading::{Reader, check},
+};
+use crate::{poll::eventually, samples::history::fill};
+
+/// The path of a search for one approval of the second batch, and the link that it should find.
+async fn search_for_old_approval(site: &Site) -> (String, String) {
+    let query =
+        "SELECT id::text FROM approval_authority.approvals ORDER BY id DESC OFFSET 505 LIMIT 1";
+    let id: String = site.database.connect().await.query_one(query, &[]).await.unwrap().get(0);
+    (format!("/history?words={id}"), format!("/approvals/{id}"))
+}
+
+#[tokio::test]
+async fn search_continues_until_its_page_is_full() {
+    let site = Site::new().await;
+    fill(&site.database, 0).await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let (search, link) = search_for_old_approval(&site).await;
+    // On a starved machine, the first batch can use up the time.
+    eventually("one search finds it", async || alice.read(&search).await.contains(&link)).await;
+    check(&alice.read("/history?words=backend").await, &["Older"], &[&link]);
+
+    let failed = alice.read("/history?words=Failed&workspace=tree").await;
+    assert_eq!(failed.matches("href=\"/approvals/").count(), 14);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn gate_and_stop_page_answer_beside_ten_searches() {
+    let site = Site::new().await;
+    fill(&site.database, 5_000).await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let bob = Reader::new(&site, "bob", &["approvers"]).await;
+    let (search, link) = search_for_old_approval(&site).await;
+    let (pages, _, answer) = tokio::join!(
+        biased;
+        join_all((0..10).map(|_| alice.read(&search))),
+        bob.read("/stop"),
+        site.backend.require("w1", "delete_workspace"),
+    );
+    assert_eq!(answer.outcome(), Outcome::Pending);
+    let (_, ended_early): (Vec<_>, Vec<_>) = pages.iter().partition(|page| page.contains(&link));
+    // Eight, unless a late search gets the permit of one that has finished.
+    assert!(ended_early.len() >= 6, "{}", ended_early.len());
+    for page in ended_early {
+        check(page, &["so far", "Searched back to", "Search further back"], &[]);
+    }
+}
