@@ -12,6 +12,7 @@
 //! | `view` | the parts that several pages show |
 //! | `lookup` | reads approvals with the permissions of the current user |
 //! | `search` | matches approvals against search words |
+//! | `assets` | styles, scripts and icons |
 //! | `form` | parses forms and query strings |
 
 use std::{sync::Arc, time::Duration};
@@ -24,7 +25,6 @@ use approval_service::{
 };
 use axum::{
     Router,
-    http::header,
     routing::{get, post},
 };
 use tokio::{net::TcpListener, sync::Semaphore};
@@ -34,6 +34,7 @@ use self::{
     person_limit::PersonLimit,
 };
 
+mod assets;
 pub mod auth;
 pub mod config;
 mod form;
@@ -159,39 +160,6 @@ fn router(inbox: Arc<Inbox>) -> Router {
         .route("/token", post(auth::login::issue_terminal_token));
     let app = auth::request_checks::with_limits(pages, others, &inbox)
         .route("/changes", get(pages::refresh::stream))
-        .merge(assets());
+        .route("/static/{hash}/{name}", get(assets::serve));
     auth::request_checks::with_security_checks(app, &inbox.public_url).with_state(inbox)
-}
-
-/// The order matters, because later rules override earlier ones.
-const STYLESHEET: &str = concat!(
-    include_str!("../templates/styles/base.css"),
-    include_str!("../templates/styles/header.css"),
-    include_str!("../templates/styles/lists.css"),
-    include_str!("../templates/styles/history_and_groups.css"),
-    include_str!("../templates/styles/request.css"),
-    include_str!("../templates/styles/responsive.css"),
-);
-
-/// The static files. Anyone may read them.
-fn assets() -> Router<Arc<Inbox>> {
-    macro_rules! asset {
-        ($name:literal, $kind:literal) => {
-            (concat!("/", $name), $kind, &include_bytes!(concat!("../templates/", $name))[..])
-        };
-    }
-    let assets = [
-        ("/inbox.css", "text/css", STYLESHEET.as_bytes()),
-        asset!("parameters.css", "text/css"),
-        asset!("insights.css", "text/css"),
-        asset!("inbox.js", "text/javascript"),
-        asset!("passkeys.js", "text/javascript"),
-        asset!("manifest.webmanifest", "application/manifest+json"),
-        asset!("icon.svg", "image/svg+xml"),
-        asset!("icon-192.png", "image/png"),
-        asset!("icon-512.png", "image/png"),
-    ];
-    assets.into_iter().fold(Router::new(), |router, (path, kind, content)| {
-        router.route(path, get(move || async move { ([(header::CONTENT_TYPE, kind)], content) }))
-    })
 }

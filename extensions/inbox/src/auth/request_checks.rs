@@ -15,7 +15,10 @@ use reqwest::Url;
 use tokio::time::timeout;
 use tower_http::csrf::CsrfLayer;
 
-use crate::{Inbox, form::MAX_FORM_BYTES, pages::resubmit::preserve_form, view::layout::Problem};
+use crate::{
+    Inbox, assets::Immutable, form::MAX_FORM_BYTES, pages::resubmit::preserve_form,
+    view::layout::Problem,
+};
 
 /// The timeout for a page, including reading the request body.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -24,7 +27,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
     manifest-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-const SECURITY_HEADERS: [(HeaderName, HeaderValue); 6] = [
+const SECURITY_HEADERS: [(HeaderName, HeaderValue); 5] = [
     (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(CONTENT_SECURITY_POLICY)),
     (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
     (header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY")),
@@ -35,7 +38,6 @@ const SECURITY_HEADERS: [(HeaderName, HeaderValue); 6] = [
         HeaderName::from_static("cross-origin-opener-policy"),
         HeaderValue::from_static("same-origin"),
     ),
-    (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
 ];
 
 /// Applies a timeout to all requests, and limits how many pages render concurrently. Forms arrive
@@ -80,6 +82,11 @@ pub(crate) fn with_security_checks(
     let allowed = Arc::new(AllowedHosts::of(public_url.url()));
     app.layer(CsrfLayer::new()).layer(middleware::from_fn_with_state(allowed, check_host)).layer(
         middleware::map_response(async |mut response: Response| {
+            let caching = match response.extensions().get() {
+                Some(Immutable) => "max-age=31536000, immutable",
+                None => "no-store",
+            };
+            response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static(caching));
             response.headers_mut().extend(SECURITY_HEADERS);
             response
         }),

@@ -147,9 +147,9 @@ async fn page_can_be_installed_on_a_home_screen() {
     let mut phone = Browser::new(PHONE).await;
     phone.open(&site.invite("maria").await).await;
     let script = "const cdp = await context.newCDPSession(page);
-        const { errors, data } = await cdp.send('Page.getAppManifest');
+        const { errors, data, url } = await cdp.send('Page.getAppManifest');
         const width = async (src) => { const icon = Object.assign(new Image(), { src }); await icon.decode(); return icon.width; };
         const { display, icons } = JSON.parse(data);
-        return [errors, display, await Promise.all(icons.map((icon) => page.evaluate(width, icon.src)))]";
+        return [errors, display, await Promise.all(icons.map((icon) => page.evaluate(width, new URL(icon.src, url).href)))]";
     assert_eq!(phone.run(script).await, json!([[], "standalone", [192, 512]]));
 }
