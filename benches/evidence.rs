@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use approval_api::names::Namespace;
 use approval_evidence::{checkpoint::Checkpoint, note::PrivateKey};
-use approval_store::{Store, StoreConfig};
+use approval_store::{Store, StoreConfig, evidence::proofs::Auditor};
 use jiff::Timestamp;
 use tokio::task::JoinHandle;
 
@@ -50,6 +50,7 @@ async fn main() {
 
     let config = StoreConfig::new(bench.url.clone(), 2);
     let store = Store::new(&config).expect("a store");
+    let auditor = Auditor::new(&store);
     let mut events = 0;
     let began = Instant::now();
     for log in &logs {
@@ -57,7 +58,7 @@ async fn main() {
         let signed = &trees[0].signed.as_ref().expect("a head").1;
         let signed =
             Checkpoint::verify(signed, std::slice::from_ref(key.public())).expect("signed");
-        let counts = store.audit(&trees[0], &[signed], Default::default()).await.expect("read");
+        let counts = auditor.audit(&trees[0], &[signed], Default::default()).await.expect("read");
         events += counts.expect("verified").verified;
     }
     let rate = events as f64 / began.elapsed().as_secs_f64();

@@ -12,12 +12,12 @@ use serde_json::json;
 
 use super::{
     VerifyError, change_leaf,
-    checkpoint::Checkpoint,
     counts::Counts,
     leaf::{Leaf, PlainLeaf, Private, Salt, StoredVerdict, Texts},
     passkey::{Requirements, audit::VerdictAudit},
     tables::{Deleted, ReplayedTables, TableRow},
-    tree::{self, Hash, TILE_WIDTH, root_of},
+    tree::{self, Hash},
+    tree_check::CheckedTree,
     use_leaf,
 };
 
@@ -86,10 +86,7 @@ const AFTER_EVENTS: u64 = u64::MAX;
 /// The tree and the bounds of a log. An audit reads them before the events.
 #[derive(Debug)]
 pub struct Log {
-    /// The hashes of the leaves, as they are stored in the tree.
-    pub leaves: Vec<Hash>,
-    /// The roots of full tiles of leaves, as they are stored above them.
-    pub roots: Vec<Hash>,
+    pub tree: CheckedTree,
     /// The last revision that retention has deleted.
     pub floor: u64,
     /// The newest revision.
@@ -115,32 +112,6 @@ impl Log {
             && !approval.state().is_open()
             && approval.request.create_time.as_microsecond() <= oldest
     }
-
-    /// Checks that the tree's root matches a signed checkpoint. `proven` is the size of an older
-    /// checkpoint that matched.
-    ///
-    /// If events were altered together with the tree, their original hashes are lost. But if the
-    /// roots above them still lead to the signed root, they identify the tile that changed.
-    fn check(&self, checkpoint: &Checkpoint, proven: u64) -> Result<(), VerifyError> {
-        let Checkpoint { size, root, .. } = checkpoint;
-        let leaves = self.leaves.get(..*size as usize).unwrap_or_default();
-        let tiles: Vec<Hash> = leaves.chunks(TILE_WIDTH).map(root_of).collect();
-        if leaves.len() as u64 == *size && root_of(&tiles) == *root {
-            return Ok(());
-        }
-        let full = (leaves.len() / TILE_WIDTH).min(self.roots.len());
-        let stored = [&self.roots[..full], &tiles[full..]].concat();
-        let is_right = root_of(&stored) == *root;
-        let changed = (0..full).find(|tile| is_right && stored[*tile] != tiles[*tile]);
-        let (first, last) = changed.map_or((0, *size), |tile| {
-            let first = (tile * TILE_WIDTH) as u64;
-            (first, first + TILE_WIDTH as u64)
-        });
-        let first = first.max(proven) + 1;
-        Err(VerifyError::Altered(format!(
-            "an event from revision {first} to {last} was altered together with the tree, which does not match the checkpoint signed at revision {size}"
-        )))
-    }
 }
 
 /// An audit in progress, or the part of it that one reader does.
@@ -158,7 +129,7 @@ pub struct Audit {
 
 impl Audit {
     pub fn new(log: Arc<Log>, requirements: Arc<Requirements>) -> Self {
-        let seen = vec![false; log.leaves.len().saturating_sub(log.floor as usize)];
+        let seen = vec![false; log.tree.retained_leaves.len()];
         Self {
             log,
             seen,
@@ -281,7 +252,7 @@ impl Audit {
             *seen = true;
         }
         let hash = if leaf_hash.is_some() { hash } else { Some(tree::leaf_hash(b"")) };
-        let in_tree = self.log.leaves.get(revision as usize - 1).copied();
+        let in_tree = self.log.tree.retained_leaves.get(index as usize).copied();
         let is_same = |stored: Option<Hash>| stored.is_none() || stored == hash;
         if !is_same(in_tree) || !is_same(leaf_hash) {
             return self
@@ -413,12 +384,12 @@ impl Audit {
     /// # Errors
     ///
     /// If the events do not match their proofs.
-    pub fn end(mut self, checkpoints: &[Checkpoint]) -> Result<Counts, VerifyError> {
+    pub fn end(mut self) -> Result<Counts, VerifyError> {
         if let Some(missing) = self.seen.iter().position(|seen| !seen) {
             let revision = self.log.floor + 1 + missing as u64;
             self.record_error(revision, || format!("revision {revision} is missing"));
         }
-        let signed = self.log.floor.max(self.log.leaves.len() as u64);
+        let signed = self.log.floor + self.log.tree.retained_leaves.len() as u64;
         let newest = self.log.newest;
         self.counts.deleted = self.log.floor;
         if signed + self.counts.unsigned + self.counts.late < newest {
@@ -429,14 +400,10 @@ impl Audit {
         if let Err(why) = self.tables.finish() {
             self.record_error(AFTER_EVENTS, || why);
         }
-        if self.first_error.is_none() {
-            let mut checkpoints: Vec<&Checkpoint> = checkpoints.iter().collect();
-            checkpoints.sort_by_key(|checkpoint| checkpoint.size);
-            let mut proven = 0;
-            for checkpoint in checkpoints {
-                self.log.check(checkpoint, proven)?;
-                proven = checkpoint.size;
-            }
+        if self.first_error.is_none()
+            && let Some(mismatch) = &self.log.tree.mismatch
+        {
+            return Err(mismatch.clone());
         }
         // One malformed event must not hide which verdicts were forged.
         self.verdicts.finish(self.first_error.map(|(_, why)| why))?;

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{
     VerifyError,
     note::{self, PublicKey},
-    tree::{Hash, root_from_proof, root_of},
+    tree::{Hash, root_from_proof},
 };
 
 /// The first line of a proof.
@@ -59,17 +59,6 @@ impl Checkpoint {
         let mut parts = self.origin.rsplit('/');
         let epoch = parts.next()?.parse().ok()?;
         Some((parts.next()?, epoch))
-    }
-
-    /// Whether a later history of the log has this root at this size. `leaves` are those of the
-    /// later tree, and `own_leaves` those that are stored for this checkpoint's tree.
-    ///
-    /// A tree that began after retention had deleted events has empty leaves in their place. So up
-    /// to `floor`, the last deleted revision, the checkpoint's own leaves count.
-    pub fn is_extended_by(&self, leaves: &[Hash], own_leaves: &[Hash], floor: u64) -> bool {
-        let Some(leaves) = leaves.get(..self.size as usize) else { return false };
-        let deleted = own_leaves.len().min(leaves.len()).min(floor as usize);
-        root_of(&[&own_leaves[..deleted], &leaves[deleted..]].concat()) == self.root
     }
 
     fn parse(text: &str) -> Option<Self> {

@@ -25,6 +25,7 @@ pub mod replay;
 pub mod seal;
 pub mod tables;
 pub mod tree;
+pub mod tree_check;
 pub mod use_leaf;
 
 /// Why verification failed.

@@ -25,7 +25,8 @@ use super::{
     origin,
     passkey::Requirements,
     receipt::Receipt,
-    tree::{Frontier, Hash, Tiles, leaf_hash, root_of},
+    tree::{Frontier, Hash, TILE_WIDTH, Tiles, leaf_hash, root_of},
+    tree_check::TreeCheck,
 };
 
 const VECTORS: &str = include_str!("../../../examples/receipts.json");
@@ -309,10 +310,8 @@ fn audit_error(events: &[Event]) -> String {
         }
     });
     let mut stored: Vec<StoredEvent<'_>> = stored.collect();
-    let leaves = vec![leaf_hash(b"")];
-    let roots = Vec::new();
     let newest = 1 + events.len() as u64;
-    let log = Log { leaves, roots, floor: 1, newest, oldest_time: None, time: 0 };
+    let log = Log { tree: Default::default(), floor: 1, newest, oldest_time: None, time: 0 };
     let requirements = Requirements {
         confirms: [(None, true)].into(),
         since: [(None, at(30))].into(),
@@ -321,7 +320,7 @@ fn audit_error(events: &[Event]) -> String {
     };
     let mut audit = Audit::new(log.into(), requirements.into());
     audit.check(events.last().map(|event| &event.approval), &mut stored);
-    audit.end(&[]).expect_err("altered").to_string()
+    audit.end().expect_err("altered").to_string()
 }
 
 #[test]
@@ -429,13 +428,15 @@ fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
     let roots: Vec<Hash> = level.flat_map(|(_, tile)| tile).copied().collect();
     let audit = |altered: Option<usize>, roots: &[Hash], checkpoints: &[Checkpoint]| {
         let mut leaves = log.leaves.clone();
-        let roots = roots.to_vec();
         altered.into_iter().for_each(|leaf| leaves[leaf] = leaf_hash(b"another"));
         // Retention has deleted all events, so that only the tree is left to check.
-        let stored = Log { leaves, roots, floor: 700, newest: 700, oldest_time: None, time: 0 };
-        Audit::new(stored.into(), Arc::default())
-            .end(checkpoints)
-            .map_err(|error| error.to_string())
+        let mut check = TreeCheck::new(checkpoints, 700);
+        for (position, tile) in leaves.chunks(TILE_WIDTH).enumerate() {
+            check.add_tile(tile, roots.get(position).copied());
+        }
+        let stored =
+            Log { tree: check.finish(), floor: 700, newest: 700, oldest_time: None, time: 0 };
+        Audit::new(stored.into(), Arc::default()).end().map_err(|error| error.to_string())
     };
     let newest = std::slice::from_ref(&log.checkpoint);
     assert!(audit(None, &roots, &[log.checkpoint.clone(), older.clone()]).is_ok());

@@ -23,7 +23,10 @@ use approval_evidence::{
     receipt::Receipt,
 };
 use approval_inbox::auth::passkeys::public_keys;
-use approval_store::{Store, evidence::trees::Tree};
+use approval_store::{
+    Store,
+    evidence::{proofs::Auditor, trees::Tree},
+};
 use jiff::Timestamp;
 use uuid::Uuid;
 
@@ -156,6 +159,7 @@ async fn audit_all(arguments: AuditArgs, config: &Path) -> Result<AuditOutcome> 
     let _database = start_existing(&config).await?;
     let store = open_store(&config)?;
     let trees = store.trees(namespace.as_ref()).await?;
+    let auditor = Auditor::new(&store);
     let mut worst = None;
     let mut of_other_histories = seen.clone();
     // A log whose events are all gone still has its checkpoint.
@@ -174,30 +178,31 @@ async fn audit_all(arguments: AuditArgs, config: &Path) -> Result<AuditOutcome> 
             None => public_keys(&store.logins()).await?,
         };
         let required = Requirements { passkeys, ..requirements.clone() };
-        let outcome = match audit_log(&store, tree, &keys, is_its_own, checkpoints, required).await
-        {
-            // Continue, because another log may have been altered, which is more serious.
-            Err(error) => {
-                print_line!(
-                    "{}: cannot verify: {}",
-                    tree.namespace,
-                    Sentence(&format!("{error:#}"))
-                );
-                AuditOutcome::CannotVerify
-            }
-            Ok(Ok((counts, outcome))) => {
-                print_line!("{}: {counts}", tree.namespace);
-                outcome
-            }
-            Ok(Err(error)) => {
-                print_line!("{}: {}", tree.namespace, Sentence(&error.to_string()));
-                AuditOutcome::from(&error)
-            }
-        };
+        let outcome =
+            match audit_log(&store, &auditor, tree, &keys, is_its_own, checkpoints, required).await
+            {
+                // Continue, because another log may have been altered, which is more serious.
+                Err(error) => {
+                    print_line!(
+                        "{}: cannot verify: {}",
+                        tree.namespace,
+                        Sentence(&format!("{error:#}"))
+                    );
+                    AuditOutcome::CannotVerify
+                }
+                Ok(Ok((counts, outcome))) => {
+                    print_line!("{}: {counts}", tree.namespace);
+                    outcome
+                }
+                Ok(Err(error)) => {
+                    print_line!("{}: {}", tree.namespace, Sentence(&error.to_string()));
+                    AuditOutcome::from(&error)
+                }
+            };
         worst = worst.min(Some(outcome)).or(Some(outcome));
     }
     for checkpoint in &of_other_histories {
-        let checked = check_other_history(&store, namespace.as_ref(), checkpoint).await;
+        let checked = check_other_history(&store, &auditor, namespace.as_ref(), checkpoint).await;
         let checked = checked.unwrap_or_else(|why| Err(VerifyError::CannotVerify(why.to_string())));
         if let Err(error) = checked {
             print_line!("{}", Sentence(&error.to_string()));
@@ -229,6 +234,7 @@ fn read_passkeys(file: &Path) -> Result<PasskeyList> {
 /// with the same events, so the namespace's tree must still have that root at that size.
 async fn check_other_history(
     store: &Store,
+    auditor: &Auditor,
     audited: Option<&Namespace>,
     checkpoint: &Checkpoint,
 ) -> Result<std::result::Result<(), VerifyError>> {
@@ -243,7 +249,7 @@ async fn check_other_history(
         if tree.signed_size().cast_unsigned() < *size {
             bail!("no server has signed revision {size} of {name} yet");
         }
-        if store.extends_earlier_history(tree, epoch, checkpoint).await? {
+        if auditor.extends_earlier_history(tree, epoch, checkpoint).await? {
             return Ok(Ok(()));
         }
     }
@@ -258,6 +264,7 @@ async fn check_other_history(
 /// Audits one log. It must be consistent with the checkpoints that were seen earlier.
 async fn audit_log(
     store: &Store,
+    auditor: &Auditor,
     tree: &Tree,
     keys: &[PublicKey],
     is_its_own: impl Fn(&Checkpoint) -> bool,
@@ -279,7 +286,7 @@ async fn audit_log(
         }
         Err(error) => return Ok(Err(error)),
     }
-    let counts = store.audit(tree, &checkpoints, requirements).await?;
+    let counts = auditor.audit(tree, &checkpoints, requirements).await?;
     Ok(counts.map(|counts| {
         let outcome = if counts.is_complete() {
             AuditOutcome::Verified

@@ -2,6 +2,6 @@
 
 pub mod growth;
 pub(super) mod leaves;
-pub(super) mod proofs;
+pub mod proofs;
 mod tables;
 pub mod trees;

@@ -12,7 +12,8 @@ use approval_evidence::{
     leaf::Texts,
     passkey::Requirements,
     receipt::Receipt,
-    tree::{Hash, Tiles, root_from_proof},
+    tree::{Frontier, Hash, TILE_WIDTH, Tiles, root_from_proof},
+    tree_check::TreeCheck,
 };
 use futures_util::{TryStreamExt, future::try_join_all};
 use tokio::sync::Mutex;
@@ -66,12 +67,30 @@ const HISTORY_BYTES: &str = "\
 SELECT /* history_bytes() */ coalesce(sum(pg_column_size(e.verdicts)), 0) AS bytes
 FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id = $2";
 
-/// All tiles of one level, in order.
-const LEVEL: &str = "\
-SELECT /* level_of_tree() */ t.hashes FROM approval_authority.tree_tiles AS t
-WHERE t.namespace = $1 AND t.epoch = $2 AND t.level = $3 ORDER BY t.position";
+/// The tiles of a tree's leaves, in order, each with its root from the level above. `$3` is the
+/// width of a tile.
+const LEAF_TILES: &str = "\
+SELECT /* leaf_tiles() */ t.hashes, (
+    SELECT substr(p.hashes, (t.position % $3)::integer * 32 + 1, 32)
+    FROM approval_authority.tree_tiles AS p
+    WHERE p.namespace = $1 AND p.epoch = $2 AND p.level = 1 AND p.position = t.position / $3
+) AS root
+FROM approval_authority.tree_tiles AS t
+WHERE t.namespace = $1 AND t.epoch = $2 AND t.level = 0 ORDER BY t.position";
 
-impl Store {
+/// Audits one log after another on the same connections. They are not from the store's pool,
+/// because an audit must have no timeouts.
+pub struct Auditor {
+    store: Store,
+    /// A connection returns here only after its transaction has ended without an error.
+    idle: Mutex<Vec<Client>>,
+}
+
+impl Auditor {
+    pub fn new(store: &Store) -> Self {
+        Self { store: store.clone(), idle: Mutex::default() }
+    }
+
     /// Checks all events of a log against signed checkpoints of its tree, and their verdicts
     /// against their signatures.
     pub async fn audit(
@@ -80,40 +99,24 @@ impl Store {
         checkpoints: &[Checkpoint],
         requirements: Requirements,
     ) -> Result<Result<Counts, VerifyError>, StoreError> {
-        let client = self.unpooled().await?;
-        client.batch_execute(SNAPSHOT).await?;
+        let client = self.begin().await?;
         let name = tree.namespace.as_str();
-        // Events after the signed checkpoints cannot be proven yet.
-        let signed = checkpoints.iter().map(|checkpoint| checkpoint.size).max().unwrap_or(0);
-        let signed = usize::try_from(signed).map_err(StoreError::corrupt)?;
-        let mut leaves = hashes(&client, tree, 0).await?;
-        leaves.truncate(signed);
-        let roots = hashes(&client, tree, 1).await?;
-        let ends = client.query_one(ENDS, &[&name]).await?;
-        let floor: i64 = ends.try_get("floor_revision")?;
-        let newest: i64 = ends.try_get("head")?;
-        let Microseconds(time) = ends.try_get("now")?;
-        let oldest_time =
-            ends.try_get::<_, Option<Microseconds>>("oldest_time")?.map(|Microseconds(time)| time);
-        let floor = floor.cast_unsigned();
-        let newest = newest.cast_unsigned();
-        let log = Arc::new(Log { leaves, roots, floor, newest, oldest_time, time });
+        let log = Arc::new(read_log(&client, tree, checkpoints).await?);
         let requirements = Arc::new(requirements);
         let snapshot: String = client.query_one(SHARE, &[]).await?.try_get("snapshot")?;
         let next = Arc::new(Mutex::new(Some(Uuid::nil())));
         let readers = (0..AUDIT_CONNECTIONS).map(async |_| {
-            let reader = AuditReader {
-                client: self.unpooled().await?,
-                namespace: tree.namespace.clone(),
-                next: next.clone(),
-            };
-            let import = format!("{SNAPSHOT}; SET TRANSACTION SNAPSHOT '{snapshot}'");
-            reader.client.batch_execute(&import).await?;
+            let client = self.begin().await?;
+            client.batch_execute(&format!("SET TRANSACTION SNAPSHOT '{snapshot}'")).await?;
+            let reader =
+                AuditReader { client, namespace: tree.namespace.clone(), next: next.clone() };
             let checking =
                 tokio::spawn(reader.check_all(Audit::new(log.clone(), requirements.clone())));
-            AbortOnDropHandle::new(checking)
+            let (part, client) = AbortOnDropHandle::new(checking)
                 .await
-                .map_err(|panic| StoreError::Internal(panic.to_string()))?
+                .map_err(|panic| StoreError::Internal(panic.to_string()))??;
+            self.release(client).await;
+            Ok::<_, StoreError>(part)
         });
         let mut audit = Audit::new(log.clone(), requirements.clone());
         for part in try_join_all(readers).await? {
@@ -128,25 +131,50 @@ impl Store {
             }
         }
         tables::check(&client, name, &mut audit).await?;
-        Ok(audit.end(checkpoints))
+        self.release(client).await;
+        Ok(audit.end())
     }
 
     /// Whether a tree extends a checkpoint from an earlier history of its log, which had `epoch`.
+    ///
+    /// A tree that began after retention had deleted events has empty leaves in their place. So the
+    /// leaves of deleted events come from the earlier tree, as far as it has them.
     pub async fn extends_earlier_history(
         &self,
         tree: &Tree,
         epoch: Uuid,
         checkpoint: &Checkpoint,
     ) -> Result<bool, StoreError> {
-        let client = self.unpooled().await?;
-        client.batch_execute(SNAPSHOT).await?;
+        let client = self.begin().await?;
         let floor: i64 =
             client.query_one(ENDS, &[&tree.namespace.as_str()]).await?.try_get("floor_revision")?;
-        let leaves = hashes(&client, tree, 0).await?;
-        let own_leaves = hashes(&client, &Tree { epoch, ..tree.clone() }, 0).await?;
-        Ok(checkpoint.is_extended_by(&leaves, &own_leaves, floor.cast_unsigned()))
+        let deleted = floor.cast_unsigned().min(checkpoint.size);
+        let mut combined = Frontier::default();
+        append_leaves(&client, &Tree { epoch, ..tree.clone() }, &mut combined, deleted).await?;
+        let size = append_leaves(&client, tree, &mut combined, checkpoint.size).await?;
+        self.release(client).await;
+        Ok(size >= checkpoint.size && combined.root() == checkpoint.root)
     }
 
+    /// A connection in a new transaction.
+    async fn begin(&self) -> Result<Client, StoreError> {
+        let idle = self.idle.lock().await.pop();
+        let client = match idle {
+            Some(client) if !client.is_closed() => client,
+            Some(_) | None => self.store.unpooled().await?,
+        };
+        client.batch_execute(SNAPSHOT).await?;
+        Ok(client)
+    }
+
+    async fn release(&self, client: Client) {
+        if client.batch_execute("ROLLBACK").await.is_ok() {
+            self.idle.lock().await.push(client);
+        }
+    }
+}
+
+impl Store {
     /// The stored size of the verdicts in all events of an approval. Its receipt repeats them.
     pub async fn history_bytes(&self, namespace: &Namespace, id: Uuid) -> Result<i64, StoreError> {
         let lease = self.reading_connection().await?;
@@ -238,14 +266,57 @@ fn altered(revision: u64) -> StoreError {
     StoreError::corrupt(format!("revision {revision} was altered; run `approval-authority audit`"))
 }
 
-/// The hashes of a level of a tree.
-async fn hashes(client: &Client, tree: &Tree, level: i32) -> Result<Vec<Hash>, StoreError> {
-    let tiles = client.query(LEVEL, &[&tree.namespace.as_str(), &tree.epoch, &level]).await?;
-    let mut hashes = Vec::new();
-    for tile in &tiles {
-        hashes.extend(tile.try_get::<_, &[u8]>("hashes")?.as_chunks::<32>().0);
+/// Reads the bounds of a log, and checks its tree against the checkpoints.
+async fn read_log(
+    client: &Client,
+    tree: &Tree,
+    checkpoints: &[Checkpoint],
+) -> Result<Log, StoreError> {
+    let ends = client.query_one(ENDS, &[&tree.namespace.as_str()]).await?;
+    let floor = ends.try_get::<_, i64>("floor_revision")?.cast_unsigned();
+    let newest = ends.try_get::<_, i64>("head")?.cast_unsigned();
+    let Microseconds(time) = ends.try_get("now")?;
+    let oldest_time =
+        ends.try_get::<_, Option<Microseconds>>("oldest_time")?.map(|Microseconds(time)| time);
+    let mut check = TreeCheck::new(checkpoints, floor);
+    for_each_tile(client, tree, |leaves, root| check.add_tile(leaves, root)).await?;
+    Ok(Log { tree: check.finish(), floor, newest, oldest_time, time })
+}
+
+/// Grows `frontier` to at most the size `end`, with the leaves that a stored tree has at those
+/// positions. Returns the size of the stored tree.
+async fn append_leaves(
+    client: &Client,
+    tree: &Tree,
+    frontier: &mut Frontier,
+    end: u64,
+) -> Result<u64, StoreError> {
+    let wanted = frontier.size()..end;
+    let mut size = 0;
+    for_each_tile(client, tree, |leaves, _| {
+        let numbered = (size..).zip(leaves).filter(|(index, _)| wanted.contains(index));
+        frontier.append(numbered.map(|(_, leaf)| *leaf));
+        size += leaves.len() as u64;
+    })
+    .await?;
+    Ok(size)
+}
+
+/// Streams the rows of [`LEAF_TILES`].
+async fn for_each_tile(
+    client: &Client,
+    tree: &Tree,
+    mut visit: impl FnMut(&[Hash], Option<Hash>),
+) -> Result<(), StoreError> {
+    let parameters: [&(dyn ToSql + Sync); 3] =
+        [&tree.namespace.as_str(), &tree.epoch, &(TILE_WIDTH as i64)];
+    let mut tiles = pin!(client.query_raw(LEAF_TILES, parameters).await?);
+    while let Some(tile) = tiles.try_next().await? {
+        let (leaves, _) = tile.try_get::<_, &[u8]>("hashes")?.as_chunks();
+        let root: Option<&[u8]> = tile.try_get("root")?;
+        visit(leaves, root.and_then(|root| root.try_into().ok()));
     }
-    Ok(hashes)
+    Ok(())
 }
 
 /// Checks a part of a log, on its own connection.
@@ -257,12 +328,12 @@ struct AuditReader {
 }
 
 impl AuditReader {
-    /// Checks one chunk after another until there is none.
-    async fn check_all(self, mut audit: Audit) -> Result<Audit, StoreError> {
+    /// Checks one chunk after another until there is none, and gives the connection back.
+    async fn check_all(self, mut audit: Audit) -> Result<(Audit, Client), StoreError> {
         while let Some(chunk) = self.read().await? {
             chunk.check(&mut audit)?;
         }
-        Ok(audit)
+        Ok((audit, self.client))
     }
 
     async fn read(&self) -> Result<Option<Chunk>, StoreError> {

@@ -6,6 +6,7 @@ mod erased_namespace;
 mod large_approvals;
 mod leftovers;
 mod limits;
+mod long_history;
 mod newer_server;
 mod owner_commands;
 mod receipts;
@@ -18,7 +19,10 @@ use approval_api::names::{Alias, Namespace, Text, WorkspaceId};
 use approval_client::proto::{OperationResult, RequireApprovalRequest};
 use approval_core::approval::{people::Actor, stop::Stop};
 use approval_evidence::{VerifyError, checkpoint::Checkpoint, counts::Counts, note::PublicKey};
-use approval_store::{Store, evidence::trees::Tree};
+use approval_store::{
+    Store,
+    evidence::{proofs::Auditor, trees::Tree},
+};
 use tempfile::TempDir;
 
 use crate::{
@@ -115,7 +119,10 @@ impl Site {
     async fn audit(&self, store: &Store, tree: &Tree) -> Result<Counts, VerifyError> {
         let keys = [PublicKey::parse(&self.key).expect("a key")];
         let head = Checkpoint::verify(&tree.signed.as_ref().expect("a head").1, &keys)?;
-        store.audit(tree, &[head], Default::default()).await.expect("the database answers")
+        Auditor::new(store)
+            .audit(tree, &[head], Default::default())
+            .await
+            .expect("the database answers")
     }
 
     /// Audits a copy of the database that its owner has altered.
