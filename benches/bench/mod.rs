@@ -105,7 +105,9 @@ pub struct Deployment {
 
 impl Default for Deployment {
     fn default() -> Self {
-        let config = "[proxy]\non_behalf_of = \"nobody\"\n".to_owned();
+        // The default retention may differ between the builds that a bench compares.
+        let config =
+            "[retention]\nevents = \"90d\"\n[proxy]\non_behalf_of = \"nobody\"\n".to_owned();
         Self { policy: ROUTES.to_owned(), config, files: Vec::new() }
     }
 }

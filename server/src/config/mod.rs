@@ -312,7 +312,8 @@ pub struct RetentionConfig {
 
 impl Default for RetentionConfig {
     fn default() -> Self {
-        Self { events: SignedDuration::from_hours(90 * 24) }
+        // A quarter has up to 92 days, and is exported after its end.
+        Self { events: SignedDuration::from_hours(120 * 24) }
     }
 }
 

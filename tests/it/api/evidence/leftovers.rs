@@ -248,7 +248,7 @@ async fn cooldown_that_holds_back_retention_is_logged() {
     let too_early = database.store().blocking_denial(&Namespace::default_namespace(), DAY).await;
     assert!(too_early.unwrap().is_none());
 
-    database.move_clock("91 days").await;
+    database.move_clock("121 days").await;
     let lines = builder().spawn().await.logs("a denial holds back retention").await;
     assert!(lines.concat().contains(&denied), "{lines:?}");
 }

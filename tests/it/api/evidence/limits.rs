@@ -77,8 +77,8 @@ async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
     let server = site.server().await;
     let old = one_operation(&server, "w1").await;
     site.until_signed().await;
-    // The retention job deletes what is older than 90 days.
-    site.database.move_clock("100 days").await;
+    // The retention job deletes what is older than 120 days.
+    site.database.move_clock("121 days").await;
     let new = one_operation(&server, "w2").await;
     // A new server runs retention at once, instead of within a minute.
     server.stop().await;

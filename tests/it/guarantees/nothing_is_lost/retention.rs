@@ -196,7 +196,7 @@ async fn long_log_does_not_keep_others_from_being_pruned() {
             recent_denials, create_time, state, version, expire_time)
         SELECT l.namespace, gen_random_uuid(), 'w1', 'delete_workspace', '{}', sha256(''), 'tokens:backend', '', '', 1, 1, 1,
             '', 0, t.time, 'EXPIRED', CASE l.namespace WHEN 'large' THEN 50001 ELSE 1 END, t.time
-        FROM approval_authority.logs AS l CROSS JOIN (SELECT clock_timestamp() - interval '91 days') AS t (time);
+        FROM approval_authority.logs AS l CROSS JOIN (SELECT clock_timestamp() - interval '121 days') AS t (time);
         INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state,
             verdicts, expire_time, event_time, batch_id)
         SELECT a.namespace, n, 'REVIEWED', 'w1', a.id, n, 'PENDING', '[]', a.create_time, a.create_time, gen_random_uuid()

@@ -33,7 +33,7 @@ async fn skew_clock(database: &Database, ahead: &str) {
 async fn nothing_is_pruned_while_the_database_clock_is_far_ahead() {
     let Service { database, store, .. } = closed_approval().await;
     let namespace = Namespace::default_namespace();
-    skew_clock(&database, "100 days").await;
+    skew_clock(&database, "200 days").await;
     store.prune_log(&namespace, RETENTION).await.unwrap_err();
     store.delete_old_request_groups(RETENTION).await.unwrap_err();
     let mut server = ServerBuilder::new(&database.url).spawn().await;

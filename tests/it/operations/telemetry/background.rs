@@ -147,7 +147,7 @@ async fn a_round_does_not_count_if_an_approval_is_still_due() {
 async fn a_round_does_not_count_if_one_log_failed() {
     let service = Service::new().await;
     service.pending().await;
-    service.database.move_clock("91 days").await;
+    service.database.move_clock("121 days").await;
     let owner = service.database.connect().await;
     let may = async |word: &str, to: &str| {
         let function = "EXECUTE ON FUNCTION approval_authority.prune_log(text, bigint, integer)";
