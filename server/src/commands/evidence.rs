@@ -125,12 +125,20 @@ pub(super) async fn receipt(arguments: ReceiptArgs, config: &Path) -> Result<()>
     let tree = trees
         .first()
         .with_context(|| format!("the namespace {namespace} has no events; check --namespace"))?;
-    let receipt = store.receipt(tree, id, None).await?.with_context(|| {
-        format!(
-            "{id} has no signed events in the namespace {namespace}: it is unknown, less than two seconds old, older than \
-             `retention.events`, or from a time without `[evidence]`"
-        )
-    })?;
+    let Some(receipt) = store.receipt(tree, id, None).await? else {
+        let deleted_until = store.log(&namespace).await?.floor_time;
+        if let Some(approval) = store.approval(&namespace, id).await?
+            && deleted_until.is_some_and(|time| approval.request.create_time <= time)
+        {
+            bail!(
+                "retention has deleted the first events of {id}, and a receipt needs all of them"
+            );
+        }
+        bail!(
+            "{id} has no signed events in the namespace {namespace}: it is unknown, less than two \
+             seconds old, older than `retention.events`, or from a time without `[evidence]`"
+        );
+    };
     let file = output.unwrap_or_else(|| PathBuf::from(format!("receipt-{id}.json")));
     fs::write(&file, receipt.text()?)
         .with_context(|| format!("cannot write {}", file.display()))?;

@@ -53,3 +53,15 @@ async fn gate_and_stop_page_answer_beside_ten_searches() {
         check(page, &["so far", "Searched back to", "Search further back"], &[]);
     }
 }
+
+#[tokio::test]
+async fn retention_is_mentioned_only_for_a_period_and_at_the_end_of_the_list() {
+    let site = Site::new().await;
+    site.request("w1", "delete_workspace").await;
+    fill(&site.database, 0).await;
+    site.database.execute("UPDATE approval_authority.logs SET floor_time = '2020-06-01'").await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    check(&alice.read("/history").await, &["Older"], &["incomplete"]);
+    check(&alice.read("/history?since=2020-01-01").await, &["incomplete", "Older"], &[]);
+    check(&alice.read("/history?state=EXPIRED").await, &["incomplete"], &["Older"]);
+}

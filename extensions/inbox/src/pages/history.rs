@@ -143,6 +143,7 @@ pub(crate) async fn page(
     let problem = |error| user.problem(&error);
     let (search, before) = search_by_state(&query, &STATES).map_err(problem)?;
     let words = query.get("words");
+    let has_period = search.period != Period::default();
     let found = match words {
         "" => inbox.find(&user, search, before, PAGE_SIZE).await.map_err(problem)?,
         words => {
@@ -172,6 +173,7 @@ pub(crate) async fn page(
         )
     });
     let states = STATES.iter().map(|state| state.as_str()).chain([BudgetUseEvent::TYPE_NAME]);
+    let deleted_until = found.deleted_until.filter(|_| has_period || found.rest.is_none());
     let page = HistoryPage {
         layout: user.layout("History", "/history"),
         namespace: user.namespace.to_string(),
@@ -179,7 +181,7 @@ pub(crate) async fn page(
         words: words.to_owned(),
         has_filters: !fields.is_empty(),
         export_link: link("/history.csv", &user.namespace, &fields),
-        retention_warning: found.deleted_until.map(convert::timestamp).map(retention_warning),
+        retention_warning: deleted_until.map(convert::timestamp).map(retention_warning),
         states: choices(&query, "state", states),
         filters: Filters::new(&query, policy),
         searched: found.rest.filter(|_| rows.len() < PAGE_SIZE).and_then(time_of),

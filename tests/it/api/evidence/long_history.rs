@@ -1,10 +1,11 @@
 //! `audit` and `receipt` with many tenants, and after retention has deleted events.
 
 use approval_api::names::Namespace;
+use approval_client::proto::OperationResult;
 use jiff::SignedDuration;
 
 use super::{Site, one_operation};
-use crate::poll::eventually;
+use crate::{harness::request, poll::eventually, samples::series::execute};
 
 async fn delete_events_older_than_a_day(site: &Site) {
     let day = SignedDuration::from_hours(24);
@@ -55,4 +56,19 @@ async fn audit_needs_fewer_connections_than_there_are_tenants() {
     assert!(audit.status.success(), "{audit:?}");
     let opened = sessions().await - before;
     assert!((1..TENANTS).contains(&opened), "{opened}");
+}
+
+#[tokio::test]
+async fn receipt_says_that_retention_has_deleted_the_first_events() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let backend = server.caller("backend").await;
+    let used =
+        execute(&backend, &server.caller("alice").await, request("w1", "delete_workspace")).await;
+    site.database.move_clock("2 days").await;
+    backend.report(&used, OperationResult::Succeeded, "").await.unwrap();
+    site.until_signed().await;
+    delete_events_older_than_a_day(&site).await;
+    let error = String::from_utf8(site.run(&["receipt", &used]).await.stderr).unwrap();
+    assert!(error.contains("retention has deleted the first events"), "{error}");
 }
