@@ -22,7 +22,9 @@ use tokio::{io::AsyncReadExt, process::Command};
 
 mod bench;
 
-use bench::{Bench, CURRENT_BINARY, Deployment, is_selected, percentile, place::Place};
+use bench::{
+    Bench, CURRENT_BINARY, Deployment, is_selected, percentile, place::Place, resources::peak_kib,
+};
 
 const CLOSED_APPROVALS: usize = 1_000_000;
 
@@ -202,11 +204,4 @@ impl Site {
 
 fn count_lines(bytes: &[u8]) -> usize {
     bytes.iter().filter(|byte| **byte == b'\n').count()
-}
-
-/// The largest resident size of a process so far. `None` once it has ended.
-fn peak_kib(pid: u32) -> Option<i64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;
-    line.split_whitespace().nth(1)?.parse().ok()
 }

@@ -78,3 +78,10 @@ pub fn counter(pid: Pid, file: &str, name: &str) -> i64 {
 pub fn cpu_time(pid: Pid) -> Option<Duration> {
     clock_getcpuclockid(pid).and_then(|clock| clock.now()).ok().map(Duration::from)
 }
+
+/// The largest resident size of a process so far. `None` once it has ended.
+pub fn peak_kib(pid: u32) -> Option<i64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;
+    line.split_whitespace().nth(1)?.parse().ok()
+}

@@ -9,6 +9,7 @@ use approval_store::{Store, StoreConfig, evidence::proofs::Auditor};
 use jiff::Timestamp;
 use tokio::task::JoinHandle;
 
+#[path = "../bench/mod.rs"]
 mod bench;
 
 use bench::{
