@@ -5,6 +5,9 @@
 //!
 //! - The week costs at most twice as much processor time in the long history.
 //! - Exporting everything adds at most 50 MiB to the server and to the client.
+//!
+//! `make bench ARGS="-- review"` measures what a person does with 30,000 approvals: a JSON export,
+//! a search for the oldest, and a repeated view of its page. `BASELINE` adds another build.
 
 use std::{
     net::TcpListener,
@@ -37,6 +40,8 @@ const WORKSPACES: usize = 100;
 
 const ROUNDS: usize = 5;
 
+const REVIEWED_APPROVALS: usize = 30_000;
+
 const VIEWER_BINDING: &str =
     "[[bindings]]\nrole = 'viewer'\nprincipals = ['passkeys:viewer']\nworkspaces = ['*']\n";
 
@@ -66,12 +71,56 @@ struct Run {
 
 #[tokio::main]
 async fn main() {
-    if !is_selected("history") {
-        return;
+    if is_selected("review") {
+        for (name, program) in bench::builds() {
+            review(name, &program).await;
+        }
     }
+    if is_selected("history") {
+        export_and_count(Path::new(CURRENT_BINARY)).await;
+    }
+}
+
+async fn review(name: &str, program: &Path) {
+    let now = Timestamp::now();
+    let period = (now - SignedDuration::from_hours(24 * 80), now, REVIEWED_APPROVALS);
+    let site = Site::filled(program, &[period]).await;
+    for format in ["csv", "json"] {
+        let Run { lines, client_peak_kib, .. } = site.run(&["list", "--output", format]).await;
+        println!(
+            "{name}: the {format} export has {lines} lines, and peaks at {client_peak_kib} KiB"
+        );
+    }
+
+    let oldest = "SELECT id::text FROM approval_authority.approvals AS a ORDER BY a.id LIMIT 1";
+    let oldest: String =
+        site.bench.connect().await.query_one(oldest, &[]).await.expect("a row").get(0);
+    let link = format!("/approvals/{oldest}");
+    let mut clicks = 0;
+    let mut page = site.text(&format!("/history?words={oldest}")).await;
+    while !page.contains(&link) {
+        let before = page.split("before=").nth(1).and_then(|rest| rest.get(..oldest.len()));
+        page =
+            site.text(&format!("/history?words={oldest}&before={}", before.expect("a link"))).await;
+        clicks += 1;
+    }
+    println!("{name}: finding the oldest approval takes {clicks} more clicks");
+
+    let html = site.text(&link).await;
+    let mut uncached = 0;
+    for path in html.split('"').filter(|text| text.ends_with(".css") || text.ends_with(".js")) {
+        let file = site.get(path).await;
+        if file.headers()["cache-control"] == "no-store" {
+            uncached += file.bytes().await.expect("a file").len();
+        }
+    }
+    println!("{name}: a repeated view loads {} bytes of HTML, and {uncached} more", html.len());
+}
+
+async fn export_and_count(program: &Path) {
     let approvals = std::env::var("BENCH_APPROVALS")
         .map_or(CLOSED_APPROVALS, |count| count.parse().expect("a number"));
-    // All of it is within the default retention.
+    // All of it is within the retention.
     let now = Timestamp::now();
     let days_ago = |days: i64| now - SignedDuration::from_hours(24 * days);
     let since = days_ago(47);
@@ -80,9 +129,12 @@ async fn main() {
     // The first approvals of the week were requested before it, and ran in it.
     let week = (since - SignedDuration::from_mins(10), until, APPROVALS_IN_WEEK);
     let half = approvals.saturating_sub(APPROVALS_IN_WEEK).max(2) / 2;
-    let short = Site::filled(&[week]).await;
-    let mut long =
-        Site::filled(&[(days_ago(80), since - hour, half), week, (until, days_ago(1), half)]).await;
+    let short = Site::filled(program, &[week]).await;
+    let mut long = Site::filled(
+        program,
+        &[(days_ago(80), since - hour, half), week, (until, days_ago(1), half)],
+    )
+    .await;
 
     println!("{approvals} closed approvals. Processor time for a week, median of {ROUNDS} rounds");
     println!("{:24} {:>12} {:>12} {:>6}", "", "alone ms", "among all ms", "ratio");
@@ -131,7 +183,7 @@ async fn main() {
 
 impl Site {
     /// Each part has its start, its end and its number of approvals.
-    async fn filled(parts: &[(Timestamp, Timestamp, usize)]) -> Self {
+    async fn filled(program: &Path, parts: &[(Timestamp, Timestamp, usize)]) -> Self {
         let free = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
         let address = free.expect("a free port");
         let inbox_url = format!("http://localhost:{}", address.port());
@@ -140,7 +192,7 @@ impl Site {
         deployment.config += &format!(
             "[inbox]\nlisten = \"{address}\"\npublic_url = \"{inbox_url}\"\nlogin = \"passkeys\"\n"
         );
-        let bench = Bench::deploy(Path::new(CURRENT_BINARY), &deployment).await;
+        let bench = Bench::deploy(program, &deployment).await;
         Place::begin(&bench, &["default".to_owned()], WORKSPACES).await;
         let owner = bench.connect().await;
         let mut revision = 0;
@@ -155,7 +207,7 @@ impl Site {
             owner.batch_execute(&fill).await.expect("filled");
             revision += rows * 10 / 9;
         }
-        for statement in ["VACUUM ANALYZE", "CHECKPOINT"] {
+        for statement in ["VACUUM ANALYZE", "CHECKPOINT", INSERT_SESSION] {
             owner.batch_execute(statement).await.expect("done");
         }
         Self { bench, inbox_url }
@@ -170,7 +222,7 @@ impl Site {
         };
         let before = cpu();
         let mut run = Run::default();
-        let mut client = Command::new(bench::approvalctl(Path::new(CURRENT_BINARY)))
+        let mut client = Command::new(bench::approvalctl(&self.bench.program))
             .args(arguments)
             .args(["--server", &self.bench.servers[0].address])
             .env("APPROVAL_AUTHORITY_TOKEN", "viewer-token-for-benches")
@@ -188,12 +240,18 @@ impl Site {
         Run { cpu: cpu().saturating_sub(before), ..run }
     }
 
-    async fn download(&self) -> Run {
-        self.bench.connect().await.batch_execute(INSERT_SESSION).await.expect("a session");
+    async fn get(&self, path: &str) -> reqwest::Response {
         let browser = reqwest::Client::builder().no_proxy().build().expect("a client");
-        let request = browser.get(format!("{}/history.csv", self.inbox_url));
-        let response = request.header("cookie", "session=bench").send().await;
-        let mut response = response.expect("a response");
+        let request = browser.get(format!("{}{path}", self.inbox_url));
+        request.header("cookie", "session=bench").send().await.expect("a response")
+    }
+
+    async fn text(&self, path: &str) -> String {
+        self.get(path).await.text().await.expect("a page")
+    }
+
+    async fn download(&self) -> Run {
+        let mut response = self.get("/history.csv").await;
         let mut run = Run::default();
         while let Some(chunk) = response.chunk().await.expect("a complete file") {
             run.lines += count_lines(&chunk);

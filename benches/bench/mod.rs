@@ -45,6 +45,12 @@ const ACTIONS: &str = concat!(
 /// The build under test.
 pub const CURRENT_BINARY: &str = env!("CARGO_BIN_EXE_approval-authority");
 
+/// The build that `BASELINE` names, if it is set, and the build under test.
+pub fn builds() -> Vec<(&'static str, PathBuf)> {
+    let baseline = path_from_env("BASELINE").map(|path| ("baseline", path));
+    baseline.into_iter().chain([("current", CURRENT_BINARY.into())]).collect()
+}
+
 /// The `approvalctl` next to a build of the server.
 pub fn approvalctl(server: &Path) -> PathBuf {
     let path = server.with_file_name("approvalctl");
@@ -138,9 +144,9 @@ fn named() -> impl Iterator<Item = String> {
 pub struct Bench {
     pub url: String,
     pub servers: Vec<Server>,
-    config: PathBuf,
+    pub config: PathBuf,
     cluster: Cluster,
-    program: PathBuf,
+    pub program: PathBuf,
     _dir: TempDir,
 }
 

@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 
 #[path = "../bench/mod.rs"]
 mod bench;
+mod old_logs;
 
 use bench::{
     Bench, Server, calls,
@@ -26,6 +27,15 @@ const ROUNDS: usize = 5;
 
 #[tokio::main]
 async fn main() {
+    if bench::is_selected("audit") {
+        old_logs::compare().await;
+    }
+    if bench::is_selected("evidence") {
+        measure_new_events().await;
+    }
+}
+
+async fn measure_new_events() {
     let mut bench = Bench::start().await;
     let (key, text) = PrivateKey::new("bench", &[7; 32]).expect("a key");
     bench.add_server_with_evidence(&text).await;
