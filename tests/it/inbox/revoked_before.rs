@@ -15,6 +15,7 @@ use super::{
 use crate::{
     fixture::Fixture,
     harness::{Caller, request, request_with},
+    program::Person,
     requests::{for_person, in_namespace},
     samples::series::{execute, held},
     server::ACTIONS,
@@ -45,6 +46,9 @@ async fn page_and_show_have_the_links_and_the_reason_but_the_list_does_not() {
     check(&show(&site, &[short_id(&again)]).await, &[REASON], &[]);
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     check(&alice.read("/").await, &["Revoked before"], &[REASON]);
+    let list =
+        Person::of("alice", site.process.address).runs(&["list", "--state", "pending"]).await;
+    check(&list.out, &["An approver revoked"], &[REASON]);
 
     let own = site.backend.get(&again).await.unwrap().reader_view.unwrap();
     assert!(own.notices.is_empty() && own.earlier_requests.is_empty(), "{own:?}");

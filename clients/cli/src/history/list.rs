@@ -12,12 +12,12 @@ use approval_client::proto::{
 };
 use approval_display as display;
 use approval_display::{
-    notices::blocked_by_policy,
+    notices::{Notice, blocked_by_policy, revoked_before, stopped_before},
     record::{self, HistoryRecord},
     short_id,
 };
 use clap::{Args, ValueEnum};
-use jiff::Timestamp;
+use jiff::{Timestamp, tz::TimeZone};
 
 use crate::{
     authority::{CALL_TIMEOUT, CommonArgs, ConnectionArgs},
@@ -313,15 +313,17 @@ fn pending(approval: &Approval, listing: &Listing) -> Vec<String> {
 
 /// The same for an approval in any state, and who closed it, when and why.
 fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
-    let state = display::state_word(approval.state());
+    let line = display::state(approval, Timestamp::now());
+    let state = line.word;
     let style = colour(approval.state());
     let operation = format!("{style}{state:9}{style:#}  {}", heading(approval));
     let time = times::date(approval.create_time);
     let requested = format!("requested {time} by {}", requester(approval));
-    let line = display::state(approval, Timestamp::now());
     let ended =
         statement(line.by.name(), &times::date(line.time), &line.note, &abbreviate(&line.reason));
-    let ended = line.time.map(|_| format!("{} {ended}", line.word)).unwrap_or_default();
+    let ended = line.time.map(|_| format!("{state} {ended}")).unwrap_or_default();
+    let warning =
+        |notice: Option<Notice>| notice.map(|it| it.text(TimeZone::system())).unwrap_or_default();
     vec![
         operation,
         listing.difference(approval),
@@ -329,7 +331,9 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
         abbreviate(&approval.reason),
         after("approved by ", &display::approvers(approval)),
         ended,
-        blocked_by_policy(approval).map(|notice| notice.before).unwrap_or_default(),
+        warning(revoked_before(approval)),
+        warning(stopped_before(approval)),
+        warning(blocked_by_policy(approval)),
         reader_note(approval).to_owned(),
     ]
 }

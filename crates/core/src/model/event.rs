@@ -71,7 +71,7 @@ event_kinds! {
     Withdrawn: [Pending | Approved] -> Withdrawn,
         "Withdrawn", "withdrew the request";
     Revoked: [Pending | Approved] -> Revoked,
-        "Revoked", "revoked the approval";
+        "Revoked", "revoked the request";
     Cancelled: [Pending | Approved] -> Cancelled,
         "Cancelled", "cancelled the request";
     ResultReported: [Consumed] -> Consumed,

@@ -265,6 +265,9 @@ fn refusal(user: &CurrentUser, error: &Error) -> String {
         Error::NotPending(ApprovalState::Cancelled) | Error::NotApproved(ApprovalState::Cancelled) => {
             "This request was cancelled. Your decision was not recorded.".to_owned()
         }
+        Error::NotPending(ApprovalState::Revoked) => {
+            "This request was revoked. Your decision was not recorded.".to_owned()
+        }
         Error::NotPending(ApprovalState::Approved) => {
             "This request was already approved. Your decision was not recorded. To prevent the operation, revoke the approval."
                 .to_owned()
