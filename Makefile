@@ -7,7 +7,7 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 debug := $(or $(CARGO_TARGET_DIR),target)/debug
 
 # Cheap ones first.
-checks := fmt ruff biome shellcheck gofmt machete check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny
+checks := fmt ruff biome shellcheck gofmt go-tidy machete check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny
 
 .DEFAULT_GOAL := run
 .PHONY: run check test test-all test-extended test-weekly update-snapshots docs generate pictures update-api-image fixtures agent-test deep-models fuzz mutants bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) list-checks binary linker postgres help
@@ -113,6 +113,10 @@ shellcheck: ## lint the shell scripts
 
 gofmt: ## check the formatting of the Go code
 	scripts/lint gofmt
+
+go-tidy: ## check that go.mod and go.sum match the Go code
+	scripts/go -C clients/go mod tidy -diff
+	scripts/go -C examples/gin mod tidy -diff
 
 fmt: ## check the formatting of the Rust code
 	cargo fmt --all --check

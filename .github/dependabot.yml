@@ -29,6 +29,18 @@ updates:
       # Held back on purpose: see tools/python-build/requirements.in.
       - dependency-name: grpcio-tools
 
+  - package-ecosystem: gomod
+    directory: /examples/gin
+    schedule:
+      interval: weekly
+    groups:
+      patches:
+        update-types: [patch]
+    ignore:
+      # A minor version can require a newer Go than the client does.
+      - dependency-name: "*"
+        update-types: [version-update:semver-major, version-update:semver-minor]
+
   - package-ecosystem: conda
     directory: /tools
     schedule:

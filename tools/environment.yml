@@ -12,7 +12,7 @@ dependencies:
   - etcd=3.4.16
   - gitea=1.25.5
   # The oldest Go that the client supports.
-  - go-nocgo=1.22.12
+  - go-nocgo=1.25.10
   - grpcurl=1.9.3
   - kubernetes-client=1.34.3
   - kubernetes-helm=4.2.0

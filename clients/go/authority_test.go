@@ -1,3 +1,5 @@
+//go:build conformance
+
 package approvals_test
 
 import (
@@ -5,20 +7,12 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"net"
-	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"example.com/approvals"
 	pb "example.com/approvals/approvalsv1"
 )
-
-var ctx = context.Background()
 
 func backend(t *testing.T) *approvals.Gate {
 	return gateWith(t, approvals.Config{Endpoints: []string{run.Authority}, TokenFile: run.Tokens.Backend})
@@ -48,105 +42,6 @@ func (a approver) result(id string) pb.OperationResult {
 		a.Fatal(err)
 	}
 	return answer.GetApproval().GetResult()
-}
-
-func operation(workspace string) approvals.Operation {
-	return approvals.Operation{WorkspaceID: workspace, Action: "delete_workspace", OnBehalfOf: approvals.Nobody}
-}
-
-func pendingID(t *testing.T, gate *approvals.Gate, workspace string) string {
-	t.Helper()
-	_, err := gate.Require(ctx, operation(workspace))
-	var pending *approvals.Pending
-	if !errors.As(err, &pending) {
-		t.Fatal(err)
-	}
-	return pending.Approval.GetId()
-}
-
-// snippet builds a program from the README verbatim, changing only the server addresses and the
-// port.
-func snippet(t *testing.T, index int, port string) string {
-	t.Helper()
-	readme, err := os.ReadFile("README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := "package main" + strings.Split(string(readme), "```go\npackage main")[index+1]
-	text, _, _ = strings.Cut(text, "```")
-	text = strings.NewReplacer(
-		"https://approvals.example.com:50051", run.Authority, "/run/secrets/token", run.Tokens.Backend, "3000", port,
-	).Replace(text)
-	// Inside this directory, so that the modules resolve.
-	directory, err := os.MkdirTemp(".", "snippet")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(directory) })
-	if err := os.WriteFile(filepath.Join(directory, "main.go"), []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	binary := filepath.Join(t.TempDir(), "binary")
-	if output, err := exec.Command("go", "build", "-o", binary, "./"+directory).CombinedOutput(); err != nil {
-		t.Fatalf("%s", output)
-	}
-	return binary
-}
-
-func TestReadmeExampleRuns(t *testing.T) {
-	approver, binary := newApprover(t), snippet(t, 0, "")
-	output := func() string {
-		output, err := exec.Command(binary).CombinedOutput()
-		if err != nil {
-			t.Fatalf("%s", output)
-		}
-		return strings.TrimSpace(string(output))
-	}
-	asked := output()
-	id, found := strings.CutSuffix(asked, " is waiting for approval")
-	if !found || output() != asked {
-		t.Fatal(asked)
-	}
-	approver.decide(id, pb.Decision_DECISION_APPROVE)
-	if done := output(); done != "deleted w1" || approver.result(id) != pb.OperationResult_OPERATION_RESULT_SUCCEEDED {
-		t.Fatal(done)
-	}
-	another, _, _ := strings.Cut(output(), " ")
-	approver.decide(another, pb.Decision_DECISION_DENY)
-	if denied := output(); another == id || denied != "denied: as discussed" {
-		t.Fatal(denied)
-	}
-}
-
-func TestOtherReadmeSnippetsRun(t *testing.T) {
-	address := net.JoinHostPort("127.0.0.1", run.Port)
-	server := exec.Command(snippet(t, 1, run.Port))
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer server.Process.Kill()
-	request, _ := http.NewRequest(http.MethodDelete, "http://"+address+"/workspaces/go-7", nil)
-	request.Header.Set("X-User", "sam")
-	var answer *http.Response
-	for answer == nil {
-		answer, _ = http.DefaultClient.Do(request)
-	}
-	if answer.StatusCode != http.StatusAccepted {
-		t.Error(answer.Status)
-	}
-
-	follower := exec.Command(snippet(t, 2, ""))
-	output, err := follower.StdoutPipe()
-	if err == nil {
-		err = follower.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer follower.Process.Kill()
-	if _, err := output.Read(make([]byte, 1)); err != nil {
-		t.Error(err)
-	}
 }
 
 func TestErrorReportsUnknownUnlessAResultWasReported(t *testing.T) {

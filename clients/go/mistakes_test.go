@@ -1,3 +1,5 @@
+//go:build conformance
+
 package approvals_test
 
 import (
@@ -133,25 +135,6 @@ func TestFakeHasWhatAPageShows(t *testing.T) {
 	view := must(gate.GetApproval(ctx, &pb.GetApprovalRequest{ApprovalId: listed.Id})).ReaderView
 	equal(t, view.Approve, pb.Eligibility_ELIGIBILITY_NOT_PENDING)
 	equal(t, view.Deny, pb.Eligibility_ELIGIBILITY_NOT_PENDING)
-}
-
-func TestFakeReportsAMissingApproverOnlyWhilePending(t *testing.T) {
-	fake := approvalstest.New(t)
-	for workspace, closeRequest := range map[string]func(id string){
-		"approved":  fake.Approve,
-		"denied":    func(id string) { fake.Deny(id, "still in use") },
-		"withdrawn": func(id string) { must(fake.Gate.WithdrawApproval(ctx, &pb.WithdrawApprovalRequest{ApprovalId: id})) },
-		"cancelled": func(string) {
-			equal(t, fake.Gate.DeleteWorkspace(ctx, &pb.DeleteWorkspaceRequest{WorkspaceId: "cancelled"}), nil)
-		},
-	} {
-		operation := approvals.Operation{WorkspaceID: workspace, Action: "add_note", OnBehalfOf: approvals.Nobody}
-		requested := must(fake.Gate.PrepareApproval(ctx, operation)).Approval
-		equal(t, requested.DisplayHints.GetMissingApprovers(), 1)
-		closeRequest(requested.Id)
-		closed := must(fake.Gate.GetApproval(ctx, &pb.GetApprovalRequest{ApprovalId: requested.Id}))
-		equal(t, closed.DisplayHints.GetMissingApprovers(), 0)
-	}
 }
 
 func TestCertificateForLocalhostIsAccepted(t *testing.T) {

@@ -1,3 +1,5 @@
+//go:build conformance
+
 package approvals_test
 
 import (
@@ -5,8 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"example.com/approvals"
 )
 
 // run holds the servers and the cases for this test run. See ../conformance/README.md.
@@ -42,14 +42,4 @@ func cases[T any](file string) T {
 	var all T
 	read(filepath.Join(run.Cases, file), &all)
 	return all
-}
-
-func gateWith(t *testing.T, config approvals.Config) *approvals.Gate {
-	t.Helper()
-	gate, err := approvals.NewGate(config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(gate.Close)
-	return gate
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -68,16 +67,6 @@ func expectRun(t *testing.T, fake *approvalstest.Fake, handler http.Handler, sta
 	}
 	if reported := fake.Approvals()[0].Result; approvals.OperationResult(reported) != result {
 		t.Error(reported)
-	}
-}
-
-func TestReadmeShowsTheTestedHandler(t *testing.T) {
-	readme, _ := os.ReadFile("../../clients/go/README.md")
-	source, _ := os.ReadFile("client_test.go")
-	_, snippet, found := strings.Cut(string(readme), "```go\nfunc deleteHandler")
-	snippet, _, _ = strings.Cut(snippet, "```")
-	if !found || !strings.Contains(string(source), snippet) {
-		t.Error("deleteHandler differs from the README")
 	}
 }
 

@@ -22,9 +22,6 @@ use crate::{
     tool::{listening, tool},
 };
 
-/// As in `clients/go/test`, so that the compiled modules are shared.
-const GO_FLAGS: &str = "'-gcflags=all=-N -l -dwarf=false' -ldflags=-w";
-
 const MINT: &str = "POST /tokens";
 const DELETE: &str = "DELETE /workspaces/019b6e2b-3e07-7f52-a981-2b7ce8c4903d";
 const ROUTES: [&str; 4] = [
@@ -48,8 +45,8 @@ impl Example {
         let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
         let mut run = run_command("gin", address, dir.path());
         // The first build can take longer than `listening` waits.
-        go("build").await;
-        run.env("GOFLAGS", GO_FLAGS).stdout(Stdio::piped());
+        go("build", &["-o", "/dev/null"]).await;
+        run.stdout(Stdio::piped());
         let mut script = Script(listening(&mut run, address).await);
         let mut output = BufReader::new(script.0.stdout.as_mut().unwrap()).lines();
         let hint = output.next_line().await.unwrap().unwrap();
@@ -90,10 +87,11 @@ impl Example {
     }
 }
 
-async fn go(subcommand: &str) {
-    let mut command = Command::new(root().join("clients/go/with-modules"));
-    command.args(["--in", "examples/gin", "go", subcommand, "-tags", "nomsgpack"]);
-    let output = command.env("GOFLAGS", GO_FLAGS).env("CGO_ENABLED", "0").output().await.unwrap();
+async fn go(subcommand: &str, options: &[&str]) {
+    let mut command = Command::new(root().join("scripts/go"));
+    command.current_dir(root().join("examples/gin"));
+    command.args([subcommand, "-tags", "nomsgpack"]).args(options);
+    let output = command.output().await.unwrap();
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -109,7 +107,7 @@ async fn read_until(stream: &mut Response, text: &str) -> String {
 #[tokio::test]
 #[ignore = "needs Go"]
 async fn client_is_safe_inside_and_around_gin() {
-    go("test").await;
+    go("test", &["-count", "1"]).await;
 }
 
 #[tokio::test]
