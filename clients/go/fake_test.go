@@ -71,6 +71,8 @@ func scenario(t *testing.T, gate, admin, approver *approvals.Gate) {
 	denied := must(approver.Decide(ctx, approvals.ShownApproval{ID: request().Id}, deny))
 	errorOfType[*approvals.Denied](t, require())
 	listed := approver.ListApprovals(ctx, &pb.ListApprovalsRequest{WorkspaceIds: []string{"b"}, IncludeDescendants: true, PageSize: 1})
+	// A second loop starts at the first page again.
+	equal(t, must(first(listed)).Id, denied.Id)
 	equal(t, ids(listed), fmt.Sprint([]string{denied.Id, shown.Id, moved.Id, withdrawn.Id}))
 
 	equal(t, refused(t, admin.DeleteWorkspace(ctx, &pb.DeleteWorkspaceRequest{WorkspaceId: "b"})).Reason, "WORKSPACE_HAS_CHILDREN")

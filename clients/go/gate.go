@@ -114,11 +114,7 @@ func (g *Gate) Require(ctx context.Context, operation Operation, options ...Requ
 		}
 	}
 	if request.IdempotencyKey == "" {
-		var key [16]byte
-		if _, err := rand.Read(key[:]); err != nil {
-			return nil, fmt.Errorf("cannot generate an idempotency key: %w", err)
-		}
-		request.IdempotencyKey = fmt.Sprintf("%x", key)
+		request.IdempotencyKey = rand.Text()
 	} else if request.ApprovalId == "" {
 		return nil, invalidOperation("WithIdempotencyKey needs WithApprovalID")
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"testing"
 
 	"example.com/approvals"
@@ -32,14 +33,6 @@ func equal[T comparable](t *testing.T, actual, expected T) {
 	if actual != expected {
 		t.Fatalf("got %v, want %v", actual, expected)
 	}
-}
-
-func ids[T interface{ GetId() string }](list *approvals.Iterator[T]) string {
-	var all []string
-	for list.Next() {
-		all = append(all, list.Current().GetId())
-	}
-	return fmt.Sprint(must(all, list.Err()))
 }
 
 func errorOfType[E error](t *testing.T, err error) (found E) {
@@ -72,4 +65,19 @@ func pendingID(t *testing.T, gate *approvals.Gate, workspace string) string {
 		t.Fatal(err)
 	}
 	return pending.Approval.GetId()
+}
+
+func ids[T interface{ GetId() string }](list iter.Seq2[T, error]) string {
+	var all []string
+	for item, err := range list {
+		all = append(all, must(item, err).GetId())
+	}
+	return fmt.Sprint(all)
+}
+
+func first[T any](list iter.Seq2[T, error]) (T, error) {
+	for item, err := range list {
+		return item, err
+	}
+	panic("the list is empty")
 }

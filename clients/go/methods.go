@@ -136,7 +136,7 @@ func (g *Gate) PutWorkspace(ctx context.Context, workspace *pb.Workspace) (*pb.W
 	case "":
 		return nil, invalidOperation("ParentId is empty: set it to the parent, or to Root")
 	case Root:
-		workspace = proto.Clone(workspace).(*pb.Workspace)
+		workspace = proto.CloneOf(workspace)
 		workspace.ParentId = ""
 	}
 	response := &pb.PutWorkspaceResponse{}

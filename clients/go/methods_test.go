@@ -55,7 +55,5 @@ func TestClosingAGateClosesThoseDerivedFromItButNotItsOrigin(t *testing.T) {
 	must(subscription.Next(ctx))
 	gate.Close()
 	equal(t, errorOf(subscription.Next(ctx)), approvals.ErrClosed)
-	list := gate.ListApprovals(ctx, nil)
-	equal(t, list.Next(), false)
-	errorOfType[*approvals.Unavailable](t, list.Err())
+	errorOfType[*approvals.Unavailable](t, errorOf(first(gate.ListApprovals(ctx, nil))))
 }

@@ -123,9 +123,7 @@ func TestFakeHasWhatAPageShows(t *testing.T) {
 	equal(t, requested.Title, page.Title)
 	equal(t, requested.ReaderView, nil)
 
-	list := gate.ListApprovals(ctx, &pb.ListApprovalsRequest{})
-	equal(t, list.Next(), true)
-	listed := list.Current()
+	listed := must(first(gate.ListApprovals(ctx, nil)))
 	equal(t, listed.Title, page.ReaderTitle)
 	equal(t, listed.ReaderView.WorkspaceDisplayName, page.DisplayName)
 	equal(t, listed.ReaderView.Approve, pb.Eligibility_ELIGIBILITY_ALLOWED)

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand"
+	"math/rand/v2"
 	"regexp"
 	"slices"
 	"strings"
@@ -286,7 +286,7 @@ type retryBackoff struct {
 
 func (b *retryBackoff) next() time.Duration {
 	b.maxDelay = min(max(2*b.maxDelay, 100*time.Millisecond), 5*time.Second)
-	return b.maxDelay/2 + time.Duration(rand.Int63n(int64(b.maxDelay/2)))
+	return b.maxDelay/2 + rand.N(b.maxDelay/2)
 }
 
 // sleep returns false if the context is done first.

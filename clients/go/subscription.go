@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math/rand"
+	"math/rand/v2"
 	"time"
 
 	"google.golang.org/grpc"
@@ -61,7 +61,7 @@ type Subscription struct {
 	unauthenticatedSince time.Time
 
 	// stream is nil between two attempts. cancel also closes its connection.
-	stream grpc.ClientStream
+	stream grpc.ServerStreamingClient[pb.WatchApprovalsResponse]
 	cancel context.CancelFunc
 	// hasReceived is true once the stream has delivered a message, so its token was accepted.
 	hasReceived bool
@@ -132,8 +132,7 @@ func (s *Subscription) receive(ctx context.Context) (*pb.WatchApprovalsResponse,
 	}
 	defer context.AfterFunc(ctx, s.cancel)()
 	defer time.AfterFunc(idleTimeout, s.cancel).Stop()
-	response := &pb.WatchApprovalsResponse{}
-	return response, s.stream.RecvMsg(response)
+	return s.stream.Recv()
 }
 
 func (s *Subscription) open(ctx context.Context) error {
@@ -162,18 +161,8 @@ func (s *Subscription) open(ctx context.Context) error {
 	if s.request.GetStart() == pb.WatchStart_WATCH_START_PENDING {
 		s.SnapshotCount++
 	}
-	method, err := methodOf(s.request, &pb.WatchApprovalsResponse{})
-	if err != nil {
-		return err
-	}
-	s.stream, err = connection.NewStream(withMetadata(streamCtx, token, s.request), &grpc.StreamDesc{ServerStreams: true}, method)
-	if err != nil {
-		return err
-	}
-	if err := s.stream.SendMsg(s.request); err != nil {
-		return err
-	}
-	return s.stream.CloseSend()
+	s.stream, err = pb.NewApprovalServiceClient(connection).WatchApprovals(withMetadata(streamCtx, token, s.request), s.request)
+	return err
 }
 
 func (s *Subscription) token(ctx context.Context) (string, error) {
@@ -206,7 +195,7 @@ func (s *Subscription) interrupted(err error) error {
 	if !isTokenExpiry {
 		slog.Warn("resuming the stream of approvals", "error", err)
 	}
-	jitter := time.Duration(rand.Int63n(int64(maxReconnectJitter)))
+	jitter := rand.N(maxReconnectJitter)
 	s.notBefore = time.Now().Add(max(s.backoff.next(), details.retryAfter) + jitter)
 	return nil
 }

@@ -37,17 +37,17 @@ func (s *server) listPending(c *gin.Context) {
 		Namespace: user.tenant, States: []pb.ApprovalState{pb.ApprovalState_APPROVAL_STATE_PENDING},
 	})
 	pending := []json.RawMessage{}
-	for list.Next() {
-		approval, err := protojson.Marshal(list.Current())
+	for approval, err := range list {
+		if err != nil {
+			approvals.WriteError(c.Writer, err)
+			return
+		}
+		encoded, err := protojson.Marshal(approval)
 		if err != nil {
 			c.AbortWithError(http.StatusInternalServerError, err)
 			return
 		}
-		pending = append(pending, approval)
-	}
-	if err := list.Err(); err != nil {
-		approvals.WriteError(c.Writer, err)
-		return
+		pending = append(pending, encoded)
 	}
 	c.JSON(http.StatusOK, pending)
 }

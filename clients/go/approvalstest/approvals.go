@@ -2,6 +2,7 @@ package approvalstest
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,12 +26,12 @@ const (
 	cancelled = pb.ApprovalState_APPROVAL_STATE_CANCELLED
 )
 
-func (f *Fake) require(request *pb.RequireApprovalRequest) (proto.Message, error) {
-	approval, err := f.approvalFor(request, request.ApprovalId)
+func (s *service) RequireApproval(_ context.Context, request *pb.RequireApprovalRequest) (*pb.RequireApprovalResponse, error) {
+	approval, err := s.approvalFor(request, request.ApprovalId)
 	if err != nil {
 		return nil, err
 	}
-	earlier, replayed := f.keys[request.IdempotencyKey]
+	earlier, replayed := s.keys[request.IdempotencyKey]
 	response := &pb.RequireApprovalResponse{Approval: approval, Replayed: replayed}
 	switch {
 	case replayed && earlier != approval:
@@ -39,7 +40,7 @@ func (f *Fake) require(request *pb.RequireApprovalRequest) (proto.Message, error
 		return nil, refusal(codes.Aborted, "IDEMPOTENCY_KEY_SPENT")
 	case replayed || approval.State == approved:
 		setState(approval, consumed)
-		f.keys[request.IdempotencyKey] = approval
+		s.keys[request.IdempotencyKey] = approval
 		response.Outcome = pb.Outcome_OUTCOME_APPROVED
 	case approval.State == pending:
 		response.Outcome = pb.Outcome_OUTCOME_PENDING
@@ -51,30 +52,30 @@ func (f *Fake) require(request *pb.RequireApprovalRequest) (proto.Message, error
 	return response, nil
 }
 
-func (f *Fake) prepare(request *pb.PrepareApprovalRequest) (proto.Message, error) {
-	approval, err := f.approvalFor(request, "")
+func (s *service) PrepareApproval(_ context.Context, request *pb.PrepareApprovalRequest) (*pb.PrepareApprovalResponse, error) {
+	approval, err := s.approvalFor(request, "")
 	return &pb.PrepareApprovalResponse{Approval: approval}, err
 }
 
-func (f *Fake) get(request *pb.GetApprovalRequest) (proto.Message, error) {
-	approval, err := f.find(request.Namespace, request.ApprovalId)
+func (s *service) GetApproval(_ context.Context, request *pb.GetApprovalRequest) (*pb.GetApprovalResponse, error) {
+	approval, err := s.find(request.Namespace, request.ApprovalId)
 	if err != nil {
 		return nil, err
 	}
-	return &pb.GetApprovalResponse{Approval: f.forReader(approval)}, nil
+	return &pb.GetApprovalResponse{Approval: s.forReader(approval)}, nil
 }
 
-func (f *Fake) list(request *pb.ListApprovalsRequest) (proto.Message, error) {
+func (s *service) ListApprovals(_ context.Context, request *pb.ListApprovalsRequest) (*pb.ListApprovalsResponse, error) {
 	if request.Person != "" || request.StartTime != nil || request.EndTime != nil {
 		return nil, status.Error(codes.Unimplemented, "the fake gate does not support filters by person or time")
 	}
 	var listed []*pb.Approval
-	for _, approval := range f.approvals {
+	for _, approval := range s.approvals {
 		if approval.Id == cmp.Or(request.PageToken, request.BeforeId) {
 			break
 		}
 		isIn := func(id string) bool {
-			return approval.WorkspaceId == id || request.IncludeDescendants && f.tree(request.Namespace).isInSubtree(approval.WorkspaceId, id)
+			return approval.WorkspaceId == id || request.IncludeDescendants && s.tree(request.Namespace).isInSubtree(approval.WorkspaceId, id)
 		}
 		if approval.Namespace == orDefault(request.Namespace) &&
 			request.BudgetUses != pb.BudgetUses_BUDGET_USES_ONLY &&
@@ -82,7 +83,7 @@ func (f *Fake) list(request *pb.ListApprovalsRequest) (proto.Message, error) {
 			(request.OnBehalfOf == "" || request.OnBehalfOf == approval.OnBehalfOf) &&
 			(len(request.States) == 0 || slices.Contains(request.States, approval.State)) &&
 			(len(request.Actions) == 0 || slices.Contains(request.Actions, approval.Action)) {
-			listed = append(listed, f.forReader(approval))
+			listed = append(listed, s.forReader(approval))
 		}
 	}
 	slices.Reverse(listed)
@@ -91,13 +92,13 @@ func (f *Fake) list(request *pb.ListApprovalsRequest) (proto.Message, error) {
 }
 
 // forReader returns an approval as the calls that read return it. Everybody may decide.
-func (f *Fake) forReader(approval *pb.Approval) *pb.Approval {
+func (s *service) forReader(approval *pb.Approval) *pb.Approval {
 	eligibility := pb.Eligibility_ELIGIBILITY_NOT_PENDING
 	if approval.State == pending {
 		eligibility = pb.Eligibility_ELIGIBILITY_ALLOWED
 	}
-	name := f.tree(approval.Namespace).workspaces[approval.WorkspaceId].GetDisplayName()
-	shown := proto.Clone(approval).(*pb.Approval)
+	name := s.tree(approval.Namespace).workspaces[approval.WorkspaceId].GetDisplayName()
+	shown := proto.CloneOf(approval)
 	shown.ReaderView = &pb.ReaderView{Approve: eligibility, Deny: eligibility, WorkspaceDisplayName: name}
 	if name != "" {
 		shown.Title += " (" + name + ")"
@@ -105,7 +106,7 @@ func (f *Fake) forReader(approval *pb.Approval) *pb.Approval {
 	return shown
 }
 
-func (f *Fake) decide(request *pb.DecideRequest) (proto.Message, error) {
+func (s *service) Decide(_ context.Context, request *pb.DecideRequest) (*pb.DecideResponse, error) {
 	var state pb.ApprovalState
 	switch {
 	case request.Decision == approvals.Approve && !request.AllowRetry:
@@ -115,7 +116,7 @@ func (f *Fake) decide(request *pb.DecideRequest) (proto.Message, error) {
 	default:
 		return nil, invalid("a verdict must approve without allow_retry, or deny with a reason")
 	}
-	approval, err := f.find(request.Namespace, request.ApprovalId)
+	approval, err := s.find(request.Namespace, request.ApprovalId)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +127,7 @@ func (f *Fake) decide(request *pb.DecideRequest) (proto.Message, error) {
 		setState(approval, state)
 		approval.Verdicts = []*pb.Verdict{{Decision: request.Decision, Reason: request.Reason}}
 		if state == denied {
-			f.applyDenial(approval, !request.AllowRetry)
+			s.applyDenial(approval, !request.AllowRetry)
 		}
 	} else if approval.State != state {
 		return nil, wrongState("NOT_PENDING", approval)
@@ -135,11 +136,11 @@ func (f *Fake) decide(request *pb.DecideRequest) (proto.Message, error) {
 }
 
 // applyDenial closes the duplicates of a denied request.
-func (f *Fake) applyDenial(denial *pb.Approval, hasCooldown bool) {
+func (s *service) applyDenial(denial *pb.Approval, hasCooldown bool) {
 	if hasCooldown {
-		f.denials = append(f.denials, denial)
+		s.denials = append(s.denials, denial)
 	}
-	for _, approval := range f.approvals {
+	for _, approval := range s.approvals {
 		switch {
 		case !isDuplicate(approval, denial):
 		case approval.State == approved:
@@ -151,8 +152,8 @@ func (f *Fake) applyDenial(denial *pb.Approval, hasCooldown bool) {
 	}
 }
 
-func (f *Fake) withdraw(request *pb.WithdrawApprovalRequest) (proto.Message, error) {
-	approval, err := f.find(request.Namespace, request.ApprovalId)
+func (s *service) WithdrawApproval(_ context.Context, request *pb.WithdrawApprovalRequest) (*pb.WithdrawApprovalResponse, error) {
+	approval, err := s.find(request.Namespace, request.ApprovalId)
 	if err != nil {
 		return nil, err
 	}
@@ -165,8 +166,8 @@ func (f *Fake) withdraw(request *pb.WithdrawApprovalRequest) (proto.Message, err
 	return &pb.WithdrawApprovalResponse{Approval: approval}, nil
 }
 
-func (f *Fake) report(request *pb.ReportResultRequest) (proto.Message, error) {
-	approval, err := f.find(request.Namespace, request.ApprovalId)
+func (s *service) ReportResult(_ context.Context, request *pb.ReportResultRequest) (*pb.ReportResultResponse, error) {
+	approval, err := s.find(request.Namespace, request.ApprovalId)
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +182,7 @@ func (f *Fake) report(request *pb.ReportResultRequest) (proto.Message, error) {
 	return nil, refusal(codes.FailedPrecondition, "RESULT_RECORDED")
 }
 
-func (f *Fake) approvalFor(request operation, id string) (*pb.Approval, error) {
+func (s *service) approvalFor(request operation, id string) (*pb.Approval, error) {
 	if err := checkOperation(request); err != nil {
 		return nil, err
 	}
@@ -190,47 +191,47 @@ func (f *Fake) approvalFor(request operation, id string) (*pb.Approval, error) {
 		return nil, err
 	}
 	requested := &pb.Approval{
-		Id: "fake-" + strconv.Itoa(len(f.approvals)+1), State: pending, ApprovalsRequired: 1,
+		Id: "fake-" + strconv.Itoa(len(s.approvals)+1), State: pending, ApprovalsRequired: 1,
 		Namespace: orDefault(request.GetNamespace()), WorkspaceId: request.GetWorkspaceId(), Action: request.GetAction(),
 		Context: request.GetContext(), RequestHash: hash, OnBehalfOf: request.GetOnBehalfOf(), Reason: request.GetReason(),
 		Title: defaultTitle(request), DisplayHints: &pb.DisplayHints{MissingApprovers: 1},
 	}
 	if id != "" {
-		return f.named(requested, id)
+		return s.named(requested, id)
 	}
-	if f.tree(requested.Namespace).deleted[requested.WorkspaceId] {
+	if s.tree(requested.Namespace).deleted[requested.WorkspaceId] {
 		return nil, refusal(codes.FailedPrecondition, "WORKSPACE_DELETED")
 	}
-	for _, denial := range f.denials {
+	for _, denial := range s.denials {
 		if isDuplicate(denial, requested) {
 			return denial, nil
 		}
 	}
-	for _, approval := range f.approvals {
+	for _, approval := range s.approvals {
 		if isOpen(approval) && isDuplicate(approval, requested) && approval.OnBehalfOf == requested.OnBehalfOf {
 			return approval, nil
 		}
 	}
-	f.approvals = append(f.approvals, requested)
+	s.approvals = append(s.approvals, requested)
 	return requested, nil
 }
 
 // named returns the approval that a call names, or the denial that cancelled it.
-func (f *Fake) named(requested *pb.Approval, id string) (*pb.Approval, error) {
-	approval, err := f.find(requested.Namespace, id)
+func (s *service) named(requested *pb.Approval, id string) (*pb.Approval, error) {
+	approval, err := s.find(requested.Namespace, id)
 	switch {
 	case err != nil:
 		return nil, err
 	case !isDuplicate(approval, requested) || approval.OnBehalfOf != requested.OnBehalfOf:
 		return nil, refusal(codes.Aborted, "OPERATION_MISMATCH")
 	case approval.Cancellation.GetDenialId() != "":
-		return f.find(approval.Namespace, approval.Cancellation.DenialId)
+		return s.find(approval.Namespace, approval.Cancellation.DenialId)
 	}
 	return approval, nil
 }
 
-func (f *Fake) find(namespace, id string) (*pb.Approval, error) {
-	for _, approval := range f.approvals {
+func (s *service) find(namespace, id string) (*pb.Approval, error) {
+	for _, approval := range s.approvals {
 		if approval.Id == id && approval.Namespace == orDefault(namespace) {
 			return approval, nil
 		}

@@ -3,8 +3,9 @@ package approvalstest
 
 import (
 	"cmp"
+	"context"
+	"log"
 	"net"
-	"path"
 	"sync"
 	"testing"
 
@@ -26,32 +27,47 @@ type Fake struct {
 	// Gate replaces the real gate in the code under test.
 	Gate *approvals.Gate
 
-	t         testing.TB
-	mutex     sync.Mutex
-	approvals []*pb.Approval
-	// keys has the approval that each idempotency key consumed.
-	keys map[string]*pb.Approval
-	// denials are the denied approvals that have a cooldown.
-	denials []*pb.Approval
-	trees   map[string]*tree
+	service *service
+	server  *grpc.Server
+	fatalf  func(format string, arguments ...any)
 }
 
 // New starts a fake in this process, until the test ends.
 func New(t testing.TB) *Fake {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	fake, err := Start()
 	if err != nil {
 		t.Fatal(err)
 	}
-	fake := &Fake{t: t, keys: map[string]*pb.Approval{}, trees: map[string]*tree{}}
-	server := grpc.NewServer(grpc.UnknownServiceHandler(fake.handle))
-	go server.Serve(listener)
-	t.Cleanup(server.Stop)
-	if fake.Gate, err = approvals.NewGate(approvals.Config{Endpoints: []string{"http://" + listener.Addr().String()}}); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(fake.Gate.Close)
+	fake.fatalf = t.Fatalf
+	t.Cleanup(fake.Close)
 	return fake
+}
+
+// Start is like New for code without a testing.TB, such as an example or TestMain. Close the fake
+// when you are done. Approve and Deny panic where they would otherwise fail the test.
+func Start() (*Fake, error) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	gate, err := approvals.NewGate(approvals.Config{Endpoints: []string{"http://" + listener.Addr().String()}})
+	if err != nil {
+		listener.Close()
+		return nil, err
+	}
+	service := &service{keys: map[string]*pb.Approval{}, trees: map[string]*tree{}}
+	server := grpc.NewServer(grpc.UnaryInterceptor(service.withLock))
+	pb.RegisterApprovalServiceServer(server, service)
+	pb.RegisterWorkspaceServiceServer(server, service)
+	go server.Serve(listener)
+	return &Fake{Gate: gate, service: service, server: server, fatalf: log.Panicf}, nil
+}
+
+// Close closes the gate and stops the fake. Approvals still works afterwards.
+func (f *Fake) Close() {
+	f.Gate.Close()
+	f.server.Stop()
 }
 
 // Approve lets a pending operation run once.
@@ -66,66 +82,50 @@ func (f *Fake) Deny(id, reason string) {
 
 // Approvals returns all approvals, oldest first, with their states and reported results.
 func (f *Fake) Approvals() (all []*pb.Approval) {
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	for _, approval := range f.approvals {
-		all = append(all, proto.Clone(approval).(*pb.Approval))
+	f.service.mutex.Lock()
+	defer f.service.mutex.Unlock()
+	for _, approval := range f.service.approvals {
+		all = append(all, proto.CloneOf(approval))
 	}
 	return all
 }
 
 func (f *Fake) mustDecide(request *pb.DecideRequest) {
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	for _, approval := range f.approvals {
+	f.service.mutex.Lock()
+	defer f.service.mutex.Unlock()
+	for _, approval := range f.service.approvals {
 		if approval.Id == request.ApprovalId {
 			request.Namespace = approval.Namespace
 		}
 	}
-	if _, err := f.decide(request); err != nil {
-		f.t.Fatalf("cannot decide %q: %v", request.ApprovalId, err)
+	if _, err := f.service.Decide(context.Background(), request); err != nil {
+		f.fatalf("cannot decide %q: %v", request.ApprovalId, err)
 	}
 }
 
-func (f *Fake) handle(_ any, stream grpc.ServerStream) error {
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	method, _ := grpc.MethodFromServerStream(stream)
-	switch path.Base(method) {
-	case "RequireApproval":
-		return unary(stream, f.require)
-	case "PrepareApproval":
-		return unary(stream, f.prepare)
-	case "ReportResult":
-		return unary(stream, f.report)
-	case "GetApproval":
-		return unary(stream, f.get)
-	case "ListApprovals":
-		return unary(stream, f.list)
-	case "Decide":
-		return unary(stream, f.decide)
-	case "WithdrawApproval":
-		return unary(stream, f.withdraw)
-	case "PutWorkspace":
-		return unary(stream, f.putWorkspace)
-	case "ListWorkspaces":
-		return unary(stream, f.listWorkspaces)
-	case "DeleteWorkspace":
-		return unary(stream, f.deleteWorkspace)
-	}
-	return status.Errorf(codes.Unimplemented, "the fake gate does not support %s", method)
+// service implements the RPCs that the fake supports.
+type service struct {
+	pb.UnimplementedApprovalServiceServer
+	pb.UnimplementedWorkspaceServiceServer
+
+	mutex     sync.Mutex
+	approvals []*pb.Approval
+	// keys has the approval that each idempotency key consumed.
+	keys map[string]*pb.Approval
+	// denials are the denied approvals that have a cooldown.
+	denials []*pb.Approval
+	trees   map[string]*tree
 }
 
-func unary[Request any](stream grpc.ServerStream, respond func(*Request) (proto.Message, error)) error {
-	request := new(Request)
-	if err := stream.RecvMsg(request); err != nil {
-		return err
-	}
-	response, err := respond(request)
+func (s *service) withLock(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	response, err := handler(ctx, request)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return stream.SendMsg(response)
+	// gRPC encodes the response after the lock is released.
+	return proto.Clone(response.(proto.Message)), nil
 }
 
 func refusal(code codes.Code, reason string) error {

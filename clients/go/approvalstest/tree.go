@@ -2,6 +2,7 @@ package approvalstest
 
 import (
 	"cmp"
+	"context"
 	"regexp"
 	"slices"
 
@@ -31,17 +32,17 @@ func (t *tree) isInSubtree(id, root string) bool {
 	return id != "" && (id == root || t.isInSubtree(t.workspaces[id].GetParentId(), root))
 }
 
-func (f *Fake) tree(namespace string) *tree {
+func (s *service) tree(namespace string) *tree {
 	namespace = orDefault(namespace)
-	if f.trees[namespace] == nil {
-		f.trees[namespace] = &tree{map[string]*pb.Workspace{}, map[string]bool{}}
+	if s.trees[namespace] == nil {
+		s.trees[namespace] = &tree{map[string]*pb.Workspace{}, map[string]bool{}}
 	}
-	return f.trees[namespace]
+	return s.trees[namespace]
 }
 
-func (f *Fake) putWorkspace(request *pb.PutWorkspaceRequest) (proto.Message, error) {
+func (s *service) PutWorkspace(_ context.Context, request *pb.PutWorkspaceRequest) (*pb.PutWorkspaceResponse, error) {
 	workspace := request.Workspace
-	tree := f.tree(workspace.GetNamespace())
+	tree := s.tree(workspace.GetNamespace())
 	switch {
 	case workspace.GetId() == "" || !areValidTags(workspace.Tags.GetNames()):
 		return nil, refusal(codes.InvalidArgument, "FIELD_INVALID")
@@ -65,15 +66,15 @@ func (f *Fake) putWorkspace(request *pb.PutWorkspaceRequest) (proto.Message, err
 	switch {
 	case old == nil:
 	case old.ParentId != workspace.ParentId:
-		f.cancelSubtree(old.Namespace, old.Id, pb.CancellationCause_CANCELLATION_CAUSE_WORKSPACE_MOVED)
+		s.cancelSubtree(old.Namespace, old.Id, pb.CancellationCause_CANCELLATION_CAUSE_WORKSPACE_MOVED)
 	case !proto.Equal(old.Tags, workspace.Tags):
-		f.cancelSubtree(old.Namespace, old.Id, pb.CancellationCause_CANCELLATION_CAUSE_WORKSPACE_TAGS_CHANGED)
+		s.cancelSubtree(old.Namespace, old.Id, pb.CancellationCause_CANCELLATION_CAUSE_WORKSPACE_TAGS_CHANGED)
 	}
 	return &pb.PutWorkspaceResponse{Workspace: workspace}, nil
 }
 
-func (f *Fake) listWorkspaces(request *pb.ListWorkspacesRequest) (proto.Message, error) {
-	tree := f.tree(request.Namespace)
+func (s *service) ListWorkspaces(_ context.Context, request *pb.ListWorkspacesRequest) (*pb.ListWorkspacesResponse, error) {
+	tree := s.tree(request.Namespace)
 	var listed []*pb.Workspace
 	for id, workspace := range tree.workspaces {
 		if !tree.deleted[id] && id > request.PageToken {
@@ -85,11 +86,11 @@ func (f *Fake) listWorkspaces(request *pb.ListWorkspacesRequest) (proto.Message,
 	return &pb.ListWorkspacesResponse{Workspaces: page, NextPageToken: token}, nil
 }
 
-func (f *Fake) deleteWorkspace(request *pb.DeleteWorkspaceRequest) (proto.Message, error) {
+func (s *service) DeleteWorkspace(_ context.Context, request *pb.DeleteWorkspaceRequest) (*pb.DeleteWorkspaceResponse, error) {
 	if request.WorkspaceId == "" {
 		return nil, refusal(codes.InvalidArgument, "FIELD_INVALID")
 	}
-	tree := f.tree(request.Namespace)
+	tree := s.tree(request.Namespace)
 	for id, workspace := range tree.workspaces {
 		if !tree.deleted[id] && tree.isInSubtree(workspace.ParentId, request.WorkspaceId) {
 			if !request.Force {
@@ -99,13 +100,13 @@ func (f *Fake) deleteWorkspace(request *pb.DeleteWorkspaceRequest) (proto.Messag
 		}
 	}
 	tree.deleted[request.WorkspaceId] = true
-	f.cancelSubtree(request.Namespace, request.WorkspaceId, pb.CancellationCause_CANCELLATION_CAUSE_WORKSPACE_DELETED)
+	s.cancelSubtree(request.Namespace, request.WorkspaceId, pb.CancellationCause_CANCELLATION_CAUSE_WORKSPACE_DELETED)
 	return &pb.DeleteWorkspaceResponse{}, nil
 }
 
-func (f *Fake) cancelSubtree(namespace, root string, cause pb.CancellationCause) {
-	for _, approval := range f.approvals {
-		if isOpen(approval) && approval.Namespace == orDefault(namespace) && f.tree(namespace).isInSubtree(approval.WorkspaceId, root) {
+func (s *service) cancelSubtree(namespace, root string, cause pb.CancellationCause) {
+	for _, approval := range s.approvals {
+		if isOpen(approval) && approval.Namespace == orDefault(namespace) && s.tree(namespace).isInSubtree(approval.WorkspaceId, root) {
 			setState(approval, cancelled)
 			approval.Cancellation = &pb.Cancellation{Cause: cause}
 		}
