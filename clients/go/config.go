@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,6 +46,11 @@ type Config struct {
 	// Wait is how long the authority may wait for a decision: at most a minute, and less than the
 	// deadline. It ends after four fifths of the deadline at the latest. Default: no wait.
 	Wait time.Duration
+	// DialOptions apply to every connection, for example to add tracing. They come before the gate's
+	// own options, so they cannot replace its TLS or keepalive. Pass tokens as Token, not here.
+	//
+	// An interceptor must not retry streams: it would resend the old cursor, and repeat events.
+	DialOptions []grpc.DialOption
 }
 
 func (c *Config) check() error {
@@ -93,6 +99,8 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 	}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(transport),
+		// The DNS resolver would wait for a TXT record, and some networks never answer that query.
+		grpc.WithDisableServiceConfig(),
 		// Idle connections are pinged too, so that the next call does not hit a dead one.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time: 10 * time.Second, Timeout: 5 * time.Second, PermitWithoutStream: true,
@@ -115,7 +123,7 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 		}
 		host = "127.0.0.1"
 	}
-	return grpc.NewClient(net.JoinHostPort(host, port), options...)
+	return grpc.NewClient(net.JoinHostPort(host, port), slices.Concat(c.DialOptions, options)...)
 }
 
 func isLoopback(host string) bool {

@@ -2,10 +2,17 @@ package approvals_test
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/resolver/manual"
+
 	"example.com/approvals"
+	pb "example.com/approvals/approvalsv1"
 )
 
 func TestEndpointWithoutASchemeGetsAdvice(t *testing.T) {
@@ -32,4 +39,28 @@ func TestInvalidConfigurationIsRejected(t *testing.T) {
 			t.Errorf("%+v", config)
 		}
 	}
+}
+
+func TestDialOptionsCannotTurnOffTLS(t *testing.T) {
+	gate := gateWith(t, approvals.Config{
+		Endpoints:   []string{"https://" + serve(t, pb.UnimplementedApprovalServiceServer{})},
+		Deadline:    time.Second,
+		DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())},
+	})
+	// A call that reached this server would be refused instead.
+	errorOfType[*approvals.Unavailable](t, errorOf(gate.GetPolicy(ctx)))
+}
+
+func TestResolverIsNotAskedForAServiceConfig(t *testing.T) {
+	var isDisabled atomic.Bool
+	dns := manual.NewBuilderWithScheme("dns")
+	dns.InitialState(resolver.State{Addresses: []resolver.Address{{Addr: serve(t, pb.UnimplementedApprovalServiceServer{})}}})
+	dns.BuildCallback = func(_ resolver.Target, _ resolver.ClientConn, options resolver.BuildOptions) {
+		isDisabled.Store(options.DisableServiceConfig)
+	}
+	gate := gateWith(t, approvals.Config{
+		Endpoints: []string{"http://approvals.test"}, AllowPlaintext: true, DialOptions: []grpc.DialOption{grpc.WithResolvers(dns)},
+	})
+	errorOfType[*approvals.Refused](t, errorOf(gate.GetPolicy(ctx)))
+	equal(t, isDisabled.Load(), true)
 }

@@ -5,9 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"net"
 	"testing"
 
+	"google.golang.org/grpc"
+
 	"example.com/approvals"
+	pb "example.com/approvals/approvalsv1"
 )
 
 var ctx = context.Background()
@@ -80,4 +84,14 @@ func first[T any](list iter.Seq2[T, error]) (T, error) {
 		return item, err
 	}
 	panic("the list is empty")
+}
+
+// serve starts a server without TLS, and returns its address.
+func serve(t *testing.T, service pb.ApprovalServiceServer) string {
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	server := grpc.NewServer()
+	pb.RegisterApprovalServiceServer(server, service)
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+	return listener.Addr().String()
 }

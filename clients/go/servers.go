@@ -50,6 +50,7 @@ func newServers(config Config) (*servers, error) {
 		return nil, err
 	}
 	config.Endpoints = slices.Clone(config.Endpoints)
+	config.DialOptions = slices.Clone(config.DialOptions)
 	if !config.KeepOrder {
 		endpoints := config.Endpoints
 		rand.Shuffle(len(endpoints), func(i, j int) { endpoints[i], endpoints[j] = endpoints[j], endpoints[i] })
