@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"reflect"
 	"slices"
@@ -25,11 +26,28 @@ var (
 	errTooDeep  = fmt.Errorf("is more than %d levels deep", maxContextDepth)
 )
 
+// Context holds an operation's parameters. See [Canonical] for the values that it can have.
+type Context map[string]any
+
+// MarshalJSON returns the canonical form, so that a stored operation keeps its hash. The default
+// encoding would omit some fields, and turn a nil slice into null.
+func (c Context) MarshalJSON() ([]byte, error) {
+	canonical, err := Canonical(c)
+	if err != nil {
+		return nil, invalidOperation("the context %v", err)
+	}
+	return []byte(canonical), nil
+}
+
 // Canonical returns the canonical JSON (RFC 8785) of a context, which is hashed and which approvers
 // see.
 //
 // Values can be maps, slices, structs and pointers of any type. It fails if JSON would lose a part of
 // one, such as an unexported field, or if the context is too long or too deep.
+//
+// A nil slice or map is empty, and omitempty and omitzero omit nothing. Times, durations and
+// shopspring's decimals become strings. Any other type with its own encoding must encode to a
+// string that restores it exactly, as a UUID does.
 func Canonical(context map[string]any) (string, error) {
 	var text strings.Builder
 	if err := write(&text, context, 1); err != nil {
@@ -78,11 +96,7 @@ func write(text *strings.Builder, value any, level int) error {
 }
 
 func writeObject(text *strings.Builder, fields map[string]any, level int) error {
-	names := make([]string, 0, len(fields))
-	for name := range fields {
-		names = append(names, name)
-	}
-	slices.SortFunc(names, func(a, b string) int {
+	names := slices.SortedFunc(maps.Keys(fields), func(a, b string) int {
 		return slices.Compare(utf16.Encode([]rune(a)), utf16.Encode([]rune(b)))
 	})
 	return writeItems(text, "{}", names, level, func(name string) error {

@@ -4,7 +4,12 @@ package approvals_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -83,4 +88,38 @@ func TestLimits(t *testing.T) {
 			t.Errorf("%s: %v", c.Name, err)
 		}
 	}
+}
+
+// throughJSONB returns a value's JSON as PostgreSQL stores it.
+func throughJSONB(t *testing.T, value any) []byte {
+	t.Helper()
+	psql := exec.Command(filepath.Join(os.Getenv("PG_BIN"), "psql"), "-XAt", "-v", "ON_ERROR_STOP=1", run.Database)
+	psql.Stdin = strings.NewReader(fmt.Sprintf("SELECT $json$%s$json$::jsonb", must(json.Marshal(value))))
+	psql.Stderr = t.Output()
+	stored, err := psql.Output()
+	equal(t, err, nil)
+	return stored
+}
+
+func TestOperationsKeepTheirHashesInPostgreSQL(t *testing.T) {
+	operations := slices.DeleteFunc(acceptedOperations(), func(operation approvals.Operation) bool {
+		return strings.Contains(must(approvals.Canonical(operation.Context)), `\u0000`)
+	})
+	expectSameHashes(t, operations, throughJSONB(t, operations))
+	throughJSONB(t, approvals.Root)
+}
+
+func TestStoredJobUsesItsApproval(t *testing.T) {
+	gate := backend(t)
+	job := operation("go-job")
+	job.Context = approvals.Context{}
+	for i, c := range ordinaryValues {
+		job.Context[strconv.Itoa(i)] = c.value
+	}
+	id := must(gate.PrepareApproval(ctx, job)).Approval.Id
+	newApprover(t).decide(id, approvals.Approve)
+
+	var stored approvals.Operation
+	equal(t, json.Unmarshal(throughJSONB(t, job), &stored), nil)
+	equal(t, errorOf(gate.Require(ctx, stored, approvals.WithApprovalID(id))), nil)
 }

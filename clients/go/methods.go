@@ -123,7 +123,7 @@ func (g *Gate) GetStatus(ctx context.Context, request *pb.GetStatusRequest) (*pb
 }
 
 // Root is the ParentId for a workspace without a parent in PutWorkspace. It is never a valid ID.
-const Root = "\x00"
+const Root = "\x01"
 
 // PutWorkspace creates, renames, moves or revives a workspace, and returns it as stored. It needs
 // the admin role. A move or a change of tags cancels the subtree's open approvals.

@@ -8,7 +8,7 @@ import (
 )
 
 // Operation is an operation that may need approval. The approval covers exactly these values,
-// except the reason.
+// except the reason. It keeps its hash if you store it with encoding/json.
 type Operation struct {
 	WorkspaceID string
 	Action      string
@@ -16,15 +16,16 @@ type Operation struct {
 	// Each user needs their own approval, and cannot approve it themselves.
 	OnBehalfOf string
 	// Context holds the parameters that decide what the operation does, as JSON.
-	Context map[string]any
+	Context Context
 	// Reason tells approvers why the operation is wanted.
 	Reason string
 	// Namespace is the tenant, if the authority serves several.
 	Namespace string
 }
 
-// Nobody replaces a user when the backend acts for itself. It is never a valid user name.
-const Nobody = "\x00"
+// Nobody replaces a user when the backend acts for itself. It is never a valid user name, and
+// net/http refuses it in a header. Unlike a NUL, it can be stored in PostgreSQL.
+const Nobody = "\x01"
 
 // requestFor returns the request for an operation, without an idempotency key, and its hash.
 func requestFor(operation Operation) (*pb.RequireApprovalRequest, string, error) {

@@ -12,6 +12,7 @@ import (
 // run holds the servers and the cases for this test run. See ../conformance/README.md.
 var run struct {
 	Authority string
+	Database  string
 	Strict    string
 	Cases     string
 	Port      string

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 )
 
 // toJSON converts the top level of a value to map[string]any, []any, string, float64, bool or nil.
@@ -30,18 +32,31 @@ func toJSON(value reflect.Value) (any, error) {
 	switch special := value.Interface().(type) {
 	case time.Time:
 		return special.Format(time.RFC3339Nano), nil
+	case time.Duration:
+		return special.String(), nil
 	case json.Number:
 		return exactNumber(special)
 	case []byte:
 		return base64.StdEncoding.EncodeToString(special), nil
-	case json.Marshaler, encoding.TextMarshaler:
-		return marshalledString(value)
+	case Context:
+		return map[string]any(special), nil
+	case fmt.Stringer:
+		if isDecimal(value.Type()) {
+			return special.String(), nil
+		}
 	}
 	switch kind := value.Kind(); {
+	case implements[proto.Message](value.Type()):
+		return nil, fmt.Errorf("contains the protobuf message %s, so marshal it with protojson and EmitUnpopulated, and unmarshal that into a map", value.Type())
+	case hasOwnEncoding(value.Type()):
+		return marshalledString(value)
 	case kind == reflect.Bool:
 		return value.Bool(), nil
 	case kind == reflect.String:
 		return value.String(), nil
+	case kind == reflect.Float32:
+		// A plain conversion would turn 0.1 into 0.10000000149011612.
+		return strconv.ParseFloat(strconv.FormatFloat(value.Float(), 'g', -1, 32), 64)
 	case value.CanInt() || value.CanUint() || value.CanFloat():
 		return value.Convert(reflect.TypeFor[float64]()).Float(), nil
 	case kind == reflect.Slice || kind == reflect.Array:
@@ -59,6 +74,21 @@ func toJSON(value reflect.Value) (any, error) {
 	return nil, fmt.Errorf("contains a %s, which is not JSON", value.Type())
 }
 
+// isDecimal recognises shopspring's type without importing it. Its string is exact, but 19.90 comes
+// back as 19.9, which marshalledString takes for a loss.
+func isDecimal(t reflect.Type) bool {
+	return t.PkgPath() == "github.com/shopspring/decimal" && t.Name() == "Decimal"
+}
+
+// implements also counts the methods with a pointer receiver.
+func implements[Interface any](t reflect.Type) bool {
+	return reflect.PointerTo(t).Implements(reflect.TypeFor[Interface]())
+}
+
+func hasOwnEncoding(t reflect.Type) bool {
+	return implements[json.Marshaler](t) || implements[encoding.TextMarshaler](t)
+}
+
 func exactNumber(text json.Number) (any, error) {
 	number, err := text.Float64()
 	written, _ := new(big.Rat).SetString(string(text))
@@ -70,15 +100,33 @@ func exactNumber(text json.Number) (any, error) {
 }
 
 // marshalledString accepts types such as UUIDs, whose own encoding is a string that restores them.
-func marshalledString(value reflect.Value) (any, error) {
-	var text string
+// They may also encode to null.
+//
+// It never calls a type's Equal method. That may ignore a field, and one approval would then cover
+// two operations.
+func marshalledString(value reflect.Value) (plain any, err error) {
+	errLossy := fmt.Errorf("contains a %s, whose own encoding may lose data, so convert it first", value.Type())
+	defer func() {
+		// A method that is promoted from an embedded pointer gets a nil receiver in the new value.
+		if recover() != nil {
+			plain, err = nil, errLossy
+		}
+	}()
+	// encoding/json ignores a method with a pointer receiver unless it gets a pointer.
+	pointer := reflect.New(value.Type())
+	pointer.Elem().Set(value)
+	encoded, err := json.Marshal(pointer.Interface())
+
+	var text *string
 	restored := reflect.New(value.Type())
-	encoded, err := json.Marshal(value.Interface())
 	err = cmp.Or(err, json.Unmarshal(encoded, &text), json.Unmarshal(encoded, restored.Interface()))
 	if err != nil || !reflect.DeepEqual(restored.Elem().Interface(), value.Interface()) {
-		return nil, fmt.Errorf("contains a %s, whose own encoding may lose data, so convert it first", value.Type())
+		return nil, errLossy
 	}
-	return text, nil
+	if text == nil {
+		return nil, nil
+	}
+	return *text, nil
 }
 
 func mapFields(value reflect.Value) (any, error) {
@@ -107,7 +155,8 @@ func addStructFields(fields map[string]any, value reflect.Value, depth int) erro
 		field := value.Type().Field(i)
 		tag := field.Tag.Get("json")
 		name, _, _ := strings.Cut(tag, ",")
-		if inner := reflect.Indirect(value.Field(i)); field.Anonymous && name == "" && inner.Kind() == reflect.Struct {
+		inner := reflect.Indirect(value.Field(i))
+		if field.Anonymous && name == "" && inner.Kind() == reflect.Struct && !hasOwnEncoding(inner.Type()) {
 			if err := addStructFields(fields, inner, depth+1); err != nil {
 				return err
 			}

@@ -4,10 +4,14 @@ import (
 	"encoding/json"
 	"math"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/encoding/protojson"
+
 	"example.com/approvals"
+	pb "example.com/approvals/approvalsv1"
 )
 
 type owner struct{ Name string }
@@ -54,4 +58,82 @@ func TestValueThatJSONWouldChangeIsRejected(t *testing.T) {
 	if _, err := approvals.Canonical(map[string]any{"\xff": 1}); err == nil {
 		t.Error("a name that is not UTF-8")
 	}
+}
+
+// optional is like the types for nullable columns.
+type optional struct{ text *string }
+
+func (o *optional) MarshalJSON() ([]byte, error)    { return json.Marshal(o.text) }
+func (o *optional) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, &o.text) }
+
+type options struct {
+	Force bool `json:"force,omitempty"`
+	Days  int  `json:"days,omitzero"`
+}
+
+var ordinaryValues = []struct {
+	value     any
+	canonical string
+}{
+	{[]string(nil), `[]`},
+	{[]byte(nil), `""`},
+	{map[string]int(nil), `{}`},
+	{options{}, `{"days":0,"force":false}`},
+	{approvals.Context{"inner": options{}}, `{"inner":{"days":0,"force":false}}`},
+	{float32(0.1), `0.1`},
+	{math.SmallestNonzeroFloat64, `5e-324`},
+	{30 * 24 * time.Hour, `"720h0m0s"`},
+	{365 * 24 * time.Hour, `"8760h0m0s"`},
+	{optional{}, `null`},
+	{optional{new(string)}, `""`},
+	{"<a>\x01", `"<a>\u0001"`},
+}
+
+func TestOrdinaryValuesHaveAReadableForm(t *testing.T) {
+	for _, c := range ordinaryValues {
+		equal(t, must(approvals.Canonical(approvals.Context{"v": c.value})), `{"v":`+c.canonical+`}`)
+	}
+}
+
+type Password struct{ Value string }
+
+func (*Password) MarshalJSON() ([]byte, error) { return []byte(`"***"`), nil }
+
+// price has an encoding and an Equal method that both ignore the currency.
+type price struct{ Amount, Currency string }
+
+func (p price) Equal(other price) bool       { return p.Amount == other.Amount }
+func (p price) MarshalText() ([]byte, error) { return []byte(p.Amount), nil }
+
+func (p *price) UnmarshalText(text []byte) error {
+	p.Amount = string(text)
+	return nil
+}
+
+func TestEncodingThatHidesDataIsRejected(t *testing.T) {
+	// Both fields have MarshalJSON, so the struct has none.
+	type ambiguous struct {
+		Password
+		json.RawMessage
+	}
+	password := Password{"hunter2"}
+	for _, value := range []any{
+		password, &password, []Password{password}, ambiguous{password, []byte(`""`)}, price{"5", "EUR"}, struct{ *price }{&price{"5", "EUR"}},
+	} {
+		encoded, err := json.Marshal(approvals.Context{"v": value})
+		if err == nil || !strings.Contains(err.Error(), "may lose data") || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%T: %s, %v", value, encoded, err)
+		}
+	}
+}
+
+func TestProtobufMessageGetsAdviceThatWorks(t *testing.T) {
+	message := &pb.DeleteWorkspaceRequest{WorkspaceId: "w1"}
+	_, err := approvals.Canonical(approvals.Context{"request": message})
+	if err == nil || !strings.Contains(err.Error(), "protojson and EmitUnpopulated") {
+		t.Fatal(err)
+	}
+	var fields map[string]any
+	equal(t, json.Unmarshal(must(protojson.MarshalOptions{EmitUnpopulated: true}.Marshal(message)), &fields), nil)
+	equal(t, must(approvals.Canonical(fields)), `{"force":false,"namespace":"","workspaceId":"w1"}`)
 }

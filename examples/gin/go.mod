@@ -6,6 +6,7 @@ require (
 	example.com/approvals v0.0.0
 	github.com/gin-gonic/gin v1.12.0
 	github.com/golang-jwt/jwt/v5 v5.4.0
+	github.com/shopspring/decimal v1.6.0
 	google.golang.org/protobuf v1.36.12
 )
 

@@ -76,6 +76,7 @@ async fn run(language: &str) {
     let servers_json = json!({
         "authority": format!("http://{}", server.address),
         "strict": format!("http://{}", strict.address),
+        "database": database.url,
         "tokens": {
             "backend": backend.path(),
             "approver": approver.path(),
