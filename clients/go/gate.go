@@ -32,10 +32,11 @@ func NewGate(config Config) (*Gate, error) {
 	return &Gate{servers}, nil
 }
 
-// Close ends all calls and subscriptions of this gate and of those made from it by WithToken, and
-// closes their connections. Later calls fail with *Unavailable.
+// Close ends the calls and subscriptions of this gate and of those made from it by WithToken. It
+// waits up to five seconds for result reports that are under way, and then closes the connections.
+// Later calls fail with *Unavailable, so shut down your own server first.
 //
-// Closing a gate from WithToken leaves the original gate open.
+// Closing a gate from WithToken returns at once. The original gate stays open, and sends the reports.
 func (g *Gate) Close() {
 	g.servers.close()
 }
@@ -214,6 +215,16 @@ func (p *Permit) Report(ctx context.Context, result OperationResult) error {
 		Namespace: p.Approval.GetNamespace(), ApprovalId: p.Approval.GetId(), Result: pb.OperationResult(result),
 	}
 	return p.gate.Call(ctx, report, &pb.ReportResultResponse{})
+}
+
+// reportInBackground counts the report before it returns, so that a Close right after it waits.
+func (p *Permit) reportInBackground(ctx context.Context, result OperationResult) {
+	reports := p.gate.servers.reports
+	reports.add(1)
+	go func() {
+		defer reports.add(-1)
+		p.tryReport(ctx, result)
+	}()
 }
 
 // tryReport reports a result unless the operation already has. It does so even if the context is

@@ -11,12 +11,16 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 
 	pb "example.com/approvals/approvalsv1"
 )
 
 // ErrUngated is the error that your function returns for a request that needs no approval.
 var ErrUngated = errors.New("no approval is needed")
+
+// The status of a cancelled call, which may have run.
+const statusClientClosedRequest = 499
 
 type permitKey struct{}
 
@@ -33,7 +37,8 @@ func PermitFrom(ctx context.Context) *Permit {
 //
 // Authenticate and authorise before it: otherwise a request that you refuse anyway uses up an
 // approval. The handler finishes even if the client disconnects. The status of its response becomes
-// the reported result.
+// the reported result. The result is Unknown if the handler writes nothing, and for gRPC and
+// Connect streams.
 //
 // If an earlier middleware has already responded, it asks nobody and skips the handler. net/http
 // does not reveal that, so this needs a ResponseWriter with a Written or BytesWritten method, or a
@@ -67,11 +72,20 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 			ctx := context.WithValue(context.WithoutCancel(r.Context()), permitKey{}, permit)
 			recorder := &recorder{ResponseWriter: w}
 			result := Unknown // after a panic
-			defer func() { go permit.tryReport(ctx, result) }()
+			defer func() { permit.reportInBackground(ctx, result) }()
+			isRPC := hasResultInTrailers(r) // before the handler can change the headers
 			next.ServeHTTP(recorder, r.WithContext(ctx))
-			result = recorder.result()
+			if !isRPC {
+				result = recorder.result()
+			}
 		})
 	}
+}
+
+// hasResultInTrailers reports whether the request's protocol answers a failure with status 200.
+func hasResultInTrailers(r *http.Request) bool {
+	contentType := strings.ToLower(r.Header.Get("Content-Type"))
+	return strings.HasPrefix(contentType, "application/grpc") || strings.HasPrefix(contentType, "application/connect+")
 }
 
 // isGinWriter reports whether w, or a writer that it wraps, is a gin.ResponseWriter.
@@ -117,6 +131,11 @@ func (r *recorder) WriteHeader(status int) {
 	r.ResponseWriter.WriteHeader(status)
 }
 
+func (r *recorder) Write(body []byte) (int, error) {
+	r.status = cmp.Or(r.status, http.StatusOK)
+	return r.ResponseWriter.Write(body)
+}
+
 func (r *recorder) Flush() {
 	r.FlushError()
 }
@@ -149,9 +168,12 @@ func (r *recorder) Unwrap() http.ResponseWriter {
 
 func (r *recorder) result() OperationResult {
 	switch {
-	case r.isHijacked:
+	case r.isHijacked || r.status == statusClientClosedRequest:
 		return Unknown
-	case r.status == 0 || r.status < 300 || r.status == http.StatusSeeOther:
+	case r.status == 0:
+		// echo writes a handler's error only after the middleware has returned.
+		return Unknown
+	case r.status < 300 || r.status == http.StatusSeeOther:
 		return Succeeded
 	case r.status >= 400 && r.status < 500:
 		return Failed

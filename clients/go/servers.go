@@ -43,6 +43,7 @@ type servers struct {
 	// preferred is the server that answered last.
 	preferred *atomic.Int64
 	lifetime  *lifetime
+	reports   *reportTracker
 }
 
 func newServers(config Config) (*servers, error) {
@@ -59,7 +60,10 @@ func newServers(config Config) (*servers, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &servers{config: config, tls: tls, preferred: new(atomic.Int64), lifetime: newLifetime(nil)}
+	s := &servers{
+		config: config, tls: tls, preferred: new(atomic.Int64),
+		lifetime: newLifetime(nil), reports: &reportTracker{lifetime: newLifetime(nil)},
+	}
 	if config.TokenFile != "" {
 		token, err := fileToken(config.TokenFile)
 		if err != nil {
@@ -83,6 +87,7 @@ func (s *servers) close() {
 	if s.lifetime.parent != nil {
 		return // The connections belong to the original gate.
 	}
+	s.reports.drain()
 	for _, connection := range s.connections {
 		connection.Close()
 	}
@@ -122,10 +127,16 @@ func (s *servers) call(
 	if err := checkEncoding(message(wait)); err != nil {
 		return err
 	}
-	if s.lifetime.hasEnded() {
+	lifetime := s.lifetime
+	if method == pb.ApprovalService_ReportResult_FullMethodName {
+		s.reports.add(1)
+		defer s.reports.add(-1)
+		lifetime = s.reports.lifetime
+	}
+	if lifetime.hasEnded() {
 		return &Unavailable{message: "the gate is closed"}
 	}
-	ctx, unbind := s.lifetime.bind(callerCtx)
+	ctx, unbind := lifetime.bind(callerCtx)
 	defer unbind()
 	ctx, cancel := context.WithTimeout(ctx, s.config.Deadline)
 	defer cancel()

@@ -10,7 +10,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/gin-gonic/gin"
 
@@ -61,10 +60,8 @@ func expectRun(t *testing.T, fake *approvalstest.Fake, handler http.Handler, sta
 	expectStatus(t, handler, http.StatusAccepted)
 	fake.Approve(fake.Approvals()[0].Id)
 	expectStatus(t, handler, status)
-	// Middleware reports after the response.
-	for fake.Approvals()[0].Result == 0 {
-		time.Sleep(10 * time.Millisecond)
-	}
+	// Middleware reports after the response, and Close waits for that.
+	fake.Gate.Close()
 	if reported := fake.Approvals()[0].Result; approvals.OperationResult(reported) != result {
 		t.Error(reported)
 	}

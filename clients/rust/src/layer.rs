@@ -21,7 +21,8 @@
 //! The layer adds a [`RequestPermit`] to the extensions of a permitted request. Take the operation
 //! from it, so that the handler executes what was approved, once, and never runs without the layer.
 //! The handler finishes even if the client disconnects. Its status becomes the reported result: 2xx
-//! and 303 mean succeeded, 4xx failed, anything else and a panic unknown.
+//! and 303 mean succeeded, and 4xx except 499 means failed. Anything else is unknown, as are a
+//! panic, a gRPC call and a Connect stream. [`Gate::close`] waits for these reports.
 
 use std::{
     future, mem,
@@ -34,6 +35,7 @@ use std::{
 use http::{HeaderValue, Request, Response, StatusCode, header, request::Parts};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::JoinError};
+use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::Code;
 use tower_layer::Layer;
 use tower_service::Service;
@@ -144,11 +146,16 @@ where
             let operation = permit.operation().clone();
             let permitted = PermittedOperation { operation, approval: permit.approval().cloned() };
             parts.extensions.insert(RequestPermit(Arc::new(Mutex::new(Some(permitted)))));
-            let mut guard = ReportGuard { permit: Some(permit), result: OperationResult::Unknown };
+            let mut guard = ReportGuard {
+                permit: Some(permit),
+                result: OperationResult::Unknown,
+                under_way: gate.servers.reports.token(),
+            };
+            let is_rpc = has_result_in_trailers(&parts);
             let result = inner.call(Request::from_parts(parts, body)).await;
             guard.result = match &result {
-                Ok(result) => result_for(result.status()),
-                Err(_) => OperationResult::Unknown,
+                Ok(response) if !is_rpc => result_for(response.status()),
+                Ok(_) | Err(_) => OperationResult::Unknown,
             };
             result
         };
@@ -168,11 +175,21 @@ where
     }
 }
 
+/// Whether the request's protocol answers a failure with status 200.
+fn has_result_in_trailers(request: &Parts) -> bool {
+    request.headers.get(header::CONTENT_TYPE).is_some_and(|value| {
+        let value = value.as_bytes().to_ascii_lowercase();
+        value.starts_with(b"application/grpc") || value.starts_with(b"application/connect+")
+    })
+}
+
 /// The result of an operation, from its handler's response.
 fn result_for(status: StatusCode) -> OperationResult {
     match status {
         StatusCode::SEE_OTHER => OperationResult::Succeeded,
         status if status.is_success() => OperationResult::Succeeded,
+        // A cancelled call may have run.
+        status if status == 499 => OperationResult::Unknown,
         status if status.is_client_error() => OperationResult::Failed,
         _ => OperationResult::Unknown,
     }
@@ -182,6 +199,8 @@ fn result_for(status: StatusCode) -> OperationResult {
 struct ReportGuard {
     permit: Option<Permit>,
     result: OperationResult,
+    /// Held while the handler runs, because a server does not wait for it once its client has gone.
+    under_way: TaskTrackerToken,
 }
 
 impl Drop for ReportGuard {
@@ -189,11 +208,12 @@ impl Drop for ReportGuard {
         let (Some(permit), result) = (self.permit.take(), self.result) else { return };
         // The response does not wait for the report.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move {
+            let report = async move {
                 if let Err(error) = permit.report(result).await {
                     tracing::warn!(%error, ?result, "cannot report the result of an operation");
                 }
-            });
+            };
+            self.under_way.task_tracker().spawn_on(report, &runtime);
         }
     }
 }

@@ -130,12 +130,15 @@ impl Gate {
         Self { servers: Arc::new(self.servers.with_token(token)), ..self.clone() }
     }
 
-    /// Ends all calls and subscriptions of this gate, of its clones, and of the gates made from it
-    /// by [`Gate::with_token`], and closes their connections. Later calls fail as in an outage.
+    /// Ends the calls and subscriptions of this gate, of its clones, and of the gates made from it
+    /// by [`Gate::with_token`]. It waits up to five seconds for result reports that are under way,
+    /// and then closes the connections. Later calls fail as in an outage, so shut down your own
+    /// server first.
     ///
-    /// Closing a gate from `with_token` leaves the original gate open.
-    pub fn close(&self) {
-        self.servers.closed.cancel();
+    /// Closing a gate from `with_token` returns at once. The original gate stays open, and sends
+    /// the reports.
+    pub async fn close(&self) {
+        self.servers.close().await;
     }
 
     /// Calls a generated client from [`proto`], with the gate's servers, credential and retries,

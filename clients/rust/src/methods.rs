@@ -99,7 +99,9 @@ impl Gate {
         &self,
         request: proto::ReportResultRequest,
     ) -> Result<Approval, Error> {
-        let response = self.call(request, rpc!(ApprovalServiceClient::report_result)).await?;
+        let _under_way = self.servers.reports.token();
+        let gate = Self { servers: self.servers.for_report().into(), ..self.clone() };
+        let response = gate.call(request, rpc!(ApprovalServiceClient::report_result)).await?;
         required(response.approval)
     }
 

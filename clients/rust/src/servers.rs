@@ -14,7 +14,10 @@ use approval_api::proto::checked_duration;
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use futures_util::TryFutureExt;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::TaskTracker,
+};
 use tonic::{
     Code, Request, Response, Status,
     transport::{Channel, Endpoint},
@@ -34,6 +37,9 @@ const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The authority waits for a decision for at most this share of an attempt's timeout.
 const MAX_WAIT_SHARE: f64 = 0.8;
 
+/// Closing a gate waits this long for reports.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The servers of one authority.
 #[derive(Clone)]
 pub struct Servers {
@@ -46,6 +52,11 @@ pub struct Servers {
     pub(super) wait: Duration,
     /// Cancelled when the gate is closed.
     pub(super) closed: CancellationToken,
+    /// The result reports that are under way on `channels`.
+    pub(super) reports: TaskTracker,
+    /// Closes `channels`, after the last report.
+    disconnected: CancellationToken,
+    owns_connections: bool,
 }
 
 /// Runs the tasks of a connection until a token is cancelled. Otherwise they, and the socket, would
@@ -85,8 +96,8 @@ impl Servers {
         deadline: Duration,
         wait: Duration,
     ) -> Self {
-        let closed = CancellationToken::new();
-        let channels = endpoints.iter().map(|endpoint| connect(endpoint, &closed)).collect();
+        let disconnected = CancellationToken::new();
+        let channels = endpoints.iter().map(|endpoint| connect(endpoint, &disconnected)).collect();
         let token = token.map(Arc::new);
         Self {
             endpoints: endpoints.into(),
@@ -95,13 +106,38 @@ impl Servers {
             token,
             deadline,
             wait,
-            closed,
+            closed: CancellationToken::new(),
+            reports: TaskTracker::new(),
+            disconnected,
+            owns_connections: true,
         }
     }
 
     /// The same connections with another token.
     pub(super) fn with_token(&self, token: Token) -> Self {
-        Self { token: Some(Arc::new(token)), closed: self.closed.child_token(), ..self.clone() }
+        Self {
+            token: Some(Arc::new(token)),
+            closed: self.closed.child_token(),
+            owns_connections: false,
+            ..self.clone()
+        }
+    }
+
+    /// The same connections for a report, which continues while the gate is closing.
+    pub(super) fn for_report(&self) -> Self {
+        Self { closed: self.disconnected.clone(), ..self.clone() }
+    }
+
+    pub(super) async fn close(&self) {
+        self.closed.cancel();
+        if self.owns_connections {
+            // The guard also disconnects if the caller stops waiting.
+            let _disconnect = self.disconnected.drop_guard_ref();
+            self.reports.close();
+            if timeout(CLOSE_TIMEOUT, self.reports.wait()).await.is_err() {
+                tracing::warn!(count = self.reports.len(), "closing with unreported results");
+            }
+        }
     }
 
     pub(super) fn check_open(&self) -> Result<(), Error> {
@@ -333,6 +369,18 @@ mod tests {
             let status = Status::with_error_details(Code::Unavailable, "", details);
             assert_eq!(server_retry_delay(&status), Duration::from_secs(expected));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn close_ends_calls_at_once_and_reports_after_its_timeout() {
+        let servers = Servers::new(Vec::new(), None, Duration::ZERO, Duration::ZERO);
+        let _stuck_report = servers.reports.token();
+        let mut closing = pin!(servers.close());
+        timeout(Duration::from_secs(4), &mut closing).await.unwrap_err();
+        assert!(servers.check_open().is_err());
+        assert!(servers.for_report().check_open().is_ok());
+        timeout(Duration::from_secs(2), closing).await.unwrap();
+        assert!(servers.for_report().check_open().is_err());
     }
 
     #[test]

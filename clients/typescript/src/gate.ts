@@ -269,7 +269,9 @@ export class Gate {
    * result can be corrected; otherwise it throws `Refused` with RESULT_RECORDED.
    */
   async reportResult(request: Fields<typeof proto.ReportResultRequestSchema>): Promise<Approval> {
-    const response = await this.call((approvals, options) => approvals.reportResult(request, options));
+    const response = await this.#servers.report(this.#token, ({ approvals }, options) =>
+      approvals.reportResult(request, options),
+    );
     return fieldOf(response, "approval");
   }
 
@@ -356,14 +358,16 @@ export class Gate {
   }
 
   /**
-   * Closes the connections and ends all subscriptions, including those of `withToken` gates. Calls
-   * in progress and later ones throw `Unavailable`.
+   * Ends the calls and subscriptions, including those of `withToken` gates. It waits up to five
+   * seconds for result reports that are under way, and then closes the connections. Calls in
+   * progress and later ones throw `Unavailable`, so close your own server first.
    *
-   * Closing a gate from `withToken` leaves the original gate open.
+   * Closing a gate from `withToken` resolves at once. The original gate stays open, and sends the
+   * reports.
    */
-  close(): void {
+  async close(): Promise<void> {
     this.#closing.abort();
-    if (this.#ownsConnections) this.#servers.close();
+    if (this.#ownsConnections) await this.#servers.close();
   }
 
   #call<Response>(attempt: Attempt<Response>): Promise<Response> {

@@ -6,6 +6,9 @@ import { ApprovalError, Denied, InvalidOperation, Pending, Refused } from "./err
 import type { Gate, Permit } from "./gate.js";
 import type { Operation } from "./operation.js";
 
+/** gRPC and Connect streams answer a failure with status 200. */
+const RPC_CONTENT_TYPE = /^application\/(grpc|connect\+)/i;
+
 const permits = new WeakMap<object, Permit>();
 
 /** The permit of a request that a gate has permitted. Throws if no gate did. */
@@ -51,19 +54,21 @@ export async function authorize(
 /** Remembers the permit of a request, and reports the result when its handler ends the response. */
 function attachPermit(request: object, response: ServerResponse, permit: Permit): void {
   permits.set(request, permit);
+  const hasResultInTrailers = RPC_CONTENT_TYPE.test(response.req.headers["content-type"] ?? "");
   const end = response.end;
   // Wrap `end` instead of listening for an event: none fires if the client has disconnected, but
   // the handler keeps running.
   response.end = function (this: ServerResponse, ...content: unknown[]) {
     response.end = end;
-    void permit.tryReport(resultFor(response.statusCode));
+    void permit.tryReport(hasResultInTrailers ? "unknown" : resultFor(response.statusCode));
     return Reflect.apply(end, this, content);
   } as typeof end;
 }
 
 function resultFor(status: number): "succeeded" | "failed" | "unknown" {
   if ((status >= 200 && status < 300) || status === 303) return "succeeded";
-  return status >= 400 && status < 500 ? "failed" : "unknown";
+  // 499 is a cancelled call, which may have run.
+  return status >= 400 && status < 499 ? "failed" : "unknown";
 }
 
 /** The response to a request whose operation is held. */

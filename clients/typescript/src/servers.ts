@@ -1,5 +1,6 @@
 // The servers of one authority: connections, retries and error handling.
 
+import { setMaxListeners } from "node:events";
 import { isIPv4 } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ConnectionOptions } from "node:tls";
@@ -20,6 +21,8 @@ import { credential, TOKEN_OR_JWT, type Token } from "./token.js";
 const MIN_ATTEMPT_TIMEOUT_MS = 500;
 /** The authority waits for a decision for at most this share of an attempt's timeout. */
 const MAX_WAIT_SHARE = 0.8;
+/** `close` waits this long for reports. */
+const CLOSE_TIMEOUT_MS = 5000;
 const TEMPORARY_CODES = [Code.Unavailable, Code.DeadlineExceeded, Code.Canceled];
 const SERVER_FAILURE_CODES = [Code.Internal, Code.Unknown, Code.DataLoss];
 
@@ -61,6 +64,8 @@ export class Servers {
   readonly #connections: Connection[];
   readonly #tls: () => ConnectionOptions;
   readonly #deadline: number;
+  readonly #reports = new Set<Promise<unknown>>();
+  readonly #disconnecting = new AbortController();
   /** The server that answered last. */
   #preferred = 0;
 
@@ -76,6 +81,8 @@ export class Servers {
     this.#tls = reloadingTls(tls ?? {}, tlsFiles ?? {});
     this.#deadline = deadline * 1000;
     this.wait = wait * 1000;
+    // Every report listens while it runs.
+    setMaxListeners(0, this.#disconnecting.signal);
     this.#connections = this.#urls.map((_, server) => this.connect(server));
   }
 
@@ -92,9 +99,20 @@ export class Servers {
     };
   }
 
-  /** Closes the connections that calls share. */
-  close(): void {
+  /** Waits for the reports, and closes the connections that calls share. */
+  async close(): Promise<void> {
+    const timer = setTimeout(() => this.#disconnecting.abort(), CLOSE_TIMEOUT_MS);
+    while (this.#reports.size > 0) await Promise.allSettled(this.#reports);
+    clearTimeout(timer);
+    this.#disconnecting.abort();
     for (const connection of this.#connections) connection.close();
+  }
+
+  /** Makes a call that `close` waits for. */
+  report<Response>(token: Token | undefined, attempt: Attempt<Response>): Promise<Response> {
+    const report = this.call(token, 0, attempt, [this.#disconnecting.signal]);
+    this.#reports.add(report);
+    return report.finally(() => this.#reports.delete(report));
   }
 
   /**

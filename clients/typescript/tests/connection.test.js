@@ -63,3 +63,22 @@ test("a slow subscriber gets the whole snapshot, even if its stream ends meanwhi
   assert.equal(subscription.snapshotCount, 1);
   assert.deepEqual(cursors, [...Array(PENDING).fill(""), "c", "cc"]);
 });
+
+test("close ends calls at once, and waits a limited time for reports", { timeout: 120_000 }, async (t) => {
+  const reportResult = ({ approvalId }, { signal }) =>
+    approvalId === "stuck" ? once(signal, "abort") : { approval: { id: approvalId } };
+  const routes = (router) => router.service(ApprovalService, { reportResult, getStatus: () => ({}) });
+  const server = createServer(connectNodeAdapter({ routes }));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  const gate = new Gate(`http://127.0.0.1:${server.address().port}`, undefined, { deadline: 60 });
+
+  const calls = Promise.allSettled([
+    gate.getStatus(),
+    gate.withToken("user").reportResult({ approvalId: "answered" }),
+    gate.reportResult({ approvalId: "stuck" }),
+  ]);
+  await gate.close();
+  const outcomes = (await calls).map(({ value, reason }) => value?.id ?? reason?.message);
+  assert.deepEqual(outcomes, ["the gate is closed", "answered", "the gate is closed"]);
+});

@@ -31,6 +31,7 @@ const withExpress = (mount) => async (gate, operation, handled) => {
 
 const withFastify = (mount) => async (gate, operation, handled) => {
   const app = fastify();
+  app.addContentTypeParser("*", (_request, _body, done) => done(null));
   mount(app, forFastify.gated(gate, operation), async (request, reply) => {
     return reply.code(handled(forFastify.permitOf(request))).send();
   });
@@ -78,14 +79,17 @@ for (const [name, start] of Object.entries(applications)) {
   });
 
   test(`${name} reports the result`, async () => {
-    const gate = new Gate(run.authority, run.tokens.backend);
     const approver = new Gate(run.authority, run.tokens.approver);
     const operation = () => ({ workspaceId: name, action: "delete_workspace", onBehalfOf: NOBODY });
-    for (const [status, result] of [
+    for (const [status, result, contentType = "text/plain"] of [
       [204, OperationResult.SUCCEEDED],
       [409, OperationResult.FAILED],
       [304, OperationResult.UNKNOWN],
+      [499, OperationResult.UNKNOWN],
+      [200, OperationResult.UNKNOWN, "application/grpc-web+proto"],
+      [200, OperationResult.UNKNOWN, "application/connect+json"],
     ]) {
+      const gate = new Gate(run.authority, run.tokens.backend);
       const held = await gate.require(operation()).catch((held) => held);
       assert.ok(held instanceof Pending, held);
       const approvalId = held.approval.id;
@@ -93,14 +97,12 @@ for (const [name, start] of Object.entries(applications)) {
         approvals.decide({ approvalId, decision: Decision.APPROVE }, options),
       );
       const app = await start(gate, operation, () => status);
-      assert.equal((await fetch(`${app.url}/x`, { method: "DELETE" })).status, status);
+      const headers = { "content-type": contentType };
+      assert.equal((await fetch(`${app.url}/x`, { method: "DELETE", headers })).status, status);
       app.close();
-      // The response does not wait for the report.
-      for (let reported = OperationResult.UNSPECIFIED; reported !== result; ) {
-        assert.equal(reported, OperationResult.UNSPECIFIED);
-        const answer = await approver.getApproval({ approvalId });
-        reported = answer.result;
-      }
+      // The response does not wait for the report, but this does.
+      await gate.close();
+      assert.equal((await approver.getApproval({ approvalId })).result, result);
     }
   });
 }

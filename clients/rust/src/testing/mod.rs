@@ -162,7 +162,7 @@ mod tests {
     async fn closed_fake_is_unavailable() {
         let fake = FakeGate::default();
         let gate = fake.gate();
-        gate.close();
+        gate.close().await;
         let deletion = Operation::new("w1", "delete", User::named("sam"));
         let errors = [
             format!("{:?}", gate.get_policy().await.err()),

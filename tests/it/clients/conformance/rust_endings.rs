@@ -115,10 +115,9 @@ async fn end_subscriptions(servers: HashMap<String, String>) {
         timeout(age, read_to_end(&mut subscription)).await.expect_err("it continues");
         match number / 10 % 3 {
             0 => return None,
-            1 => gate.close(),
+            1 => gate.close().await,
             _ => {
-                let close = async { gate.close() };
-                let (error, ()) = tokio::join!(read_to_end(&mut subscription), close);
+                let (error, ()) = tokio::join!(read_to_end(&mut subscription), gate.close());
                 assert!(matches!(error, SubscriptionError::Closed), "{situation:?}: {error:?}");
             }
         }
@@ -151,7 +150,7 @@ async fn end_subscriptions(servers: HashMap<String, String>) {
     unread.next().await.expect("a bookmark");
     viewer.get_policy().await.expect("a connection for calls");
     assert_eq!(resources().descriptors, at_start.descriptors + 2);
-    gates.values().for_each(Gate::close);
+    join_all(gates.values().map(Gate::close)).await;
     until_resources_are(at_start).await;
 }
 

@@ -279,3 +279,25 @@ async fn every_result_is_reported() {
         assert_eq!(reported(&alice, &id).await, expected, "{body}");
     }
 }
+
+#[tokio::test]
+async fn rpc_results_are_unknown_and_close_waits_for_the_report() {
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
+    for (content_type, status, expected) in [
+        ("application/json", 200_u16, proto::OperationResult::Succeeded),
+        ("application/json", 499, proto::OperationResult::Unknown),
+        ("application/grpc", 200, proto::OperationResult::Unknown),
+        ("application/connect+json", 200, proto::OperationResult::Unknown),
+    ] {
+        let id = crate::harness::id(&backend.require("w1", "secret_write").await);
+        alice.approve(&id).await;
+        let gate = gate(server.address).await;
+        let handler = service_fn(move |_: Request<()>| {
+            ready(Response::builder().status(status).body(String::new()))
+        });
+        let request = Request::post("/").header("content-type", content_type).body(()).unwrap();
+        GateLayer::new(gate.clone(), write_secret).layer(handler).call(request).await.unwrap();
+        gate.close().await;
+        assert_eq!(reported(&alice, &id).await, expected, "{content_type}, {status}");
+    }
+}

@@ -166,11 +166,11 @@ async fn closing_a_gate_closes_those_derived_from_it_but_not_its_origin() {
     let Fixture { server, .. } = Fixture::new().await;
     let backend = gate(server.address).await;
     let alice = as_subject(&backend, "alice");
-    as_subject(&backend, "viewer").close();
+    as_subject(&backend, "viewer").close().await;
     let mut subscription = alice.subscribe(Default::default());
     subscription.next().await.unwrap();
     request(&backend).await;
-    backend.close();
+    backend.close().await;
     assert!(matches!(subscription.next().await, Err(SubscriptionError::Closed)));
     assert!(alice.get_policy().await.unwrap_err().to_string().ends_with("the gate is closed"));
 }

@@ -1,0 +1,84 @@
+package approvals_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"example.com/approvals"
+	"example.com/approvals/approvalstest"
+	pb "example.com/approvals/approvalsv1"
+)
+
+func gated(gate *approvals.Gate, handler http.HandlerFunc) http.Handler {
+	return approvals.Middleware(gate, func(*http.Request) (approvals.Operation, error) { return operation("w1"), nil })(handler)
+}
+
+func TestMiddlewareReportsOnlyAResultThatItKnows(t *testing.T) {
+	writeBody := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "deleted") }
+	failInTrailers := func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusOK)
+		w.Header().Set(http.TrailerPrefix+"Grpc-Status", "13")
+	}
+	for name, c := range map[string]struct {
+		contentType string
+		handler     http.HandlerFunc
+		result      approvals.OperationResult
+	}{
+		"only a body":    {"application/json", writeBody, approvals.Succeeded},
+		"not found":      {"application/json", http.NotFound, approvals.Failed},
+		"error in echo":  {"", func(http.ResponseWriter, *http.Request) {}, approvals.Unknown},
+		"cancelled":      {"", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(499) }, approvals.Unknown},
+		"gRPC":           {"application/grpc", failInTrailers, approvals.Unknown},
+		"gRPC-Web":       {"Application/GRPC-Web+proto", writeBody, approvals.Unknown},
+		"Connect stream": {"application/connect+json", writeBody, approvals.Unknown},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fake := approvalstest.New(t)
+			fake.Approve(pendingID(t, fake.Gate, "w1"))
+			request := httptest.NewRequest(http.MethodPost, "/", nil)
+			request.Header.Set("Content-Type", c.contentType)
+			gated(fake.Gate, c.handler).ServeHTTP(httptest.NewRecorder(), request)
+			// The report has hardly started, so this also tests that Close waits for it.
+			fake.Gate.Close()
+			equal(t, approvals.OperationResult(fake.Approvals()[0].Result), c.result)
+		})
+	}
+}
+
+func TestCloseEndsCallsAtOnceAndWaitsFiveSecondsForReports(t *testing.T) {
+	for _, latency := range []time.Duration{time.Second, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			slowServer := func(ctx context.Context, _ string, _, _ any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
+				select {
+				case <-time.After(latency):
+					return nil
+				case <-ctx.Done():
+					return ctx.Err()
+				}
+			}
+			gate := gateWith(t, approvals.Config{
+				Endpoints: []string{"http://127.0.0.1:1"}, Deadline: time.Hour,
+				DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(slowServer)},
+			})
+			user := gate.WithToken(approvals.StaticToken("token"))
+			var callErr, reportErr error
+			go func() { _, callErr = user.GetPolicy(ctx) }()
+			go func() { reportErr = user.Call(ctx, &pb.ReportResultRequest{}, &pb.ReportResultResponse{}) }()
+			synctest.Wait()
+
+			started := time.Now()
+			gate.Close()
+			synctest.Wait()
+			equal(t, time.Since(started), min(latency, 5*time.Second))
+			errorOfType[*approvals.Unavailable](t, callErr)
+			equal(t, reportErr == nil, latency < 5*time.Second)
+		})
+	}
+}
