@@ -31,7 +31,8 @@ impl BackendOutcome {
             Self::Http(status) | Self::Tool(status) => {
                 let result = match status.as_u16() {
                     200..300 => OperationResult::Succeeded,
-                    400..500 => refused,
+                    // 499 is a cancelled call, which may have run.
+                    400..499 => refused,
                     // A backend can fail or redirect after it has done the work.
                     _ => OperationResult::Unknown,
                 };
@@ -51,7 +52,7 @@ impl BackendOutcome {
             Self::Graphql(status, answer) => {
                 let (result, what) = match (status.as_u16(), answer) {
                     (200..300, Answer::Data) => (OperationResult::Succeeded, ""),
-                    (400..500, Answer::Errors { has_data: false } | Answer::Unreadable) => {
+                    (400..499, Answer::Errors { has_data: false } | Answer::Unreadable) => {
                         (refused, "")
                     }
                     (_, Answer::Errors { .. }) => (OperationResult::Unknown, ", GraphQL errors"),
@@ -123,6 +124,16 @@ mod tests {
             let status = StatusCode::from_u16(status).expect("a status");
             let report = BackendOutcome::Graphql(status, Answer::of(body.as_bytes())).report(true);
             assert_eq!(report.expect("a result").0, expected, "{status} {body}");
+        }
+    }
+
+    #[test]
+    fn cancelled_call_may_have_run() {
+        let status = StatusCode::from_u16(499).unwrap();
+        for outcome in
+            [BackendOutcome::Http(status), BackendOutcome::Graphql(status, Answer::Unreadable)]
+        {
+            assert_eq!(outcome.report(true).unwrap().0, OperationResult::Unknown);
         }
     }
 
