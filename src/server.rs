@@ -89,6 +89,7 @@ pub struct Server {
     approvals: Arc<ApprovalService>,
     auth_layer: AuthLayer,
     services: RoutesBuilder,
+    service_names: Vec<&'static str>,
     check_handler: Option<CheckHandler>,
     shutdown_tasks: Vec<BoxFuture<'static, ()>>,
     /// Boxed, so that tokio's task code is compiled once for all of them.
@@ -139,6 +140,7 @@ impl Server {
             settings,
             approvals: approvals.clone(),
             services: RoutesBuilder::default(),
+            service_names: Vec::new(),
             check_handler: None,
             shutdown_tasks: Vec::new(),
             background,
@@ -166,6 +168,7 @@ impl Server {
         S::Future: Send,
     {
         self.services.add_service(self.auth_layer.protect(service));
+        self.service_names.push(S::NAME);
     }
 
     /// Serves `/check`, behind authentication.
@@ -196,7 +199,14 @@ impl Server {
         let Settings { tls, limits, reflection, readiness, drain_grace, .. } = self.settings;
         let draining = &self.approvals.draining;
         let call_limits = &self.auth_layer.call_limits;
-        let (health, health_service) = Health::serving(readiness).await;
+        let mut service_names = self.service_names;
+        if reflection {
+            service_names.extend([
+                pb::v1::server_reflection_server::SERVICE_NAME,
+                pb::v1alpha::server_reflection_server::SERVICE_NAME,
+            ]);
+        }
+        let (health, health_service) = Health::serving(readiness, service_names).await;
         let service = with_open_services(services, call_limits, health_service, reflection);
         let service = ConnectLayer { service, call_limits: call_limits.clone() };
         let service =

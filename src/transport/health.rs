@@ -3,25 +3,25 @@
 use approval_runtime::admin::{Phase, Readiness};
 use tonic_health::{
     ServingStatus,
-    pb::health_server::{Health as HealthService, HealthServer},
+    pb::health_server::{Health as HealthService, HealthServer, SERVICE_NAME},
     server::{HealthReporter, health_reporter},
 };
-
-/// The whole server, and each service.
-const SERVICE_NAMES: [&str; 3] =
-    ["", "approvals.v1.ApprovalService", "approvals.v1.WorkspaceService"];
 
 /// Reports the state in both places.
 pub(crate) struct Health {
     reporter: HealthReporter,
     readiness: Readiness,
+    service_names: Vec<&'static str>,
 }
 
 impl Health {
     /// Reports that the server is ready. Also returns the gRPC health service.
-    pub(crate) async fn serving(readiness: Readiness) -> (Self, HealthServer<impl HealthService>) {
+    pub(crate) async fn serving(
+        readiness: Readiness,
+        service_names: Vec<&'static str>,
+    ) -> (Self, HealthServer<impl HealthService>) {
         let (reporter, service) = health_reporter();
-        let health = Self { reporter, readiness };
+        let health = Self { reporter, readiness, service_names };
         health.set_status(ServingStatus::Serving).await;
         health.readiness.set_phase(Phase::Serving);
         (health, service)
@@ -34,7 +34,8 @@ impl Health {
     }
 
     async fn set_status(&self, status: ServingStatus) {
-        for name in SERVICE_NAMES {
+        // The empty name stands for the whole server.
+        for &name in ["", SERVICE_NAME].iter().chain(&self.service_names) {
             self.reporter.set_service_status(name, status).await;
         }
     }

@@ -174,12 +174,20 @@ async fn sigterm_and_ctrl_c_drain_the_server() {
 }
 
 #[tokio::test]
-async fn the_health_service_needs_no_credential() {
+async fn health_knows_every_service_and_needs_no_credential() {
     let Fixture { server: process, .. } = Fixture::spawn().await;
     let endpoint = Endpoint::from_shared(format!("http://{}", process.address));
     let channel = endpoint.expect("an address").connect().await.expect("connected");
     let mut health = HealthClient::new(channel);
-    for service in ["", "approvals.v1.ApprovalService", "approvals.v1.WorkspaceService"] {
+    for service in [
+        "",
+        "approvals.v1.ApprovalService",
+        "approvals.v1.WorkspaceService",
+        "approvals.v1alpha.ReportService",
+        "approvals.v1alpha.ToolCallService",
+        "envoy.service.auth.v3.Authorization",
+        "grpc.health.v1.Health",
+    ] {
         let check = HealthCheckRequest { service: service.to_owned() };
         let health = health.check(check).await.expect("healthy").into_inner();
         assert_eq!(health.status, 1, "{service} is serving");
@@ -197,7 +205,7 @@ async fn reflection_v1_lists_the_services() {
         message_request: Some(MessageRequest::ListServices(String::new())),
         ..Default::default()
     };
-    let asked = ServerReflectionClient::new(channel)
+    let asked = ServerReflectionClient::new(channel.clone())
         .server_reflection_info(tokio_stream::iter([list]))
         .await;
     let answer = asked.expect("answered").into_inner().message().await.expect("a message");
@@ -205,6 +213,8 @@ async fn reflection_v1_lists_the_services() {
     for service in ["approvals.v1.ApprovalService", "approvals.v1.WorkspaceService"] {
         assert!(answer.contains(service), "{answer}");
     }
+    let check = HealthCheckRequest { service: "grpc.reflection.v1.ServerReflection".to_owned() };
+    HealthClient::new(channel).check(check).await.expect("health knows reflection");
 }
 
 #[tokio::test]
