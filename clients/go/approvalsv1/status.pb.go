@@ -296,8 +296,8 @@ const file_approvals_v1_status_proto_rawDesc = "" +
 	"\vRoleBinding\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12#\n" +
 	"\rworkspace_ids\x18\x02 \x03(\tR\fworkspaceIds\x12\x18\n" +
-	"\aactions\x18\x03 \x03(\tR\aactionsB%\n" +
-	"\x14approvalauthority.v1B\vStatusProtoP\x01b\x06proto3"
+	"\aactions\x18\x03 \x03(\tR\aactionsB(\n" +
+	"\x14approvalauthority.v1B\x0eGetStatusProtoP\x01b\x06proto3"
 
 var (
 	file_approvals_v1_status_proto_rawDescOnce sync.Once
