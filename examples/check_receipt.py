@@ -306,7 +306,8 @@ def check(receipt, keys, passkeys):
         follows = before is None or (place[0] == before[0] and place[2] > before[2])
         must(follows and place[1] == (before[1] if before else 0) + 1, "an event is missing")
         before = place
-        heads.add(head)
+        # Copies of one checkpoint can have different signatures.
+        heads.add((origin, size, root))
         story.append((event, json.loads(private) if private else ABSENT))
     must(len(heads) == 1, "the events belong to different checkpoints")
     signatures = check_verdicts(story, origin.split("/")[-2], passkeys)

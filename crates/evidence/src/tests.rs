@@ -197,6 +197,20 @@ fn vectors() -> Value {
     let remove = |entry: usize| {
         with(&move |receipt| drop(receipt["events"].as_array_mut().expect("a list").remove(entry)))
     };
+    let mut of_two_approvals = events();
+    Arc::make_mut(&mut of_two_approvals[0].approval.request).id = Uuid::from_u128(2);
+    let of_two_approvals =
+        serde_json::to_value(log_of(of_two_approvals, 1).receipt()).expect("JSON");
+    // That log has the same later events, under another root.
+    let of_two_checkpoints =
+        with(&|receipt| receipt["events"][1] = of_two_approvals["events"][1].clone());
+    let cosigned = with(&|receipt| {
+        let (witness, _) = PrivateKey::new("witness.example.com", &[9; 32]).expect("a key");
+        let note = witness.sign(&log.checkpoint.to_string());
+        let (_, signature) = note.split_once("\n\n").expect("a signature");
+        let proof = &mut receipt["events"][1]["proof"];
+        *proof = format!("{}{signature}", proof.as_str().expect("a text")).into();
+    });
     let cases = [
         ("unchanged", 0, good.clone()),
         (
@@ -230,6 +244,9 @@ fn vectors() -> Value {
             2,
             serde_json::to_value(log_of(events(), 2).receipt()).expect("JSON"),
         ),
+        ("events of two approvals", 1, of_two_approvals),
+        ("proofs of two checkpoints", 1, of_two_checkpoints),
+        ("one proof has a second signature", 0, cosigned),
     ];
     let cases =
         cases.map(|(name, exit, receipt)| json!({"name": name, "exit": exit, "receipt": receipt}));
