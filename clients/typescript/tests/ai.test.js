@@ -5,7 +5,8 @@ import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { generateText, isStepCount, jsonSchema, tool } from "ai";
 import { Decision, Gate, NOBODY, OperationResult } from "approval-client";
-import { gated } from "approval-client/ai";
+import { gated, prepareResume } from "approval-client/ai";
+import { z } from "zod";
 import { run } from "./run.js";
 
 const gate = new Gate(run.authority, run.tokens.backend);
@@ -124,14 +125,31 @@ test("an MCP result with isError is reported as unknown", async () => {
   }
 });
 
-test("a tool with a Date in its input needs its own context", async () => {
-  const input = { before: new Date(0) };
-  const remove = tool({ inputSchema: jsonSchema({}), execute: () => "removed" });
-  const operation = { workspaceId: randomUUID(), action: "delete_workspace", onBehalfOf: NOBODY };
-  const { tools } = gated(gate, { remove }, { remove: () => operation });
-  await assert.rejects(tools.remove.execute(input, { messages: [], toolCallId: "c" }), /contains a Date/);
-  const call = await approvedCall(input, { before: input.before.toISOString() }, remove.execute);
-  assert.equal(await call.execute(), "removed");
+/** Pauses a call whose input is a date, approves it, and resumes from JSON. Returns the dates that ran. */
+async function resumeWithDate(schema, context) {
+  const executed = [];
+  // The model passes the user's message as `workspace`.
+  const inputSchema = z.object({ workspace: schema });
+  const remove = tool({ inputSchema, execute: ({ workspace }) => executed.push(new Date(workspace)) });
+  const other = tool({ inputSchema: jsonSchema({}), execute: () => "" });
+  const operation = { workspaceId: randomUUID(), action: "delete_workspace", onBehalfOf: NOBODY, context };
+  const operations = { remove: () => operation };
+  const tools = gated(gate, { remove, other }, operations);
+
+  const prompt = [{ role: "user", content: new Date(0).toISOString() }];
+  const paused = await generateText({ model, messages: prompt, ...tools });
+  const { reason } = paused.content.find((part) => part.type === "tool-approval-request");
+  await approver.decide(await approver.getApproval({ approvalId: JSON.parse(reason).approval }), "approve");
+  const stored = JSON.parse(JSON.stringify([...prompt, ...paused.responseMessages]));
+  const { resumed } = await prepareResume(gate, operations, stored);
+  await generateText({ model, messages: resumed, ...tools });
+  return executed;
+}
+
+test("a stored call runs only if its date is converted in execute, and not in the schema", async () => {
+  assert.deepEqual(await resumeWithDate(z.iso.datetime()), [new Date(0)]);
+  const converting = z.iso.datetime().transform((text) => new Date(text));
+  assert.deepEqual(await resumeWithDate(converting, { before: "1970" }), []);
 });
 
 test("an unknown tool name is rejected", () => {
