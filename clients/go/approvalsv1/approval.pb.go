@@ -41,7 +41,7 @@ const (
 	ApprovalState_APPROVAL_STATE_EXPIRED ApprovalState = 5
 	// Withdrawn by its requester before it was decided or used.
 	ApprovalState_APPROVAL_STATE_WITHDRAWN ApprovalState = 6
-	// Revoked by an approver before it was used.
+	// Revoked before it was decided or used.
 	ApprovalState_APPROVAL_STATE_REVOKED ApprovalState = 7
 	// Cancelled before it was decided or used: see Approval.cancellation.
 	ApprovalState_APPROVAL_STATE_CANCELLED ApprovalState = 8
@@ -494,6 +494,10 @@ const (
 	NoticeKind_NOTICE_KIND_NO_LONGER_GATED NoticeKind = 15
 	// It cannot be approved, because the policy became stricter or now refuses it.
 	NoticeKind_NOTICE_KIND_BLOCKED_BY_POLICY NoticeKind = 16
+	// A person revoked an earlier request for this operation.
+	NoticeKind_NOTICE_KIND_REVOKED_BEFORE NoticeKind = 17
+	// A stop cancelled an earlier request for this operation.
+	NoticeKind_NOTICE_KIND_STOPPED_BEFORE NoticeKind = 18
 )
 
 // Enum value maps for NoticeKind.
@@ -516,6 +520,8 @@ var (
 		14: "NOTICE_KIND_RAW_VALUES",
 		15: "NOTICE_KIND_NO_LONGER_GATED",
 		16: "NOTICE_KIND_BLOCKED_BY_POLICY",
+		17: "NOTICE_KIND_REVOKED_BEFORE",
+		18: "NOTICE_KIND_STOPPED_BEFORE",
 	}
 	NoticeKind_value = map[string]int32{
 		"NOTICE_KIND_UNSPECIFIED":       0,
@@ -535,6 +541,8 @@ var (
 		"NOTICE_KIND_RAW_VALUES":        14,
 		"NOTICE_KIND_NO_LONGER_GATED":   15,
 		"NOTICE_KIND_BLOCKED_BY_POLICY": 16,
+		"NOTICE_KIND_REVOKED_BEFORE":    17,
+		"NOTICE_KIND_STOPPED_BEFORE":    18,
 	}
 )
 
@@ -1587,11 +1595,15 @@ type ReaderView struct {
 	WorkspaceDisplayName string `protobuf:"bytes,3,opt,name=workspace_display_name,json=workspaceDisplayName,proto3" json:"workspace_display_name,omitempty"`
 	// Show these above the buttons, in this order.
 	Notices []*Notice `protobuf:"bytes,4,rep,name=notices,proto3" json:"notices,omitempty"`
-	// While it is pending: the earlier runs of exactly this operation, by any
-	// requester. Unset if there are none.
-	Repetition    *Repetition `protobuf:"bytes,5,opt,name=repetition,proto3" json:"repetition,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// While it is pending: the earlier runs, revocations and stops of this
+	// operation, for any requester. Unset if there are none.
+	Repetition *Repetition `protobuf:"bytes,5,opt,name=repetition,proto3" json:"repetition,omitempty"`
+	// Only from GetApproval: the stop that cancelled it, even if that was resumed.
+	Stop *Stop `protobuf:"bytes,6,opt,name=stop,proto3" json:"stop,omitempty"`
+	// Only from GetApproval: the requests that some of the notices are about.
+	EarlierRequests []*EarlierRequest `protobuf:"bytes,7,rep,name=earlier_requests,json=earlierRequests,proto3" json:"earlier_requests,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReaderView) Reset() {
@@ -1659,6 +1671,85 @@ func (x *ReaderView) GetRepetition() *Repetition {
 	return nil
 }
 
+func (x *ReaderView) GetStop() *Stop {
+	if x != nil {
+		return x.Stop
+	}
+	return nil
+}
+
+func (x *ReaderView) GetEarlierRequests() []*EarlierRequest {
+	if x != nil {
+		return x.EarlierRequests
+	}
+	return nil
+}
+
+// An earlier request that a notice is about, and that the caller may read.
+type EarlierRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of that notice.
+	NoticeKind NoticeKind `protobuf:"varint,1,opt,name=notice_kind,json=noticeKind,proto3,enum=approvals.v1.NoticeKind" json:"notice_kind,omitempty"`
+	// The id of the earlier request.
+	ApprovalId string `protobuf:"bytes,2,opt,name=approval_id,json=approvalId,proto3" json:"approval_id,omitempty"`
+	// The reason of the revocation or the stop, not escaped. Empty for a run, and
+	// if the caller may not read the stop's reason.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EarlierRequest) Reset() {
+	*x = EarlierRequest{}
+	mi := &file_approvals_v1_approval_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EarlierRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EarlierRequest) ProtoMessage() {}
+
+func (x *EarlierRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_approvals_v1_approval_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EarlierRequest.ProtoReflect.Descriptor instead.
+func (*EarlierRequest) Descriptor() ([]byte, []int) {
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *EarlierRequest) GetNoticeKind() NoticeKind {
+	if x != nil {
+		return x.NoticeKind
+	}
+	return NoticeKind_NOTICE_KIND_UNSPECIFIED
+}
+
+func (x *EarlierRequest) GetApprovalId() string {
+	if x != nil {
+		return x.ApprovalId
+	}
+	return ""
+}
+
+func (x *EarlierRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // Something that an approver should read before deciding.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1677,7 +1768,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_approvals_v1_approval_proto_msgTypes[8]
+	mi := &file_approvals_v1_approval_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1689,7 +1780,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_approval_proto_msgTypes[8]
+	mi := &file_approvals_v1_approval_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1702,7 +1793,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{8}
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Notice) GetKind() NoticeKind {
@@ -1744,14 +1835,20 @@ type Repetition struct {
 	RecentCount int32 `protobuf:"varint,3,opt,name=recent_count,json=recentCount,proto3" json:"recent_count,omitempty"`
 	// When a restore cancelled an earlier request for it, which may have run
 	// after the backup. Unset if it has run since.
-	RestoreTime   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=restore_time,json=restoreTime,proto3" json:"restore_time,omitempty"`
+	RestoreTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=restore_time,json=restoreTime,proto3" json:"restore_time,omitempty"`
+	// When somebody other than its requester last revoked a request for it, or for
+	// a variant that a denial would cover. Unset once the operation has been
+	// approved again, and has run.
+	RevokeTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=revoke_time,json=revokeTime,proto3" json:"revoke_time,omitempty"`
+	// The same for a request that a stop cancelled.
+	StopTime      *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=stop_time,json=stopTime,proto3" json:"stop_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Repetition) Reset() {
 	*x = Repetition{}
-	mi := &file_approvals_v1_approval_proto_msgTypes[9]
+	mi := &file_approvals_v1_approval_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1860,7 @@ func (x *Repetition) String() string {
 func (*Repetition) ProtoMessage() {}
 
 func (x *Repetition) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_approval_proto_msgTypes[9]
+	mi := &file_approvals_v1_approval_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1873,7 @@ func (x *Repetition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repetition.ProtoReflect.Descriptor instead.
 func (*Repetition) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{9}
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Repetition) GetLastRunTime() *timestamppb.Timestamp {
@@ -1807,6 +1904,20 @@ func (x *Repetition) GetRestoreTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Repetition) GetRevokeTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RevokeTime
+	}
+	return nil
+}
+
+func (x *Repetition) GetStopTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StopTime
+	}
+	return nil
+}
+
 // A rule that matches a shell command. The server parses the command.
 type ShellWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1825,7 +1936,7 @@ type ShellWarning struct {
 
 func (x *ShellWarning) Reset() {
 	*x = ShellWarning{}
-	mi := &file_approvals_v1_approval_proto_msgTypes[10]
+	mi := &file_approvals_v1_approval_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1837,7 +1948,7 @@ func (x *ShellWarning) String() string {
 func (*ShellWarning) ProtoMessage() {}
 
 func (x *ShellWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_approval_proto_msgTypes[10]
+	mi := &file_approvals_v1_approval_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1850,7 +1961,7 @@ func (x *ShellWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShellWarning.ProtoReflect.Descriptor instead.
 func (*ShellWarning) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{10}
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ShellWarning) GetRule() string {
@@ -1885,7 +1996,7 @@ var File_approvals_v1_approval_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\n" +
-	"\x1bapprovals/v1/approval.proto\x12\fapprovals.v1\x1a\x1aapprovals/v1/budgets.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe1\r\n" +
+	"\x1bapprovals/v1/approval.proto\x12\fapprovals.v1\x1a\x1aapprovals/v1/budgets.proto\x1a\x18approvals/v1/stops.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe1\r\n" +
 	"\bApproval\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12!\n" +
@@ -1981,7 +2092,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x11missing_approvers\x18\b \x01(\x05R\x10missingApprovers\x12%\n" +
 	"\x0emissing_groups\x18\t \x03(\tR\rmissingGroups\x126\n" +
 	"\x17missing_group_approvers\x18\n" +
-	" \x01(\x05R\x15missingGroupApprovers\"\x90\x02\n" +
+	" \x01(\x05R\x15missingGroupApprovers\"\x81\x03\n" +
 	"\n" +
 	"ReaderView\x123\n" +
 	"\aapprove\x18\x01 \x01(\x0e2\x19.approvals.v1.EligibilityR\aapprove\x12-\n" +
@@ -1990,18 +2101,29 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\anotices\x18\x04 \x03(\v2\x14.approvals.v1.NoticeR\anotices\x128\n" +
 	"\n" +
 	"repetition\x18\x05 \x01(\v2\x18.approvals.v1.RepetitionR\n" +
-	"repetition\"\x9a\x01\n" +
+	"repetition\x12&\n" +
+	"\x04stop\x18\x06 \x01(\v2\x12.approvals.v1.StopR\x04stop\x12G\n" +
+	"\x10earlier_requests\x18\a \x03(\v2\x1c.approvals.v1.EarlierRequestR\x0fearlierRequests\"\x84\x01\n" +
+	"\x0eEarlierRequest\x129\n" +
+	"\vnotice_kind\x18\x01 \x01(\x0e2\x18.approvals.v1.NoticeKindR\n" +
+	"noticeKind\x12\x1f\n" +
+	"\vapproval_id\x18\x02 \x01(\tR\n" +
+	"approvalId\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x9a\x01\n" +
 	"\x06Notice\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.approvals.v1.NoticeKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x18\n" +
 	"\awarning\x18\x03 \x01(\bR\awarning\x12.\n" +
-	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xe5\x01\n" +
+	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xdb\x02\n" +
 	"\n" +
 	"Repetition\x12>\n" +
 	"\rlast_run_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\vlastRunTime\x125\n" +
 	"\x06result\x18\x02 \x01(\x0e2\x1d.approvals.v1.OperationResultR\x06result\x12!\n" +
 	"\frecent_count\x18\x03 \x01(\x05R\vrecentCount\x12=\n" +
-	"\frestore_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vrestoreTime\"w\n" +
+	"\frestore_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vrestoreTime\x12;\n" +
+	"\vrevoke_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"revokeTime\x127\n" +
+	"\tstop_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\bstopTime\"w\n" +
 	"\fShellWarning\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x18\n" +
@@ -2059,7 +2181,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x1aELIGIBILITY_GROUP_REQUIRED\x10\v\x12\x17\n" +
 	"\x13ELIGIBILITY_REFUSED\x10\f\x12\x1e\n" +
 	"\x1aELIGIBILITY_TERMS_OUTDATED\x10\r\x12 \n" +
-	"\x1cELIGIBILITY_LIFTED_BY_CALLER\x10\x0e*\x86\x04\n" +
+	"\x1cELIGIBILITY_LIFTED_BY_CALLER\x10\x0e*\xc6\x04\n" +
 	"\n" +
 	"NoticeKind\x12\x1b\n" +
 	"\x17NOTICE_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
@@ -2079,7 +2201,9 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x1cNOTICE_KIND_UNCONFIRMED_BASE\x10\r\x12\x1a\n" +
 	"\x16NOTICE_KIND_RAW_VALUES\x10\x0e\x12\x1f\n" +
 	"\x1bNOTICE_KIND_NO_LONGER_GATED\x10\x0f\x12!\n" +
-	"\x1dNOTICE_KIND_BLOCKED_BY_POLICY\x10\x10*L\n" +
+	"\x1dNOTICE_KIND_BLOCKED_BY_POLICY\x10\x10\x12\x1e\n" +
+	"\x1aNOTICE_KIND_REVOKED_BEFORE\x10\x11\x12\x1e\n" +
+	"\x1aNOTICE_KIND_STOPPED_BEFORE\x10\x12*L\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSEVERITY_NORMAL\x10\x01\x12\x11\n" +
@@ -2099,7 +2223,7 @@ func file_approvals_v1_approval_proto_rawDescGZIP() []byte {
 }
 
 var file_approvals_v1_approval_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_approvals_v1_approval_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_approvals_v1_approval_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_approvals_v1_approval_proto_goTypes = []any{
 	(ApprovalState)(0),            // 0: approvals.v1.ApprovalState
 	(Decision)(0),                 // 1: approvals.v1.Decision
@@ -2117,58 +2241,65 @@ var file_approvals_v1_approval_proto_goTypes = []any{
 	(*Run)(nil),                   // 13: approvals.v1.Run
 	(*DisplayHints)(nil),          // 14: approvals.v1.DisplayHints
 	(*ReaderView)(nil),            // 15: approvals.v1.ReaderView
-	(*Notice)(nil),                // 16: approvals.v1.Notice
-	(*Repetition)(nil),            // 17: approvals.v1.Repetition
-	(*ShellWarning)(nil),          // 18: approvals.v1.ShellWarning
-	(*structpb.Struct)(nil),       // 19: google.protobuf.Struct
-	(*BudgetExcess)(nil),          // 20: approvals.v1.BudgetExcess
-	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
+	(*EarlierRequest)(nil),        // 16: approvals.v1.EarlierRequest
+	(*Notice)(nil),                // 17: approvals.v1.Notice
+	(*Repetition)(nil),            // 18: approvals.v1.Repetition
+	(*ShellWarning)(nil),          // 19: approvals.v1.ShellWarning
+	(*structpb.Struct)(nil),       // 20: google.protobuf.Struct
+	(*BudgetExcess)(nil),          // 21: approvals.v1.BudgetExcess
+	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
+	(*Stop)(nil),                  // 23: approvals.v1.Stop
 }
 var file_approvals_v1_approval_proto_depIdxs = []int32{
-	19, // 0: approvals.v1.Approval.context:type_name -> google.protobuf.Struct
-	20, // 1: approvals.v1.Approval.budget_excess:type_name -> approvals.v1.BudgetExcess
+	20, // 0: approvals.v1.Approval.context:type_name -> google.protobuf.Struct
+	21, // 1: approvals.v1.Approval.budget_excess:type_name -> approvals.v1.BudgetExcess
 	0,  // 2: approvals.v1.Approval.state:type_name -> approvals.v1.ApprovalState
 	9,  // 3: approvals.v1.Approval.verdicts:type_name -> approvals.v1.Verdict
-	21, // 4: approvals.v1.Approval.create_time:type_name -> google.protobuf.Timestamp
-	21, // 5: approvals.v1.Approval.expire_time:type_name -> google.protobuf.Timestamp
-	21, // 6: approvals.v1.Approval.decide_time:type_name -> google.protobuf.Timestamp
-	21, // 7: approvals.v1.Approval.consume_time:type_name -> google.protobuf.Timestamp
+	22, // 4: approvals.v1.Approval.create_time:type_name -> google.protobuf.Timestamp
+	22, // 5: approvals.v1.Approval.expire_time:type_name -> google.protobuf.Timestamp
+	22, // 6: approvals.v1.Approval.decide_time:type_name -> google.protobuf.Timestamp
+	22, // 7: approvals.v1.Approval.consume_time:type_name -> google.protobuf.Timestamp
 	2,  // 8: approvals.v1.Approval.result:type_name -> approvals.v1.OperationResult
-	21, // 9: approvals.v1.Approval.close_time:type_name -> google.protobuf.Timestamp
+	22, // 9: approvals.v1.Approval.close_time:type_name -> google.protobuf.Timestamp
 	10, // 10: approvals.v1.Approval.cancellation:type_name -> approvals.v1.Cancellation
-	21, // 11: approvals.v1.Approval.cooldown_end_time:type_name -> google.protobuf.Timestamp
+	22, // 11: approvals.v1.Approval.cooldown_end_time:type_name -> google.protobuf.Timestamp
 	11, // 12: approvals.v1.Approval.follow_up:type_name -> approvals.v1.FollowUp
-	21, // 13: approvals.v1.Approval.erase_time:type_name -> google.protobuf.Timestamp
+	22, // 13: approvals.v1.Approval.erase_time:type_name -> google.protobuf.Timestamp
 	12, // 14: approvals.v1.Approval.series:type_name -> approvals.v1.SeriesStatus
 	14, // 15: approvals.v1.Approval.display_hints:type_name -> approvals.v1.DisplayHints
 	15, // 16: approvals.v1.Approval.reader_view:type_name -> approvals.v1.ReaderView
 	1,  // 17: approvals.v1.Verdict.decision:type_name -> approvals.v1.Decision
-	21, // 18: approvals.v1.Verdict.time:type_name -> google.protobuf.Timestamp
+	22, // 18: approvals.v1.Verdict.time:type_name -> google.protobuf.Timestamp
 	3,  // 19: approvals.v1.Cancellation.cause:type_name -> approvals.v1.CancellationCause
-	21, // 20: approvals.v1.FollowUp.time:type_name -> google.protobuf.Timestamp
-	21, // 21: approvals.v1.SeriesStatus.first_request_time:type_name -> google.protobuf.Timestamp
-	21, // 22: approvals.v1.SeriesStatus.stale_time:type_name -> google.protobuf.Timestamp
+	22, // 20: approvals.v1.FollowUp.time:type_name -> google.protobuf.Timestamp
+	22, // 21: approvals.v1.SeriesStatus.first_request_time:type_name -> google.protobuf.Timestamp
+	22, // 22: approvals.v1.SeriesStatus.stale_time:type_name -> google.protobuf.Timestamp
 	13, // 23: approvals.v1.SeriesStatus.last_run:type_name -> approvals.v1.Run
-	21, // 24: approvals.v1.SeriesStatus.restore_time:type_name -> google.protobuf.Timestamp
-	21, // 25: approvals.v1.Run.time:type_name -> google.protobuf.Timestamp
+	22, // 24: approvals.v1.SeriesStatus.restore_time:type_name -> google.protobuf.Timestamp
+	22, // 25: approvals.v1.Run.time:type_name -> google.protobuf.Timestamp
 	2,  // 26: approvals.v1.Run.result:type_name -> approvals.v1.OperationResult
 	7,  // 27: approvals.v1.DisplayHints.severity:type_name -> approvals.v1.Severity
-	18, // 28: approvals.v1.DisplayHints.shell_warnings:type_name -> approvals.v1.ShellWarning
+	19, // 28: approvals.v1.DisplayHints.shell_warnings:type_name -> approvals.v1.ShellWarning
 	4,  // 29: approvals.v1.DisplayHints.policy_change:type_name -> approvals.v1.PolicyChange
 	5,  // 30: approvals.v1.ReaderView.approve:type_name -> approvals.v1.Eligibility
 	5,  // 31: approvals.v1.ReaderView.deny:type_name -> approvals.v1.Eligibility
-	16, // 32: approvals.v1.ReaderView.notices:type_name -> approvals.v1.Notice
-	17, // 33: approvals.v1.ReaderView.repetition:type_name -> approvals.v1.Repetition
-	6,  // 34: approvals.v1.Notice.kind:type_name -> approvals.v1.NoticeKind
-	21, // 35: approvals.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	21, // 36: approvals.v1.Repetition.last_run_time:type_name -> google.protobuf.Timestamp
-	2,  // 37: approvals.v1.Repetition.result:type_name -> approvals.v1.OperationResult
-	21, // 38: approvals.v1.Repetition.restore_time:type_name -> google.protobuf.Timestamp
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	17, // 32: approvals.v1.ReaderView.notices:type_name -> approvals.v1.Notice
+	18, // 33: approvals.v1.ReaderView.repetition:type_name -> approvals.v1.Repetition
+	23, // 34: approvals.v1.ReaderView.stop:type_name -> approvals.v1.Stop
+	16, // 35: approvals.v1.ReaderView.earlier_requests:type_name -> approvals.v1.EarlierRequest
+	6,  // 36: approvals.v1.EarlierRequest.notice_kind:type_name -> approvals.v1.NoticeKind
+	6,  // 37: approvals.v1.Notice.kind:type_name -> approvals.v1.NoticeKind
+	22, // 38: approvals.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	22, // 39: approvals.v1.Repetition.last_run_time:type_name -> google.protobuf.Timestamp
+	2,  // 40: approvals.v1.Repetition.result:type_name -> approvals.v1.OperationResult
+	22, // 41: approvals.v1.Repetition.restore_time:type_name -> google.protobuf.Timestamp
+	22, // 42: approvals.v1.Repetition.revoke_time:type_name -> google.protobuf.Timestamp
+	22, // 43: approvals.v1.Repetition.stop_time:type_name -> google.protobuf.Timestamp
+	44, // [44:44] is the sub-list for method output_type
+	44, // [44:44] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_approvals_v1_approval_proto_init() }
@@ -2177,13 +2308,14 @@ func file_approvals_v1_approval_proto_init() {
 		return
 	}
 	file_approvals_v1_budgets_proto_init()
+	file_approvals_v1_stops_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_approvals_v1_approval_proto_rawDesc), len(file_approvals_v1_approval_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -212,12 +212,12 @@ type ApprovalServiceClient interface {
 	//
 	//	stop; metadata "state".
 	WithdrawApproval(ctx context.Context, in *WithdrawApprovalRequest, opts ...grpc.CallOption) (*WithdrawApprovalResponse, error)
-	// Revokes an approved, unused request. Requires the approver role. If it is
-	// already revoked, the call succeeds and changes nothing.
+	// Revokes a pending or approved request, without a cooldown. Requires the
+	// approver role. If it is already revoked, the call succeeds and changes
+	// nothing. A concurrent use can come first, so check the response.
 	//
-	// FAILED_PRECONDITION / NOT_APPROVED: still pending, or closed in another way;
-	//
-	//	metadata "state".
+	// PERMISSION_DENIED: it is pending, and the caller could not approve it.
+	// FAILED_PRECONDITION / NOT_APPROVED: closed in another way; metadata "state".
 	RevokeApproval(ctx context.Context, in *RevokeApprovalRequest, opts ...grpc.CallOption) (*RevokeApprovalResponse, error)
 	// Cancels the cooldown of a mistaken denial, so that the operation can be
 	// requested again. This approves nothing: other denials still apply, and
@@ -609,12 +609,12 @@ type ApprovalServiceServer interface {
 	//
 	//	stop; metadata "state".
 	WithdrawApproval(context.Context, *WithdrawApprovalRequest) (*WithdrawApprovalResponse, error)
-	// Revokes an approved, unused request. Requires the approver role. If it is
-	// already revoked, the call succeeds and changes nothing.
+	// Revokes a pending or approved request, without a cooldown. Requires the
+	// approver role. If it is already revoked, the call succeeds and changes
+	// nothing. A concurrent use can come first, so check the response.
 	//
-	// FAILED_PRECONDITION / NOT_APPROVED: still pending, or closed in another way;
-	//
-	//	metadata "state".
+	// PERMISSION_DENIED: it is pending, and the caller could not approve it.
+	// FAILED_PRECONDITION / NOT_APPROVED: closed in another way; metadata "state".
 	RevokeApproval(context.Context, *RevokeApprovalRequest) (*RevokeApprovalResponse, error)
 	// Cancels the cooldown of a mistaken denial, so that the operation can be
 	// requested again. This approves nothing: other denials still apply, and

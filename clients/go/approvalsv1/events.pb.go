@@ -521,7 +521,10 @@ type Event struct {
 	//	*Event_Stop
 	//	*Event_Workspace
 	//	*Event_Passkey
-	Subject       isEvent_Subject `protobuf_oneof:"subject"`
+	Subject isEvent_Subject `protobuf_oneof:"subject"`
+	// For STOPPED and RESUMED: the actor's name from its issuer's alias_claim, not
+	// escaped. Empty if it had none.
+	ActorAlias    string `protobuf:"bytes,13,opt,name=actor_alias,json=actorAlias,proto3" json:"actor_alias,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -657,6 +660,13 @@ func (x *Event) GetPasskey() *Passkey {
 	return nil
 }
 
+func (x *Event) GetActorAlias() string {
+	if x != nil {
+		return x.ActorAlias
+	}
+	return ""
+}
+
 type isEvent_Subject interface {
 	isEvent_Subject()
 }
@@ -766,7 +776,7 @@ const file_approvals_v1_events_proto_rawDesc = "" +
 	"\amessage\"Q\n" +
 	"\bBookmark\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12)\n" +
-	"\x10pending_complete\x18\x02 \x01(\bR\x0fpendingComplete\"\xfc\x03\n" +
+	"\x10pending_complete\x18\x02 \x01(\bR\x0fpendingComplete\"\x9d\x04\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12+\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x17.approvals.v1.EventTypeR\x04type\x12\x14\n" +
@@ -781,7 +791,9 @@ const file_approvals_v1_events_proto_rawDesc = "" +
 	"\x04stop\x18\n" +
 	" \x01(\v2\x12.approvals.v1.StopH\x00R\x04stop\x127\n" +
 	"\tworkspace\x18\v \x01(\v2\x17.approvals.v1.WorkspaceH\x00R\tworkspace\x121\n" +
-	"\apasskey\x18\f \x01(\v2\x15.approvals.v1.PasskeyH\x00R\apasskeyB\t\n" +
+	"\apasskey\x18\f \x01(\v2\x15.approvals.v1.PasskeyH\x00R\apasskey\x12\x1f\n" +
+	"\vactor_alias\x18\r \x01(\tR\n" +
+	"actorAliasB\t\n" +
 	"\asubject\"\x19\n" +
 	"\aPasskey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id*Z\n" +

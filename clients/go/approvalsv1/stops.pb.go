@@ -40,9 +40,12 @@ type Stop struct {
 	// The principal that created the stop.
 	StoppedBy string `protobuf:"bytes,6,opt,name=stopped_by,json=stoppedBy,proto3" json:"stopped_by,omitempty"`
 	// When the stop began.
-	StopTime      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=stop_time,json=stopTime,proto3" json:"stop_time,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	StopTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=stop_time,json=stopTime,proto3" json:"stop_time,omitempty"`
+	// The name of stopped_by from its issuer's alias_claim, not escaped. Empty if
+	// it had none, and for a caller who may not list the stop.
+	StoppedByAlias string `protobuf:"bytes,8,opt,name=stopped_by_alias,json=stoppedByAlias,proto3" json:"stopped_by_alias,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Stop) Reset() {
@@ -122,6 +125,13 @@ func (x *Stop) GetStopTime() *timestamppb.Timestamp {
 		return x.StopTime
 	}
 	return nil
+}
+
+func (x *Stop) GetStoppedByAlias() string {
+	if x != nil {
+		return x.StoppedByAlias
+	}
+	return ""
 }
 
 // Arguments of Stop.
@@ -498,7 +508,7 @@ var File_approvals_v1_stops_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_stops_proto_rawDesc = "" +
 	"\n" +
-	"\x18approvals/v1/stops.proto\x12\fapprovals.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe5\x01\n" +
+	"\x18approvals/v1/stops.proto\x12\fapprovals.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8f\x02\n" +
 	"\x04Stop\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12!\n" +
@@ -507,7 +517,8 @@ const file_approvals_v1_stops_proto_rawDesc = "" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x1d\n" +
 	"\n" +
 	"stopped_by\x18\x06 \x01(\tR\tstoppedBy\x127\n" +
-	"\tstop_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bstopTime\"\x84\x01\n" +
+	"\tstop_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bstopTime\x12(\n" +
+	"\x10stopped_by_alias\x18\b \x01(\tR\x0estoppedByAlias\"\x84\x01\n" +
 	"\vStopRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12!\n" +
 	"\fworkspace_id\x18\x02 \x01(\tR\vworkspaceId\x12\x1c\n" +
