@@ -91,7 +91,18 @@ impl Differ {
                 self.lines.extend(first_line);
                 self.items(inner_depth, old, new)
             }
-            _ => self.by_line(&old.lines(label, depth), &new.lines(label, depth)),
+            (Node::String(_) | Node::Literal(_), Node::String(_) | Node::Literal(_)) => {
+                self.by_line(&old.lines(label, depth), &new.lines(label, depth))
+            }
+            _ if old == new => {
+                self.lines.extend(new.lines(label, depth));
+                Ok(())
+            }
+            _ => {
+                self.push(Change::Removed, old.lines(label, depth));
+                self.push(Change::Added, new.lines(label, depth));
+                Ok(())
+            }
         }
     }
 
@@ -110,7 +121,10 @@ impl Differ {
                     self.values(Label::Item, depth, old, new)?;
                 }
             } else {
-                self.by_line(&lines(old), &lines(new))?;
+                // Matching lines could build a new item from parts of two old ones, and show it as
+                // unchanged.
+                self.push(Change::Removed, lines(old));
+                self.push(Change::Added, lines(new));
             }
         }
         Ok(())

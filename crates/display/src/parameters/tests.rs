@@ -145,6 +145,24 @@ fn equal_list_items_are_aligned() {
 }
 
 #[test]
+fn two_items_are_never_joined() {
+    let before = json!([{"access": "admin", "user": "ann"}, {"access": "viewer", "user": "bob"}]);
+    let after = json!([{"access": "admin", "user": "bob"}]);
+    let expected = [
+        "- • access: admin",
+        "-   user: ann",
+        "- • access: viewer",
+        "-   user: bob",
+        "+ • access: admin",
+        "+   user: bob",
+    ];
+    assert_eq!(diff(before.clone(), after.clone()), expected);
+
+    let in_another_type = diff(json!([before]), json!({ "users": after }));
+    assert!(in_another_type.iter().all(|line| line.starts_with(['-', '+'])), "{in_another_type:?}");
+}
+
+#[test]
 fn changed_line_stays_visible_with_its_parents() {
     let manifest = |replicas| {
         let labels = (1..=50).map(|n| format!("  label{n}: x\n")).collect::<String>();
