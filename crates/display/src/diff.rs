@@ -9,7 +9,7 @@ use std::{
 
 use similar::{Algorithm, DiffOp, DiffTag, capture_diff_slices_deadline};
 
-use super::tree::{Change, Label, Line, Node};
+use super::tree::{Change, FINAL_NEWLINE_MARK, Label, Line, Node};
 
 /// The time for one diff. Requesters choose the values, and a page waits for the result.
 pub(super) const TIMEOUT: Duration = Duration::from_millis(250);
@@ -131,10 +131,10 @@ impl Differ {
     }
 
     fn by_line(&mut self, old: &[Line], new: &[Line]) -> Result<(), TimedOut> {
-        fn key(line: &Line) -> (usize, usize, bool, &str, &str) {
-            (line.depth, line.bullets, line.is_verbatim(), &line.text, &line.source)
-        }
-        let [old_keys, new_keys] = [old, new].map(|lines| Vec::from_iter(lines.iter().map(key)));
+        // If both strings have a final newline, appending a line does not change the previous one.
+        let ignores_final_newline = has_final_newline(old) && has_final_newline(new);
+        let old_keys: Vec<_> = old.iter().map(|line| key(line, ignores_final_newline)).collect();
+        let new_keys: Vec<_> = new.iter().map(|line| key(line, ignores_final_newline)).collect();
         for (tag, old_range, new_range) in self.align(&old_keys, &new_keys)? {
             let mut old = old[old_range].to_vec();
             let mut new = new[new_range].to_vec();
@@ -161,6 +161,20 @@ impl Differ {
         }
         Ok(edits.iter().map(DiffOp::as_tag_tuple).collect())
     }
+}
+
+fn has_final_newline(lines: &[Line]) -> bool {
+    lines.last().is_some_and(|line| line.text.ends_with(FINAL_NEWLINE_MARK))
+}
+
+/// Two lines with the same key count as unchanged.
+fn key(line: &Line, ignores_final_newline: bool) -> impl Eq + Hash {
+    let text = if ignores_final_newline {
+        line.text.trim_end_matches(FINAL_NEWLINE_MARK)
+    } else {
+        &line.text
+    };
+    (line.depth, line.bullets, line.is_verbatim(), text, &line.source)
 }
 
 /// An edit operation, with its range in the old sequence and its range in the new one.

@@ -15,6 +15,9 @@ use serde_json::{Value, value::RawValue};
 /// The fields of a proxied `request` that hold JSON in a string.
 const ENCODED_FIELDS: [&str; 3] = ["arguments", "body", "graphql"];
 
+/// Ends the last line of a string with a final newline. In a value, this character is escaped.
+pub(super) const FINAL_NEWLINE_MARK: char = '↵';
+
 pub(super) type Fields = BTreeMap<String, Node>;
 
 /// A JSON value.
@@ -168,13 +171,16 @@ impl Node {
         let depth = label.inner_depth(depth);
         match self {
             Self::String(text) if text.contains('\n') => {
-                lines.extend(text.split('\n').zip(1..).map(|(line, number)| Line {
+                lines.extend(text.split_terminator('\n').zip(1..).map(|(line, number)| Line {
                     text: exact_line(line),
                     source: line.to_owned(),
                     number: Some(number),
                     depth,
                     ..Line::default()
                 }));
+                if let Some(last) = lines.last_mut().filter(|_| text.ends_with('\n')) {
+                    last.text.push(FINAL_NEWLINE_MARK);
+                }
             }
             Self::List(items) => {
                 items.iter().for_each(|item| item.push_lines(Label::Item, depth, lines));

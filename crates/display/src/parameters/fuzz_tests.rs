@@ -76,6 +76,14 @@ fn tokens(line: &Line) -> Tokens {
     tokens
 }
 
+/// An unchanged line has the mark only if it ends the new string.
+fn without_final_newline((depth, token): (usize, Token)) -> (usize, Token) {
+    match token {
+        Token::Verbatim(text) => (depth, Token::Verbatim(text.replace('↵', ""))),
+        token => (depth, token),
+    }
+}
+
 fn scalar(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| json!(text))
 }
@@ -107,7 +115,7 @@ fn read(tokens: &mut Tokens, depth: usize) -> Option<Value> {
     }
     match (items.is_empty(), lines.is_empty(), fields.is_empty()) {
         (false, true, true) => Some(json!(items)),
-        (true, false, true) => Some(json!(lines.join("\n"))),
+        (true, false, true) => Some(json!(lines.join("\n").replace('↵', "\n"))),
         (true, true, false) => Some(json!(fields)),
         _ => None,
     }
@@ -134,7 +142,8 @@ proptest! {
                 prop_assert!(!(section.is_folded && line.text.contains("DROP")));
                 for token in tokens(line) {
                     if change != Change::Added {
-                        prop_assert_eq!(old.pop_front(), Some(token.clone()));
+                        let expected = old.pop_front().map(without_final_newline);
+                        prop_assert_eq!(expected, Some(without_final_newline(token.clone())));
                     }
                     if change != Change::Removed {
                         new.push_back(token);

@@ -163,6 +163,19 @@ fn two_items_are_never_joined() {
 }
 
 #[test]
+fn final_newline_is_no_line_but_changing_it_is_a_change() {
+    assert_eq!(shown(&json!({ "sql": "a\nb\n" })), ["sql:", "  | a", "  | b↵"]);
+    for (before, after, expected) in [
+        ("a\nb", "a\nb\n", ["  | a", "- | b", "+ | b↵"]),
+        ("a\nb\n", "a\nb", ["  | a", "- | b↵", "+ | b"]),
+        ("a\nb\n", "a\nb\nc\n", ["  | a", "  | b", "+ | c↵"]),
+        ("a\nb\n", "a\nb\n\n", ["  | a", "  | b", "+ | ↵"]),
+    ] {
+        assert_eq!(diff(json!(before), json!(after)), expected);
+    }
+}
+
+#[test]
 fn changed_line_stays_visible_with_its_parents() {
     let manifest = |replicas| {
         let labels = (1..=50).map(|n| format!("  label{n}: x\n")).collect::<String>();
