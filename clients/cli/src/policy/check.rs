@@ -41,6 +41,15 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
         printed += "\nnote: nobody can stop a whole namespace in an emergency. That needs an approver \
              binding with workspaces = [\"*\"] and actions = [\"*\"]\n";
     }
+    for (action, rule) in policy.actions() {
+        if rule.diff.is_some() && rule.series_key.is_none() {
+            printed += &format!(
+                "\nnote: {action} has a diff but no series_key, so approvers get false warnings if \
+                 a workspace has several targets. If a request replaces one target's whole state, \
+                 set series_key to the fields that name the target\n"
+            );
+        }
+    }
     let mut warnings = file::warnings(&text, &policy);
     let mut unread = None;
     if let Some(config) = &config {
