@@ -18,7 +18,7 @@ use super::{
     authority::{Authority, CommonArgs, expect_approval},
     exit::{CommandFailure, Exit},
     find::{ApprovalRef, for_each_approval},
-    output::{context::Unchanged, describe, page},
+    output::{context::ComparisonDetail, describe},
 };
 
 #[derive(Args)]
@@ -191,8 +191,8 @@ impl Verdict {
         let rule = self.authority.rule_of(&approval.action).await?;
         let earlier = self.authority.to_compare_with(approval, &rule).await?;
         let comparison = describe::compare(approval, earlier.as_ref(), &rule)?;
-        let text = describe::full(approval, &rule, comparison.as_ref(), Unchanged::Folded)?;
-        page::print(&text, io::stderr(), anstream::stderr().lock())?;
+        describe::full(approval, &rule, comparison.as_ref(), ComparisonDetail::Folded)?
+            .print(io::stderr(), anstream::stderr().lock())?;
         describe::verify_hash(approval)?;
         if approval.state() != ApprovalState::Pending {
             return Err(self.too_late(approval));

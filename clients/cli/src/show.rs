@@ -1,5 +1,7 @@
 //! `show`: shows everything about an approval.
 
+use std::io;
+
 use approval_client::proto::{ApprovalState, GetApprovalResponse};
 use clap::Args;
 
@@ -7,7 +9,7 @@ use super::{
     authority::CommonArgs,
     exit::CommandFailure,
     find::ApprovalRef,
-    output::{Output, context::Unchanged, describe},
+    output::{Output, context::ComparisonDetail, describe},
 };
 
 #[derive(Args)]
@@ -20,7 +22,7 @@ pub struct Show {
     /// An id, a short id, or a workspace with one open request
     #[arg(value_parser = ApprovalRef::parse)]
     approval: ApprovalRef,
-    /// Also print the unchanged lines of diffs
+    /// Print the complete comparison with the earlier request
     #[arg(long)]
     full: bool,
     #[command(flatten)]
@@ -33,18 +35,21 @@ impl Show {
         let authority = connection.open().await?;
         let open = [ApprovalState::Pending, ApprovalState::Approved];
         let approval = authority.find(&self.approval, &open).await?;
-        let text = match output {
+        let verified = describe::verify_hash(&approval);
+        match output {
             Output::Text => {
                 let rule = authority.rule_of(&approval.action).await?;
                 let earlier = authority.to_compare_with(&approval, &rule).await?;
-                let unchanged = if self.full { Unchanged::Shown } else { Unchanged::Folded };
+                let detail =
+                    if self.full { ComparisonDetail::Full } else { ComparisonDetail::Folded };
                 let comparison = describe::compare(&approval, earlier.as_ref(), &rule)?;
-                describe::full(&approval, &rule, comparison.as_ref(), unchanged)?
+                describe::full(&approval, &rule, comparison.as_ref(), detail)?
+                    .print(io::stdout(), anstream::stdout().lock())?;
             }
-            Output::Json => String::new(),
-        };
-        let verified = describe::verify_hash(&approval);
-        output.print(&GetApprovalResponse { approval: Some(approval) }, || text)?;
+            Output::Json => {
+                output.print(&GetApprovalResponse { approval: Some(approval) }, String::new)?
+            }
+        }
         verified
     }
 }

@@ -174,7 +174,7 @@ fn key(line: &Line, ignores_final_newline: bool) -> impl Eq + Hash {
     } else {
         &line.text
     };
-    (line.depth, line.bullets, line.is_verbatim(), text, &line.source)
+    (line.depth, line.bullets, line.is_verbatim, text, &line.source)
 }
 
 /// An edit operation, with its range in the old sequence and its range in the new one.

@@ -83,7 +83,7 @@ fn first_difference(values: &[&str]) -> usize {
 }
 
 /// The part of a line that includes the byte `position`, with an ellipsis for what is left out.
-fn excerpt(text: &str, position: usize) -> String {
+pub(super) fn excerpt(text: &str, position: usize) -> String {
     let before = text.get(..position).unwrap_or_default();
     let line = before.rsplit('\n').next().unwrap_or_default();
     let lead = match line.chars().count() {

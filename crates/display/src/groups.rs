@@ -42,11 +42,11 @@ pub fn fields(context: &Context, rule: &ActionPolicy) -> Fields {
     let rule = ActionPolicy { money: rule.money.clone(), ..ActionPolicy::default() };
     // Equal texts count as equal values, so a block must keep its structure.
     let text = |line: &Line| {
-        let mark = if line.is_verbatim() { VERBATIM_MARK } else { "" };
+        let mark = if line.is_verbatim { VERBATIM_MARK } else { "" };
         format!("{}{mark}{}\n", line.indent(), line.text)
     };
     let field = |row: Row| match row.block {
-        Some(block) => (row.name, block.lines().map(text).collect()),
+        Some(block) => (row.name, block.lines.iter().map(text).collect()),
         None => (row.name, row.line.text),
     };
     Parameters::new(context, &rule).rows.into_iter().map(field).collect()

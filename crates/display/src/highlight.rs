@@ -1,6 +1,6 @@
 //! Finds the lines that contain one of an action's `highlight` strings.
 
-use std::{mem, ops::Range};
+use std::ops::Range;
 
 use approval_api::escape::{is_invisible, is_mark};
 
@@ -22,6 +22,31 @@ pub(super) struct Match<'a> {
     words: String,
     /// Whether the string continues on a later line.
     continues: bool,
+    /// How often the string occurs on this line.
+    count: usize,
+}
+
+/// Where one of the strings is in a line's escaped text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct LineMatch {
+    pub(super) pattern: String,
+    ranges: Vec<Range<usize>>,
+    /// Whether `ranges` has every occurrence. It lacks those with an escape or extra spaces.
+    pub(super) is_complete: bool,
+}
+
+/// The ranges of all these matches, in order and without overlaps.
+pub(super) fn merged_ranges(matches: &[LineMatch]) -> Vec<Range<usize>> {
+    let mut ranges: Vec<_> = matches.iter().flat_map(|found| found.ranges.clone()).collect();
+    ranges.sort_by_key(|range| range.start);
+    let mut merged: Vec<Range<usize>> = Vec::new();
+    for range in ranges {
+        match merged.last_mut() {
+            Some(last) if range.start <= last.end => last.end = last.end.max(range.end),
+            _ => merged.push(range),
+        }
+    }
+    merged
 }
 
 impl<'a> Highlighter<'a> {
@@ -55,17 +80,17 @@ impl<'a> Highlighter<'a> {
                 let end = start + normal.trim().len();
                 let later = &spans[spans.partition_point(|(_, span)| span.end <= start)..];
                 for (line, span) in later.iter().take_while(|(_, span)| span.start < end) {
-                    if matches
-                        .last()
-                        .is_none_or(|last| (last.line, last.pattern) != (*line, pattern))
-                    {
-                        let words = text[start.max(span.start)..end.min(span.end)].to_owned();
-                        matches.push(Match {
+                    match matches.last_mut() {
+                        Some(last) if (last.line, last.pattern) == (*line, pattern) => {
+                            last.count += 1
+                        }
+                        _ => matches.push(Match {
                             line: *line,
                             pattern,
-                            words,
+                            words: text[start.max(span.start)..end.min(span.end)].to_owned(),
                             continues: span.end < end,
-                        });
+                            count: 1,
+                        }),
                     }
                 }
                 from = end;
@@ -79,9 +104,16 @@ impl<'a> Highlighter<'a> {
         let mut lines: Vec<&mut Line> = lines.into_iter().collect();
         for found in self.matches(lines.iter().map(|line| &**line)) {
             let line = &mut *lines[found.line];
-            if !mem::replace(&mut line.is_highlighted, true) {
-                // An escape within the match leaves the line marked, but without emphasis.
-                line.emphasis = found.range_in(&line.text).unwrap_or(line.emphasis.clone());
+            line.is_highlighted = true;
+            // An unchanged line of a diff is marked once for each side.
+            if line.matches.iter().all(|known| known.pattern != found.pattern) {
+                let ranges = found.ranges_in(&line.text);
+                let is_complete = ranges.len() == found.count;
+                line.matches.push(LineMatch {
+                    pattern: found.pattern.to_owned(),
+                    ranges,
+                    is_complete,
+                });
             }
         }
     }
@@ -90,21 +122,23 @@ impl<'a> Highlighter<'a> {
 impl Match<'_> {
     /// Its words in an escaped text. `DROP ` skips `dropped`, because an excerpt around that word
     /// would make the warning look like a false alarm.
-    fn range_in(&self, text: &str) -> Option<Range<usize>> {
+    fn ranges_in(&self, text: &str) -> Vec<Range<usize>> {
         // A space may be shown as a mark or an escape, and a value may end in a quote.
         let is_gap = |c: char| c.is_whitespace() || is_mark(c) || matches!(c, '"' | '⟨' | '\\');
         let text = text.to_ascii_lowercase();
         let Self { pattern, words, continues, .. } = self;
-        let mut ranges = text.match_indices(words.as_str()).map(|(at, _)| at..at + words.len());
+        let ranges = text.match_indices(words.as_str()).map(|(at, _)| at..at + words.len());
         if *continues {
-            return ranges.last();
+            return ranges.last().into_iter().collect();
         }
-        ranges.find(|range| {
-            let before = text[..range.start].chars().next_back();
-            let after = text[range.end..].chars().next();
-            (!pattern.starts_with(char::is_whitespace) || before.is_none_or(is_gap))
-                && (!pattern.ends_with(char::is_whitespace) || after.is_none_or(is_gap))
-        })
+        ranges
+            .filter(|range| {
+                let before = text[..range.start].chars().next_back();
+                let after = text[range.end..].chars().next();
+                (!pattern.starts_with(char::is_whitespace) || before.is_none_or(is_gap))
+                    && (!pattern.ends_with(char::is_whitespace) || after.is_none_or(is_gap))
+            })
+            .collect()
     }
 }
 

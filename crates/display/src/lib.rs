@@ -24,6 +24,7 @@ pub mod export;
 pub mod groups;
 mod highlight;
 pub mod notices;
+mod outline;
 pub mod parameters;
 pub mod quorum;
 pub mod record;

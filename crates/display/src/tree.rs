@@ -12,6 +12,11 @@ use approval_api::{
 };
 use serde_json::{Value, value::RawValue};
 
+use super::highlight::{LineMatch, merged_ranges};
+
+/// The width of a value on a phone.
+const SCREEN_LINE_BYTES: usize = 40;
+
 /// The fields of a proxied `request` that hold JSON in a string.
 const ENCODED_FIELDS: [&str; 3] = ["arguments", "body", "graphql"];
 
@@ -58,15 +63,21 @@ pub struct Line {
     pub change: Change,
     /// Escaped, and without line breaks.
     pub text: String,
-    /// For a line of a multi-line string: its number, from 1. Only a removed line has its number in
-    /// the old value.
+    /// Its number, from 1, in a multi-line string or a long diff. Only a string's removed line has
+    /// its number in the old value.
     pub number: Option<usize>,
+    /// For a changed or highlighted line of a request: a number that is unique in that request.
+    pub anchor: Option<usize>,
+    /// Whether it is a line of a multi-line string. Mark it, or it could pass for a field.
+    pub is_verbatim: bool,
     /// Whether it contains one of the policy's `highlight` strings, or a dangerous command.
     pub is_highlighted: bool,
     /// Whether it is part of a shell command, whose words must not be broken.
     pub is_command: bool,
-    /// The bytes of `text` that are highlighted, or else those that changed. May be empty.
-    pub emphasis: Range<usize>,
+    /// The bytes of `text` that changed. May be empty.
+    pub(super) emphasis: Range<usize>,
+    /// One entry for each `highlight` string that it contains.
+    pub(super) matches: Vec<LineMatch>,
     pub(super) depth: usize,
     /// How many list items start on this line.
     pub(super) bullets: usize,
@@ -75,15 +86,28 @@ pub struct Line {
 }
 
 impl Line {
-    /// Whether it is a line of a multi-line string. Mark it, or it could pass for a field.
-    pub fn is_verbatim(&self) -> bool {
-        self.number.is_some()
+    /// Roughly how many lines it takes on a phone.
+    pub fn screen_lines(&self) -> usize {
+        screen_lines(&self.text)
+    }
+
+    /// The bytes of `text` to mark, in order: the highlights, or else the words that changed.
+    pub fn marks(&self) -> Vec<Range<usize>> {
+        if self.matches.is_empty() && !self.emphasis.is_empty() {
+            return vec![self.emphasis.clone()];
+        }
+        merged_ranges(&self.matches)
     }
 
     /// The indentation and the bullets that precede the text.
     pub fn indent(&self) -> String {
         "  ".repeat(self.depth) + &"• ".repeat(self.bullets)
     }
+}
+
+/// Roughly how many lines a text takes on a phone.
+pub fn screen_lines(text: &str) -> usize {
+    text.split('\n').map(|line| line.len().div_ceil(SCREEN_LINE_BYTES).max(1)).sum()
 }
 
 /// The fields of a context.
@@ -175,6 +199,7 @@ impl Node {
                     text: exact_line(line),
                     source: line.to_owned(),
                     number: Some(number),
+                    is_verbatim: true,
                     depth,
                     ..Line::default()
                 }));

@@ -183,7 +183,7 @@ impl Inbox {
         let mut details = details.await.map_err(Error::internal)?;
         // That heading has the warnings' messages. But only the built-in rules mark lines, so a
         // warning of a team's rule must still name its command among several.
-        let lines = details.parameters.blocks().flat_map(|(_, block)| block.lines());
+        let lines = details.parameters.blocks().flat_map(|(_, block)| &block.lines);
         let marks: Vec<bool> =
             lines.filter(|line| line.is_command).map(|line| line.is_highlighted).collect();
         let is_marked = marks.iter().filter(|mark| **mark).count() >= card.dangerous_lines;

@@ -47,7 +47,7 @@ async fn each_row_of_a_group_has_its_own_reasons_and_warnings() {
     phone.open(&company.url(&format!("/approvals/{}", week.suspicious_refund))).await;
     phone.picture("company-refund").await;
     let page = phone.text().await;
-    assert!(page.contains("Not compared") && !page.contains("78.00"), "{page}");
+    assert!(page.contains("Differs in amount, order") && !page.contains("78.00"), "{page}");
 }
 
 #[tokio::test]

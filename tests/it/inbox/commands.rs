@@ -39,7 +39,7 @@ async fn page_and_terminal_name_and_mark_the_dangerous_commands() {
     check(&page, &["Destroys infrastructure. Drops or empties a database or a table.</h1>"], &[]);
     assert_eq!(page.matches("data-line").count(), 0, "four commands share one line: {page}");
     check(&page, &["<span class=\"word\">-auto-approve;</span>"], &[]);
-    assert_eq!(page.matches("highlighted\"><span class=\"gutter\"").count(), 2, "{page}");
+    assert_eq!(page.matches("aria-label=\"highlighted\"").count(), 2, "{page}");
 
     let shown = Person::of("alice", site.process.address).runs(&["show", &id(&held)]).await.out;
     check(&shown, &warnings, &[]);

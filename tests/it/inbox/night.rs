@@ -187,9 +187,8 @@ async fn request_page_shows_the_summary_before_the_details() {
         "1 to destroy",
         link,
         "worker[0]",
-        "114 more lines",
+        "worker[60]",
         "worker[119]",
-        "Folded above: 114 lines of <bdi>plan.changes</bdi>",
         "Approve once",
         "run once, within an hour of the last approval",
     ];

@@ -19,9 +19,9 @@ use crate::{
     samples::series::{HEADING, deploy, execute},
 };
 
-const DIFFS: &str = "Diffs and highlights";
+pub(super) const DIFFS: &str = "Diffs and highlights";
 
-/// Long enough to be folded.
+/// Long enough for a summary.
 fn manifest() -> String {
     let arguments = (1..=60).map(|number| format!("            - --option-{number}\n"));
     let arguments = arguments.collect::<Vec<_>>().concat();
@@ -75,10 +75,10 @@ async fn dangerous_line_is_visible_without_a_tap() {
     // The manifest is also compared with this one.
     execute(&site.backend, &site.process.caller("bob").await, scale_to(14)).await;
     let database = "address: terraform_data.orders_database[0]";
-    for (name, asked, dangerous, most_lines) in [
-        ("migration", migration(), ["! drop table customers;", "COMMIT;"], 60),
-        ("plan", terraform_plan(), ["! • delete", database], 25),
-        ("manifest", scale_to(0), ["− replicas: 12", "+ replicas: 0"], 30),
+    for (name, asked, dangerous) in [
+        ("migration", migration(), ["! drop table customers;", "COMMIT;"]),
+        ("plan", terraform_plan(), ["! • delete", database]),
+        ("manifest", scale_to(0), ["− replicas: 12", "+ replicas: 0"]),
     ] {
         browser.open(&site.ask(asked).await.url).await;
         for ((width, height), scheme) in
@@ -93,12 +93,11 @@ async fn dangerous_line_is_visible_without_a_tap() {
             let (lines, overflow): (Vec<String>, i64) =
                 serde_json::from_value(browser.run(VISIBLE_LINES).await).expect("lines");
             assert!(dangerous.iter().all(|line| lines.contains(&line.to_string())), "{lines:#?}");
-            assert!(lines.len() <= most_lines && overflow == 0, "{name}, {overflow}: {lines:#?}");
+            assert_eq!(overflow, 0, "{name}");
             browser.check().await;
         }
         assert_eq!(browser.run(COLLAPSED_INDENTS).await, json!(0), "{name}");
     }
-    browser.run("await page.locator('.code summary').first().click()").await;
     browser.see("example.com/owner").await;
 }
 
@@ -108,12 +107,12 @@ async fn highlights_are_counted_on_the_page_in_the_terminal_and_in_messages() {
     let (site, mut chat, _endpoint) = with_chat(&recipe(DIFFS), "REQUESTED").await;
     let held = id(&site.ask(migration()).await);
     let message = chat.next().await.json();
-    let warning = "1 highlighted line contains \"DROP\"";
+    let warning = "1 highlighted line contains \"DROP TABLE\" or \"DROP\"";
     check(message["text"].as_str().expect("text"), &[warning, "Requested by"], &["customers"]);
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let count = "1 highlighted line contains";
-    let line = "<mark>drop</mark> table customers;";
+    let line = "<mark>drop table</mark> customers;";
     let page = alice.read(&format!("/approvals/{held}")).await;
     check(
         &page,
@@ -131,10 +130,8 @@ async fn highlights_are_counted_on_the_page_in_the_terminal_and_in_messages() {
 async fn diff_is_only_a_view_of_both_values() {
     let mut site = Site::with_policy(&recipe(DIFFS)).await;
     let held = site.ask(scale_to(0)).await.approval.expect("held");
-    let changes =
-        ["requester's claim", "unchanged lines", "- |   replicas: 12", "+ |   replicas: 0"];
-    check(&show(&site, &[&held.id]).await, &changes, &["readinessProbe"]);
-    check(&show(&site, &[&held.id, "--full"]).await, &["readinessProbe"], &["unchanged lines"]);
+    let changes = ["requester's claim", "|   replicas: 12", "|   replicas: 0", "readinessProbe"];
+    check(&show(&site, &[&held.id]).await, &changes, &[]);
 
     site.process.caller("bob").await.approve(&held.id).await;
     let after = manifest().replace("replicas: 12", "replicas: 0");
@@ -154,7 +151,7 @@ async fn diff_is_only_a_view_of_both_values() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn request_is_compared_with_its_last_run_and_never_with_an_unrelated_one() {
+async fn request_is_compared_with_its_last_run_or_the_last_approved_request() {
     let run =
         "\n[actions.run]\ntitle = 'Run {command} on {workspace}'\nfields.command = 'string'\n";
     let site = Site::with_policy(&(recipe(HEADING) + run)).await;
@@ -176,13 +173,13 @@ async fn request_is_compared_with_its_last_run_and_never_with_an_unrelated_one()
     let command =
         |command, dir| request_with("w1", "run", json!({ "command": command, "dir": dir }));
     execute(&site.backend, &bob, command("ls", "/a")).await;
-    for unrelated in [deploy("web", 1), command("date", "/a")] {
-        views(unrelated).await.iter().for_each(|view| check(view, &[], &["Compared with"]));
+    for view in views(deploy("web", 1)).await {
+        check(&view, &[], &["Compared with"]);
     }
     for view in views(command("id", "/a")).await {
         check(
             &view,
-            &["Not compared with the last approved request", "was a different operation"],
+            &["Compared with the last approved request", "Differs in command"],
             &["Run ls"],
         );
     }

@@ -2,14 +2,13 @@
 
 use anstyle::{AnsiColor, Style};
 use approval_api::digest::Context;
-use approval_client::proto::ActionPolicy;
 use approval_display::{
-    block::Block,
+    comparison::Comparison,
     parameters::{Change, FieldDiff, Line, Parameters, Row},
 };
 use serde_json::{Map, Value};
 
-use super::{LABEL, json::escaped};
+use super::{LABEL, json::escaped, times};
 
 /// Maximum length of a value that a prompt repeats.
 const MAX_VALUE_BYTES: usize = 40;
@@ -17,53 +16,94 @@ const MAX_VALUE_BYTES: usize = 40;
 /// Maximum length of a summary. Beyond it, the remaining fields are only counted.
 const MAX_SUMMARY_BYTES: usize = 200;
 
-/// Whether the unchanged lines of diffs are left out. All other values are always printed in full.
+/// How much of the comparison with an earlier request is printed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unchanged {
+pub(crate) enum ComparisonDetail {
     Folded,
-    Shown,
+    Full,
 }
 
 /// Every value after its path. The first two columns of a block hold our marks, so that no line of
 /// a value looks like a change or like another value.
-pub(super) fn full(context: &Context, rule: &ActionPolicy, unchanged: Unchanged) -> String {
-    let Parameters { rows, diff } = Parameters::new(context, rule);
+pub(super) fn full(Parameters { rows, diff }: &Parameters) -> String {
     let mut lines = Vec::new();
-    for Row { name, line, block: value } in &rows {
+    for Row { name, line, block: value } in rows {
         let flag = if line.is_highlighted { "! " } else { "" };
         let style = style(line);
         let space = if value.is_none() { " " } else { "" };
         lines.push(format!("{style}{flag}{name}:{space}{}{style:#}", line.text));
-        lines.extend(value.iter().map(|value| block(value, Unchanged::Shown)));
+        lines.extend(value.iter().map(|value| block(&value.lines, false)));
     }
-    if let Some(FieldDiff { name, note, block: changes }) = &diff {
+    if let Some(FieldDiff { name, note, block: changes }) = diff {
         lines.push(format!("{name}: {}. {note}.", changes.summary()));
-        lines.push(block(changes, unchanged));
+        lines.push(block(&changes.lines, changes.is_long()));
     }
     if lines.is_empty() { "none".to_owned() } else { lines.join("\n") }
 }
 
-pub(super) fn block(block: &Block, unchanged: Unchanged) -> String {
-    let mut lines = Vec::new();
-    for section in &block.sections {
-        if section.is_folded && unchanged == Unchanged::Folded {
-            let label = block.fold_label(section);
-            lines.push(format!("{LABEL}@@ {label} (`show --full` prints them){LABEL:#}"));
-            continue;
-        }
-        lines.extend(section.lines.iter().map(|line| {
-            let sign = match line.change {
-                Change::Same => ' ',
-                Change::Removed => '-',
-                Change::Added => '+',
-            };
-            let flag = if line.is_highlighted { '!' } else { ' ' };
-            let bar = if line.is_verbatim() { "| " } else { "" };
-            let style = style(line);
-            format!("{style}{sign}{flag}{}{bar}{}{style:#}", line.indent(), line.text)
-        }));
+/// The first changed lines of a long diff. Empty for a short one.
+pub(super) fn change_summary(diff: &FieldDiff) -> String {
+    let Some(summary) = diff.change_summary() else { return String::new() };
+    let mut lines = vec![format!("{}: {}.", diff.name, diff.block.summary())];
+    for excerpt in &summary.excerpts {
+        lines.push(format!("{} {}: {}", sign(excerpt.change), excerpt.place, excerpt.text));
+    }
+    if !summary.rest.is_empty() {
+        lines.push(summary.rest);
     }
     lines.join("\n")
+}
+
+pub(super) fn comparison(comparison: &Comparison, detail: ComparisonDetail) -> String {
+    let Comparison { heading, time, summary, changes, is_collapsed, .. } = comparison;
+    let first_line = match time {
+        Some(_) => format!("{heading}, {}: {summary}", times::moment(*time)),
+        None => format!("{heading}: {summary}"),
+    };
+    if *is_collapsed && detail == ComparisonDetail::Folded {
+        return format!("{first_line} {LABEL}(`show --full` prints the diff){LABEL:#}");
+    }
+    let mut lines = vec![first_line];
+    for section in changes {
+        if section.is_folded && detail == ComparisonDetail::Folded {
+            let count = section.lines.len();
+            lines.push(format!(
+                "{LABEL}@@ {count} unchanged lines (`show --full` prints them){LABEL:#}"
+            ));
+        } else {
+            lines.push(block(&section.lines, false));
+        }
+    }
+    lines.join("\n")
+}
+
+fn block(lines: &[Line], is_numbered: bool) -> String {
+    let width = lines.iter().filter_map(|line| line.number).max().unwrap_or(0).to_string().len();
+    let mut printed = Vec::new();
+    for line in lines {
+        let sign = sign(line.change);
+        let flag = if line.is_highlighted { '!' } else { ' ' };
+        let number = match line.number {
+            Some(number) if is_numbered => format!("{number:>width$} "),
+            _ => String::new(),
+        };
+        let bar = if line.is_verbatim { "| " } else { "" };
+        let style = style(line);
+        printed.push(format!(
+            "{style}{sign}{flag}{number}{}{bar}{}{style:#}",
+            line.indent(),
+            line.text
+        ));
+    }
+    printed.join("\n")
+}
+
+fn sign(change: Change) -> char {
+    match change {
+        Change::Same => ' ',
+        Change::Removed => '-',
+        Change::Added => '+',
+    }
 }
 
 fn style(line: &Line) -> Style {
@@ -129,7 +169,7 @@ sql:
   | DELETE FROM a
   |     WHERE id = 1\u{202e}
   | n: 2";
-        assert_eq!(full(&context, &ActionPolicy::default(), Unchanged::Shown), expected);
+        assert_eq!(full(&Parameters::new(&context, &Default::default())), expected);
     }
 
     #[test]

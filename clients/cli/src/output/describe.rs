@@ -1,6 +1,6 @@
-//! Formats an approval for a terminal. Nothing is left out, except the unchanged lines of a diff.
+//! Formats an approval for a terminal. Nothing of the request itself is left out.
 
-use std::fmt::Write;
+use std::{fmt::Write, io, os::fd::AsFd};
 
 use approval_api::{
     digest::{Context, RequestHash},
@@ -11,20 +11,38 @@ use approval_client::proto::{
     self, ActionPolicy, Approval, ApprovalState, Eligibility, NoticeKind,
 };
 use approval_display as display;
-use approval_display::{Line, comparison::Comparison, notices::ineligible, requester, short_id};
+use approval_display::{
+    Line, comparison::Comparison, notices::ineligible, parameters::Parameters, requester, short_id,
+};
 use approval_policy::unshown::Unshown;
 use jiff::{Timestamp, tz::TimeZone};
 
 use super::{
     LABEL, TITLE, colour,
-    context::{self, Unchanged},
-    times,
-    wrap::INDENT,
+    context::{self, ComparisonDetail},
+    page, times,
+    wrap::{INDENT, wrapped},
 };
 use crate::exit::{CommandFailure, Exit};
 
 /// The length of a reason in a list: two lines.
 const MAX_REASON_CHARS: usize = 130;
+
+/// An approval as `show` and `approve` print it.
+pub(crate) struct Description {
+    body: String,
+    /// The summary of a long diff.
+    footer: String,
+}
+
+impl Description {
+    /// The footer follows the pager, so that a reader who skips the rest still sees it.
+    pub(crate) fn print(&self, stream: impl AsFd, mut out: impl io::Write) -> io::Result<()> {
+        page::print(&self.body, &stream, &mut out)?;
+        out.write_all(wrapped(&self.footer, &stream).as_bytes())?;
+        out.flush()
+    }
+}
 
 /// Compares an approval with the earlier one, if there is one.
 pub(crate) fn compare(
@@ -43,12 +61,13 @@ pub(crate) fn full(
     approval: &Approval,
     rule: &ActionPolicy,
     comparison: Option<&Comparison>,
-    unchanged: Unchanged,
-) -> Result<String, CommandFailure> {
+    detail: ComparisonDetail,
+) -> Result<Description, CommandFailure> {
     // The approval's own list also covers an unlisted action, whose rule is unknown here.
     let highlight = display::highlighted_strings(approval).to_vec();
     let rule = &ActionPolicy { highlight, ..display::parameters::rule_for(approval, rule) };
     let context = canonical(approval)?;
+    let parameters = Parameters::new(&context, rule);
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
     let warning = comparison.and_then(|comparison| comparison.warning.clone());
@@ -80,17 +99,13 @@ pub(crate) fn full(
     if approval.erase_time.is_some() {
         lines.add("context", display::ERASED);
     } else {
-        lines.add("context", &context::full(&context, rule, unchanged));
+        lines.add("context", &context::full(&parameters));
     }
     if let Some(unshown) = Unshown::of(&context) {
         lines.add("warning", unshown.warning());
     }
-    if let Some(Comparison { heading, time, summary, changes, .. }) = comparison {
-        let time = time.map(|time| times::moment(Some(time))).unwrap_or_default();
-        let changes = changes.as_ref().map(|block| context::block(block, unchanged));
-        let time = after(", ", &time);
-        let changes = after("\n", &changes.unwrap_or_default());
-        lines.add("history", &format!("{heading}{time}: {summary}{changes}"));
+    if let Some(comparison) = comparison {
+        lines.add("history", &context::comparison(comparison, detail));
     }
     if is_open {
         lines.add_state(approval);
@@ -99,7 +114,11 @@ pub(crate) fn full(
     for (label, name) in display::identifiers(approval) {
         lines.add(label, &name);
     }
-    Ok(lines.0)
+    let mut footer = Lines(String::new());
+    if let Some(diff) = &parameters.diff {
+        footer.add("changes", &context::change_summary(diff));
+    }
+    Ok(Description { body: lines.0, footer: after("\n", &footer.0) })
 }
 
 /// Why the reader cannot approve a pending request. Empty if they can, or if one of the request's
@@ -275,8 +294,9 @@ mod tests {
         for self_approval in [false, true] {
             let on_behalf_of = "sam".to_owned();
             let approval = Approval { self_approval, on_behalf_of, ..Default::default() };
-            let shown = full(&approval, &ActionPolicy::default(), None, Unchanged::Folded)
-                .expect("readable");
+            let shown = full(&approval, &ActionPolicy::default(), None, ComparisonDetail::Folded)
+                .expect("readable")
+                .body;
             assert_eq!(shown.contains("allows self-approval"), self_approval);
         }
     }
@@ -286,8 +306,9 @@ mod tests {
         let context = Context::from_canonical(r#"{"request":{"graphql":"{}"}}"#);
         let context = Some(proto::context::object(&context).expect("an object"));
         let approval = Approval { context, ..Default::default() };
-        let shown =
-            full(&approval, &ActionPolicy::default(), None, Unchanged::Folded).expect("readable");
+        let shown = full(&approval, &ActionPolicy::default(), None, ComparisonDetail::Folded)
+            .expect("readable")
+            .body;
         assert!(shown.contains("defaults are not shown"), "{shown}");
     }
 

@@ -1,31 +1,50 @@
 //! Compares a request with an earlier one: the last run of its series, or else the last approved
 //! request for the same workspace and action.
 
+use std::collections::BTreeSet;
+
 use approval_api::{
     digest::Context,
     proto::{ActionPolicy, Approval, ApprovalState, NoticeKind},
 };
+use approval_shell::field;
 use prost_types::Timestamp;
 
+pub use self::fold::Section;
 use super::{
     block::Block,
     diff::{self, Diff},
+    difference::excerpt,
+    groups,
     notices::{Notice, already_ran},
-    parameters::{rule_for, with_money},
-    tree::{self, Node},
+    parameters::{is_within, rule_for, with_money},
+    tree::{self, Change, Node, field_name},
 };
+
+mod fold;
+
+/// A comparison that removes more lines, and most of the earlier request, is collapsed.
+const MAX_REMOVED_LINES: usize = 20;
+
+/// The maximum number of fields that a collapsed comparison names.
+const MAX_NAMED_FIELDS: usize = 5;
 
 /// The differences between the parameters of two requests, or why they are not shown. A requester
 /// chooses the title and the parameters, so neither can make a comparison vanish.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {
     /// Distinguishes this from a diff within the request: `Compared with the last run`.
     pub heading: &'static str,
     /// When the earlier operation ran, or else when it was requested. `None` if none was found.
     pub time: Option<Timestamp>,
-    /// The size of the diff, or why there is none. Escaped.
+    /// The size of the diff, or why there is none. If it is collapsed, the fields that differ.
+    /// Escaped.
     pub summary: String,
-    pub changes: Option<Block>,
+    /// The diff. Empty if there is none.
+    pub changes: Vec<Section>,
+    /// Whether to show the diff only on demand, because the requests seem unrelated. The earlier
+    /// request's lines would look as if this one removed them.
+    pub is_collapsed: bool,
     /// A warning about a pending request, based on the earlier one. Show it with the notices.
     pub warning: Option<Notice>,
 }
@@ -58,7 +77,7 @@ impl Comparison {
         let time = run.map_or_else(|| earlier?.0.create_time, |run| run.time);
         let skipped = |why: &str| {
             let summary = why.to_owned();
-            Some(Self { heading: not_compared, time, summary, changes: None, warning: None })
+            Some(Self { heading: not_compared, time, summary, ..Self::default() })
         };
         let Some((earlier, earlier_context)) = earlier else {
             return match run {
@@ -75,22 +94,57 @@ impl Comparison {
         }
         if context == earlier_context {
             let summary = "No differences".to_owned();
-            return Some(Self { heading, time, summary, changes: None, warning: None });
+            return Some(Self { heading, time, summary, ..Self::default() });
         }
-        // Differences from another operation would suggest that this one is new. In a series or
-        // with a `diff`, they show what running it again would undo.
-        if run.is_none() && rule.diff.is_empty() && already_ran(approval).is_some() {
+        // In a series or with a `diff`, each request replaces the state that the earlier one left.
+        let replaces_earlier = run.is_some() || !rule.diff.is_empty();
+        // Differences from another operation would suggest that this one is new.
+        if !replaces_earlier && already_ran(approval).is_some() {
             return None;
         }
-        // The lines of another operation would seem to be removed by this one. But a `diff` can
-        // fold lines on the requester's word, so it is always compared.
-        if run.is_none() && rule.diff.is_empty() && approval.title != earlier.title {
+        let has_other_title = approval.title != earlier.title;
+        let is_command = rule.fields.values().any(|kind| kind == field::FIELD_TYPE);
+        if !replaces_earlier && is_command && has_other_title {
             // Its title is left out, because it could be mistaken for this request's.
             return skipped("That was a different operation");
         }
-        let changes = changes([earlier_context, context], &rule_for(earlier, rule));
-        let warning = unconfirmed_claim([earlier_context, context], rule).filter(|_| is_pending);
-        Some(Self { heading, time, summary: changes.summary(), changes: Some(changes), warning })
+        let contexts = [earlier_context, context];
+        let changes = changes(contexts, &rule_for(earlier, rule));
+        let removes_most =
+            changes.count(Change::Removed) > changes.count(Change::Same).max(MAX_REMOVED_LINES);
+        let is_collapsed = !replaces_earlier && !is_command && (has_other_title || removes_most);
+        let fields = if is_collapsed { differing_fields(contexts, rule) } else { None };
+        Some(Self {
+            heading,
+            time,
+            summary: fields.unwrap_or_else(|| changes.summary()),
+            changes: fold::fold(changes.lines),
+            is_collapsed,
+            warning: unconfirmed_claim(contexts, rule).filter(|_| is_pending),
+        })
+    }
+}
+
+/// `Differs in destination, rows`. The fields that the policy declares come first, so that a
+/// requester cannot push them out with others. `None` if only a body's encoding differs.
+fn differing_fields([earlier, context]: [&Context; 2], rule: &ActionPolicy) -> Option<String> {
+    let old = groups::fields(earlier, &ActionPolicy::default());
+    let new = groups::fields(context, &ActionPolicy::default());
+    let all: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    let mut names: Vec<&String> =
+        all.into_iter().filter(|name| old.get(*name) != new.get(*name)).collect();
+    let mut declared = rule.required_context.clone();
+    declared.extend(rule.fields.keys().map(|name| field_name(name)));
+    // A declared object can have any number of fields, so those follow the declared names.
+    names.sort_by_cached_key(|name| {
+        (!declared.contains(name), !declared.iter().any(|path| is_within(name, path)))
+    });
+    let named: Vec<String> =
+        names.iter().take(MAX_NAMED_FIELDS).map(|name| excerpt(name, 0)).collect();
+    match names.len() - named.len() {
+        _ if named.is_empty() => None,
+        0 => Some(format!("Differs in {}", named.join(", "))),
+        more => Some(format!("Differs in {} and {more} more", named.join(", "))),
     }
 }
 
@@ -108,8 +162,7 @@ fn changes(contexts: [&Context; 2], rule: &ActionPolicy) -> Block {
     let without_claims = values(rule.diff.first());
     let [old, new] =
         if without_claims[0] == without_claims[1] { values(None) } else { without_claims };
-    let Diff { lines, timed_out } = Diff::new(Some(&old), Some(&new), diff::TIMEOUT);
-    Block::of_comparison(lines, timed_out)
+    Block::of_diff(Diff::new(Some(&old), Some(&new), diff::TIMEOUT))
 }
 
 /// Warns if a request claims to start from another state than the one that was last approved.

@@ -1,10 +1,8 @@
 //! Marks the words in which a command differs from an earlier one, so that it is shown only once.
 
-use std::iter::once;
+use super::{Line, Parameters};
 
-use super::{Line, Parameters, Row};
-
-/// A front end may fold a longer line, which would hide its mark.
+/// In a longer line, the old words could fill the page.
 const MAX_MARKED_LINE_BYTES: usize = 1_000;
 
 impl Parameters {
@@ -13,17 +11,16 @@ impl Parameters {
     ///
     /// `None` if marks cannot show every difference, or if the two run different programs.
     pub fn with_changes_marked(&self, mut earlier: Self) -> Option<(Self, Vec<String>)> {
-        let has_folds = self.blocks().any(|(_, block)| block.folded_lines() > 0);
-        if has_folds || self.diff.is_some() || self.rows.len() != earlier.rows.len() {
+        if self.diff.is_some() || self.rows.len() != earlier.rows.len() {
             return None;
         }
         let mut marked = self.clone();
         let mut replaced = Vec::new();
         for (old, new) in earlier.rows.iter_mut().zip(&mut marked.rows) {
-            if old.name != new.name || lines(old).count() != lines(new).count() {
+            if old.name != new.name || old.lines_mut().count() != new.lines_mut().count() {
                 return None;
             }
-            for (old, new) in lines(old).zip(lines(new)) {
+            for (old, new) in old.lines_mut().zip(new.lines_mut()) {
                 replaced.push(mark(old, new)?);
             }
         }
@@ -32,15 +29,10 @@ impl Parameters {
     }
 }
 
-fn lines(row: &mut Row) -> impl Iterator<Item = &mut Line> {
-    let sections = row.block.iter_mut().flat_map(|block| &mut block.sections);
-    once(&mut row.line).chain(sections.flat_map(|section| &mut section.lines))
-}
-
 /// Emphasises the words between the common start and the common end, and returns the old ones.
 fn mark(old: &Line, new: &mut Line) -> Option<String> {
     // The policy's highlights look the same as these marks.
-    if !new.emphasis.is_empty() || old.indent() != new.indent() || old.number != new.number {
+    if !new.matches.is_empty() || old.indent() != new.indent() || old.number != new.number {
         return None;
     }
     if old.text == new.text {
@@ -92,7 +84,7 @@ mod tests {
             let earlier = parameters("deploy staging --check", "/srv/a");
             let marks = parameters(command, directory).with_changes_marked(earlier).map(
                 |(mut all, replaced)| {
-                    let lines = all.rows.iter_mut().flat_map(lines);
+                    let lines = all.rows.iter_mut().flat_map(|row| row.lines_mut());
                     let marks = lines
                         .map(|line| line.text[line.emphasis.clone()].to_owned())
                         .collect::<String>();

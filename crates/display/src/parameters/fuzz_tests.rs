@@ -65,7 +65,7 @@ fn tokens(line: &Line) -> Tokens {
     let mut tokens: Tokens =
         (depth - indent.matches('•').count()..depth).map(|at| (at, Token::Bullet)).collect();
     let empty = line.text.strip_prefix('⟨').and_then(|rest| rest.split(' ').next()?.parse().ok());
-    match (line.is_verbatim(), empty) {
+    match (line.is_verbatim, empty) {
         (true, Some(count)) => {
             tokens.extend(repeat_n((depth, Token::Verbatim(String::new())), count))
         }
@@ -131,23 +131,20 @@ proptest! {
         let after = edit(&before, &mut choices.into_iter(), &other).unwrap_or(other);
         let rule = rule(&["DROP "]);
         let shown = |value| Parameters::new(&context(&value), &rule).diff.expect("a diff").block;
-        let mut old: Tokens = shown(json!({ "before": before })).lines().flat_map(tokens).collect();
+        let mut old: Tokens = shown(json!({ "before": before })).lines.iter().flat_map(tokens).collect();
         prop_assert_eq!(read(&mut old.clone(), 0), Some(before.clone()));
 
         let mut new = Tokens::new();
-        for section in shown(json!({ "before": before, "after": after })).sections {
-            for line in &section.lines {
-                // A reader takes folded lines to be unchanged, whatever they are.
-                let change = if section.is_folded { Change::Same } else { line.change };
-                prop_assert!(!(section.is_folded && line.text.contains("DROP")));
-                for token in tokens(line) {
-                    if change != Change::Added {
-                        let expected = old.pop_front().map(without_final_newline);
-                        prop_assert_eq!(expected, Some(without_final_newline(token.clone())));
-                    }
-                    if change != Change::Removed {
-                        new.push_back(token);
-                    }
+        let lines = shown(json!({ "before": before, "after": after })).lines;
+        prop_assert_eq!(lines.iter().all(|line| line.change == Change::Same), before == after);
+        for line in &lines {
+            for token in tokens(line) {
+                if line.change != Change::Added {
+                    let expected = old.pop_front().map(without_final_newline);
+                    prop_assert_eq!(expected, Some(without_final_newline(token.clone())));
+                }
+                if line.change != Change::Removed {
+                    new.push_back(token);
                 }
             }
         }

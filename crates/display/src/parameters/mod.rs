@@ -15,16 +15,19 @@ use approval_api::{
 use approval_shell::field::{self, ShellLine};
 use serde_json::Value;
 
-pub use super::tree::{Change, Line};
+pub use self::excerpts::{ChangeSummary, Excerpt, HighlightGroup};
+pub use super::tree::{Change, Line, screen_lines};
 use super::{
     block::Block,
     diff::{self, Diff},
+    difference::excerpt,
     highlight::Highlighter,
     notices::has_raw_values,
     tree::{self, Fields, Label, Node, field_name},
 };
 
 mod changed_words;
+mod excerpts;
 
 /// A longer list is a block, with a line for each item.
 const MAX_INLINE_LIST_BYTES: usize = 80;
@@ -74,6 +77,12 @@ pub struct Highlights {
     pub found: Vec<String>,
 }
 
+impl Row {
+    fn lines_mut(&mut self) -> impl Iterator<Item = &mut Line> {
+        once(&mut self.line).chain(self.block.iter_mut().flat_map(|block| &mut block.lines))
+    }
+}
+
 impl Parameters {
     pub fn new(context: &Context, rule: &ActionPolicy) -> Self {
         let highlighter = Highlighter::new(&rule.highlight);
@@ -89,11 +98,11 @@ impl Parameters {
         sort(&mut rows, &[first, rule.required_context.clone()].concat());
         let diff = match rule.diff.as_slice() {
             [before, after] if old.is_some() || new.is_some() => {
-                let Diff { mut lines, timed_out } =
-                    Diff::new(old.as_ref(), new.as_ref(), diff::TIMEOUT);
+                let mut diff = Diff::new(old.as_ref(), new.as_ref(), diff::TIMEOUT);
                 // Each side by itself, or a removed line could split a match in the new value.
                 for other_side in [Change::Removed, Change::Added] {
-                    highlighter.mark(lines.iter_mut().filter(|line| line.change != other_side));
+                    highlighter
+                        .mark(diff.lines.iter_mut().filter(|line| line.change != other_side));
                 }
                 let claim = format!("\"{before}\" is the requester's claim, and is not verified");
                 let note = match (&old, &new) {
@@ -101,12 +110,34 @@ impl Parameters {
                     (_, None) => format!("The requester sent no \"{after}\". {claim}"),
                     (Some(_), Some(_)) => claim,
                 };
-                let block = Block::of_diff(lines, timed_out);
+                let mut block = Block::of_diff(diff);
+                if block.is_long() {
+                    block.number_lines();
+                }
                 Some(FieldDiff { name: format!("{before} → {after}"), note, block })
             }
             _ => None,
         };
-        Self { rows, diff }
+        let mut parameters = Self { rows, diff };
+        parameters.set_anchors();
+        parameters
+    }
+
+    fn set_anchors(&mut self) {
+        let in_diff = self.diff.iter_mut().flat_map(|diff| &mut diff.block.lines);
+        let lines = self.rows.iter_mut().flat_map(Row::lines_mut).chain(in_diff);
+        let marked = lines.filter(|line| line.is_highlighted || line.change != Change::Same);
+        for (anchor, line) in marked.enumerate() {
+            line.anchor = Some(anchor);
+        }
+    }
+
+    /// Roughly how many lines all names and values take on a phone.
+    pub fn screen_lines(&self) -> usize {
+        let rows =
+            self.rows.iter().map(|row| screen_lines(&format!("{} {}", row.name, row.line.text)));
+        let blocks = self.blocks().flat_map(|(_, block)| &block.lines).map(Line::screen_lines);
+        rows.chain(blocks).sum()
     }
 
     /// The blocks, with their names.
@@ -116,18 +147,20 @@ impl Parameters {
     }
 
     /// The highlighted lines, each with its place: `sql, line 37`.
-    pub fn highlighted(&self) -> impl Iterator<Item = (String, &Line)> {
+    fn highlighted(&self) -> impl Iterator<Item = (String, &Line)> {
         let rows = self.rows.iter().filter(|row| row.line.is_highlighted);
         let blocks = self.blocks().flat_map(|(name, block)| {
+            // Every line repeats the name, whose length the requester chooses.
+            let name = excerpt(name, 0);
             block.highlighted().map(move |(place, line)| {
                 if place.is_empty() {
-                    (name.to_owned(), line)
+                    (name.clone(), line)
                 } else {
                     (format!("{name}, {place}"), line)
                 }
             })
         });
-        rows.map(|row| (row.name.clone(), &row.line)).chain(blocks)
+        rows.map(|row| (excerpt(&row.name, 0), &row.line)).chain(blocks)
     }
 }
 
@@ -206,6 +239,7 @@ fn commands(context: &Context, rule: &ActionPolicy, field: &str) -> Option<Vec<L
         number: Some(number),
         is_highlighted: is_match,
         is_command: true,
+        is_verbatim: true,
         ..Line::default()
     });
     Some(lines.collect())
@@ -264,16 +298,18 @@ fn inline_list(node: &Node) -> Option<(String, String)> {
     (text.len() <= MAX_INLINE_LIST_BYTES).then(|| (text, sources.join(" ")))
 }
 
+/// Whether a row's name is this path, or a field below it.
+pub(super) fn is_within(name: &str, path: &str) -> bool {
+    name.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
 /// `required` has names of fields, or paths.
 fn sort(rows: &mut [Row], required: &[String]) {
     let required: Vec<[String; 2]> =
         required.iter().map(|path| [field_name(path), path.to_owned()]).collect();
     rows.sort_by_cached_key(|row| {
-        let is_in = |path: &String| {
-            let rest = row.name.strip_prefix(path.as_str());
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-        };
-        let rank = required.iter().position(|paths| paths.iter().any(is_in));
+        let rank =
+            required.iter().position(|paths| paths.iter().any(|path| is_within(&row.name, path)));
         let is_long = row.block.is_some() || row.line.text.len() > MAX_SHORT_VALUE_BYTES;
         (rank.unwrap_or(required.len()), rank.is_none() && is_long)
     });

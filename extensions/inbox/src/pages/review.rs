@@ -19,14 +19,20 @@ use crate::{
     },
 };
 
+/// The maximum number of lines on a page with several requests. Twenty of the largest contexts
+/// would have over 600,000, which is too much for a phone's browser.
+const MAX_SCREEN_LINES: usize = 20_000;
+
 #[derive(Template)]
 #[template(path = "review.html")]
 struct ReviewPage {
     layout: Layout,
     /// The requests that the person can decide.
     open: Vec<(Card, OperationDetails)>,
-    /// The others, which the decision excludes.
+    /// The others, and the first that does not fit on this page. The decision excludes them.
     left_out: Vec<Card>,
+    /// How many requests follow that one, and the link to their page.
+    rest: Option<(usize, String)>,
     /// Whether the person must log in again first.
     must_log_in: bool,
     /// Whether the decision opens the passkey prompt.
@@ -69,10 +75,24 @@ pub(crate) async fn render_page(
     }
     let mut open = Vec::new();
     let mut left_out = Vec::new();
-    for id in ids {
+    let mut screen_lines = 0;
+    let mut rest = None;
+    for (index, id) in ids.iter().enumerate() {
+        if screen_lines > MAX_SCREEN_LINES {
+            rest = Some((ids.len() - index, page_of(namespace, &ids[index..])));
+            break;
+        }
+        if ids[..index].contains(id) {
+            continue;
+        }
         let read = inbox.read(user, *id).await;
         let (card, details) = read.map_err(|error| user.problem(&error))?;
-        if card.buttons.is_mine() { open.push((card, details)) } else { left_out.push(card) }
+        screen_lines += details.total_screen_lines();
+        if card.buttons.is_mine() && screen_lines <= MAX_SCREEN_LINES {
+            open.push((card, details));
+        } else {
+            left_out.push(card);
+        }
     }
     let page = ReviewPage {
         layout: user.layout(format!("Review {} requests", open.len()), ""),
@@ -85,6 +105,7 @@ pub(crate) async fn render_page(
         },
         open,
         left_out,
+        rest,
         notice,
         login: login_again_path(&this),
     };

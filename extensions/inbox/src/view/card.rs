@@ -14,7 +14,7 @@ use approval_display::{
         Notice, already_ran, blocked_by_policy, has_raw_values, ineligible, may_have_run,
         no_longer_gated, notices, revoked_before, stopped_before,
     },
-    parameters::Parameters,
+    parameters::{HighlightGroup, Parameters, screen_lines},
 };
 use approval_policy::{
     Policy, Rule,
@@ -38,7 +38,6 @@ use prost_types::Timestamp as ProtoTimestamp;
 use super::{
     buttons::Buttons,
     http_request::{self, HttpRequest, RowSection},
-    parameters,
     text::{self, Html, sentence},
 };
 
@@ -78,7 +77,6 @@ pub(crate) struct Card {
     /// The requester's previous request, if it was denied without a cooldown.
     pub(crate) previous_denial: Option<proto::Approval>,
     pub(crate) notices: Vec<Notice>,
-    pub(crate) is_stale: bool,
     /// The id of the run that the notices show. Empty if there is none.
     pub(crate) last_run_id: String,
     pub(crate) identifiers: Vec<(&'static str, String)>,
@@ -162,7 +160,6 @@ impl Card {
             previous_denial: None,
             other_approvers: String::new(),
             notices: notices(&summary),
-            is_stale: summary.stale_time().is_some(),
             last_run_id: summary.last_run().map(|run| run.id.clone()).unwrap_or_default(),
             identifiers,
             approvals: display::approvals(&summary).collect(),
@@ -278,8 +275,8 @@ impl Card {
         self.summary.result() == proto::OperationResult::Failed
     }
 
-    /// The request's warnings, for a row of a group. The row separately shows `flags` and
-    /// `command_warnings`.
+    /// The request's warnings, for a row of a group and above the buttons. Highlights and
+    /// `command_warnings` are shown separately.
     pub(crate) fn row_warnings(&self) -> Vec<Notice> {
         let mut warnings = self.notices.clone();
         warnings.retain(|notice| notice.is_warning && notice.kind != NoticeKind::DangerousCommand);
@@ -338,6 +335,12 @@ pub(crate) fn as_of(
 /// The maximum number of requests on a summary page. The approver has to read them all.
 pub(crate) const MAX_REVIEW_REQUESTS: usize = 20;
 
+/// A page with more lines of reasons and parameters repeats its warnings above the buttons.
+const MAX_SHORT_PAGE_LINES: usize = 15;
+
+/// A request with more lines has a link to its end.
+const MAX_SCROLLED_LINES: usize = 1_000;
+
 /// The operation in full: where it is, and its parameters.
 pub(crate) struct OperationDetails {
     /// The names of the workspace and its ancestors, from the root.
@@ -352,6 +355,7 @@ pub(crate) struct OperationDetails {
     pub(crate) replaced_words: Option<Vec<String>>,
     /// The warning about highlighted lines. Empty if there are none.
     pub(crate) highlights: String,
+    pub(crate) highlight_groups: Vec<HighlightGroup>,
     pub(crate) comparison: Option<Comparison>,
     /// The hosts whose addresses are links.
     pub(crate) link_hosts: Vec<String>,
@@ -367,9 +371,34 @@ pub(crate) struct OperationDetails {
 }
 
 impl OperationDetails {
-    /// What is folded: `52 lines of sql`.
-    pub(crate) fn folded(&self) -> Html {
-        parameters::folded(&self.parameters)
+    /// Roughly how many lines a phone needs for everything, including folded lines.
+    pub(crate) fn total_screen_lines(&self) -> usize {
+        let excerpts = self.highlight_groups.iter().flat_map(|group| &group.excerpts);
+        // A mark costs the browser about as much as a line, and one line can have thousands.
+        let marks: usize = excerpts.map(|excerpt| excerpt.marks.len().max(1)).sum();
+        self.parameters.screen_lines() + self.comparison_screen_lines() + marks
+    }
+
+    fn comparison_screen_lines(&self) -> usize {
+        let sections = self.comparison.iter().flat_map(|comparison| &comparison.changes);
+        sections.flat_map(|section| &section.lines).map(|line| line.screen_lines()).sum()
+    }
+
+    /// Whether the warnings may have left the screen when the reader reaches the buttons.
+    pub(crate) fn is_long(&self, card: &Card) -> bool {
+        let request_line = self.http_request.iter().map(|request| &request.line);
+        let texts: usize =
+            card.reasons.iter().chain(request_line).map(|text| screen_lines(text)).sum();
+        let compared = match &self.comparison {
+            Some(comparison) if !comparison.is_collapsed => self.comparison_screen_lines(),
+            Some(_) | None => 0,
+        };
+        texts + self.parameters.screen_lines() + compared > MAX_SHORT_PAGE_LINES
+    }
+
+    /// Whether scrolling to the buttons would take too long for somebody who wants to deny.
+    pub(crate) fn needs_skip_link(&self) -> bool {
+        self.parameters.screen_lines() > MAX_SCROLLED_LINES
     }
 
     pub(crate) fn sections(&self) -> Vec<RowSection> {
@@ -389,7 +418,7 @@ impl OperationDetails {
         let rule = presentation(&policy.display_rule(operation));
         let parameters = Parameters::new(&operation.context, &rule);
         let is_command =
-            parameters.blocks().any(|(_, block)| block.lines().any(|it| it.is_command));
+            parameters.blocks().any(|(_, block)| block.lines.iter().any(|it| it.is_command));
         let mut marked = None;
         let mut comparison = None;
         let earlier = earlier.map(|one| (one, &one.request.operation.context));
@@ -419,6 +448,7 @@ impl OperationDetails {
         Self {
             breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
             replaced_words,
+            highlight_groups: parameters.highlight_groups(),
             parameters,
             http_request,
             introduction: heading.map(|heading| (words(&operation.action), heading)),

@@ -1,23 +1,15 @@
-//! The HTML for an operation's parameters. `approval_display` decides what to mark or fold.
+//! The HTML for an operation's parameters. `approval_display` decides what to mark.
 
-use approval_display::parameters::{Change, Line, Parameters};
+use std::ops::Range;
+
+use approval_display::parameters::{Change, Excerpt, Line};
 use askama::filters::HtmlSafeOutput;
 use reqwest::Url;
 
-use super::text::{Html, isolated, sentence, value};
+use super::text::{Html, value};
 
-/// The middle of a longer line is folded, unless the line is changed or highlighted.
-const MAX_UNFOLDED_CHARS: usize = 2_000;
-
-/// The characters that stay visible at the ends of such a line.
-const HEAD_CHARS: usize = 500;
-const TAIL_CHARS: usize = 250;
-
-/// The maximum number of highlighted lines that the top of the page repeats.
-const MAX_EXCERPTS: usize = 5;
-
-/// The bytes that an excerpt keeps on each side of its match.
-const EXCERPT_MARGIN_BYTES: usize = 60;
+/// A browser lays out a block in chunks of this many lines, as they come near the screen.
+const CHUNK_LINES: usize = 500;
 
 /// These mark the emphasised part of a line until it is converted to HTML. A line has no control
 /// characters.
@@ -26,20 +18,19 @@ const EMPHASIS_END: char = '\u{2}';
 
 /// The text of a line. A URL on one of the policy's hosts is a link.
 pub(crate) fn render(line: &Line, link_hosts: &[String]) -> Html {
-    let html = match fold(line) {
-        _ if is_link(&line.text, link_hosts) => {
-            format!("<a href=\"{}\" target=\"_blank\">{}</a>", value(&line.text), emphasised(line))
-        }
-        Some(parts) => {
-            let count = parts[1].chars().count();
-            let [head, middle, tail] = parts.map(value);
-            format!(
-                "{head}<details><summary>{count} more characters</summary>{middle}</details>{tail}"
-            )
-        }
-        None => emphasised(line),
-    };
-    HtmlSafeOutput(match line.change {
+    let mut html = emphasised(line);
+    if is_link(&line.text, link_hosts) {
+        html = format!("<a href=\"{}\" target=\"_blank\">{html}</a>", value(&line.text));
+    }
+    with_change(html, line.change)
+}
+
+pub(crate) fn render_excerpt(excerpt: &Excerpt) -> Html {
+    with_change(to_html(&with_emphasis(&excerpt.text, &excerpt.marks)), excerpt.change)
+}
+
+fn with_change(html: String, change: Change) -> Html {
+    HtmlSafeOutput(match change {
         Change::Same => html,
         Change::Removed => format!("<del>{html}</del>"),
         Change::Added => format!("<ins>{html}</ins>"),
@@ -47,7 +38,7 @@ pub(crate) fn render(line: &Line, link_hosts: &[String]) -> Html {
 }
 
 /// Each line with the number for its gutter. Of the commands on one line, only the first has it.
-pub(crate) fn numbered(lines: &[Line]) -> Vec<(Option<usize>, &Line)> {
+pub(crate) fn numbered_chunks(lines: &[Line]) -> Vec<Vec<(Option<usize>, &Line)>> {
     // A command of a single line needs no number.
     let mut previous = lines.iter().all(|line| line.number == Some(1)).then_some(1);
     let mut numbered = Vec::new();
@@ -56,83 +47,44 @@ pub(crate) fn numbered(lines: &[Line]) -> Vec<(Option<usize>, &Line)> {
         numbered.push((line.number.filter(|_| !continues), line));
         previous = line.number;
     }
-    numbered
+    numbered.chunks(CHUNK_LINES).map(<[_]>::to_vec).collect()
+}
+
+/// The number of digits in the highest line number.
+pub(crate) fn digits(lines: &[Line]) -> usize {
+    lines.iter().filter_map(|line| line.number).max().map_or(0, |number| number.to_string().len())
 }
 
 /// The class of a line in the stylesheet, and its diff mark.
-pub(crate) fn change(line: &Line) -> (&'static str, &'static str) {
-    match line.change {
+pub(crate) fn change(change: &Change) -> (&'static str, &'static str) {
+    match change {
         Change::Same => ("", ""),
         Change::Removed => ("removed", "−"),
         Change::Added => ("added", "+"),
     }
 }
 
-/// The first highlighted lines, each with its place and shortened around its match.
-pub(crate) fn excerpts(parameters: &Parameters) -> Vec<(String, Html)> {
-    let excerpts = parameters.highlighted().take(MAX_EXCERPTS).map(|(name, line)| {
-        let text = with_emphasis(line);
-        let from =
-            text.floor_char_boundary(line.emphasis.start.saturating_sub(EXCERPT_MARGIN_BYTES));
-        let to = text.ceil_char_boundary(line.emphasis.end + EXCERPT_MARGIN_BYTES);
-        let [head, tail] = [from > 0, to < text.len()].map(|is_cut| if is_cut { "…" } else { "" });
-        let name = match line.change {
-            Change::Same => name,
-            Change::Removed => format!("{name}, removed"),
-            Change::Added => format!("{name}, added"),
-        };
-        (name, HtmlSafeOutput(format!("{head}{}{tail}", to_html(text[from..to].trim_start()))))
-    });
-    excerpts.collect()
-}
-
-/// What is folded: `52 lines of sql`. Empty if nothing is.
-pub(crate) fn folded(parameters: &Parameters) -> Html {
-    let mut parts = Vec::new();
-    let mut add = |count: usize, unit: &str, name: &str| {
-        parts.extend((count > 0).then(|| format!("{count} {unit} of {}", isolated(name))));
-    };
-    let folded_chars = |line: &Line| fold(line).map_or(0, |[_, middle, _]| middle.chars().count());
-    for (name, block) in parameters.blocks() {
-        add(block.folded_lines(), if block.is_diff { "unchanged lines" } else { "lines" }, name);
-        add(block.lines().map(folded_chars).sum(), "characters", name);
-    }
-    for row in &parameters.rows {
-        add(folded_chars(&row.line), "characters", &row.name);
-    }
-    sentence(&parts.join(", "))
-}
-
-/// A long line in three parts, of which the second is folded. `None` if it is shown in full.
-fn fold(line: &Line) -> Option<[&str; 3]> {
-    let text = &line.text;
-    if line.is_highlighted
-        || line.change != Change::Same
-        || text.chars().count() <= MAX_UNFOLDED_CHARS
-    {
-        return None;
-    }
-    let (from, _) = text.char_indices().nth(HEAD_CHARS)?;
-    let (to, _) = text.char_indices().nth_back(TAIL_CHARS - 1)?;
-    Some([&text[..from], &text[from..to], &text[to..]])
-}
-
 fn emphasised(line: &Line) -> String {
+    let marks = line.marks();
     // Browsers would break `-auto-approve` at a hyphen. Other scripts need the line's direction.
-    if line.is_command && line.emphasis.is_empty() && line.text.is_ascii() {
+    if line.is_command && marks.is_empty() && line.text.is_ascii() {
         let word = |word: &str| format!("<span class=\"word\">{}</span>", to_html(word));
         return line.text.split(' ').map(word).collect::<Vec<_>>().join(" ");
     }
-    to_html(&with_emphasis(line))
+    to_html(&with_emphasis(&line.text, &marks))
 }
 
-fn with_emphasis(line: &Line) -> String {
-    let mut text = line.text.clone();
-    if !line.emphasis.is_empty() {
-        text.insert(line.emphasis.end, EMPHASIS_END);
-        text.insert(line.emphasis.start, EMPHASIS_START);
+fn with_emphasis(text: &str, marks: &[Range<usize>]) -> String {
+    let mut marked = String::with_capacity(text.len());
+    let mut end = 0;
+    for mark in marks {
+        marked.push_str(&text[end..mark.start]);
+        marked.push(EMPHASIS_START);
+        marked.push_str(&text[mark.clone()]);
+        marked.push(EMPHASIS_END);
+        end = mark.end;
     }
-    text
+    marked + &text[end..]
 }
 
 /// Escapes the line as a whole, so that it keeps one direction.
@@ -152,22 +104,22 @@ fn is_link(text: &str, link_hosts: &[String]) -> bool {
 #[cfg(test)]
 mod tests {
     use approval_api::{digest::Context, proto::ActionPolicy};
+    use approval_display::parameters::Parameters;
 
     use super::*;
 
     #[test]
-    fn long_line_is_folded_unless_it_is_highlighted() {
+    fn long_line_is_complete_and_its_excerpt_is_short() {
         let text = format!("{0}<drop>{0}", "é".repeat(1_497));
         let context = Context::from_canonical(&serde_json::json!({ "sql": text }).to_string());
         let plain = Parameters::new(&context, &ActionPolicy::default());
-        assert!(render(&plain.rows[0].line, &[]).0.contains("<summary>2250 more characters"));
-        assert_eq!(folded(&plain).0, "2250 characters of <bdi>sql</bdi>");
+        assert_eq!(render(&plain.rows[0].line, &[]).0, value(&text).0);
 
         let rule = ActionPolicy { highlight: vec!["DROP".to_owned()], ..ActionPolicy::default() };
         let marked = Parameters::new(&context, &rule);
         let html = render(&marked.rows[0].line, &[]).0;
-        assert!(html.contains("é&lt;<mark>drop</mark>&gt;é") && !html.contains("<details>"));
-        let excerpt = &excerpts(&marked)[0].1.0;
+        assert!(html.contains("é&lt;<mark>drop</mark>&gt;é"));
+        let excerpt = render_excerpt(&marked.highlight_groups()[0].excerpts[0]).0;
         assert!(excerpt.contains("<mark>drop</mark>") && excerpt.len() < 200, "{excerpt}");
     }
 

@@ -187,6 +187,23 @@ impl Browser {
         text.as_str().expect("text").to_owned()
     }
 
+    /// The text that is visible without scrolling.
+    pub async fn text_on_screen(&mut self) -> String {
+        let script = "return await page.evaluate(() => {
+            const nodes = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+            const range = document.createRange();
+            let text = '';
+            while (nodes.nextNode()) {
+                range.selectNode(nodes.currentNode);
+                const { top, bottom } = range.getBoundingClientRect();
+                const isVisible = nodes.currentNode.parentElement.checkVisibility();
+                if (isVisible && top >= 0 && bottom <= innerHeight) text += nodes.currentNode.data;
+            }
+            return text;
+        })";
+        self.run(script).await.as_str().expect("text").to_owned()
+    }
+
     /// Saves a picture of the page for people to look at, if the environment names a directory for
     /// them.
     pub async fn picture(&mut self, name: &str) {

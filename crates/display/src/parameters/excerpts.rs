@@ -1,0 +1,211 @@
+//! Quotes the changed and the highlighted lines, so that padding cannot bury them.
+
+use std::{collections::BTreeMap, ops::Range, slice};
+
+use approval_api::escape::Visible;
+
+use super::{Change, FieldDiff, Line, Parameters};
+use crate::highlight::{LineMatch, merged_ranges};
+
+/// The maximum number of lines that a diff's summary quotes.
+const MAX_QUOTED_CHANGES: usize = 20;
+
+/// How much of a changed line the summary quotes, and how much of that precedes the change.
+const MAX_CHANGE_BYTES: usize = 100;
+const CHANGE_LEAD_BYTES: usize = 40;
+
+/// With more highlighted lines than this, or a longer excerpt, the lines are grouped by pattern.
+const MAX_UNGROUPED_HIGHLIGHTS: usize = 5;
+const MAX_UNGROUPED_BYTES: usize = 300;
+
+/// The bytes that an excerpt keeps before its first highlight and after its last.
+const HIGHLIGHT_MARGIN_BYTES: usize = 60;
+
+/// A line, or a part of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Excerpt {
+    /// Where the line is: `sql, line 37`. Escaped.
+    pub place: String,
+    /// The line's [anchor](Line::anchor).
+    pub anchor: usize,
+    pub change: Change,
+    /// Escaped, with an ellipsis at each cut.
+    pub text: String,
+    /// The bytes of `text` to mark, in order.
+    pub marks: Vec<Range<usize>>,
+}
+
+/// The first changed lines of a long diff. They have no neighbours, because a nearby name may
+/// belong to another object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChangeSummary {
+    pub excerpts: Vec<Excerpt>,
+    /// `and 12 more changed lines`. Empty if all are quoted.
+    pub rest: String,
+}
+
+/// Highlighted lines that are listed together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HighlightGroup {
+    /// `"DROP TABLE" in 1 line`. `None` if there are so few lines that this is the only group.
+    pub label: Option<String>,
+    pub excerpts: Vec<Excerpt>,
+}
+
+impl FieldDiff {
+    /// `None` if the diff is short, or has no changes.
+    pub fn change_summary(&self) -> Option<ChangeSummary> {
+        let mut changed = self.block.lines.iter().filter(|line| line.change != Change::Same);
+        let excerpts: Vec<Excerpt> =
+            changed.by_ref().take(MAX_QUOTED_CHANGES).map(Excerpt::of_change).collect();
+        if excerpts.is_empty() || !self.block.is_long() {
+            return None;
+        }
+        let rest = match changed.count() {
+            0 => String::new(),
+            1 => "and 1 more changed line".to_owned(),
+            count => format!("and {count} more changed lines"),
+        };
+        Some(ChangeSummary { excerpts, rest })
+    }
+}
+
+impl Parameters {
+    /// Every line that contains a `highlight` string. Many lines are grouped by string, the rarest
+    /// first, so that harmless matches cannot crowd out a dangerous one.
+    pub fn highlight_groups(&self) -> Vec<HighlightGroup> {
+        let lines: Vec<(String, &Line)> =
+            self.highlighted().filter(|(_, line)| !line.matches.is_empty()).collect();
+        if (1..=MAX_UNGROUPED_HIGHLIGHTS).contains(&lines.len()) {
+            let excerpts: Vec<Excerpt> = lines
+                .iter()
+                .map(|(place, line)| Excerpt::of_matches(place, line, &line.matches))
+                .collect();
+            if excerpts.iter().all(|excerpt| excerpt.text.len() <= MAX_UNGROUPED_BYTES) {
+                return vec![HighlightGroup { label: None, excerpts }];
+            }
+        }
+        let mut by_pattern: BTreeMap<&str, Vec<Excerpt>> = BTreeMap::new();
+        for (place, line) in &lines {
+            for found in &line.matches {
+                let excerpt = Excerpt::of_matches(place, line, slice::from_ref(found));
+                by_pattern.entry(&found.pattern).or_default().push(excerpt);
+            }
+        }
+        let mut groups = Vec::new();
+        for (pattern, excerpts) in by_pattern {
+            let unit = if excerpts.len() == 1 { "line" } else { "lines" };
+            let label = format!("\"{}\" in {} {unit}", Visible(pattern.trim()), excerpts.len());
+            groups.push(HighlightGroup { label: Some(label), excerpts });
+        }
+        groups.sort_by_key(|group| group.excerpts.len());
+        groups
+    }
+}
+
+impl Excerpt {
+    fn of_change(line: &Line) -> Self {
+        let place = format!("line {}", line.number.unwrap_or_default());
+        let latest_start = line.text.len().saturating_sub(MAX_CHANGE_BYTES);
+        let start = line.emphasis.start.saturating_sub(CHANGE_LEAD_BYTES).min(latest_start);
+        Self::new(place, line, start..start + MAX_CHANGE_BYTES, slice::from_ref(&line.emphasis))
+    }
+
+    /// Never cuts off a match, because the first one on a line may be the harmless one.
+    fn of_matches(place: &str, line: &Line, matches: &[LineMatch]) -> Self {
+        let marks = merged_ranges(matches);
+        let window = match marks.first().zip(marks.last()) {
+            Some((first, last)) if matches.iter().all(|found| found.is_complete) => {
+                first.start.saturating_sub(HIGHLIGHT_MARGIN_BYTES)
+                    ..last.end + HIGHLIGHT_MARGIN_BYTES
+            }
+            _ => 0..line.text.len(),
+        };
+        Self::new(place.to_owned(), line, window, &marks)
+    }
+
+    /// `window` may end beyond the line, or within a character.
+    fn new(place: String, line: &Line, window: Range<usize>, marks: &[Range<usize>]) -> Self {
+        let end = line.text.ceil_char_boundary(window.end);
+        let shown = line.text[line.text.floor_char_boundary(window.start)..end].trim_start();
+        let start = end - shown.len();
+        let head = if line.text[..start].trim().is_empty() { "" } else { "…" };
+        let tail = if end == line.text.len() { "" } else { "…" };
+        let shift = |at: usize| at.clamp(start, end) - start + head.len();
+        let marks = marks.iter().map(|mark| shift(mark.start)..shift(mark.end));
+        Self {
+            place,
+            anchor: line.anchor.unwrap_or_default(),
+            change: line.change,
+            text: format!("{head}{shown}{tail}"),
+            marks: marks.filter(|mark| !mark.is_empty()).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::parameters::tests::{context, rule, script};
+
+    fn summary(before: impl Into<Value>, after: impl Into<Value>) -> Option<ChangeSummary> {
+        let both = json!({ "before": before.into(), "after": after.into() });
+        Parameters::new(&context(&both), &rule(&[])).diff.unwrap().change_summary()
+    }
+
+    fn groups(sql: &str) -> Vec<HighlightGroup> {
+        let rule = rule(&["DROP ", "DROP TABLE", "DELETE FROM"]);
+        Parameters::new(&context(&json!({ "sql": sql })), &rule).highlight_groups()
+    }
+
+    fn quotes(excerpts: &[Excerpt]) -> Vec<String> {
+        excerpts.iter().map(|excerpt| format!("{}: {}", excerpt.place, excerpt.text)).collect()
+    }
+
+    #[test]
+    fn long_diff_quotes_twenty_changed_lines_and_counts_the_rest() {
+        assert_eq!(summary(script(10, (5, "a")), script(10, (5, "b"))), None);
+        let text = summary(script(200, (90, "a")), script(200, (90, "b"))).unwrap();
+        assert_eq!(quotes(&text.excerpts), ["line 90: a", "line 90: b"]);
+        assert_eq!(text.rest, "");
+
+        let list = summary(Value::from_iter(1..=100), Value::from_iter(1..=123)).unwrap();
+        assert_eq!(quotes(&list.excerpts)[19..], ["line 120: 120"]);
+        assert_eq!(list.rest, "and 3 more changed lines");
+    }
+
+    #[test]
+    fn change_in_a_long_line_is_shortened_around_the_change() {
+        let padding = "é ".repeat(2_000);
+        let found = summary(format!("{padding}old {padding}."), format!("{padding}new {padding}."));
+        let Excerpt { text, marks, .. } = &found.unwrap().excerpts[1];
+        assert!(text.starts_with('…') && text.ends_with('…') && text.len() < 110, "{text}");
+        assert_eq!(&text[marks[0].clone()], "new");
+    }
+
+    #[test]
+    fn five_highlights_are_quoted_and_more_are_grouped_by_pattern() {
+        let harmless = "ALTER TABLE a ALTER b DROP NOT NULL;\n";
+        let few = groups(&format!("{}DROP TABLE a;", harmless.repeat(4)));
+        assert_eq!((few.len(), &few[0].label, few[0].excerpts.len()), (1, &None, 5));
+
+        let many = groups(&format!("{}DROP TABLE a;\nDELETE FROM b;", harmless.repeat(24)));
+        let labels: Vec<&str> = many.iter().filter_map(|group| group.label.as_deref()).collect();
+        assert_eq!(
+            labels,
+            ["\"DELETE FROM\" in 1 line", "\"DROP TABLE\" in 1 line", "\"DROP\" in 25 lines"]
+        );
+        assert_eq!(quotes(&many[1].excerpts), ["sql, line 25: DROP TABLE a;"]);
+    }
+
+    #[test]
+    fn harmless_match_does_not_hide_another_on_its_line() {
+        for drop in ["DROP", "DR\u{200b}OP"] {
+            let sql = format!("ALTER b DROP NOT NULL; {}{drop} SCHEMA c;", "SELECT 1; ".repeat(50));
+            let group = groups(&sql).remove(0);
+            assert!(group.label.is_some() && group.excerpts[0].text.ends_with("OP SCHEMA c;"));
+        }
+    }
+}
