@@ -66,12 +66,17 @@ enum ConnectionProblem {
     Certificate,
     /// rustls has no variant for the problem. Usually the certificate is a CA's.
     UnusableCertificate,
+    Timeout,
     /// Includes TLS on only one side, whose symptoms depend on timing.
     Other,
 }
 
 impl ConnectionProblem {
     fn of(error: &(dyn std::error::Error + 'static)) -> Self {
+        let code = error.downcast_ref::<Status>().map(Status::code);
+        if code == Some(Code::DeadlineExceeded) || error.is::<tonic::TimeoutExpired>() {
+            return Self::Timeout;
+        }
         if let Some(rustls::Error::InvalidCertificate(problem)) = error.downcast_ref() {
             return match problem {
                 rustls::CertificateError::UnknownIssuer => Self::UnknownIssuer,
@@ -81,6 +86,7 @@ impl ConnectionProblem {
         }
         match error.downcast_ref::<io::Error>().map(|error| (error.kind(), error.get_ref())) {
             Some((io::ErrorKind::ConnectionRefused, _)) => Self::Refused,
+            Some((io::ErrorKind::TimedOut, _)) => Self::Timeout,
             // The `source` of an I/O error skips the error that it wraps.
             Some((_, Some(wrapped))) => Self::of(wrapped),
             _ => error.source().map_or(Self::Other, Self::of),
@@ -95,6 +101,9 @@ impl ConnectionProblem {
             Self::Certificate => "check --server and --ca",
             Self::UnusableCertificate => {
                 "if the server uses a CA certificate, create one with basicConstraints=CA:FALSE"
+            }
+            Self::Timeout => {
+                "the server may be busy, so try again, or check --server and the network"
             }
             Self::Other if server.starts_with("https:") => {
                 "check --server, and that the server uses TLS"
@@ -297,6 +306,17 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn timeout_is_not_blamed_on_tls() {
+        for status in [
+            Status::deadline_exceeded("no answer in time"),
+            Status::from_error(Box::new(tonic::TimeoutExpired(()))),
+        ] {
+            let failure = CommandFailure::from(status).at("https://approvals.example.com", "");
+            assert!(failure.message().contains("may be busy"), "{failure:?}");
+        }
+    }
 
     /// The status tests check that every reason is listed here.
     #[test]

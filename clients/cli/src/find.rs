@@ -11,7 +11,7 @@ use super::{
     authority::Authority,
     exit::{CommandFailure, Exit},
     output::{
-        describe::{after, reader_note, title},
+        describe::{after, row_note, title},
         listing::Listing,
         wrap::INDENT,
     },
@@ -185,7 +185,7 @@ fn ambiguous(target: &ApprovalRef, approvals: &[Approval], listing: &Listing) ->
         let word = state.word;
         let by = requester(approval);
         let note = after(", ", &state.note);
-        let own = after("; ", reader_note(approval));
+        let own = after("; ", row_note(approval));
         let difference = after(&format!("\n{INDENT}"), &listing.difference(approval));
         format!("\n{id}  {word}  {title}{note}, requested by {by}{own}{difference}")
     });

@@ -16,6 +16,7 @@ use super::{
         describe::{Lines, after},
         times,
     },
+    stop::resume_scope,
 };
 
 #[derive(Args)]
@@ -148,7 +149,10 @@ fn stopped(stop: &Stop) -> String {
     let by = display::Actor::of_stop(stop).name().to_owned();
     let since = times::moment(stop.stop_time);
     let reason = after(": ", &Sentence(&stop.reason).to_string());
-    format!("{what}, by {by}, {since}{reason}\nan approver can resume with:")
+    format!(
+        "{what}, by {by}, {since}{reason}\nan approver for {} can resume with:",
+        resume_scope(stop)
+    )
 }
 
 fn list(names: &[String]) -> String {

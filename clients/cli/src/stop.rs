@@ -102,8 +102,9 @@ impl Resume {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let id = self.stop.unwrap_or_default();
-        let (stop_id, what) = match authority.stop(&id).await? {
-            Some(stop) => (stop.id, display::stopped(&stop.workspace_id, &stop.requester)),
+        let stop = authority.stop(&id).await?;
+        let (stop_id, what) = match &stop {
+            Some(stop) => (stop.id.clone(), display::stopped(&stop.workspace_id, &stop.requester)),
             // An earlier run may have resumed it, which only the authority knows.
             None if Uuid::parse_str(&id).is_ok() => (id.clone(), id),
             None => {
@@ -119,7 +120,17 @@ impl Resume {
         };
         let resumed =
             authority.call(request, async |mut approvals, request| approvals.resume(request).await);
-        let resumed = resumed.await?;
+        let resumed = resumed.await.map_err(|failure| match &stop {
+            // The server names only the role, which a team's approver has in other workspaces.
+            Some(stop) if failure.reason == Some(ErrorReason::RoleMissing) => {
+                let why = format!(
+                    "you may not resume {what}; that needs an admin or an approver for {}",
+                    resume_scope(stop)
+                );
+                CommandFailure::new(Exit::Refused, why)
+            }
+            Some(_) | None => failure,
+        })?;
         let ended = format!("ended the stop of {what}");
         let text = match authority.stops().await.map(|listed| listed.stops) {
             Ok(stops) if stops.is_empty() => format!("resumed: {what}\n"),
@@ -142,6 +153,14 @@ impl Stops {
             stops => table(stops),
         })?;
         Ok(())
+    }
+}
+
+/// What an approver's role must cover to resume a stop.
+pub(super) fn resume_scope(stop: &Stopped) -> String {
+    match stop.workspace_id.as_str() {
+        "" => "all actions in all workspaces".to_owned(),
+        id => format!("all actions in {}", quoted(id)),
     }
 }
 

@@ -79,7 +79,7 @@ async fn lists_show_requester_operation_reason_and_time() {
     let newest = alice.runs(&["list", "--limit", "1"]).await.out;
     assert!(newest.contains(short(&second)) && !newest.contains(short(&approval)), "{newest}");
     let elsewhere = alice.runs(&["pending", "--workspace", "w2"]).await.out;
-    assert_eq!(elsewhere, "nothing is pending in the namespace default\n");
+    assert_eq!(elsewhere, "nothing is pending for w2 in the namespace default\n");
     let shown = alice.runs(&["show", short(&second)]).await.out;
     assert!(shown.contains("long ".repeat(300).trim()), "{shown}");
 }

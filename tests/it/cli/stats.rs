@@ -43,7 +43,7 @@ async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
         assert!(ran.out.contains("requests: 412 ") && !ran.out.contains("deploy"), "{ran:?}");
     }
     let hidden = tree.runs(&["stats", "--workspace", "w1"]).await;
-    assert!(hidden.out.ends_with(": no requests in the namespace default\n"), "{hidden:?}");
+    assert!(hidden.out.ends_with(": no requests for w1 in the namespace default\n"), "{hidden:?}");
     let too_long = viewer.runs(&["stats", "--since", "2001-01-01"]).await;
     assert!(too_long.code != Some(0) && too_long.err.contains("400 days"), "{too_long:?}");
 }

@@ -66,6 +66,28 @@ async fn watch_and_stats_include_descendants() {
 }
 
 #[tokio::test]
+async fn empty_answer_names_its_workspace() {
+    let company = Company::new().await;
+    for command in ["stats", "pending"] {
+        let ran = company.terminal(MANAGER).runs(&[command, "--workspace", "platform"]).await;
+        assert!(ran.out.ends_with(" for platform in the namespace default\n"), "{ran:?}");
+    }
+}
+
+#[tokio::test]
+async fn teams_approver_learns_which_role_resumes_a_wider_stop() {
+    let policy = policy().replace(r#"["grant_role", "export_customers"]"#, r#"["*"]"#);
+    let company = Company::with(&policy, "").await;
+    let stop = company.caller(SOFIA).await.stop("", "").await.unwrap();
+    let priya = company.terminal(PRIYA);
+    let status = priya.runs(&["status"]).await.out;
+    let refusal = priya.runs(&["resume", &stop, "--reason", "It is over"]).await.err;
+    for text in [status, refusal] {
+        assert!(text.contains("for all actions in all workspaces"), "{text}");
+    }
+}
+
+#[tokio::test]
 async fn chat_names_every_approver() {
     let mut chat = Receiver::new().await;
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}", chat.address), "");

@@ -13,6 +13,7 @@ use approval_client::proto::{
 use approval_display as display;
 use approval_display::{
     notices::{Notice, blocked_by_policy, revoked_before, stopped_before},
+    quorum::any_of,
     record::{self, HistoryRecord},
     short_id,
 };
@@ -20,12 +21,12 @@ use clap::{Args, ValueEnum};
 use jiff::{Timestamp, tz::TimeZone};
 
 use crate::{
-    authority::{CALL_TIMEOUT, CommonArgs, ConnectionArgs},
+    authority::{Authority, CALL_TIMEOUT, CommonArgs, ConnectionArgs},
     exit::{CommandFailure, Exit},
     history::export::Export,
     output::{
         TITLE, colour,
-        describe::{abbreviate, after, heading, notices, reader_note, shorten, statement},
+        describe::{abbreviate, after, heading, notices, row_note, shorten, statement},
         groups,
         listing::Listing,
         paged, print_stderr, times,
@@ -163,6 +164,15 @@ fn budget_uses(states: &[State]) -> BudgetUses {
 }
 
 impl WorkspaceFilter {
+    /// Where an empty answer applies: `for payments in the namespace default`.
+    pub(crate) fn scope(&self, authority: &Authority) -> String {
+        let names: Vec<String> = self.workspaces.iter().map(|id| quoted(id)).collect();
+        if names.is_empty() {
+            return authority.in_namespace();
+        }
+        format!("for {} {}", any_of(&names), authority.in_namespace())
+    }
+
     pub(crate) fn workspaces(self) -> (Vec<String>, bool) {
         let include_descendants = !self.workspaces.is_empty() && !self.no_descendants;
         (self.workspaces, include_descendants)
@@ -187,6 +197,9 @@ impl Pending {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let is_abridged = self.filter.actions.is_empty();
+        let nothing =
+            if self.filter.actions.is_empty() { "nothing" } else { "no matching request" };
+        let scope = self.filter.workspace_filter.scope(&authority);
         let request = self.filter.request([ApprovalState::Pending].into_iter());
         let mut listed = authority.list(request, usize::MAX, Duration::MAX).await?;
         listed.approvals.sort_by_key(|approval| {
@@ -198,7 +211,7 @@ impl Pending {
         });
         let listing = Listing::new(&authority, &listed.approvals).await;
         output.print(&listed, || match listed.approvals.as_slice() {
-            [] => format!("nothing is pending {}\n", authority.in_namespace()),
+            [] => format!("{nothing} is pending {scope}\n"),
             approvals => {
                 let (mine, others) = approvals.split_at(approvals.partition_point(can_approve));
                 grouped(mine, is_abridged, &listing) + &grouped(others, is_abridged, &listing)
@@ -283,11 +296,8 @@ fn grouped(approvals: &[Approval], is_abridged: bool, listing: &Listing) -> Stri
         let line = |(approval, mark): (&Approval, &str)| {
             entry(
                 &approval.id,
-                [
-                    pending(approval, listing),
-                    vec![mark.to_owned(), reader_note(approval).to_owned()],
-                ]
-                .concat(),
+                [pending(approval, listing), vec![mark.to_owned(), row_note(approval).to_owned()]]
+                    .concat(),
             )
         };
         groups::marked(&group).into_iter().map(line).collect()
@@ -334,7 +344,7 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
         warning(revoked_before(approval)),
         warning(stopped_before(approval)),
         warning(blocked_by_policy(approval)),
-        reader_note(approval).to_owned(),
+        row_note(approval).to_owned(),
     ]
 }
 

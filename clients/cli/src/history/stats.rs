@@ -15,7 +15,7 @@ use clap::Args;
 use jiff::Timestamp;
 
 use crate::{
-    authority::{Authority, CommonArgs},
+    authority::CommonArgs,
     exit::CommandFailure,
     history::list::WorkspaceFilter,
     output::{print_stderr, table::Table, times},
@@ -47,6 +47,7 @@ impl Stats {
     pub(crate) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
+        let scope = self.workspace_filter.scope(&authority);
         let (workspace_ids, include_descendants) = self.workspace_filter.workspaces();
         let request = GetStatsRequest {
             namespace: authority.namespace.clone(),
@@ -56,15 +57,15 @@ impl Stats {
             end_time: self.until.map(times::to_proto),
         };
         let stats = authority.report(request, async |mut api, it| api.get_stats(it).await).await?;
-        output.print(&stats, || describe(&stats, &authority))?;
+        output.print(&stats, || describe(&stats, &scope))?;
         warnings(&stats).iter().for_each(|warning| print_stderr(warning));
         Ok(())
     }
 }
 
-fn describe(stats: &GetStatsResponse, authority: &Authority) -> String {
+fn describe(stats: &GetStatsResponse, scope: &str) -> String {
     if stats.actions.is_empty() {
-        return format!("{}: no requests {}\n", period(stats), authority.in_namespace());
+        return format!("{}: no requests {scope}\n", period(stats));
     }
     let total = stats.total.unwrap_or_default();
     let v1alpha::Stats {

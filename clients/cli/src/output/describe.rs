@@ -123,11 +123,20 @@ pub(crate) fn full(
 
 /// Why the reader cannot approve a pending request. Empty if they can, or if one of the request's
 /// warnings says why.
-pub(crate) fn reader_note(approval: &Approval) -> &'static str {
+fn reader_note(approval: &Approval) -> &'static str {
     let Some(view) = &approval.reader_view else { return "" };
     match view.approve() {
         Eligibility::NotPending | Eligibility::TermsOutdated | Eligibility::Refused => "",
         eligibility => ineligible(eligibility),
+    }
+}
+
+/// The [`reader_note`] for a list, unless it is about the reader's roles or groups, and would
+/// repeat in every row.
+pub(crate) fn row_note(approval: &Approval) -> &'static str {
+    match approval.reader_view.as_ref().map(|view| view.approve()) {
+        Some(Eligibility::NotAnApprover | Eligibility::GroupRequired) => "",
+        _ => reader_note(approval),
     }
 }
 

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use super::{
     TITLE,
-    describe::{abbreviate, after, notices, operation, reader_note, too_few_approvers},
+    describe::{abbreviate, after, notices, operation, row_note, too_few_approvers},
     listing::{Listing, context_of},
     wrap::INDENT,
 };
@@ -61,7 +61,7 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
             if mark.is_empty() { String::new() } else { format!("  {TITLE}[{mark}]{TITLE:#}") };
         let quorum =
             if is_quorum_shared { String::new() } else { display::quorum::clauses(approval) };
-        let notes = after("; ", &quorum) + &after("; ", reader_note(approval));
+        let notes = after("; ", &quorum) + &after("; ", row_note(approval));
         text += &format!("{}{mark}{notes}\n", operation(approval));
         let difference = listing.difference(approval);
         if !difference.is_empty() {
