@@ -2,11 +2,17 @@
 
 use approval_api::{
     escape::quoted,
-    proto::{Approval, Stop},
+    proto::{Approval, Stop, Verdict},
 };
 
 /// Stands for a requester whose name was erased.
 pub const ERASED_REQUESTER: &str = "someone (erased)";
+
+/// A row shortens a longer subject to so many characters at each end.
+const MAX_ROW_SUBJECT_CHARS: usize = 24;
+const SUBJECT_END_CHARS: usize = 6;
+
+const MAX_ROW_ALIAS_CHARS: usize = 40;
 
 /// Somebody who has acted. Both names are [`quoted`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,25 +64,52 @@ impl Actor {
     }
 }
 
-/// The requester: the principal, and the person or agent for whom it asks.
+/// The requester in full: `corp:00u1 (sam@corp.example) for bob`.
 pub fn requester(approval: &Approval) -> String {
-    requester_with(approval, quoted)
+    requester_with_alias(approval, &approval.requested_by, quoted)
 }
 
-/// Like [`requester`], but formats names with `name`.
-pub fn requester_with(approval: &Approval, name: fn(&str) -> String) -> String {
-    if approval.erase_time.is_some() {
-        return ERASED_REQUESTER.to_owned();
+/// The requester for a row of a list, in parts that are not escaped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RowRequester {
+    /// A long subject keeps only its ends, if there is an alias.
+    pub principal: String,
+    /// Shortened. Empty if there is none.
+    pub alias: String,
+    /// Empty if it asks for nobody.
+    pub person: String,
+}
+
+impl RowRequester {
+    pub fn new(approval: &Approval) -> Self {
+        let mut principal = approval.requested_by.clone();
+        let mut alias = approval.requester_alias.clone();
+        let subject = super::subject(&approval.requested_by);
+        let chars: Vec<char> = subject.chars().collect();
+        if !alias.is_empty() && chars.len() > MAX_ROW_SUBJECT_CHARS {
+            principal.truncate(principal.len() - subject.len());
+            principal.extend(&chars[..SUBJECT_END_CHARS]);
+            principal.push('…');
+            principal.extend(&chars[chars.len() - SUBJECT_END_CHARS..]);
+        }
+        if let Some((end, _)) = alias.char_indices().nth(MAX_ROW_ALIAS_CHARS) {
+            alias.replace_range(end.., "…");
+        }
+        Self { principal, alias, person: approval.on_behalf_of.clone() }
     }
-    let requester = name(&approval.requested_by);
-    match approval.on_behalf_of.as_str() {
-        "" => requester,
-        person => format!("{requester} for {}", name(person)),
+
+    /// The row's text for a terminal.
+    pub fn text(&self) -> String {
+        join_names(&self.principal, &self.alias, &self.person, quoted)
     }
 }
 
-/// The requester for a request's own page: `corp:00u1 (sam@corp.example) for bob`. A requester may
-/// be able to choose its alias, so the alias only follows `principal`, and lists leave it out.
+/// The required groups that an approver was in: `dba, leads`. `name` formats a group's name.
+pub fn verdict_groups(verdict: &Verdict, name: fn(&str) -> String) -> String {
+    verdict.groups.iter().map(|group| name(super::subject(group))).collect::<Vec<_>>().join(", ")
+}
+
+/// Like [`requester`], but starts with `principal`, and formats names with `name`.
 pub fn requester_with_alias(
     approval: &Approval,
     principal: &str,
@@ -85,21 +118,43 @@ pub fn requester_with_alias(
     if approval.erase_time.is_some() {
         return ERASED_REQUESTER.to_owned();
     }
+    join_names(principal, &approval.requester_alias, &approval.on_behalf_of, name)
+}
+
+/// A requester may be able to choose its alias, so the alias only ever follows the principal.
+pub fn join_names(principal: &str, alias: &str, person: &str, name: fn(&str) -> String) -> String {
     let mut text = name(principal);
-    if !approval.requester_alias.is_empty() {
-        text += &format!(" ({})", name(&approval.requester_alias));
+    if !alias.is_empty() {
+        text += &format!(" ({})", name(alias));
     }
-    if !approval.on_behalf_of.is_empty() {
-        text += &format!(" for {}", name(&approval.on_behalf_of));
+    if !person.is_empty() {
+        text += &format!(" for {}", name(person));
     }
     text
 }
 
 #[cfg(test)]
 mod tests {
-    use approval_api::proto::Verdict;
-
     use super::*;
+
+    #[test]
+    fn row_shortens_only_a_long_principal_that_has_an_alias() {
+        for (subject, alias, expected) in [
+            ("abcdefghijklmnopqrstuvwxé", "sam", "corp:abcdef…tuvwxé (sam) for kim"),
+            ("abcdefghijklmnopqrstuvwx", "sam", "corp:abcdefghijklmnopqrstuvwx (sam) for kim"),
+            ("abcdefghijklmnopqrstuvwxy", "", "corp:abcdefghijklmnopqrstuvwxy for kim"),
+            ("a", &"é".repeat(41), &format!("corp:a ({}…) for kim", "é".repeat(40))),
+        ] {
+            let approval = Approval {
+                requested_by: format!("corp:{subject}"),
+                requester_alias: alias.to_owned(),
+                on_behalf_of: "kim".to_owned(),
+                ..Default::default()
+            };
+            assert_eq!(RowRequester::new(&approval).text(), expected);
+            assert!(requester(&approval).contains(subject));
+        }
+    }
 
     #[test]
     fn alias_is_quoted_and_never_replaces_the_requester() {

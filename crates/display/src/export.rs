@@ -35,7 +35,7 @@ columns! {
     id requested_utc decided_utc ran_utc closed_utc workspace action title context requester person
     reason approvers approver_reasons outcome result closed_by close_reason budget amount
     request_hash policy_digest result_reported_by result_note lifted_utc lifted_by lift_reason
-    erased_utc stop_id cancellation approver_aliases
+    erased_utc stop_id cancellation approver_aliases approver_groups requester_alias
 }
 
 /// The first line of an export.
@@ -89,6 +89,12 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
             format!("{}: {}", quoted(&verdict.approver), quoted(&verdict.approver_alias))
         })
         .collect();
+    let mut approver_groups = Vec::new();
+    for verdict in &approval.verdicts {
+        for group in &verdict.groups {
+            approver_groups.push(format!("{}: {}", quoted(&verdict.approver), quoted(group)));
+        }
+    }
     let name = |value: &str, prefix| value.trim_start_matches(prefix).to_ascii_lowercase();
     let follow_up = |state| {
         approval.follow_up.clone().filter(|_| approval.state() == state).unwrap_or_default()
@@ -110,6 +116,8 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         approvers: approvers.join(", "),
         approver_reasons: approver_reasons.join(", "),
         approver_aliases: approver_aliases.join(", "),
+        approver_groups: approver_groups.join(", "),
+        requester_alias: approval.requester_alias.clone(),
         outcome: name(approval.state().as_str_name(), "APPROVAL_STATE_"),
         result: match approval.result() {
             OperationResult::Unspecified => String::new(),

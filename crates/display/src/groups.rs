@@ -10,7 +10,10 @@ use approval_api::{
     proto::{ActionPolicy, Approval, ApprovalState},
 };
 
-use super::parameters::{Line, Parameters, Row};
+use super::{
+    RowRequester, join_names,
+    parameters::{Line, Parameters, Row},
+};
 
 /// Fewer requests are listed one by one.
 const MIN_GROUP_SIZE: usize = 3;
@@ -57,7 +60,13 @@ pub fn fields(context: &Context, rule: &ActionPolicy) -> Fields {
 pub fn group<T>(items: Vec<T>, approval: impl Fn(&T) -> &Approval) -> Vec<Vec<T>> {
     let key = |item: &T| {
         let one = approval(item);
-        let key = [&one.namespace, &one.action, &one.requested_by, &one.on_behalf_of];
+        let key = [
+            &one.namespace,
+            &one.action,
+            &one.requested_by,
+            &one.requester_alias,
+            &one.on_behalf_of,
+        ];
         (one.state() == ApprovalState::Pending && !one.has_high_severity())
             .then(|| key.map(String::clone))
     };
@@ -79,16 +88,32 @@ pub fn group<T>(items: Vec<T>, approval: impl Fn(&T) -> &Approval) -> Vec<Vec<T>
 
 /// `Delete workspace: 183 requests from agent-7`. `name` formats a name for use in a sentence.
 pub fn heading(first: &Approval, size: usize, name: fn(&str) -> String) -> String {
+    heading_with(first, size, &first.requested_by, &first.requester_alias, name)
+}
+
+/// The [`heading`] for a row of a list, which shortens the requester.
+pub fn row_heading(first: &Approval, size: usize, name: fn(&str) -> String) -> String {
+    let RowRequester { principal, alias, .. } = RowRequester::new(first);
+    heading_with(first, size, &principal, &alias, name)
+}
+
+fn heading_with(
+    first: &Approval,
+    size: usize,
+    principal: &str,
+    alias: &str,
+    name: fn(&str) -> String,
+) -> String {
     let mut action = first.action.replace('_', " ");
     if let Some(initial) = action.get_mut(..1) {
         initial.make_ascii_uppercase();
     }
     let requester = match first.on_behalf_of.as_str() {
-        "" => super::subject(&first.requested_by),
-        name => name,
+        "" => join_names(super::subject(principal), alias, "", name),
+        person => name(person),
     };
     let requests = if size == 1 { "request" } else { "requests" };
-    format!("{action}: {size} {requests} from {}", name(requester))
+    format!("{action}: {size} {requests} from {requester}")
 }
 
 /// The fields that have the same value in more than half of the operations.

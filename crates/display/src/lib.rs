@@ -13,7 +13,10 @@ use approval_api::{
 use jiff::Timestamp;
 use prost_types::Timestamp as ProtoTimestamp;
 
-pub use self::actor::{Actor, ERASED_REQUESTER, requester, requester_with, requester_with_alias};
+pub use self::actor::{
+    Actor, ERASED_REQUESTER, RowRequester, join_names, requester, requester_with_alias,
+    verdict_groups,
+};
 
 mod actor;
 pub mod block;

@@ -33,8 +33,9 @@ pub const MANAGER: Employee = Employee { name: "margaret.oconnell", groups: &["m
 pub const AUDITOR: Employee = Employee { name: "arjun.mehta", groups: &["auditors"] };
 
 impl Employee {
+    /// Opaque, and with 43 characters, as Microsoft Entra ID issues them.
     pub fn subject(self) -> String {
-        format!("00u{}", &sha256_hex(self.name)[..17])
+        sha256_hex(self.name)[..43].to_owned()
     }
 
     pub fn address(self) -> String {

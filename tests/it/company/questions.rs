@@ -5,13 +5,15 @@ use std::fmt::Write;
 use approval_client::proto::{OperationResult, WatchApprovalsRequest, WatchStart};
 
 use super::{
-    fixture::{AUDITOR, Company, Employee, MANAGER, PRIYA, SOFIA, TOMAS, policy},
-    week::{SUSPICIOUS_REASON, export, refund},
+    fixture::{AUDITOR, Company, DANA, Employee, MANAGER, PRIYA, SOFIA, TOMAS, policy},
+    week::{SUSPICIOUS_REASON, deploy, export, refund},
 };
 use crate::{
+    export::rows,
     notify::{Endpoint, until_followed},
     program::Terminal,
     receiver::Receiver,
+    requests::for_person,
     snapshot,
 };
 
@@ -28,6 +30,7 @@ async fn approver_manager_and_auditor_get_their_answers() {
         (MANAGER, "pending --workspace payments --action export_customers"),
         (MANAGER, "pending --workspace payments --no-descendants"),
         (MANAGER, "pending --workspace paymnets-eu"),
+        (MANAGER, "pending --action deploy"),
         (MANAGER, &format!("show {}", week.danas_deploy)),
         (AUDITOR, "list --workspace payments --state used"),
         (AUDITOR, "list --state denied --state revoked --state cancelled"),
@@ -98,6 +101,21 @@ async fn chat_names_every_approver() {
     company.caller(SOFIA).await.approve(&held).await;
     let message = chat.next().await.json().to_string();
     assert!(message.contains("priya") && message.contains("sofia"), "{message}");
+}
+
+#[tokio::test]
+async fn chat_and_export_have_the_requesters_alias_after_the_principal() {
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}", chat.address), "");
+    let company = Company::with(&policy(), &endpoint.config).await;
+    until_followed(&company.database, "chat").await;
+    let call = for_person("kim", deploy("gateway", "v3", "A test"));
+    company.request(&company.caller(DANA).await, call, &[]).await;
+    let message = chat.next().await.json().to_string();
+    assert!(message.contains(&format!("{} (dana", DANA.subject())), "{message}");
+    assert!(message.contains("For: `kim`"), "{message}");
+    let csv = company.terminal(AUDITOR).runs(&["list", "--output", "csv"]).await.out;
+    assert_eq!(rows(&csv)[0]["requester_alias"], DANA.address());
 }
 
 #[tokio::test]

@@ -306,11 +306,14 @@ fn grouped(approvals: &[Approval], is_abridged: bool, listing: &Listing) -> Stri
 }
 
 fn requester(approval: &Approval) -> String {
-    if display::title_names_user(approval) {
-        quoted(&approval.requested_by)
-    } else {
-        display::requester(approval)
+    if approval.erase_time.is_some() {
+        return display::ERASED_REQUESTER.to_owned();
     }
+    let mut requester = display::RowRequester::new(approval);
+    if display::title_names_user(approval) {
+        requester.person.clear();
+    }
+    requester.text()
 }
 
 /// The operation, the time left, the requester and the reason.

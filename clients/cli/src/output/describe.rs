@@ -85,8 +85,7 @@ pub(crate) fn full(
     }
     lines.add("effect", &Visible(&rule.description).to_string());
     let time = times::moment(approval.create_time);
-    let requester = display::requester_with_alias(approval, &approval.requested_by, quoted);
-    lines.add("requester", &format!("{requester}, {time}"));
+    lines.add("requester", &format!("{}, {time}", requester(approval)));
     if approval.self_approval && !approval.on_behalf_of.is_empty() {
         lines.add("note", "the policy allows self-approval");
     }
@@ -255,6 +254,13 @@ fn canonical(approval: &Approval) -> Result<Context, CommandFailure> {
     Ok(context.unwrap_or_else(|| Context::from_canonical("{}")))
 }
 
+/// `sam@corp.example (corp:00u1abcd) in dba`, with the groups that are stored in Sam's verdict.
+fn name_with_groups(approval: &Approval, actor: &display::Actor) -> String {
+    let verdict = approval.verdicts.iter().find(|one| quoted(&one.approver) == actor.principal);
+    let groups = verdict.map(|verdict| display::verdict_groups(verdict, quoted));
+    actor.name_and_principal() + &after(" in ", &groups.unwrap_or_default())
+}
+
 /// Labels with values.
 pub(crate) struct Lines(pub(crate) String);
 
@@ -269,7 +275,7 @@ impl Lines {
         };
         let format_line = |line: &Line, time: &str| {
             statement(
-                &line.by.name_and_principal(),
+                &name_with_groups(approval, &line.by),
                 time,
                 &line.note,
                 &Visible(&line.reason).to_string(),

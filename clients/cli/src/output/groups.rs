@@ -6,7 +6,7 @@ use approval_api::{
 };
 use approval_client::proto::Approval;
 use approval_display as display;
-use approval_display::groups;
+use approval_display::{RowRequester, groups};
 use jiff::Timestamp;
 
 use super::{
@@ -33,7 +33,7 @@ pub(crate) fn marked<'a>(group: &[&'a Approval]) -> Vec<(&'a Approval, &'static 
 /// a mark nor a warning.
 pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) -> String {
     let Some(first) = group.first() else { return String::new() };
-    let heading = groups::heading(first, group.len(), quoted);
+    let heading = groups::row_heading(first, group.len(), quoted);
     let is_quorum_shared = display::quorum::is_shared(group.iter().copied());
     let left = if is_quorum_shared {
         display::state(first, Timestamp::now()).note
@@ -41,7 +41,7 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
         display::time_left(first, Timestamp::now())
     };
     let mut text = format!("{TITLE}{heading}{TITLE:#}\n");
-    text += &format!("{INDENT}{left}, requested by {}\n", display::requester(first));
+    text += &format!("{INDENT}{left}, requested by {}\n", RowRequester::new(first).text());
     let is_reason_shared = group.iter().all(|one| one.reason == first.reason);
     if is_reason_shared && !first.reason.is_empty() {
         text += &format!("{INDENT}{}\n", abbreviate(&first.reason));

@@ -36,7 +36,7 @@ impl Group {
     /// `None` if there are no cards.
     pub(crate) fn new(mut cards: Vec<Card>) -> Option<Self> {
         let first = cards.first()?;
-        let heading = groups::heading(&first.summary, cards.len(), text::name);
+        let heading = groups::row_heading(&first.summary, cards.len(), text::name);
         let (action, size) = heading.split_once(": ")?;
         let action = sentence(action).0;
         let size = sentence(size).0;

@@ -119,6 +119,16 @@ fn summary(
     summary
 }
 
+/// A long line is truncated. So after an alias, which the requester may have chosen, the person
+/// for whom it asks gets a separate line.
+fn requester_and_person(approval: &Approval) -> (String, String) {
+    let Approval { requested_by, requester_alias, on_behalf_of, .. } = approval;
+    if requester_alias.is_empty() {
+        return (display::requester(approval), String::new());
+    }
+    (display::join_names(requested_by, requester_alias, "", quoted), quoted(on_behalf_of))
+}
+
 /// Who caused an event. A request is approved by its whole quorum, not only by the last approver.
 fn actors(event: &Event, approval: &Approval) -> String {
     if event.kind == EventKind::Approved {
@@ -177,11 +187,13 @@ impl Notice {
             // One on each line, because a command has no final period.
             kind.map(|notice| escape(&notice.text(TimeZone::UTC))).collect::<Vec<_>>().join("\n")
         };
+        let (requester, person) = requester_and_person(&approval);
         let details = [
             (WARNING_LABEL, notices(true)),
             (WARNING_LABEL, escape(&highlights)),
             ("Note", notices(false)),
-            ("Requested by", escape(&display::requester(&approval))),
+            ("Requested by", escape(&requester)),
+            ("For", escape(&person)),
             ("Where", escape(&breadcrumbs.join(" / "))),
             ("Namespace", escape(display::namespace(&approval))),
             ("By", escape(&by)),
