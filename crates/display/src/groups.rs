@@ -104,10 +104,7 @@ fn heading_with(
     alias: &str,
     name: fn(&str) -> String,
 ) -> String {
-    let mut action = first.action.replace('_', " ");
-    if let Some(initial) = action.get_mut(..1) {
-        initial.make_ascii_uppercase();
-    }
+    let action = super::capitalised(&first.action.replace('_', " "));
     let requester = match first.on_behalf_of.as_str() {
         "" => join_names(super::subject(principal), alias, "", name),
         person => name(person),

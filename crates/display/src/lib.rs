@@ -87,7 +87,16 @@ pub fn state_alone(approval: &Approval, now: Timestamp) -> String {
 /// How long an approval is still open: `12 min left`.
 pub fn time_left(approval: &Approval, now: Timestamp) -> String {
     let end = approval.expire_time.and_then(|end| Timestamp::new(end.seconds, end.nanos).ok());
-    format!("{} left", length(end.map_or(0, |end| end.duration_since(now).as_secs())))
+    let seconds = end.map_or(0, |end| end.duration_since(now).as_secs());
+    // Days are rounded up if less than an hour is missing, or three would start as "2 days left".
+    let allowance = if seconds > 47 * 3_600 { 3_599 } else { 0 };
+    format!("{} left", length(seconds + allowance))
+}
+
+/// When an approval expires, for a text that is read later: `expires 3 Dec 2026, 21:04 UTC`.
+pub fn deadline(approval: &Approval) -> String {
+    let end = approval.expire_time.and_then(|end| Timestamp::from_second(end.seconds).ok());
+    format!("expires {}", end.unwrap_or_default().strftime("%-d %b %Y, %H:%M UTC"))
 }
 
 /// The state: how it ended, or who must still approve and how much time is left.
@@ -103,7 +112,11 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
             reason: stop.map(|stop| stop.reason.clone()).unwrap_or_default(),
         };
     }
-    let left = time_left(approval, now);
+    state_with_expiry(approval, time_left(approval, now))
+}
+
+/// The [`state`], with `left` in place of the time left.
+pub fn state_with_expiry(approval: &Approval, left: String) -> Line {
     let note = match approval.state() {
         ApprovalState::Pending => match quorum::clauses(approval).as_str() {
             "" => left,
@@ -219,6 +232,25 @@ pub fn result(approval: &Approval, result: OperationResult) -> &'static str {
         OperationResult::Failed => "failed",
         OperationResult::Unknown => "unknown",
     }
+}
+
+/// A used approval's [`result`] as a heading: `Failed`.
+pub fn result_heading(approval: &Approval) -> String {
+    let words = result(approval, approval.result());
+    match approval.result() {
+        OperationResult::Succeeded | OperationResult::Failed => capitalised(words),
+        OperationResult::Unknown => format!("Result {words}"),
+        OperationResult::Unspecified => format!("Used, result {words}"),
+    }
+}
+
+/// Starts a text with a capital letter, and leaves the rest as it is.
+pub fn capitalised(text: &str) -> String {
+    let mut text = text.to_owned();
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
 }
 
 fn why_expired(approval: &Approval) -> &'static str {
@@ -482,6 +514,20 @@ mod tests {
                 approval_api::proto::Cancellation { cause: cause.into(), ..Default::default() };
             let approval = Approval { cancellation: Some(cancellation), ..Default::default() };
             assert_eq!(why_cancelled(&approval), expected);
+        }
+    }
+
+    #[test]
+    fn days_left_are_rounded_up_by_less_than_an_hour() {
+        for (minutes, text) in [
+            (72 * 60 - 1, "3 days left"),
+            (71 * 60 + 1, "3 days left"),
+            (71 * 60, "2 days left"),
+            (48 * 60 - 1, "2 days left"),
+            (2 * 60 + 1, "2 h left"),
+        ] {
+            let approval = Approval { expire_time: at(minutes * 60), ..Default::default() };
+            assert_eq!(time_left(&approval, Timestamp::UNIX_EPOCH), text);
         }
     }
 

@@ -69,6 +69,16 @@ async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
 }
 
 #[tokio::test]
+async fn title_of_a_results_message_has_the_result() {
+    let (site, mut chat, _endpoint) = with_chat("\n[actions.pay]\n", "RESULT_REPORTED").await;
+    let used = site.request("w1", "pay").await;
+    site.process.caller("bob").await.approve(&used).await;
+    site.request("w1", "pay").await;
+    site.backend.report(&used, OperationResult::Failed, "the bank is closed").await.unwrap();
+    check(&chat.next().await.json().to_string(), &["Failed: Pay in w1"], &["Result reported"]);
+}
+
+#[tokio::test]
 async fn erased_approval_says_so_and_shows_no_placeholders() {
     let site = Site::with_policy("\n[actions.pay]\n").await;
     let pay = request_with("w1", "pay", json!({ "invoice": 7 }));

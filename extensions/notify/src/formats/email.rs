@@ -30,6 +30,8 @@ use crate::delivery::{SEND_TIMEOUT, SendError};
 const SMTP_TIMEOUT: Duration = Duration::from_mins(10);
 
 const STYLE: Style = Style {
+    // A mail may be read days later.
+    expiry: |approval, _| approval_display::deadline(approval),
     escape: |text, max_bytes| escape_and_truncate(text, max_bytes, |_| None),
     link: |url| Some(url.to_owned()),
     is_within_limit: |text| text.len() <= 20_000,

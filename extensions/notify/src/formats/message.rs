@@ -11,7 +11,7 @@ use approval_api::{
 };
 use approval_core::approval::{self, Annotations, CancelCause, Event, EventKind, stop::StopEvent};
 use approval_display as display;
-use approval_display::groups;
+use approval_display::{capitalised, groups};
 use approval_policy::Policy;
 use approval_service::{
     extension::{deliveries::EarlierRuns, logins::PasskeyRecord},
@@ -87,6 +87,8 @@ pub(crate) struct Style {
     pub(crate) link: fn(&str) -> Option<String>,
     /// Whether the receiver accepts a message of this length.
     pub(crate) is_within_limit: fn(&str) -> bool,
+    /// Says when an approval expires, given the current time.
+    pub(crate) expiry: fn(&Approval, Timestamp) -> String,
 }
 
 /// Byte limits for each value in a message. If the message is too long for its receiver, the next
@@ -206,7 +208,7 @@ impl Notice {
         let severity = if is_severe { " (high severity)" } else { "" };
         let is_blocked =
             !blocked_reason.is_empty() || display::notices::blocked_by_policy(&approval).is_some();
-        let heading = if is_blocked { BLOCKED_LABEL } else { heading(event) };
+        let heading = if is_blocked { BLOCKED_LABEL.to_owned() } else { heading(event, &approval) };
         Self {
             heading: format!("{heading}{severity}: {}", escape(&approval.title)),
             details: details.into(),
@@ -229,7 +231,7 @@ impl Notice {
         let approval = summary(&event.approval, annotations, workspace_name, policy);
         let by = actors(event, &approval);
         Self {
-            heading: format!("{}: {}", heading(event), escape(&approval.title)),
+            heading: format!("{}: {}", heading(event, &approval), escape(&approval.title)),
             details: vec![("By", escape(&by)), ("Request", display::short_id(&approval.id).into())],
             is_severe: false,
             approval,
@@ -293,11 +295,12 @@ impl Notice {
             lines.push((style.escape)(&self.heading, max_bytes));
         }
         lines.extend(detail_lines(&self.details, style, max_bytes));
+        let expiry = (style.expiry)(&self.approval, now);
         // The details have a pending request's progress, whose group names need escaping.
         let state = if self.is_pending() {
-            capitalised(&display::time_left(&self.approval, now))
+            capitalised(&expiry)
         } else {
-            capitalised(&display::state(&self.approval, now).note)
+            capitalised(&display::state_with_expiry(&self.approval, expiry).note)
         };
         lines.extend(Some(state).filter(|state| !state.is_empty()));
         lines.extend(self.link.as_deref().and_then(style.link));
@@ -329,25 +332,20 @@ fn detail_lines(details: &LabeledFields, style: &Style, max_bytes: usize) -> Vec
 }
 
 /// The heading that describes an event to its recipients.
-fn heading(event: &Event) -> &'static str {
+fn heading(event: &Event, approval: &Approval) -> String {
     let age = event.time.duration_since(event.approval.request.create_time);
     match event.kind {
-        EventKind::Escalated if age > STILL_WAITING_THRESHOLD => "Still waiting for approval",
+        EventKind::Escalated if age > STILL_WAITING_THRESHOLD => {
+            "Still waiting for approval".to_owned()
+        }
+        EventKind::ResultReported => display::result_heading(approval),
         EventKind::Cancelled
             if matches!(event.approval.cancellation(), Some(CancelCause::Stop(_))) =>
         {
-            "Cancelled by a stop"
+            "Cancelled by a stop".to_owned()
         }
-        kind => kind.heading(),
+        kind => kind.heading().to_owned(),
     }
-}
-
-fn capitalised(text: &str) -> String {
-    let mut text = text.to_owned();
-    if let Some(first) = text.get_mut(..1) {
-        first.make_ascii_uppercase();
-    }
-    text
 }
 
 impl Message {

@@ -21,6 +21,7 @@ const MAX_PRIORITY: u8 = 5;
 
 /// The link is in a button.
 const STYLE: Style = Style {
+    expiry: approval_display::time_left,
     escape: |text, max_bytes| escape_and_truncate(text, max_bytes, |_| None),
     link: |_| None,
     is_within_limit: |text| text.len() < MAX_MESSAGE_BYTES,

@@ -15,6 +15,7 @@ const MAX_SECTION_CHARS: usize = 3_000;
 /// Requester input is shown as code, in which neither Slack nor Mattermost parses mentions, links
 /// or formatting.
 const STYLE: Style = Style {
+    expiry: approval_display::time_left,
     escape: |text, max_bytes| format!("`{}`", escape_and_truncate(text, max_bytes, escape)),
     link: |url| Some(format!("<{url}|Open>")),
     // Leave room for the subject.

@@ -27,6 +27,7 @@ const ZERO_WIDTH_SPACE: char = '\u{200b}';
 
 /// The link is in a button.
 const STYLE: Style = Style {
+    expiry: approval_display::time_left,
     escape: |text, max_bytes| escape_and_truncate(text, max_bytes, |_| None),
     link: |_| None,
     is_within_limit: |text| Value::from(blocks(text)).to_string().len() <= MAX_TEXT_BYTES,

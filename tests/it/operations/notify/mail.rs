@@ -96,6 +96,7 @@ async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
     let why =
         "Why:\r\n> over\r\n> Bcc: eve@evil[.]example\r\n> \r\n> look: https[:]//evil[.]example";
     assert!(body.contains(why), "{body}");
+    assert!(body.contains("Expires ") && !body.contains(" left"), "{body}");
     assert!(body.contains("Replying to this mail does not approve or deny anything."), "{body}");
 }
 
