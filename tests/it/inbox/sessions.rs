@@ -7,9 +7,13 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use tonic::Code;
 
-use super::{APPROVERS, Site};
+use super::{
+    APPROVERS, Site,
+    reading::{Reader, check},
+};
 use crate::{
     browser::{Browser, PHONE},
+    documents::read,
     harness::{Caller, context, id, refusal, request},
     issuer::encoded,
     metrics::until_failing,
@@ -338,4 +342,17 @@ async fn two_links_can_be_opened_before_the_login() {
         json!(urls)
     );
     assert_eq!(phone.run(&open).await, json!(urls));
+}
+
+#[tokio::test]
+async fn offboarding_guide_closes_only_the_leavers_sessions() {
+    let site = Site::new().await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let bob = Reader::new(&site, "bob", &["approvers"]).await;
+    check(&alice.read("/").await, &["Signed in as"], &[]);
+    let guide = read("docs/guides/offboarding.md");
+    let statement = guide.lines().find(|line| line.starts_with("DELETE FROM")).unwrap();
+    site.database.execute(&statement.replace("SUBJECT", "alice")).await;
+    check(&alice.send(alice.client.get(site.url("/"))).await.1, &[], &["Signed in as"]);
+    check(&bob.read("/").await, &["Signed in as"], &[]);
 }
