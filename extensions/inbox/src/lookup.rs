@@ -24,7 +24,8 @@ use super::{
     pages::stop,
     pending::{MAX_PENDING, PendingRequests},
     view::{
-        card::{Card, OperationDetails, as_of},
+        card::{Card, as_of},
+        details::OperationDetails,
         difference::distinguish,
         queue::{self, Queue},
         quorum, text,

@@ -18,8 +18,9 @@ use crate::{
     auth::session::{CurrentUser, SignedIn, login_again_path, no_role},
     view::{
         buttons::Buttons,
-        card::{Card, OperationDetails},
+        card::Card,
         decision::DecisionControls,
+        details::OperationDetails,
         layout::{Layout, Problem, render},
         queue::{ListRow, Queue},
     },

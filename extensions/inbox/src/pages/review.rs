@@ -13,8 +13,9 @@ use crate::{
     form::FormFields,
     view::{
         buttons::Buttons,
-        card::{Card, MAX_REVIEW_REQUESTS, OperationDetails},
+        card::{Card, MAX_REVIEW_REQUESTS},
         decision::DecisionControls,
+        details::OperationDetails,
         layout::{Layout, Problem, redirect, render},
     },
 };

@@ -9,26 +9,20 @@ use approval_core::approval::{Approval, ApprovalView};
 use approval_display as display;
 use approval_display::{
     Line,
-    comparison::Comparison,
     notices::{
         Notice, already_ran, blocked_by_policy, has_raw_values, ineligible, may_have_run,
         no_longer_gated, notices, revoked_before, stopped_before,
     },
-    parameters::{HighlightGroup, Parameters, screen_lines},
 };
 use approval_policy::{
-    Policy, Rule,
+    Rule,
     severity::Severity,
-    title::{Style, Title, words},
+    title::{Style, Title},
     unshown::Unshown,
 };
 use approval_service::{
     extension::auth::Rpc,
-    proto::{
-        convert,
-        links::{group_page, page_of},
-        policy::presentation,
-    },
+    proto::links::{group_page, page_of},
     rpc::reader::Reader,
 };
 use askama::filters::HtmlSafeOutput;
@@ -37,7 +31,7 @@ use prost_types::Timestamp as ProtoTimestamp;
 
 use super::{
     buttons::Buttons,
-    http_request::{self, HttpRequest, RowSection},
+    http_request,
     text::{self, Html, sentence},
 };
 
@@ -335,159 +329,12 @@ pub(crate) fn as_of(
 /// The maximum number of requests on a summary page. The approver has to read them all.
 pub(crate) const MAX_REVIEW_REQUESTS: usize = 20;
 
-/// A page with more lines of reasons and parameters repeats its warnings above the buttons.
-const MAX_SHORT_PAGE_LINES: usize = 15;
-
-/// A request with more lines has a link to its end.
-const MAX_SCROLLED_LINES: usize = 1_000;
-
-/// The operation in full: where it is, and its parameters.
-pub(crate) struct OperationDetails {
-    /// The names of the workspace and its ancestors, from the root.
-    pub(crate) breadcrumbs: Vec<String>,
-    pub(crate) parameters: Parameters,
-    pub(crate) unshown: Option<Unshown>,
-    pub(crate) http_request: Option<HttpRequest>,
-    /// The action's name, and the heading that replaces a title which would only repeat the shell
-    /// command or the request line.
-    pub(crate) introduction: Option<(String, String)>,
-    /// If the parameters mark their differences from the last approved command: its old words.
-    pub(crate) replaced_words: Option<Vec<String>>,
-    /// The warning about highlighted lines. Empty if there are none.
-    pub(crate) highlights: String,
-    pub(crate) highlight_groups: Vec<HighlightGroup>,
-    pub(crate) comparison: Option<Comparison>,
-    /// The hosts whose addresses are links.
-    pub(crate) link_hosts: Vec<String>,
-    /// Whether there are receipts, and the person may see all workspaces that this approval's
-    /// receipt names.
-    pub(crate) has_receipt: bool,
-    /// The requesters that the person can stop from here, each with the link to its stop page.
-    pub(crate) stops: Vec<(Html, String)>,
-    /// See [`super::quorum::other_approvers`].
-    pub(crate) other_approvers: String,
-    /// Whether its buttons open the passkey prompt.
-    pub(crate) needs_passkey: bool,
-}
-
-impl OperationDetails {
-    /// Roughly how many lines a phone needs for everything, including folded lines.
-    pub(crate) fn total_screen_lines(&self) -> usize {
-        let excerpts = self.highlight_groups.iter().flat_map(|group| &group.excerpts);
-        // A mark costs the browser about as much as a line, and one line can have thousands.
-        let marks: usize = excerpts.map(|excerpt| excerpt.marks.len().max(1)).sum();
-        self.parameters.screen_lines() + self.comparison_screen_lines() + marks
-    }
-
-    fn comparison_screen_lines(&self) -> usize {
-        let sections = self.comparison.iter().flat_map(|comparison| &comparison.changes);
-        sections.flat_map(|section| &section.lines).map(|line| line.screen_lines()).sum()
-    }
-
-    /// Whether the warnings may have left the screen when the reader reaches the buttons.
-    pub(crate) fn is_long(&self, card: &Card) -> bool {
-        let request_line = self.http_request.iter().map(|request| &request.line);
-        let texts: usize =
-            card.reasons.iter().chain(request_line).map(|text| screen_lines(text)).sum();
-        let compared = match &self.comparison {
-            Some(comparison) if !comparison.is_collapsed => self.comparison_screen_lines(),
-            Some(_) | None => 0,
-        };
-        texts + self.parameters.screen_lines() + compared > MAX_SHORT_PAGE_LINES
-    }
-
-    /// Whether scrolling to the buttons would take too long for somebody who wants to deny.
-    pub(crate) fn needs_skip_link(&self) -> bool {
-        self.parameters.screen_lines() > MAX_SCROLLED_LINES
-    }
-
-    pub(crate) fn sections(&self) -> Vec<RowSection> {
-        http_request::sections(&self.parameters.rows, self.http_request.is_some())
-    }
-
-    /// Compares an approval with an earlier one.
-    pub(crate) fn new(
-        approval: &Approval,
-        summary: &proto::Approval,
-        earlier: Option<&ApprovalView>,
-        breadcrumbs: Vec<String>,
-        has_receipt: bool,
-        policy: &Policy,
-    ) -> Self {
-        let operation = &approval.request.operation;
-        let rule = presentation(&policy.display_rule(operation));
-        let parameters = Parameters::new(&operation.context, &rule);
-        let is_command =
-            parameters.blocks().any(|(_, block)| block.lines.iter().any(|it| it.is_command));
-        let mut marked = None;
-        let mut comparison = None;
-        let earlier = earlier.map(|one| (one, &one.request.operation.context));
-        if is_command && rule.diff.is_empty() && approval.request.series.is_none() {
-            marked = earlier.filter(|(_, context)| **context != operation.context).and_then(
-                |(_, context)| parameters.with_changes_marked(Parameters::new(context, &rule)),
-            );
-        } else {
-            // Both titles must be without the workspace's display name.
-            let summary = proto::Approval { title: policy.title(operation), ..summary.clone() };
-            let earlier = earlier.map(|(one, context)| (convert::summary(one, policy), context));
-            let earlier = earlier.as_ref().map(|(summary, context)| (summary, *context));
-            comparison = Comparison::new((&summary, &operation.context), earlier, &rule);
-        }
-        let (marked, replaced_words) = marked.unzip();
-        let mut parameters = marked.unwrap_or(parameters);
-        let http_request = HttpRequest::take(operation, &mut parameters);
-        let rule = policy.display_rule(operation);
-        let heading = match &http_request {
-            _ if is_command => (!title_has_wording(&rule, &[])).then(|| command_heading(summary)),
-            Some(HttpRequest { backend, .. }) if has_request_in_title(&rule) => {
-                let has_wording = title_has_wording(&rule, &["{request}", backend.as_str()]);
-                (!has_wording).then(|| format!("Sends a request to {backend}."))
-            }
-            Some(_) | None => None,
-        };
-        Self {
-            breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
-            replaced_words,
-            highlight_groups: parameters.highlight_groups(),
-            parameters,
-            http_request,
-            introduction: heading.map(|heading| (words(&operation.action), heading)),
-            unshown: Unshown::of(&operation.context),
-            highlights: display::highlights(summary),
-            comparison,
-            link_hosts: policy.link_hosts().to_vec(),
-            has_receipt,
-            stops: Vec::new(),
-            other_approvers: String::new(),
-            needs_passkey: false,
-        }
-    }
-}
-
-/// Whether a title says more than `Run {command} in {workspace}`, so that approvers must read it.
-/// `shown` are further words that the page has anyway.
-fn title_has_wording(rule: &Rule, shown: &[&str]) -> bool {
-    let title = rule.title.as_ref().map_or("", Title::as_str);
-    title.split([' ', ',', ':']).any(|word| {
-        let field =
-            word.strip_prefix('{').and_then(|word| rule.fields.get(word.strip_suffix('}')?));
-        field.is_none_or(|kind| kind.as_str() != "shell")
-            && !["", "Run", "for", "in", "on", "{workspace}"].contains(&word)
-            && !shown.contains(&word)
-    })
-}
-
-fn has_request_in_title(rule: &Rule) -> bool {
+pub(super) fn has_request_in_title(rule: &Rule) -> bool {
     rule.title.as_ref().is_some_and(|title| title.as_str().contains("{request}"))
 }
 
-fn command_heading(summary: &proto::Approval) -> String {
-    let warnings = command_warnings(summary);
-    if warnings.is_empty() { "Runs a shell command.".to_owned() } else { warnings }
-}
-
 /// The message of every rule that matches.
-fn command_warnings(summary: &proto::Approval) -> String {
+pub(super) fn command_warnings(summary: &proto::Approval) -> String {
     let warnings = summary.display_hints.iter().flat_map(|hints| &hints.shell_warnings);
     let messages: Vec<String> = warnings.map(|warning| format!("{}.", warning.message)).collect();
     messages.join(" ")

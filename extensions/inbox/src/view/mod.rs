@@ -6,6 +6,7 @@ pub(super) mod card;
 pub(super) mod change;
 pub(super) mod chart;
 pub(super) mod decision;
+pub(super) mod details;
 pub(super) mod difference;
 pub(super) mod http_request;
 pub(super) mod layout;
