@@ -31,6 +31,42 @@ pub fn clauses(approval: &Approval) -> String {
     clauses.join(", ")
 }
 
+/// For a row of a list: `1 of 3 · dba, leads`. Empty whenever [`sentences`] is.
+pub fn badge(approval: &Approval, name: fn(&str) -> String) -> String {
+    let Some(hints) = approval.display_hints.as_ref().filter(|_| is_waiting(approval)) else {
+        return String::new();
+    };
+    let mut groups: Vec<String> =
+        hints.missing_groups.iter().map(|group| name(subject(group))).collect();
+    let is_certain = groups.len() == to_count(hints.missing_group_approvers);
+    groups.dedup();
+    let groups = if is_certain { groups.join(", ") } else { any_of(&groups) };
+    match (given_and_needed(approval), groups.as_str()) {
+        ((_, ..2), "") => String::new(),
+        ((given, needed), "") => format!("{given} of {needed}"),
+        ((given, needed), _) => format!("{given} of {needed} · {groups}"),
+    }
+}
+
+/// One entry for each missing approver: `someone in dba`. If the remaining places depend on who
+/// approves next, a single sentence describes them all.
+pub fn open_places(approval: &Approval, name: fn(&str) -> String) -> Vec<String> {
+    let Some(hints) = approval.display_hints.as_ref().filter(|_| is_waiting(approval)) else {
+        return Vec::new();
+    };
+    if hints.missing_groups.len() != to_count(hints.missing_group_approvers) {
+        let people = waiting_for(approval, name);
+        return people.iter().map(|people| format!("Waiting for {people}.")).collect();
+    }
+    let mut places: Vec<String> = hints
+        .missing_groups
+        .iter()
+        .map(|group| format!("someone in {}", name(subject(group))))
+        .collect();
+    places.resize(to_count(hints.missing_approvers), "any approver".to_owned());
+    places
+}
+
 /// Whether [`clauses`] is true of all these requests at once.
 pub fn is_shared<'a>(approvals: impl IntoIterator<Item = &'a Approval>) -> bool {
     let mut all = approvals.into_iter().map(clauses);
@@ -48,7 +84,7 @@ pub fn any_of(names: &[String]) -> String {
 
 /// How many of a pending request's approvers count, and how many it needs. At least one is missing,
 /// because a reload can complete a quorum without approving the request.
-pub(crate) fn given_and_needed(approval: &Approval) -> (usize, usize) {
+pub fn given_and_needed(approval: &Approval) -> (usize, usize) {
     let needed = to_count(approval.approvals_required).max(approval.approvers_from.len());
     let missing = approval.display_hints.as_ref().map_or(0, |hints| hints.missing_approvers);
     (approval.verdicts.len().min(needed.saturating_sub(to_count(missing).max(1))), needed)
@@ -159,6 +195,24 @@ mod tests {
             (2, 0, 0, "", "1 of 2 approvals."),
         ] {
             assert_eq!(sentences(&pending(needed, missing, from_groups, groups), quoted), expected);
+        }
+    }
+
+    #[test]
+    fn places_are_listed_only_if_they_are_certain() {
+        for (approval, expected_badge, places) in [
+            (pending(1, 1, 0, ""), "", &["any approver"][..]),
+            (pending(3, 2, 2, "ab"), "1 of 3 · a, b", &["someone in a", "someone in b"]),
+            (
+                pending(3, 3, 2, "aa"),
+                "0 of 3 · a",
+                &["someone in a", "someone in a", "any approver"],
+            ),
+            (pending(2, 1, 1, "ab"), "1 of 2 · a or b", &["Waiting for someone in a or b."]),
+            (pending(2, 0, 0, ""), "1 of 2", &[]),
+        ] {
+            assert_eq!(badge(&approval, quoted), expected_badge);
+            assert_eq!(open_places(&approval, quoted), places);
         }
     }
 

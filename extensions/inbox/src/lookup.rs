@@ -2,12 +2,13 @@
 
 use std::cmp::Reverse;
 
-use approval_api::{names::WorkspaceId, proto::NoticeKind};
+use approval_api::{escape::quoted, names::WorkspaceId, proto::NoticeKind};
 use approval_core::{
     approval::{Approval, ApprovalView, State},
     error::Error,
 };
 use approval_display as display;
+use approval_policy::title::words;
 use approval_service::{
     extension::{
         Cursor, Page,
@@ -24,6 +25,7 @@ use super::{
     pages::stop,
     pending::{MAX_PENDING, PendingRequests},
     view::{
+        approvers::Approvers,
         card::{Card, as_of},
         details::OperationDetails,
         difference::distinguish,
@@ -195,15 +197,12 @@ impl Inbox {
         if approval.erase_time.is_none() {
             details.stops = stop_links(&caller, &approval, path);
         }
-        if can_list && card.is_pending && !card.is_blocked() {
-            details.other_approvers =
-                quorum::other_approvers(&approval, &reader, card.buttons.is_mine());
-        }
+        details.approvers = Approvers::new(&approval, &card, &reader, can_list);
         details.needs_passkey = needs_passkey;
         Ok((card, details))
     }
 
-    /// The title and the state of an approval, if `on_behalf_of` is exactly the person's name.
+    /// The action and the state of an approval, if `on_behalf_of` is exactly the person's name.
     pub(super) async fn state_for_beneficiary(
         &self,
         user: &CurrentUser,
@@ -214,7 +213,10 @@ impl Inbox {
         let now = user.now;
         Ok(approval.map(|approval| {
             let summary = as_of(now, convert::summary(&approval, caller.policy()), &approval);
-            let title = caller.policy().title_alone(&approval.request.operation);
+            let operation = &approval.request.operation;
+            // The policy's title can have parameters, which this person may not see.
+            let title =
+                format!("{} in {}", words(&operation.action), quoted(&summary.workspace_id));
             let state = display::state_alone(&summary, now);
             match display::progress(&summary).as_str() {
                 "" => (title, state),

@@ -35,7 +35,8 @@ function regroup(table) {
 function keep(main) {
   const checked = new Set([...main.querySelectorAll("input:checked")].map((input) => input.value));
   const typed = new Map([...main.querySelectorAll("textarea")].map((area) => [area.id, area.value]));
-  const open = [...main.querySelectorAll("details")].map((details) => details.open);
+  // By label, because a new verdict's note would shift the positions, and could swap Deny for Approve.
+  const open = new Set([...main.querySelectorAll("[open] > summary")].map((summary) => summary.textContent));
   const focused = main.contains(document.activeElement) ? document.activeElement : null;
   const place = focused && [...main.querySelectorAll("a, button, input, textarea, summary")].indexOf(focused);
   const key = focused && (focused.id || focused.value || focused.getAttribute("href"));
@@ -47,9 +48,7 @@ function keep(main) {
     for (const input of next.querySelectorAll(decided)) input.value = seen.get(id(input)) ?? input.value;
     for (const input of next.querySelectorAll("input[type=checkbox]")) input.checked = checked.has(input.value);
     for (const area of next.querySelectorAll("textarea")) area.value = typed.get(area.id) || area.value;
-    next.querySelectorAll("details").forEach((details, index) => {
-      details.open = open[index] ?? false;
-    });
+    for (const summary of next.querySelectorAll("summary")) summary.parentNode.open = open.has(summary.textContent);
     if (!focused) return;
     const all = [...next.querySelectorAll("a, button, input, textarea, summary")];
     const same = all.find((one) => (one.id || one.value || one.getAttribute("href")) === key);

@@ -7,4 +7,5 @@ mod pages;
 mod questions;
 mod revocations;
 mod routing;
+mod status;
 mod week;

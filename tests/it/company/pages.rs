@@ -5,10 +5,11 @@ use serde_json::json;
 
 use super::{
     fixture::{AUDITOR, Company, DANA, LEILA, MANAGER, PRIYA, SOFIA},
-    week::{SUSPICIOUS_REASON, refund},
+    week::{SUSPICIOUS_REASON, deploy, refund},
 };
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
+    requests::for_person,
     samples::series::held,
 };
 
@@ -19,7 +20,7 @@ async fn row(browser: &mut Browser, words: &str) -> String {
 }
 
 #[track_caller]
-fn assert_has(text: &str, parts: &[&str]) {
+pub(super) fn assert_has(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part} is not in {text}");
     }
@@ -59,6 +60,7 @@ async fn history_names_the_approvers_and_finds_a_short_id() {
     desktop.picture("company-history").await;
     assert_has(&row(&mut desktop, "Export 300").await, &[&PRIYA.address(), &SOFIA.address()]);
     assert_has(&row(&mut desktop, "Grant owner").await, &["Denied by", &SOFIA.address()]);
+    assert_has(&row(&mut desktop, "checkout v40").await, &["Release", "Failed"]);
     let broken_addresses = "return await page.locator('.history bdi').evaluateAll((names) =>
         names.filter((name) => name.innerText.includes('@') && name.getClientRects().length > 1).length)";
     assert_eq!(desktop.run(broken_addresses).await, 0);
@@ -69,6 +71,9 @@ async fn history_names_the_approvers_and_finds_a_short_id() {
     desktop.open(&company.url(&search)).await;
     assert!(!desktop.text().await.contains("Refund"));
     desktop.press("link", "Export 300").await;
+    desktop.see(&format!("{} (payments)", PRIYA.address())).await;
+    assert!(!desktop.text().await.contains(&PRIYA.subject()));
+    desktop.run("await page.getByText('Technical details').click()").await;
     desktop.see(&format!("corp:{}", PRIYA.subject())).await;
     company.browser(AUDITOR, PHONE, "/history").await.picture("company-history-phone").await;
 }
@@ -80,17 +85,35 @@ async fn list_says_who_can_approve_and_keeps_the_reason_visible() {
     let week = company.play_week().await;
     let mut phone = company.browser(MANAGER, PHONE, "/").await;
     phone.picture("company-others").await;
-    assert_has(&row(&mut phone, "Deploy checkout").await, &["approved by anyone in platform"]);
-    assert_has(&row(&mut phone, "Refund").await, &["approved by anyone in payments"]);
-    assert_has(&row(&mut phone, "paymnets-eu").await, &["cannot be approved", "not registered"]);
+    assert_has(&row(&mut phone, "Deploy checkout").await, &["Waiting for anyone in platform"]);
+    assert_has(&row(&mut phone, "Refund").await, &["Waiting for anyone in payments"]);
+    assert_has(&row(&mut phone, "paymnets-eu").await, &["Cannot be approved"]);
+    assert_has(&row(&mut phone, "Migrate").await, &["1 highlighted", "1 of 3 · dba, leads"]);
+    let subject = DANA.subject();
+    let shortened = format!("{}…{}", &subject[..6], &subject[37..]);
+    assert_has(&row(&mut phone, "gateway").await, &[&shortened, &DANA.address()]);
+    phone.check().await;
     let list = phone.text().await;
-    assert!(!list.contains("Your role") && !list.contains(&DANA.address()), "{list}");
+    assert!(!list.contains("Your role"), "{list}");
     let is_reason_visible = "return await page.getByText('Fixes the rounding').evaluate((reason) =>
         reason.getBoundingClientRect().bottom <= reason.parentNode.getBoundingClientRect().bottom + 1)";
     assert_eq!(phone.run(is_reason_visible).await, true);
 
     phone.open(&company.url(&format!("/approvals/{}", week.danas_deploy))).await;
     phone.see(&format!("{} ({})", DANA.subject(), DANA.address())).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn row_cuts_the_alias_before_the_person() {
+    let company = Company::new().await;
+    let call = for_person("kim@acme.example", deploy("gateway", "v3", &"Long reason. ".repeat(20)));
+    held(&company.caller(DANA).await, call).await;
+    let mut phone = company.browser(LEILA, PHONE, "/").await;
+    let is_cut = "return await page.locator('.requester > span, .reason').evaluateAll((parts) =>
+        parts.map((part) => part.scrollWidth > part.clientWidth))";
+    // The principal, the alias, the person and the reason.
+    assert_eq!(phone.run(is_cut).await, json!([false, true, false, true]));
 }
 
 /// The README's picture.
@@ -100,7 +123,7 @@ async fn lead_sees_who_has_approved_a_migration() {
     let company = Company::new().await;
     let page = format!("/approvals/{}", company.play_week().await.migration);
     let mut desktop = company.browser(LEILA, DESKTOP, &page).await;
-    desktop.see("Approved by jonas.weber@acme.example").await;
-    desktop.see("Waiting for someone in dba and someone in leads").await;
+    desktop.see("jonas.weber@acme.example (dba)").await;
+    desktop.see("someone in leads").await;
     desktop.picture("company-migration").await;
 }

@@ -53,6 +53,7 @@ async fn approver_manager_and_auditor_get_their_answers() {
         r"(\d{4}-\d\d-\d\d|\d+ [A-Z][a-z]{2}( \d{4})?|[A-Z][a-z]{2} +\d+) [\d:]{5,8}",
         "DAY TIME",
     );
+    settings.add_filter(r"\d\d:\d\d \S+ on \d+ \w+ \d{4}", "DAY TIME");
     settings.add_filter(r"/\S+/token", "FILE");
     settings.bind(|| insta::assert_snapshot!("questions", transcript));
 }

@@ -56,7 +56,7 @@ async fn row_names_its_user_once() {
         site.ask(request).await;
     }
     let page = Reader::new(&site, "alice", &["approvers"]).await.read("/").await;
-    let page = page.replace("<bdi>", "").replace("</bdi>", "");
+    let page = regex::Regex::new("<[^>]*>").unwrap().replace_all(&page, "");
     check(&page, &["/srv, for bob", "backend for sam"], &["backend for bob"]);
     for command in ["pending", "list"] {
         let listed = Person::of("alice", site.process.address).runs(&[command]).await.out;

@@ -27,7 +27,8 @@ async fn approval_that_cannot_count_is_not_offered() {
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let others = "<bdi>tree-approver";
     let shown = [
-        "0 of 2 approvals",
+        "someone in <bdi>security</bdi>",
+        "any approver",
         "Can be approved by you or",
         "anyone in <bdi>approvers</bdi>",
         "Approve once",
@@ -35,9 +36,13 @@ async fn approval_that_cannot_count_is_not_offered() {
     check(&alice.read(&page).await, &shown, &[others]);
 
     site.process.caller("bob").await.approve(&approval).await;
-    let waiting = "1 of 2 approvals. Waiting for someone in <bdi>security</bdi>.";
+    let waiting = "someone in <bdi>security</bdi>";
     check(&alice.read(&page).await, &["would not count", waiting, "Deny"], &["Approve once"]);
-    check(&alice.read("/").await, &["No requests to review", "would not count", waiting], &[]);
+    check(
+        &alice.read("/").await,
+        &["No requests to review", "1 of 2 · <bdi>security</bdi>"],
+        &["would not count"],
+    );
     let carol = Reader::new(&site, "carol", &["approvers", "security"]).await;
     check(&carol.read(&page).await, &[waiting, "Approve once"], &["would not count"]);
 }
@@ -168,14 +173,14 @@ async fn group_says_how_many_you_approved_and_the_requester_sees_the_progress() 
     }
     check(&alice.read("/").await, &["3 requests from"], &["You approved"]);
     let sam = Reader::without_role(&site, "sam", &pages[0].0).await;
-    check(&sam.read(&pages[0].0).await, &["pending, "], &["of 2 approvals"]);
+    check(&sam.read(&pages[0].0).await, &["Pending, "], &["of 2 approvals"]);
 
     for (_, approval) in &pages {
         let form = format!("decision=approve&approval={}+{}", approval.id, approval.request_hash);
         alice.send(alice.client.post(site.url("/decide")).body(form)).await;
     }
-    check(&alice.read("/").await, &["3 requests from", "You approved 3 of these."], &[]);
-    check(&sam.read(&pages[0].0).await, &["pending, ", ", 1 of 2 approvals"], &["alice"]);
+    check(&alice.read("/").await, &["3 requests from", "You approved 3"], &[]);
+    check(&sam.read(&pages[0].0).await, &["Pending, ", ", 1 of 2 approvals"], &["alice"]);
     let bob = Person::of("bob", site.process.address);
     let mut terminal = bob.types(&["pending"]);
     terminal.shows("differs by role: admin").await;

@@ -63,7 +63,7 @@ async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
             assert_eq!(view.matches("already ran").count(), 1, "{view}");
         }
         for view in views(&site, &approval_id).await {
-            check(&view, &["result: failed", "the bank is closed"], &[]);
+            check(&view.to_lowercase(), &["failed", "the bank is closed"], &[]);
         }
     }
 }

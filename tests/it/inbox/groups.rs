@@ -236,7 +236,7 @@ async fn enter_on_a_checkbox_decides_nothing() {
     assert_eq!([count(&site, "APPROVED").await, count(&site, "DENIED").await], [2, 0]);
     browser.open(&site.url("/history")).await;
     browser.press("link", "preview-1").await;
-    check(&browser.text().await, &["Approved by alice"], &["looks wrong"]);
+    check(&browser.text().await, &["You approved"], &["looks wrong"]);
 }
 
 #[tokio::test]
@@ -278,7 +278,14 @@ async fn select_all_skips_requests_that_need_a_closer_look() {
     assert_eq!(ids, json!(routine), "{page}");
     check(
         &page,
-        &["Stale", "Recently denied", "1 highlighted", "Open to read", "alpha", "Deny all 6"],
+        &[
+            "Stale",
+            "Action denied recently",
+            "1 highlighted",
+            "Open to read",
+            "alpha",
+            "Deny all 6",
+        ],
         &[],
     );
     assert_eq!(selected("wipe").await.0, json!([]));

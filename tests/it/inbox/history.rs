@@ -41,7 +41,7 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let carol = Reader::new(&site, "carol", &[]).await;
 
-    let shown = ["A-3", "within the budget", "arrived broken", "A-2", "A-1"];
+    let shown = ["A-3", "arrived broken", "within the budget", "A-2", "A-1"];
     check(&alice.read("/history").await, &shown, &["A-4", "<A-1>", "incomplete"]);
     let link = "/history.csv?state=BUDGET_USED";
     check(&alice.read("/history?state=BUDGET_USED").await, &[link, "A-3", "A-1"], &["A-2"]);

@@ -196,10 +196,8 @@ async fn request_page_shows_the_summary_before_the_details() {
     let migration =
         ["Migrate <bdi>orders</bdi> in", "lock_timeout", "BEGIN;", "note_30", "COMMIT;"];
     check(&alice.read(&pages[1]).await, &migration, &[]);
-    let refund = [
-        "Refund 19.00 EUR in",
-        "0 of 2 approvals. Waiting for someone in <bdi>finance</bdi> and someone in <bdi>security</bdi>.",
-    ];
+    let refund =
+        ["Refund 19.00 EUR in", "someone in <bdi>finance</bdi>", "someone in <bdi>security</bdi>"];
     check(&alice.read(&pages[2]).await, &refund, &["One more"]);
     check(&alice.read(&pages[8]).await, &["CI_TOKEN<i>·</i>", "a<i>␍</i>"], &["u{20}", "u{d}"]);
     // The severe one comes first, although others expire earlier.
@@ -230,8 +228,8 @@ async fn request_page_shows_the_summary_before_the_details() {
     let mut form = form_urlencoded::Serializer::new("decision=approve".to_owned());
     form.append_pair("approval", &format!("{id} {}", approval.request_hash));
     alice.send(alice.client.post(site.url("/decide")).body(form.finish())).await;
-    let missing = "1 of 2 approvals. Waiting for someone in <bdi>security</bdi>.";
-    check(&alice.read(&pages[2]).await, &[missing], &[]);
+    let missing = "someone in <bdi>security</bdi>";
+    check(&alice.read(&pages[2]).await, &["You approved. Waiting for 1 more", missing], &[]);
 }
 
 /// From the message to the decision, and from the list.
@@ -247,7 +245,7 @@ async fn the_right_request_among_196_is_three_taps_away() {
     phone.see("Skips 1 flagged").await;
     phone.press("link", "Delete workspace preview-70").await;
     phone.press("button", "Approve once").await;
-    phone.see("Approved; it can run once").await;
+    phone.see("Approved, not used yet").await;
     // A search finds one, too.
     phone.open(&site.url("/?words=nobody+drop")).await;
     phone.see("1 request to review").await;

@@ -54,6 +54,6 @@ async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
         phone.press("link", "Sign in again to decide").await;
         phone.run(LOG_IN).await;
         phone.press("button", "Approve once").await;
-        phone.see("it can run once").await;
+        phone.see("Approved, not used yet").await;
     }
 }

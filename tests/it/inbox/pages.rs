@@ -43,7 +43,7 @@ async fn an_approver_decides_on_a_phone() {
         return times.length > 0 && times.every(([iso, text]) => text.includes(hour.format(new Date(iso))))";
     assert_eq!(phone.run(times).await, json!(true));
     phone.press("button", "Approve once").await;
-    phone.see("Approved; it can run once").await;
+    phone.see("Approved, not used yet").await;
     let decided = site.backend.get(&approval).await.expect("the approval");
     assert_eq!(decided.verdicts[0].approver, "corp:alice", "as with a bearer token of that issuer");
     assert_eq!(site.ask(asked.clone()).await.outcome(), Outcome::Approved);
@@ -238,7 +238,7 @@ async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
     browser.run("await page.getByLabel('How do you know?').fill('w1 is still there')").await;
     browser.check().await;
     browser.press("button", "It failed").await;
-    browser.see("result: failed").await;
+    browser.see("Reported by").await;
     let settled = site.backend.get(&approval).await.expect("the approval");
     assert_eq!(settled.result(), OperationResult::Failed);
 }
@@ -282,7 +282,7 @@ async fn a_person_downloads_the_receipt_of_an_approval() {
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", &format!("/approvals/{approval}")).await;
     browser.press("button", "Approve once").await;
-    browser.see("it can run once").await;
+    browser.see("Approved, not used yet").await;
     let download = "
         const link = await page.getByRole('link', { name: 'Download the receipt' }).evaluate((link) => link.href);
         for (;;) {

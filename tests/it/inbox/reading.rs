@@ -334,7 +334,7 @@ async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
     site.ask(own).await;
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let greyed = ["Waiting for others", "Delete workspace <bdi>w3", "requested for you or someone"];
+    let greyed = ["Waiting for others", "Delete workspace <bdi>w3"];
     check(
         &alice.read("/").await,
         &[&["1 request to review", "Delete workspace <bdi>w1"], &greyed[..]].concat(),

@@ -50,7 +50,7 @@ async fn page_says_first_that_a_request_is_stale_or_over_budget() {
     let text = browser.text().await;
     assert!(text.find(WARNING).expect(&text) < text.find("Parameters").expect(&text));
     browser.run(approve).await;
-    browser.see("it can run once").await;
+    browser.see("Approved, not used yet").await;
 
     use_190(&site.backend).await;
     browser.open(&site.ask(refund("w1", 15.0)).await.url).await;
@@ -70,7 +70,7 @@ async fn page_that_refreshes_itself_does_not_confirm_a_run_for_the_approver() {
     browser.press("button", "Approve once").await;
     browser.see("ran after you opened the page").await;
     browser.press("button", "Approve once").await;
-    browser.see("it can run once").await;
+    browser.see("Approved, not used yet").await;
 }
 
 #[tokio::test]
@@ -114,7 +114,7 @@ async fn break_glass_approval_is_visible_to_everybody() {
     browser.press("link", "Sign in again to decide").await;
     browser.press("link", "Log in as alice").await;
     browser.press("button", "Approve once").await;
-    browser.see("it can run once").await;
+    browser.see("Approved, not used yet").await;
     assert!(chat.next().await.json().to_string().contains("without a second person"));
     assert_eq!(site.ask(asked("checkout is down")).await.outcome(), Outcome::Approved);
 }

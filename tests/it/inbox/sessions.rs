@@ -77,7 +77,7 @@ async fn on_behalf_of_person_sees_only_the_state() {
     let own = for_name("w1", "nobody").await;
     browser.open(&site.url(&format!("/approvals/{own}"))).await;
     browser.press("link", "Log in as nobody").await;
-    browser.see("Wipe … in w1").await;
+    browser.see("Wipe in w1").await;
     browser.see("pending, ").await;
     let texts =
         "return (await page.locator('body').innerText()) + await page.locator('button').count()";
@@ -135,7 +135,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
     browser.press("link", "Sign in again to decide").await;
     browser.press("link", "Log in as alice").await;
     browser.press("button", "Approve once").await;
-    browser.see("it can run once").await;
+    browser.see("Approved, not used yet").await;
     // One login is enough for a summary page.
     let [third, fourth] = [site.request("w3", "wipe").await, site.request("w4", "wipe").await];
     browser.open(&site.url(&format!("/review?approval={third}&approval={fourth}"))).await;

@@ -132,7 +132,13 @@ impl Scene {
     async fn read_page(&mut self) {
         let reader = Reader::new(&self.site, "reader", &[]).await;
         let page = reader.read(&format!("/approvals/{}", self.id)).await;
-        let marks = ["class=\"quorum\"", "class=\"warning\"", "class=\"ending", "Can be approved"];
+        let marks = [
+            "class=\"status-",
+            "class=\"verdict",
+            "class=\"warning\"",
+            "class=\"open-place",
+            "Can be approved",
+        ];
         let tag = Regex::new("<[^>]*>").unwrap();
         let lines: Vec<String> = page
             .lines()

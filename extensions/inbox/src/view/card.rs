@@ -3,16 +3,17 @@
 use approval_api::{
     digest::Context,
     escape::{exact, prose},
-    proto::{self, ApprovalState, BudgetExcessCause, Eligibility, NoticeKind},
+    proto::{self, ApprovalState, BudgetExcessCause, NoticeKind},
 };
 use approval_core::approval::{Approval, ApprovalView};
 use approval_display as display;
 use approval_display::{
-    Line,
+    Line, RowRequester,
     notices::{
-        Notice, already_ran, blocked_by_policy, has_raw_values, ineligible, may_have_run,
-        no_longer_gated, notices, revoked_before, stopped_before,
+        Notice, already_ran, blocked_by_policy, has_raw_values, may_have_run, no_longer_gated,
+        notices, revoked_before, stopped_before,
     },
+    subject,
 };
 use approval_policy::{
     Rule,
@@ -31,7 +32,7 @@ use prost_types::Timestamp as ProtoTimestamp;
 
 use super::{
     buttons::Buttons,
-    http_request,
+    http_request, status,
     text::{self, Html, sentence},
 };
 
@@ -76,7 +77,6 @@ pub(crate) struct Card {
     pub(crate) identifiers: Vec<(&'static str, String)>,
     pub(crate) approvals: Vec<Line>,
     pub(crate) state: Line,
-    pub(crate) follow_up: Option<Line>,
     /// The time that is left, while it is pending.
     pub(crate) time_left: String,
     /// The remaining time if it is short, otherwise empty.
@@ -86,7 +86,7 @@ pub(crate) struct Card {
     /// See [`display::quorum::sentences`].
     pub(crate) progress: Html,
     /// See [`super::quorum::other_approvers`]. Only lists set it, if it waits for others.
-    pub(crate) other_approvers: String,
+    pub(crate) other_approvers: Vec<String>,
     pub(crate) is_severe: bool,
     /// Why a pending request deserves a closer look, apart from its severity.
     pub(crate) flags: Vec<String>,
@@ -121,12 +121,11 @@ impl Card {
         let expires_soon = is_pending && expire_time.duration_since(now) < EXPIRY_WARNING_THRESHOLD;
         let time_left = display::time_left(&summary, now);
         let mut identifiers = display::identifiers(&summary);
-        let requester = if summary.erase_time.is_some() {
-            display::ERASED_REQUESTER.to_owned()
-        } else {
-            identifiers.insert(0, ("requester", exact(&summary.requested_by)));
-            text::requester(&summary.requested_by, &summary.on_behalf_of)
-        };
+        if summary.erase_time.is_none() {
+            identifiers.splice(0..0, principals(&summary));
+        }
+        let requester =
+            display::requester_with_alias(&summary, subject(&summary.requested_by), text::name);
         let reasons = Vec::from_iter(http_request::given_reasons(&summary).into_iter().map(prose));
         let title_has_request = rule.is_some_and(has_request_in_title);
         Self {
@@ -152,13 +151,12 @@ impl Card {
             reasons,
             request_time: summary.create_time.unwrap_or_default(),
             previous_denial: None,
-            other_approvers: String::new(),
+            other_approvers: Vec::new(),
             notices: notices(&summary),
             last_run_id: summary.last_run().map(|run| run.id.clone()).unwrap_or_default(),
             identifiers,
             approvals: display::approvals(&summary).collect(),
             state: display::state(&summary, now),
-            follow_up: display::follow_up(&summary),
             blocked_reason: (summary.state() == ApprovalState::Pending)
                 .then(|| reader.blocked_reason(approval))
                 .flatten()
@@ -183,16 +181,7 @@ impl Card {
                 seconds => display::length(seconds),
             },
             is_pending,
-            colour: match summary.state() {
-                ApprovalState::Pending if expires_soon => "soon",
-                ApprovalState::Approved | ApprovalState::Consumed => "yes",
-                ApprovalState::Denied | ApprovalState::Revoked => "no",
-                ApprovalState::Pending
-                | ApprovalState::Expired
-                | ApprovalState::Withdrawn
-                | ApprovalState::Cancelled
-                | ApprovalState::Unspecified => "",
-            },
+            colour: status::colour(&summary),
             can_revoke_pending: is_pending
                 && display::is_approved_by(&summary, reader.caller().principal().as_str())
                 && reader.may_call(Rpc::RevokeApproval, approval),
@@ -208,19 +197,22 @@ impl Card {
         }
     }
 
-    /// The requester for a row of a list, without a user whom the title has just named.
+    /// The requester for a row of a list, without a user whom the title has just named. The
+    /// stylesheet cuts each part separately, so that none can push out another.
     pub(crate) fn short_requester(&self) -> Html {
-        if display::title_names_user(&self.summary) {
-            sentence(&text::requester(&self.summary.requested_by, ""))
-        } else {
-            HtmlSafeOutput(self.requester.0.clone())
+        if self.summary.erase_time.is_some() {
+            return sentence(display::ERASED_REQUESTER);
         }
-    }
-
-    /// See [`display::requester_with_alias`].
-    pub(crate) fn requester_with_alias(&self) -> Html {
-        let subject = display::subject(&self.summary.requested_by);
-        sentence(&display::requester_with_alias(&self.summary, subject, text::name))
+        let RowRequester { principal, alias, person } = RowRequester::new(&self.summary);
+        let mut html = format!("<span>{}</span>", sentence(&text::name(subject(&principal))));
+        if !alias.is_empty() {
+            html += &format!(" (<span class=\"alias\">{}</span>)", sentence(&text::name(&alias)));
+        }
+        if !person.is_empty() && !display::title_names_user(&self.summary) {
+            html +=
+                &format!(" for <span class=\"person\">{}</span>", sentence(&text::name(&person)));
+        }
+        HtmlSafeOutput(html)
     }
 
     /// The link to the page of an earlier request in the same namespace.
@@ -237,36 +229,24 @@ impl Card {
         blocked_by_policy(&self.summary).is_some() || !self.blocked_reason.is_empty()
     }
 
-    /// Who must still approve a pending request, or why nobody can, for a row of a list.
-    pub(crate) fn waiting_note(&self) -> Html {
-        if let Some(notice) = blocked_by_policy(&self.summary) {
-            return sentence(&notice.before);
+    /// Who must still approve a pending request, for a [`sentence`] in a row's badge. Empty if the
+    /// reader can approve it alone, or if nobody can.
+    pub(crate) fn quorum_badge(&self) -> String {
+        if self.is_blocked() {
+            return String::new();
         }
-        if !self.blocked_reason.is_empty() {
-            return sentence(&format!("This cannot be approved: {}.", self.blocked_reason));
+        let badge = display::quorum::badge(&self.summary, text::name);
+        match self.other_approvers.as_slice() {
+            _ if !badge.is_empty() => badge,
+            [] => String::new(),
+            [first, _, _, ..] => format!("Waiting for {first} or others"),
+            names => format!("Waiting for {}", display::quorum::any_of(names)),
         }
-        let mut sentences = vec![
-            display::quorum::sentences(&self.summary, text::name),
-            self.other_approvers.clone(),
-        ];
-        sentences.retain(|text| !text.is_empty());
-        // Naming the approvers already says that the reader is not one of them.
-        let why_not = self.buttons.disabled_reason();
-        let is_implied = why_not == ineligible(Eligibility::NotAnApprover) && !sentences.is_empty();
-        if !why_not.is_empty() && !is_implied {
-            sentences.insert(0, format!("{why_not}."));
-        }
-        sentence(&sentences.join(" "))
     }
 
     /// Whether the operation still needs its approval.
     pub(crate) fn is_gated(&self) -> bool {
         no_longer_gated(&self.summary).is_none()
-    }
-
-    /// Whether the operation ran and was reported as failed.
-    pub(crate) fn has_failed(&self) -> bool {
-        self.summary.result() == proto::OperationResult::Failed
     }
 
     /// The request's warnings, for a row of a group and above the buttons. Highlights and
@@ -290,6 +270,19 @@ impl Card {
     }
 }
 
+/// Everybody's principal for the technical details, because the rest of the page uses aliases.
+fn principals(summary: &proto::Approval) -> Vec<(&'static str, String)> {
+    let mut principals = vec![("requester", exact(&summary.requested_by))];
+    for verdict in &summary.verdicts {
+        let approver = display::Actor::of(summary, &verdict.approver);
+        principals.push(("approver", approver.name_and_principal()));
+    }
+    if !summary.closed_by.is_empty() {
+        principals.push(("closed by", exact(&summary.closed_by)));
+    }
+    principals
+}
+
 /// The warnings of a request's own page, for lists. Merely exceeding a budget is routine.
 fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
     let cause = summary.budget_excess.as_ref().map(proto::BudgetExcess::cause);
@@ -298,14 +291,14 @@ fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
         revoked_before(summary).map(|_| "Revoked before".to_owned()),
         stopped_before(summary).map(|_| "Stopped before".to_owned()),
         summary.stale_time().map(|_| "Stale".to_owned()),
-        is_repeated.then(|| "Already ran".to_owned()),
+        is_repeated.then(|| "Ran before".to_owned()),
         may_have_run(summary).map(|_| "May have run".to_owned()),
         no_longer_gated(summary).map(|_| "Policy changed".to_owned()),
         has_raw_values(summary).then(|| "Raw values".to_owned()),
         summary.restore_time().map(|_| "Backup restored".to_owned()),
         (display::highlight_count(summary) > 0)
             .then(|| format!("{} highlighted", display::highlight_count(summary))),
-        (summary.recent_denials > 0).then(|| "Recently denied".to_owned()),
+        (summary.recent_denials > 0).then(|| "Action denied recently".to_owned()),
         (cause == Some(BudgetExcessCause::Blocked)).then(|| "Refused before".to_owned()),
         Unshown::of(context).and_then(|unshown| unshown.flag()).map(str::to_owned),
     ];
@@ -361,7 +354,7 @@ mod tests {
     fn warnings_about_the_last_run_are_flagged() {
         for (same_operation, restore_time, expected) in [
             (false, None, ""),
-            (true, None, "Already ran"),
+            (true, None, "Ran before"),
             (false, Some(Default::default()), "Backup restored"),
         ] {
             let last_run = Some(proto::Run { same_operation, ..Default::default() });

@@ -15,12 +15,13 @@ use approval_policy::{
 use approval_service::proto::{convert, policy::presentation};
 
 use super::{
+    approvers::Approvers,
     card::{Card, command_warnings, has_request_in_title},
     http_request::{self, HttpRequest, RowSection},
     text::Html,
 };
 
-/// A page with more lines of reasons and parameters repeats its warnings above the buttons.
+/// A page with more lines below its warnings repeats them above the buttons.
 const MAX_SHORT_PAGE_LINES: usize = 15;
 
 /// A request with more lines has a link to its end.
@@ -49,8 +50,7 @@ pub(crate) struct OperationDetails {
     pub(crate) has_receipt: bool,
     /// The requesters that the person can stop from here, each with the link to its stop page.
     pub(crate) stops: Vec<(Html, String)>,
-    /// See [`super::quorum::other_approvers`].
-    pub(crate) other_approvers: String,
+    pub(crate) approvers: Approvers,
     /// Whether its buttons open the passkey prompt.
     pub(crate) needs_passkey: bool,
 }
@@ -78,7 +78,8 @@ impl OperationDetails {
             Some(comparison) if !comparison.is_collapsed => self.comparison_screen_lines(),
             Some(_) | None => 0,
         };
-        texts + self.parameters.screen_lines() + compared > MAX_SHORT_PAGE_LINES
+        let approvers = 2 * self.approvers.verdicts.len() + self.approvers.open_places.len();
+        texts + approvers + self.parameters.screen_lines() + compared > MAX_SHORT_PAGE_LINES
     }
 
     /// Whether scrolling to the buttons would take too long for somebody who wants to deny.
@@ -143,7 +144,7 @@ impl OperationDetails {
             link_hosts: policy.link_hosts().to_vec(),
             has_receipt,
             stops: Vec::new(),
-            other_approvers: String::new(),
+            approvers: Approvers::default(),
             needs_passkey: false,
         }
     }

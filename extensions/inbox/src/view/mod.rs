@@ -1,5 +1,6 @@
 //! The parts that several pages show.
 
+pub(super) mod approvers;
 pub(super) mod budget_use;
 pub(super) mod buttons;
 pub(super) mod card;
@@ -13,4 +14,6 @@ pub(super) mod layout;
 pub(super) mod parameters;
 pub(super) mod queue;
 pub(super) mod quorum;
+pub(super) mod quotation;
+pub(super) mod status;
 pub(super) mod text;

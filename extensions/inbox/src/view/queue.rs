@@ -63,16 +63,15 @@ impl Group {
         self.cards.iter().filter(is_shown).take(MAX_PREVIEWS).collect()
     }
 
-    /// The [note](Card::waiting_note) that all its requests have. `None` if the notes differ, or if
-    /// the person can approve or has approved any of the requests.
-    pub(crate) fn waiting_note(&self) -> Option<Html> {
-        let note = self.cards.first()?.waiting_note();
-        let is_shared = self.cards.iter().all(|card| {
-            !card.buttons.is_mine()
-                && !card.buttons.has_approved()
-                && card.waiting_note().0 == note.0
-        });
-        is_shared.then_some(note)
+    /// The [badge](Card::quorum_badge) that all its requests have. `None` if the badges differ.
+    pub(crate) fn quorum_badge(&self) -> Option<String> {
+        let badge = self.cards.first()?.quorum_badge();
+        self.cards.iter().all(|card| card.quorum_badge() == badge).then_some(badge)
+    }
+
+    /// How many of its requests nobody can approve.
+    pub(crate) fn blocked(&self) -> usize {
+        self.cards.iter().filter(|card| card.is_blocked()).count()
     }
 
     /// How many of its requests the person has approved.

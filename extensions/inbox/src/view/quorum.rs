@@ -1,8 +1,7 @@
-//! The sentence about who can approve a request. It depends on the reader, so only the page has it.
+//! Who can approve a request. It depends on the reader, so only the page has it.
 
 use approval_api::selector::Selector;
 use approval_core::approval::Approval;
-use approval_display::quorum::any_of;
 use approval_service::rpc::reader::Reader;
 
 use super::text;
@@ -10,19 +9,19 @@ use super::text;
 /// The maximum number of approvers that a page names.
 const MAX_NAMES: usize = 8;
 
-/// `Can be approved by bob or anyone in sre.` Empty if the policy names nobody but `reader`, or if
+/// Names such as `bob` and `anyone in sre`. Empty if the policy names nobody but `reader`, or if
 /// only the missing groups can complete the quorum.
 pub(crate) fn other_approvers(
     approval: &Approval,
     reader: &Reader<'_>,
     reader_can_approve: bool,
-) -> String {
+) -> Vec<String> {
     let policy = reader.caller().policy();
     let own_principal = reader.caller().principal();
     let path = reader.path(approval);
     let missing = approval.missing(policy.people());
     if missing.people == missing.of_groups {
-        return String::new();
+        return Vec::new();
     }
     let (principals, mut groups) = policy.remaining_approvers(approval, path);
     // A group with a placeholder would reveal an ancestor that the reader may not know.
@@ -47,5 +46,5 @@ pub(crate) fn other_approvers(
     if reader_can_approve && !names.is_empty() {
         names.insert(0, "you".to_owned());
     }
-    if names.is_empty() { String::new() } else { format!("Can be approved by {}.", any_of(&names)) }
+    names
 }

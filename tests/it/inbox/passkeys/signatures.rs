@@ -38,12 +38,12 @@ fn result(output: Output) -> (i32, String) {
 }
 
 impl Site {
-    async fn approve(&self, phone: &mut Browser, id: &str, name: &str) {
+    async fn approve(&self, phone: &mut Browser, id: &str) {
         phone.open(&self.url(&format!("/approvals/{id}"))).await;
         phone.run("await page.getByText('Add a note').click()").await;
         phone.run("await page.getByLabel('not a condition').fill('the backup\\nis fine')").await;
         phone.press("button", "Approve once").await;
-        phone.see(&format!("Approved by {name}")).await;
+        phone.see("You approved").await;
     }
 
     async fn until_signed(&self) {
@@ -94,7 +94,7 @@ async fn receipt_proves_a_quorum_without_trusting_the_server() {
     maria.open(&site.url(&format!("/review?approval={other}&approval={id}"))).await;
     maria.press("button", "Approve all 2").await;
     maria.see("2 of 2 decisions recorded").await;
-    site.approve(&mut noor, &id, "noor").await;
+    site.approve(&mut noor, &id).await;
     assert_eq!(noor.text().await.matches("signed with a passkey").count(), 2);
     assert_eq!(site.backend.require("w1", "drop_cluster").await.outcome(), Outcome::Approved);
     site.until_signed().await;
@@ -167,7 +167,7 @@ async fn audit_reports_verdicts_forged_with_the_database_password() {
     let erased = site.request("w1", "drop_database").await;
     let signed = site.request("w2", "drop_database").await;
     for id in [&erased, &signed, &site.request("w3", "delete_workspace").await] {
-        site.approve(&mut maria, id, "maria").await;
+        site.approve(&mut maria, id).await;
     }
     let (code, text) = site.audit(&[]).await;
     let counts = "verdicts signed with a passkey: 2; verdicts without a signature: 1";

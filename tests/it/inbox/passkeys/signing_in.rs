@@ -28,7 +28,7 @@ async fn link_prompt_and_tap_approve_a_request() {
     let id = site.request("w1", "delete_workspace").await;
     phone.sign_in_with_passkey(&site.url(&format!("/approvals/{id}"))).await;
     phone.press("button", "Approve once").await;
-    phone.see("Approved by maria").await;
+    phone.see("You approved").await;
     assert_eq!(site.state(&id).await, ApprovalState::Approved);
     assert_eq!(site.backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
 

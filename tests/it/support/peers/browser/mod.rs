@@ -142,7 +142,8 @@ impl Browser {
     /// Opens the reasons for denying the page's request, and types one.
     pub async fn start_denial(&mut self, reason: &str) {
         self.run("await page.getByText('Deny…').click()").await;
-        self.run(&format!("await page.getByLabel('Reason').fill({})", Value::from(reason))).await;
+        self.run(&format!("await page.locator('.deny textarea').fill({})", Value::from(reason)))
+            .await;
     }
 
     /// Gives the page a phone's authenticator, which verifies its user at every prompt.

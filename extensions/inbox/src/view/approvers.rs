@@ -1,0 +1,191 @@
+//! The list of who has approved a request, and who still must.
+
+use std::iter::once;
+
+use approval_api::{
+    escape::quoted,
+    proto::{self, ApprovalState, Decision},
+};
+use approval_core::approval::{
+    Approval,
+    people::{self, People},
+};
+use approval_display::{self as display, Actor, Line, quorum::any_of, subject};
+use approval_service::rpc::reader::Reader;
+
+use super::{
+    card::Card,
+    quorum::other_approvers,
+    status::is_outdated,
+    text::{self, Html, isolated, sentence},
+};
+
+const READER_NAME: &str = "You";
+
+/// Empty for a new request that the reader can approve alone.
+#[derive(Default)]
+pub(crate) struct Approvers {
+    pub(crate) verdicts: Vec<VerdictRow>,
+    /// See [`display::quorum::open_places`]. Each is for a [`sentence`], as the notes are.
+    pub(crate) open_places: Vec<String>,
+    pub(crate) notes: Vec<String>,
+}
+
+/// An approving verdict.
+pub(crate) struct VerdictRow {
+    /// `You (dba)`.
+    pub(crate) name: Html,
+    pub(crate) line: Line,
+    /// Whether it counts now, or counted when the approval was used.
+    pub(crate) counts: bool,
+}
+
+impl Approvers {
+    /// The notes reveal parts of the policy, so they need `can_list`.
+    pub(crate) fn new(
+        approval: &Approval,
+        card: &Card,
+        reader: &Reader<'_>,
+        can_list: bool,
+    ) -> Self {
+        let summary = &card.summary;
+        let mut approvers =
+            Self { verdicts: verdict_rows(approval, summary, reader), ..Self::default() };
+        let decides_alone = card.buttons.is_mine() && card.progress.0.is_empty();
+        if !card.is_pending || card.is_blocked() || decides_alone {
+            return approvers;
+        }
+        approvers.open_places = display::quorum::open_places(summary, text::name);
+        if can_list {
+            let names = other_approvers(approval, reader, card.buttons.is_mine());
+            if !names.is_empty() {
+                approvers.notes.push(format!("Can be approved by {}.", any_of(&names)));
+            }
+            approvers.notes.extend(unbound_groups_note(approval, reader));
+        }
+        approvers
+    }
+}
+
+fn verdict_rows(
+    approval: &Approval,
+    summary: &proto::Approval,
+    reader: &Reader<'_>,
+) -> Vec<VerdictRow> {
+    let counted = counted_principals(approval, reader.caller().policy().people());
+    let approving = summary.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
+    let mut rows = Vec::new();
+    for (verdict, line) in approving.zip(display::approvals(summary)) {
+        let name = if verdict.approver == reader.caller().principal().as_str() {
+            sentence(&format!("{READER_NAME}{}", groups(verdict)))
+        } else if line.by.is_empty() {
+            sentence("Someone (erased)")
+        } else {
+            name(summary, &line.by)
+        };
+        let counts = match summary.state() {
+            ApprovalState::Pending | ApprovalState::Approved => {
+                !is_outdated(summary) && counted.contains(&verdict.approver)
+            }
+            state => state == ApprovalState::Consumed,
+        };
+        rows.push(VerdictRow { name, line, counts });
+    }
+    rows
+}
+
+/// One principal for each person whose verdict counts for an open request.
+fn counted_principals(approval: &Approval, people: &People) -> Vec<String> {
+    let mut undecided = approval.clone();
+    let eligible: Vec<people::Actor> = std::mem::take(&mut undecided.status.verdicts)
+        .iter()
+        .map(|one| people::Actor { principal: one.approver.clone(), alias: one.alias.clone() })
+        .filter(|actor| undecided.count_eligible(once(actor.clone()), people) > 0)
+        .collect();
+    let firsts = people.persons(&eligible).into_iter().filter_map(|all| all.into_iter().min());
+    firsts.map(|index| eligible[index].principal.to_string()).collect()
+}
+
+/// The name of somebody who has acted on a request, with the groups in their verdict. The principal
+/// follows only if the name could mean somebody else.
+pub(crate) fn name(summary: &proto::Approval, actor: &Actor) -> Html {
+    let mut html = text::person(actor);
+    let mut suffix = String::new();
+    if actor.principal == quoted(&summary.requested_by) && actor.alias.is_empty() {
+        suffix += &in_parentheses(&text::name(&summary.requester_alias));
+    } else if is_ambiguous(summary, actor) {
+        suffix += &in_parentheses(&isolated(&actor.principal));
+    }
+    let verdict = summary.verdicts.iter().find(|one| quoted(&one.approver) == actor.principal);
+    suffix.extend(verdict.map(groups));
+    html.0 += &sentence(&suffix).0;
+    html
+}
+
+fn is_ambiguous(summary: &proto::Approval, actor: &Actor) -> bool {
+    let name = lowercase_name(actor);
+    name.eq_ignore_ascii_case(READER_NAME)
+        || summary
+            .verdicts
+            .iter()
+            .map(|verdict| Actor::new(&verdict.approver, &verdict.approver_alias))
+            .chain([Actor::new(&summary.requested_by, &summary.requester_alias)])
+            .any(|other| other.principal != actor.principal && lowercase_name(&other) == name)
+}
+
+fn lowercase_name(Actor { principal, alias }: &Actor) -> String {
+    let name = if alias.is_empty() { subject(principal) } else { alias };
+    name.trim_matches('"').to_lowercase()
+}
+
+fn groups(verdict: &proto::Verdict) -> String {
+    in_parentheses(&display::verdict_groups(verdict, text::name))
+}
+
+fn in_parentheses(text: &str) -> String {
+    if text.is_empty() { String::new() } else { format!(" ({text})") }
+}
+
+/// Names the missing groups that have no binding here. That is not a warning, because their members
+/// may have the role through another group.
+fn unbound_groups_note(approval: &Approval, reader: &Reader<'_>) -> Option<String> {
+    let policy = reader.caller().policy();
+    let (_, bound) = policy.remaining_approvers(approval, reader.path(approval));
+    let mut unbound = approval.missing(policy.people()).groups;
+    unbound.retain(|group| !bound.contains(group));
+    unbound.dedup();
+    if unbound.is_empty() {
+        return None;
+    }
+    let names: Vec<String> = unbound.iter().map(|group| text::name(group.subject())).collect();
+    Some(format!(
+        "No binding gives {} the approver role here, so members can approve only if they have that \
+         role in another way.",
+        any_of(&names)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn principal_is_shown_if_an_alias_could_mean_somebody_else() {
+        let verdict = proto::Verdict {
+            approver: "corp:1".to_owned(),
+            approver_alias: "sam".to_owned(),
+            ..Default::default()
+        };
+        let summary = proto::Approval {
+            verdicts: vec![verdict],
+            requested_by: "tokens:backend".to_owned(),
+            ..Default::default()
+        };
+        for (alias, has_principal) in
+            [("kim", false), ("Sam", true), ("backend", true), ("you", true)]
+        {
+            let html = name(&summary, &Actor::new("corp:2", alias)).0;
+            assert_eq!(html.contains("(<bdi>corp:2</bdi>)"), has_principal, "{html}");
+        }
+    }
+}

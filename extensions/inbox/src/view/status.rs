@@ -1,0 +1,105 @@
+//! Where a request stands, as the first line below its title says it.
+
+use approval_api::proto::{self, ApprovalState, CancellationCause, OperationResult, PolicyChange};
+use approval_display::{self as display, Line, capitalised};
+use prost_types::Timestamp;
+
+use super::card::Card;
+
+/// Every state has the same layout: a heading, and then details.
+pub(crate) struct Status {
+    /// `You approved. Waiting for 2 more`, or the outcome: `Failed`.
+    pub(crate) heading: String,
+    /// When it was closed. `None` for a result, which is later than the use.
+    pub(crate) time: Option<Timestamp>,
+    /// One or two sentences without the final period. May be empty.
+    pub(crate) explanation: String,
+    /// Whether the heading continues with whoever closed the request: `Denied by bob`.
+    pub(crate) names_actor: bool,
+    /// What happened after the decision: the use, the result's report or the end of a denial.
+    pub(crate) events: Vec<Line>,
+}
+
+impl Status {
+    pub(crate) fn of(card: &Card) -> Self {
+        let summary = &card.summary;
+        let mut status = Self {
+            heading: capitalised(card.state.word),
+            explanation: capitalised(&card.state.note),
+            time: card.state.time,
+            names_actor: false,
+            events: display::follow_up(summary).into_iter().collect(),
+        };
+        match summary.state() {
+            ApprovalState::Pending => (status.heading, status.explanation) = pending(card),
+            ApprovalState::Approved => status.heading += ", not used yet",
+            ApprovalState::Consumed => {
+                status.heading = display::result_heading(summary);
+                status.time = None;
+                status.explanation.clear();
+                status.events.insert(0, Line { word: "approval used", ..card.state.clone() });
+            }
+            ApprovalState::Denied
+            | ApprovalState::Expired
+            | ApprovalState::Withdrawn
+            | ApprovalState::Revoked
+            | ApprovalState::Cancelled
+            | ApprovalState::Unspecified => status.names_actor = !card.state.by.is_empty(),
+        }
+        if summary.cancellation.iter().any(|it| it.cause() == CancellationCause::Restore) {
+            status.explanation += ". The operation may have run after that backup";
+        } else if display::was_stopped(summary) {
+            status.explanation = "An emergency stop cancelled this request".to_owned();
+        }
+        status
+    }
+}
+
+/// The heading and the explanation for a pending request.
+fn pending(card: &Card) -> (String, String) {
+    if card.is_blocked() {
+        // A warning gives the cause.
+        return ("Cannot be approved".to_owned(), String::new());
+    }
+    if card.summary.display_hints.iter().any(|hints| hints.missing_approvers == 0) {
+        let why = "A policy change completed the quorum, but only a person can approve the request";
+        return ("One approver must approve again".to_owned(), why.to_owned());
+    }
+    let (given, needed) = display::quorum::given_and_needed(&card.summary);
+    let missing = needed - given;
+    if card.buttons.has_approved() {
+        return (format!("You approved. Waiting for {missing} more"), String::new());
+    }
+    let more = if given > 0 { " more" } else { "" };
+    let heading = match missing {
+        _ if card.buttons.is_mine() => "Waiting for your decision".to_owned(),
+        1 => format!("Waiting for 1{more} approval"),
+        _ => format!("Waiting for {missing}{more} approvals"),
+    };
+    (heading, card.buttons.disabled_reason().to_owned())
+}
+
+/// A state's class in the stylesheet. Only a usable approval and a good result are green.
+pub(super) fn colour(summary: &proto::Approval) -> &'static str {
+    match summary.state() {
+        ApprovalState::Pending => "waiting",
+        ApprovalState::Approved if is_outdated(summary) => "unsure",
+        ApprovalState::Approved => "yes",
+        ApprovalState::Consumed => match summary.result() {
+            OperationResult::Succeeded => "yes",
+            OperationResult::Failed => "no",
+            OperationResult::Unknown => "unsure",
+            OperationResult::Unspecified => "",
+        },
+        ApprovalState::Denied | ApprovalState::Revoked => "no",
+        ApprovalState::Expired
+        | ApprovalState::Withdrawn
+        | ApprovalState::Cancelled
+        | ApprovalState::Unspecified => "",
+    }
+}
+
+/// Whether the current policy prevents it from running, whoever has approved.
+pub(super) fn is_outdated(summary: &proto::Approval) -> bool {
+    matches!(summary.policy_change(), PolicyChange::Stricter | PolicyChange::Refused)
+}
