@@ -2,6 +2,7 @@
 
 mod envoy;
 mod forward_auth;
+mod gate_answers;
 mod graphql;
 mod grpc;
 mod http_backend;

@@ -60,11 +60,11 @@ fn observing() -> String {
     policy_text() + SHOP
 }
 
-fn enforcing() -> String {
+pub(super) fn enforcing() -> String {
     observing().replace("mode = \"observe\"", "")
 }
 
-async fn check_with(
+pub(super) async fn check_with(
     proxy: &Caller,
     line: &str,
     headers: &[(&str, &str)],
@@ -102,7 +102,7 @@ async fn response(
 }
 
 /// `pass`, `stopped`, or the status in the body of a refusal.
-fn outcome(response: &HttpResponse) -> String {
+pub(super) fn outcome(response: &HttpResponse) -> String {
     let HttpResponse::DeniedResponse(denied) = response else { return "pass".to_owned() };
     let body: serde_json::Value = serde_json::from_str(&denied.body).expect("JSON");
     let field = if body["reason"] == "stopped" { "reason" } else { "approval_status" };
