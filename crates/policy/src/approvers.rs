@@ -164,10 +164,14 @@ impl Policy {
         let mut warnings = Vec::new();
         let mut seen = BTreeSet::new();
         for backend in self.backends().iter().filter(|_| !self.bindings().is_empty()) {
-            let routes =
-                backend.routes.routes.iter().map(|one| (one.request.to_string(), &one.gate));
+            let routes = backend
+                .routes
+                .routes
+                .iter()
+                .map(|one| (one.request.to_string(), one.effect.gate_rule()));
             let tools = backend.routes.tools.iter();
-            let tools = tools.map(|one| (format!("the tool {:?}", one.tool), &one.gate));
+            let tools =
+                tools.map(|one| (format!("the tool {:?}", one.tool), one.effect.gate_rule()));
             for (name, gate) in routes.chain(tools) {
                 let Some(gate) = gate else { continue };
                 let workspace = gate.workspace_id.constant();

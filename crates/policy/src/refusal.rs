@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use approval_api::names::{Action, Text};
 use approval_core::approval::{Operation, Proxied, workspace::Placement};
 use approval_routes::{
-    HttpRequest, REQUEST_FIELD, Refusal, Routes, Settings, Treatment, backend::Backends,
+    HttpRequest, REQUEST_FIELD, Refusal, Settings, Treatment, backend::Backends,
 };
 use approval_shell::RuleSet;
 use serde::Deserialize;
@@ -101,16 +101,9 @@ impl Policy {
     }
 
     pub(super) fn any_refusal(actions: &BTreeMap<Action, Rule>, backends: &Backends) -> bool {
-        let refuses = |routes: &Routes| {
-            routes.routes.iter().any(|route| route.refuse.is_some())
-                || routes
-                    .tools
-                    .iter()
-                    .chain(routes.graphql_rules())
-                    .any(|tool| tool.refuse.is_some())
-        };
+        let mut effects = backends.iter().flat_map(|backend| backend.routes.effects());
         actions.values().any(|rule| !rule.refusals.is_empty())
-            || backends.iter().any(|backend| refuses(&backend.routes))
+            || effects.any(|effect| effect.refuse_rule().is_some())
     }
 
     /// Why this policy refuses a recorded operation, which may predate it. `placement` is as for
@@ -130,7 +123,7 @@ impl Policy {
             return routes.tool_refusal(tool).map(|refuse| refuse.reason.to_string());
         }
         let rule = text("field").and_then(|field| routes.graphql.as_ref()?.rule(field));
-        if let Some(refuse) = rule.and_then(|rule| rule.refuse.as_ref()) {
+        if let Some(refuse) = rule.and_then(|rule| rule.effect.refuse_rule()) {
             return Some(refuse.reason.to_string());
         }
         let method = text("method")?;

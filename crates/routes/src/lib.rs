@@ -21,9 +21,6 @@
 //! `approval-policy` reads the routes from the policy file, so the tests that start from such a
 //! file are in its module `route_tests`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use approval_api::names::{Action, BackendName, Namespace};
 use aws_lc_rs::hmac;
 
 use self::{
@@ -43,13 +40,11 @@ pub use self::{
         secrets::is_secret_name, source::Source,
     },
     decode::graphql::{OperationType, PERSISTED_QUERY_NOT_FOUND},
+    effect::{Effect, GateRule, RefuseRule},
     graphql::{GRAPHQL_FIELD, Graphql},
     grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE, UNKNOWN_METHOD},
     invalid_value::InvalidValue,
-    matching::{
-        closed::{ClosedPath, RefuseRule},
-        template::Template,
-    },
+    matching::{closed::ClosedPath, template::Template},
     read::{
         field_names::{field_names, header_names, is_name},
         form_fields::{is_same_field, pairs},
@@ -67,6 +62,7 @@ pub mod backend;
 mod build;
 pub mod decision;
 pub mod decode;
+mod effect;
 mod graphql;
 mod grpc;
 mod invalid_value;
@@ -109,11 +105,8 @@ pub struct Routes {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     pub request: Template,
-    /// Without this or `refuse`, its requests are allowed without approval.
-    pub gate: Option<GateRule>,
-    /// Never set together with `gate`.
-    pub refuse: Option<RefuseRule>,
-    /// Whether its requests may open a WebSocket. Never set together with `gate`.
+    pub effect: Effect,
+    /// Whether its requests may open a WebSocket. Only for [`Effect::Allow`].
     pub websocket: bool,
 }
 
@@ -122,44 +115,7 @@ pub struct Route {
 pub struct Tool {
     /// Its name, in which `*` matches any string.
     pub tool: String,
-    /// Without this or `refuse`, its calls are allowed without approval.
-    pub gate: Option<GateRule>,
-    /// Never set together with `gate`.
-    pub refuse: Option<RefuseRule>,
-}
-
-/// How a request becomes an operation.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GateRule {
-    pub action: Action,
-    /// An approval is valid only for this backend, but denials and budgets apply across backends.
-    pub backend: BackendName,
-    pub namespace: Namespace,
-    pub workspace_id: Source,
-    /// Fields for approvers to read.
-    pub context: BTreeMap<String, Source>,
-    /// The fields of `context` that the action declares as numbers.
-    pub numbers: BTreeSet<String>,
-    /// The fields that identify the action's series.
-    pub series_fields: Vec<String>,
-    /// The requester's reason. An approval does not cover it.
-    pub reason: Option<Source>,
-    /// Whether the action requires one.
-    pub require_reason: bool,
-    /// Whether the action has conditions under which it is refused.
-    pub has_refusals: bool,
-    /// The values that an approval does not cover.
-    pub ignore: Vec<Source>,
-    /// The values that an approval covers but that are never shown.
-    pub redact: Vec<Source>,
-    /// The names of fields that are hidden wherever they occur, besides the usual ones.
-    pub secret_fields: Vec<String>,
-    /// Zero for a tool. It does not affect an approval's terms.
-    pub wait: Wait,
-    /// Whether the backend recognises a repeated `Idempotency-Key` itself.
-    pub idempotent: bool,
-    /// Whether it is gated even if its backend is only observed.
-    pub enforce: bool,
+    pub effect: Effect,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -196,10 +152,15 @@ impl Routes {
         self.graphql.iter().flat_map(|graphql| &graphql.rules)
     }
 
+    /// The effects of all routes, tools and GraphQL rules.
+    pub fn effects(&self) -> impl Iterator<Item = &Effect> {
+        let tools = self.tools.iter().chain(self.graphql_rules()).map(|tool| &tool.effect);
+        self.routes.iter().map(|route| &route.effect).chain(tools)
+    }
+
     /// The rules of the gated routes, tools and GraphQL fields.
     pub fn gate_rules(&self) -> impl Iterator<Item = &GateRule> {
-        let tools = self.tools.iter().chain(self.graphql_rules()).map(|tool| &tool.gate);
-        self.routes.iter().map(|route| &route.gate).chain(tools).flatten()
+        self.effects().filter_map(Effect::gate_rule)
     }
 
     /// The treatment of a request and, for a tool call, the data for a response to the MCP client.
@@ -248,7 +209,7 @@ impl Routes {
         let destination = request.destination();
         let routes = self
             .candidates([&path].into_iter().chain(&destination), query.iter().chain(&body.form));
-        let gated = routes.iter().filter(|route| route.is_guarded());
+        let gated = routes.iter().filter(|route| route.effect.is_guarded());
         let graphql = self.graphql.iter().flat_map(|graphql| &graphql.mounts);
         let gates = gated.map(|route| &route.request).chain(mcp).chain(graphql).collect();
         let is_for_mcp = path.readings().any(|path| mcp.iter().any(|mcp| mcp.matches(path)));
@@ -335,7 +296,7 @@ impl ParsedRequest<'_> {
             BodyKind::Json => is_post && (is_on_gated_path || has_tools),
             BodyKind::Mixed => true,
         };
-        let gate = route.and_then(|route| route.gate.as_ref());
+        let gate = route.and_then(|route| route.effect.gate_rule());
         if gate.is_some() {
             // Only validates the gRPC call, if it is one. `treatment` decodes the message.
             self.grpc_call()?;
@@ -380,14 +341,26 @@ impl ParsedRequest<'_> {
         route: Option<&Route>,
         call: Option<&ToolCall<'_>>,
     ) -> Result<Treatment, Refusal> {
-        let gate = route.and_then(|route| Some((route.gate.as_ref()?, &route.request)));
         let tool = call.map(|call| self.tool(&call.name)).transpose()?;
-        let two = "the request matches two different operations";
-        let (rule, template, call) = match (gate, tool.and_then(|tool| tool.gate.as_ref())) {
-            (None, None) => return Ok(Treatment::Ungated),
-            (Some((rule, template)), None) => (rule, Some(template), None),
-            (None, Some(rule)) => (rule, None, call.map(Call::of_tool)),
-            (Some(_), Some(_)) => return Err(Refusal::Invalid(two.to_owned())),
+        // Only a request to an MCP server gets here without a route.
+        let effects = (route.map(|route| &route.effect), tool.map(|tool| &tool.effect));
+        let (rule, template, call) = match effects {
+            (Some(Effect::Refuse(rule)), _) | (_, Some(Effect::Refuse(rule))) => {
+                return Err(rule.refusal());
+            }
+            (Some(Effect::Allow) | None, Some(Effect::Allow) | None) => {
+                return Ok(Treatment::Ungated);
+            }
+            (Some(Effect::Gate(rule)), Some(Effect::Allow) | None) => {
+                (rule, route.map(|route| &route.request), None)
+            }
+            (Some(Effect::Allow) | None, Some(Effect::Gate(rule))) => {
+                (rule, None, call.map(Call::of_tool))
+            }
+            (Some(Effect::Gate(_)), Some(Effect::Gate(_))) => {
+                let why = "the request matches two different operations";
+                return Err(Refusal::Invalid(why.to_owned()));
+            }
         };
         let fields_in = |path| template.map(|template| template.fields(path)).unwrap_or_default();
         let fields = fields_in(&self.path);

@@ -385,7 +385,7 @@ fn assert_is_harmless(draft: &Draft) {
     let routes = &policy.backends().get(Some("shop")).unwrap().routes;
     assert_eq!(routes.routes.len() + routes.tools.len(), draft.held + draft.allowed);
     assert_eq!(routes.gate_rules().count(), draft.held);
-    for route in routes.routes.iter().filter(|route| route.gate.is_none()) {
+    for route in routes.routes.iter().filter(|route| route.effect.gate_rule().is_none()) {
         assert!(["GET", "OPTIONS", "LIST"].iter().any(|read| route.request.is_for(read)));
     }
 }

@@ -12,7 +12,7 @@ use approval_policy::{
     severity::Severity,
 };
 use approval_routes::{
-    ClosedPath, GateRule, RefuseRule, Routes,
+    ClosedPath, Effect, GateRule, RefuseRule, Routes,
     backend::{Backend, Mode},
 };
 use jiff::SignedDuration;
@@ -189,8 +189,7 @@ fn requests(routes: &Routes) -> String {
     let mut table =
         Table::new(["REQUEST", "ACTION", "NAMESPACE", "WORKSPACE", "CONTEXT", "OPTIONS"]);
     for route in routes.in_order() {
-        let mut row =
-            request_row(route.request.to_string(), route.gate.as_ref(), route.refuse.as_ref());
+        let mut row = request_row(route.request.to_string(), &route.effect);
         if route.websocket {
             let [.., options] = &mut row;
             "websocket".clone_into(options);
@@ -198,16 +197,12 @@ fn requests(routes: &Routes) -> String {
         table.row(row);
     }
     for tool in &routes.tools {
-        table.row(request_row(
-            format!("tool {}", name(&tool.tool)),
-            tool.gate.as_ref(),
-            tool.refuse.as_ref(),
-        ));
+        table.row(request_row(format!("tool {}", name(&tool.tool)), &tool.effect));
     }
     if let Some(graphql) = &routes.graphql {
         for rule in &graphql.rules {
             let request = format!("{}: {}", graphql.endpoint, rule.tool);
-            table.row(request_row(request, rule.gate.as_ref(), rule.refuse.as_ref()));
+            table.row(request_row(request, &rule.effect));
         }
     }
     for path in &routes.mcp_paths {
@@ -236,26 +231,17 @@ fn closed_paths(routes: &Routes) -> String {
     )
 }
 
-fn request_row(
-    request: String,
-    gate: Option<&GateRule>,
-    refuse: Option<&RefuseRule>,
-) -> [String; 6] {
-    if let Some(RefuseRule { reason, enforce }) = refuse {
-        let options = format!("{}{}", name(reason), if *enforce { ", enforce" } else { "" });
-        return [
-            request.as_str(),
-            "(refuse)",
-            EMPTY_CELL,
-            EMPTY_CELL,
-            EMPTY_CELL,
-            options.as_str(),
-        ]
-        .map(str::to_owned);
-    }
-    let Some(gate) = gate else {
-        return [&request, "(allow)", EMPTY_CELL, EMPTY_CELL, EMPTY_CELL, EMPTY_CELL]
-            .map(str::to_owned);
+fn request_row(request: String, effect: &Effect) -> [String; 6] {
+    let empty = EMPTY_CELL;
+    let gate = match effect {
+        Effect::Allow => {
+            return [&request, "(allow)", empty, empty, empty, empty].map(str::to_owned);
+        }
+        Effect::Refuse(RefuseRule { reason, enforce }) => {
+            let options = format!("{}{}", name(reason), if *enforce { ", enforce" } else { "" });
+            return [&request, "(refuse)", empty, empty, empty, &options].map(str::to_owned);
+        }
+        Effect::Gate(gate) => gate,
     };
     let context =
         gate.context.iter().map(|(member, source)| format!("{}={}", name(member), name(source)));

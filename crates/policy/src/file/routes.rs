@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, ops::Range};
 
 use approval_api::names::{Action, BackendName, Namespace, Text};
 use approval_routes::{
-    GateRule, InvalidValue, OperationType, REQUEST_FIELD, RefuseRule, Route, Routes, Source,
-    Template, Tool, Wait, glob_matches,
+    Effect, GateRule, InvalidValue, OperationType, REQUEST_FIELD, RefuseRule, Route, Routes,
+    Source, Template, Tool, Wait, glob_matches,
 };
 use serde::Deserialize;
 use toml::Spanned;
@@ -120,9 +120,8 @@ pub(super) fn routes(
                  sees no message on a socket";
             errors.add(&span, message);
         }
-        let refuse = table.refuse_rule(&span, errors);
-        let gate = table.rule(Some(&request), defaults, actions, &span, errors);
-        read.add_route(Route { request, gate, refuse, websocket });
+        let effect = table.effect(Some(&request), defaults, actions, &span, errors);
+        read.add_route(Route { request, effect, websocket });
     }
     for table in tools {
         let span = table.span();
@@ -147,9 +146,8 @@ pub(super) fn routes(
                 "a tool cannot wait, because MCP clients give up without disconnecting",
             );
         }
-        let refuse = table.refuse_rule(&span, errors);
-        let gate = table.rule(None, defaults, actions, &span, errors);
-        read.add_tool(Tool { tool, gate, refuse });
+        let effect = table.effect(None, defaults, actions, &span, errors);
+        read.add_tool(Tool { tool, effect });
     }
     read
 }
@@ -186,33 +184,58 @@ pub(super) fn graphql_rules(
                  move this one up";
             errors.add(&span, message);
         }
-        let refuse = table.refuse_rule(&span, errors);
-        let gate = table.rule(None, defaults, actions, &span, errors);
-        rules.push(Tool { tool: field, gate, refuse });
+        let effect = table.effect(None, defaults, actions, &span, errors);
+        rules.push(Tool { tool: field, effect });
     }
     rules
 }
 
 impl GateTable {
-    fn refuse_rule(&self, span: &Range<usize>, errors: &mut FileErrors<'_>) -> Option<RefuseRule> {
-        let reason = self.refuse.clone()?;
-        check_reason(&reason, span, errors);
-        if self.action.is_some() || self.allow {
-            errors.add(span, "refuse cannot be combined with an action or allow = true");
-        }
-        Some(RefuseRule { reason, enforce: self.enforce })
-    }
-
-    /// The rule, or `None` if the requests are refused, or pass without an approval.
-    fn rule(
+    fn effect(
         self,
         template: Option<&Template>,
         defaults: &GateDefaults<'_>,
         actions: &ActionRules<'_>,
         span: &Range<usize>,
         errors: &mut FileErrors<'_>,
+    ) -> Effect {
+        // Stands in for an invalid table, so that the rest of the file can be checked.
+        let invalid = Effect::Refuse(RefuseRule { reason: Text::empty(), enforce: false });
+        match (self.refuse.clone(), self.action.clone(), self.allow) {
+            (Some(reason), action, allow) => {
+                check_reason(&reason, span, errors);
+                if action.is_some() || allow {
+                    errors.add(span, "refuse cannot be combined with an action or allow = true");
+                }
+                Effect::Refuse(RefuseRule { reason, enforce: self.enforce })
+            }
+            (None, Some(action), false) => {
+                let rule = self.gate_rule(action, template, defaults, actions, span, errors);
+                rule.map_or(invalid, |rule| Effect::Gate(Box::new(rule)))
+            }
+            (None, None, true) => {
+                if self.enforce {
+                    errors.add(span, "enforce = true needs an action: allow = true gates nothing");
+                }
+                Effect::Allow
+            }
+            (None, Some(_), true) | (None, None, false) => {
+                errors.add(span, "set either an action or allow = true, or refuse with a reason");
+                invalid
+            }
+        }
+    }
+
+    /// `None`, with an error, if the table names no workspace.
+    fn gate_rule(
+        self,
+        action: Action,
+        template: Option<&Template>,
+        defaults: &GateDefaults<'_>,
+        actions: &ActionRules<'_>,
+        span: &Range<usize>,
+        errors: &mut FileErrors<'_>,
     ) -> Option<GateRule> {
-        let action = self.gated_action(span, errors)?;
         let rule = match (actions.listed.get(&action), actions.unlisted) {
             (Some(rule), _) => rule,
             (None, UnlistedActions::Gate) => actions.defaults,
@@ -246,23 +269,6 @@ impl GateTable {
             idempotent: self.idempotent,
             enforce: self.enforce,
         })
-    }
-
-    fn gated_action(&self, span: &Range<usize>, errors: &mut FileErrors<'_>) -> Option<Action> {
-        if self.refuse.is_some() {
-            return None;
-        }
-        match (&self.action, self.allow) {
-            (Some(action), false) => return Some(action.clone()),
-            (None, true) if self.enforce => {
-                errors.add(span, "enforce = true needs an action: allow = true gates nothing");
-            }
-            (None, true) => {}
-            (Some(_), true) | (None, false) => {
-                errors.add(span, "set either an action or allow = true, or refuse with a reason");
-            }
-        }
-        None
     }
 
     /// Checks that the table supplies everything that its action requires.

@@ -4,47 +4,39 @@
 //! ones. An observed request then gets no further than an `allow` route would let it.
 
 use crate::{
-    GateRule, ParsedRequest, Refusal, RefuseRule, Route, Routes, Template, Tool, Transport,
+    Effect, ParsedRequest, Refusal, Route, Routes, Template, Tool, Transport,
     matching::closed::may_share_handler,
     read::{form_fields::is_same_field, path::Path},
 };
+
+impl Effect {
+    fn when_observed(&self) -> Self {
+        if self.is_enforced() { self.clone() } else { Self::Allow }
+    }
+}
 
 impl Routes {
     /// The same routes and tools, in which all that are not enforced become `allow`. `None`:
     /// nothing is enforced.
     pub(crate) fn only_enforced(&self) -> Option<Self> {
-        let enforced = |gate: &Option<GateRule>| gate.as_ref().filter(|gate| gate.enforce).cloned();
-        let refused = |refuse: &Option<RefuseRule>| refuse.clone().filter(|refuse| refuse.enforce);
         let mut copy = Self { assume_json: self.assume_json, ..Self::default() };
-        for Route { request, gate, refuse, .. } in self.in_order() {
-            copy.add_route(Route {
-                request: request.clone(),
-                gate: enforced(gate),
-                refuse: refused(refuse),
-                websocket: false,
-            });
+        for Route { request, effect, .. } in self.in_order() {
+            let effect = effect.when_observed();
+            copy.add_route(Route { request: request.clone(), effect, websocket: false });
         }
         // If there are any tools, JSON bodies get stricter checks, because they could be tool
         // calls. So copy the tools only if at least one is enforced.
-        if self
-            .tools
-            .iter()
-            .any(|tool| enforced(&tool.gate).is_some() || refused(&tool.refuse).is_some())
-        {
+        if self.tools.iter().any(|tool| tool.effect.is_enforced()) {
             copy.mcp_paths.clone_from(&self.mcp_paths);
-            for Tool { tool, gate, refuse } in &self.tools {
-                copy.add_tool(Tool {
-                    tool: tool.clone(),
-                    gate: enforced(gate),
-                    refuse: refused(refuse),
-                });
+            for Tool { tool, effect } in &self.tools {
+                copy.add_tool(Tool { tool: tool.clone(), effect: effect.when_observed() });
             }
         }
         if let Some(mut graphql) = self.graphql.clone() {
             for rule in &mut graphql.rules {
-                (rule.gate, rule.refuse) = (enforced(&rule.gate), refused(&rule.refuse));
+                rule.effect = rule.effect.when_observed();
             }
-            if graphql.rules.iter().any(Tool::is_guarded) {
+            if graphql.rules.iter().any(|rule| rule.effect.is_guarded()) {
                 copy.set_graphql(graphql);
             }
         }
@@ -53,20 +45,20 @@ impl Routes {
 
     /// The number of routes and tools with `enforce = true`.
     pub fn enforced_count(&self) -> usize {
-        let tools = self.tools.iter().chain(self.graphql_rules()).map(|tool| &tool.refuse);
-        let refusals = self.routes.iter().map(|route| &route.refuse).chain(tools).flatten();
-        self.gate_rules().filter(|gate| gate.enforce).count()
-            + refusals.filter(|refuse| refuse.enforce).count()
+        self.effects().filter(|effect| effect.is_enforced()).count()
     }
 
     /// Whether a server may take a name for that of a gated or refused tool.
     pub(super) fn may_be_gated_tool(&self, name: &str) -> bool {
         if let Some(tool) = self.find_tool(name).filter(|tool| !tool.tool.contains('*')) {
-            return tool.is_guarded();
+            return tool.effect.is_guarded();
         }
-        self.find_tool(name).is_some_and(Tool::is_guarded)
+        self.find_tool(name).is_some_and(|tool| tool.effect.is_guarded())
             || self.other_guarded_tools(name).next().is_some()
-            || self.tools.iter().any(|tool| tool.is_guarded() && is_same_field(&tool.tool, name))
+            || self
+                .tools
+                .iter()
+                .any(|tool| tool.effect.is_guarded() && is_same_field(&tool.tool, name))
     }
 }
 
@@ -128,7 +120,7 @@ impl ParsedRequest<'_> {
         match self.route_unless_mcp() {
             Ok(None) => false,
             Err(Refusal::ByPolicy(_)) => true,
-            Ok(Some(route)) if route.gate.is_some() => true,
+            Ok(Some(route)) if route.effect.is_guarded() => true,
             Ok(Some(route)) if route.request.is_wildcard() => has_gate(&self.path),
             // An observed route must not hide a gate behind the encoded slashes of `{+name}`, or
             // below a prefix such as `/en`.

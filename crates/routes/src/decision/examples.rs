@@ -1,7 +1,7 @@
 //! Tests a suggested route against an example request before it is offered.
 
 use super::group::READS;
-use crate::{HttpRequest, Path, Route, Routes, Settings, Template, backend::Backend};
+use crate::{Effect, HttpRequest, Path, Route, Routes, Settings, Template, backend::Backend};
 
 impl Routes {
     /// Whether a request with this method and path would match a route.
@@ -21,22 +21,23 @@ impl Routes {
     pub fn allows(&self, method: &str, target: &str) -> bool {
         let request = HttpRequest { method, target, ..HttpRequest::default() };
         let settings = Settings::default();
-        self.parse(&request, &settings).route().is_ok_and(|route| !route.is_guarded())
+        self.parse(&request, &settings).route().is_ok_and(|route| route.effect == Effect::Allow)
     }
 
     /// The route whose last field may hold the rest of the path, and its copy with `{name...}`.
     pub fn longer_route(&self, method: &str, path: &Path<'_>) -> Option<(&Template, Route)> {
         let candidates = self.candidates([path].into_iter(), [].into_iter());
-        let is_candidate = |route: &&Route| route.request.is_for(method) && route.refuse.is_none();
-        candidates.into_iter().filter(is_candidate).find_map(|route| {
+        candidates.into_iter().filter(|route| route.request.is_for(method)).find_map(|route| {
             let request = route.request.with_rest().filter(|longer| longer.matches(path))?;
             // `{name...}` also matches the path without the field.
             let has_field = request.fields(path).last().is_some_and(|(_, value)| !value.is_empty());
             // A copy of an `allow` route must allow neither more writes nor every path.
-            let is_safe = route.gate.is_some()
-                || READS.contains(&method) && !request.matches(&Path::read("/"));
-            let longer =
-                Route { request, gate: route.gate.clone(), refuse: None, websocket: false };
+            let is_safe = match route.effect {
+                Effect::Allow => READS.contains(&method) && !request.matches(&Path::read("/")),
+                Effect::Gate(_) => true,
+                Effect::Refuse(_) => false,
+            };
+            let longer = Route { request, effect: route.effect.clone(), websocket: false };
             (has_field && is_safe && self.is_leaf(&route.request))
                 .then_some((&route.request, longer))
         })
@@ -49,7 +50,7 @@ impl Backend {
     /// `/files/{name}/tags` continues its path.
     pub fn continued_leaf(&self, request: &Template) -> Option<&Template> {
         let enforced = self.enforced.as_ref()?;
-        let gated = enforced.routes.iter().filter(|route| route.is_guarded());
+        let gated = enforced.routes.iter().filter(|route| route.effect.is_guarded());
         gated.map(|route| &route.request).find(|gate| {
             gate.is_parent_of(request) && gate.with_rest().is_some() && enforced.is_leaf(gate)
         })

@@ -35,7 +35,7 @@ impl Judgement<'_> {
             let is_kept = field.split(' ').all(is_name);
             if is_kept { field.clone() } else { OTHER.to_owned() }
         });
-        let gate = self.rule.and_then(|rule| rule.gate.as_ref());
+        let gate = self.rule.and_then(|rule| rule.effect.gate_rule());
         Group {
             outcome,
             rule,

@@ -40,12 +40,12 @@ impl ParsedRequest<'_> {
         };
         // Start from the overflow group, because all its strings are empty.
         let mut group = Group { rule, ..Group::overflow(outcome) };
-        let gate = route.and_then(|route| route.gate.as_ref());
+        let gate = route.and_then(|route| route.effect.gate_rule());
         if let (Some(call), None) = (call, gate) {
             let tool = self.policy.find_tool(&call.name);
             group.method = TOOL_CALL.to_owned();
             group.route = tool.map(|tool| tool.tool.clone()).unwrap_or_default();
-            match tool.and_then(|tool| tool.gate.as_ref()) {
+            match tool.and_then(|tool| tool.effect.gate_rule()) {
                 Some(gate) => group.action = gate.action.to_string(),
                 None if tool.is_some_and(|tool| !tool.tool.contains('*')) => {}
                 None if is_name(&call.name) => group.target = call.name.clone(),
@@ -105,7 +105,8 @@ impl ParsedRequest<'_> {
 
     /// The refused route that the request matches. `None` if it only resembles one.
     fn refused_route(&self) -> Option<&Route> {
-        let mut refused = self.routes.iter().copied().filter(|route| route.refuse.is_some());
+        let mut refused =
+            self.routes.iter().copied().filter(|route| route.effect.refuse_rule().is_some());
         refused
             .find(|one| one.request.is_for(self.request.method) && one.request.matches(&self.path))
     }
@@ -141,7 +142,7 @@ impl ParsedRequest<'_> {
                 (route, self.check_body(route, is_on_gated_path))
             }
         };
-        let gate = route.and_then(|route| route.gate.as_ref());
+        let gate = route.and_then(|route| route.effect.gate_rule());
         let rule = match refusal {
             Refusal::Incomplete(_) => RefusalRule::IncompleteBody,
             Refusal::Unlisted(_) => RefusalRule::UnlistedTool,

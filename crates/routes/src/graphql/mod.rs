@@ -8,7 +8,7 @@ use aws_lc_rs::hmac;
 use serde_json::{Map, Value, value::RawValue};
 
 use super::{
-    GateRule, GatedRequest, HttpRequest, ParsedRequest, Refusal, Template, Tool, Transport,
+    Effect, GateRule, GatedRequest, HttpRequest, ParsedRequest, Refusal, Template, Tool, Transport,
     Treatment,
     build::{
         source::{Location, RequestParts},
@@ -81,7 +81,7 @@ impl Graphql {
     /// fields, so only a rule that gates or refuses ignores case.
     pub fn rule(&self, name: &str) -> Option<&Tool> {
         self.rules.iter().find(|rule| {
-            if rule.is_guarded() {
+            if rule.effect.is_guarded() {
                 glob_matches(&rule.tool, name)
             } else {
                 glob_matches_exactly(&rule.tool, name)
@@ -119,24 +119,23 @@ impl ParsedRequest<'_> {
             (graphql.rule(&name), name, field)
         });
         // The strictest rule decides.
-        let (rule, name, field) = fields.min_by_key(|(rule, ..)| match rule {
-            Some(Tool { refuse: Some(_), .. }) => 0,
-            None => 1,
-            Some(Tool { gate: Some(_), .. }) => 2,
-            Some(_) => 3,
-        })?;
-        let treatment = match rule {
-            Some(Tool { refuse: Some(refuse), .. }) => Treatment::Refused(refuse.refusal()),
+        let (rule, name, field) =
+            fields.min_by_key(|(rule, ..)| match rule.map(|rule| &rule.effect) {
+                Some(Effect::Refuse(_)) => 0,
+                None => 1,
+                Some(Effect::Gate(_)) => 2,
+                Some(Effect::Allow) => 3,
+            })?;
+        let treatment = match rule.map(|rule| &rule.effect) {
+            Some(Effect::Refuse(refuse)) => Treatment::Refused(refuse.refusal()),
             None => {
                 Treatment::Refused(Refusal::Unlisted(format!("the policy does not list {name}")))
             }
-            Some(Tool { gate: Some(gate), .. }) => {
-                match self.gated_graphql_request(gate, &operation, field) {
-                    Ok(gated) => Treatment::Gated(Box::new(gated)),
-                    Err(why) => Treatment::Refused(Refusal::Invalid(why)),
-                }
-            }
-            Some(_) => Treatment::Ungated,
+            Some(Effect::Gate(gate)) => match self.gated_graphql_request(gate, &operation, field) {
+                Ok(gated) => Treatment::Gated(Box::new(gated)),
+                Err(why) => Treatment::Refused(Refusal::Invalid(why)),
+            },
+            Some(Effect::Allow) => Treatment::Ungated,
         };
         Some(Judgement { treatment, field: Some(name), rule, is_graphql_client: true })
     }
@@ -146,7 +145,7 @@ impl ParsedRequest<'_> {
         let graphql = self.policy.graphql.as_ref().filter(|one| self.may_carry_operation(one))?;
         let Ok(operation) = self.graphql_operation(graphql) else { return Some(true) };
         let mut names = operation.fields.iter().map(|field| full_name(&operation, field));
-        Some(names.any(|name| graphql.rule(&name).is_some_and(Tool::is_guarded)))
+        Some(names.any(|name| graphql.rule(&name).is_some_and(|rule| rule.effect.is_guarded())))
     }
 
     fn may_carry_operation(&self, graphql: &Graphql) -> bool {

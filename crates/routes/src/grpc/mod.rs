@@ -145,7 +145,7 @@ impl Routes {
     /// misspelled method would not be gated, and a misspelled `redact` would show a secret.
     pub fn missing_from(&self, descriptors: &Descriptors) -> Vec<String> {
         let mut missing = Vec::new();
-        for route in self.routes.iter().filter(|route| route.is_guarded()) {
+        for route in self.routes.iter().filter(|route| route.effect.is_guarded()) {
             let path = route.request.path();
             let service = if path.contains('{') { None } else { service_of(path) };
             let is_in_service = |known: &str| {
@@ -155,7 +155,7 @@ impl Routes {
             };
             match descriptors.methods().find(|(known, _)| is_same(known, path)) {
                 Some((_, method)) => {
-                    let Some(gate) = &route.gate else { continue };
+                    let Some(gate) = route.effect.gate_rule() else { continue };
                     let sources = gate.context.values().chain([&gate.workspace_id]);
                     let sources = sources.chain(&gate.reason).chain(&gate.ignore);
                     for source in sources.chain(&gate.redact) {

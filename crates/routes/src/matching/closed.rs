@@ -7,34 +7,14 @@
 //! A refused route also closes its path to gated routes. If `/purge` is refused, nobody is asked to
 //! approve a path variant such as `/purge.json`.
 
-use approval_api::names::Text;
-
-use crate::{GateRule, ParsedRequest, Refusal, Route, Routes, Template, Tool, read::path::Path};
-
-/// `refuse = "why"` on a route or a tool.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RefuseRule {
-    /// For the sender to read. Never blank.
-    pub reason: Text,
-    /// Whether it applies even if its backend is only observed.
-    pub enforce: bool,
-}
-
-impl RefuseRule {
-    pub(crate) fn refusal(&self) -> Refusal {
-        Refusal::ByPolicy(self.reason.to_string())
-    }
-}
+use crate::{
+    Effect, GateRule, ParsedRequest, Refusal, Route, Routes, Template, Tool, read::path::Path,
+};
 
 impl Route {
-    /// Whether it is gated or refused.
-    pub fn is_guarded(&self) -> bool {
-        self.gate.is_some() || self.refuse.is_some()
-    }
-
     /// The refusal of a request that does not match this route, but may reach its handler.
     fn indirect_refusal(&self) -> Option<Refusal> {
-        let reason = &self.refuse.as_ref()?.reason;
+        let reason = &self.effect.refuse_rule()?.reason;
         let request = &self.request;
         Some(Refusal::ByPolicy(format!("{reason} (some backends treat it as {request})")))
     }
@@ -45,16 +25,9 @@ impl Route {
         // `POST /dbs/{rest...}` has all the fixed segments of a refused `DELETE /dbs/{db}`, but was
         // not written for that path, so it must not open it.
         let is_wider_write = other.is_wildcard() && !other.is_for("GET") && !refused.is_wildcard();
-        self.refuse.is_some()
+        self.effect.refuse_rule().is_some()
             && may_share_handler(refused, &other.method)
             && (refused.may_be_bypassed_by(other, path) || is_wider_write && refused.is_in(path))
-    }
-}
-
-impl Tool {
-    /// Whether it is gated or refused.
-    pub fn is_guarded(&self) -> bool {
-        self.gate.is_some() || self.refuse.is_some()
     }
 }
 
@@ -83,7 +56,7 @@ impl ParsedRequest<'_> {
                 && route.request.may_overlap(&held.request);
             let closes =
                 |gate: &GateRule| has_precedence || gate.has_refusals && held.request.is_wildcard();
-            route.gate.as_ref().is_some_and(closes)
+            route.effect.gate_rule().is_some_and(closes)
                 && route.request != held.request
                 && closing_gate(&[&route.request], &held.request, path).is_some()
         });
@@ -96,7 +69,7 @@ impl ParsedRequest<'_> {
 
     /// The refusal of a path that matches no route, but is a variant of a refused one.
     pub(crate) fn lookalike_refusal(&self, path: &Path<'_>) -> Option<Refusal> {
-        let mut refused = self.routes.iter().filter(|route| route.refuse.is_some());
+        let mut refused = self.routes.iter().filter(|route| route.effect.refuse_rule().is_some());
         refused
             .find(|route| route.request.is_for(self.request.method) && route.request.is_in(path))?
             .indirect_refusal()
@@ -115,7 +88,7 @@ pub struct ClosedPath<'a> {
 impl Routes {
     /// One entry for each method that a gated or refused route closes on its path, in file order.
     pub fn closed_paths(&self) -> Vec<ClosedPath<'_>> {
-        let gated = self.routes.iter().filter(|route| route.is_guarded());
+        let gated = self.routes.iter().filter(|route| route.effect.is_guarded());
         let gates: Vec<&Template> = gated.map(|route| &route.request).collect();
         let mut closed: Vec<ClosedPath<'_>> = Vec::new();
         for &gated in &gates {
@@ -124,10 +97,14 @@ impl Routes {
             let matching: Vec<&Route> =
                 self.routes.iter().filter(|route| route.request.matches(&path)).collect();
             let applies = |route: &Route| {
-                let is_closed = self.routes.iter().any(|one| one.closes(&route.request, &path))
-                    || route.gate.is_none()
-                        && closing_gate(&gates, &route.request, &path).is_some();
-                route.refuse.is_some() || !is_closed
+                let is_refused = self.routes.iter().any(|one| one.closes(&route.request, &path));
+                match route.effect {
+                    Effect::Allow => {
+                        !is_refused && closing_gate(&gates, &route.request, &path).is_none()
+                    }
+                    Effect::Gate(_) => !is_refused,
+                    Effect::Refuse(_) => true,
+                }
             };
             for Route { request: wildcard, .. } in &matching {
                 let method = &wildcard.method;
@@ -178,7 +155,7 @@ impl Routes {
         let mut earlier =
             self.routes.iter().filter(|one| !one.is_fallback() || later.is_catch_all());
         earlier.any(|route| {
-            if route.is_guarded() {
+            if route.effect.is_guarded() {
                 route.request.includes(later)
             } else {
                 route.request.covers(later)

@@ -41,7 +41,7 @@ impl Route {
     /// Whether it is a held `METHOD /{rest...}`. Such a route is tried last, wherever it stands, so
     /// that routes can be appended to a policy.
     pub fn is_fallback(&self) -> bool {
-        self.gate.is_some() && self.request.is_catch_all()
+        self.effect.gate_rule().is_some() && self.request.is_catch_all()
     }
 }
 
@@ -65,10 +65,10 @@ impl Routes {
             None => index.unindexed_routes.push(at),
         }
         index.words.extend(route.request.words().map(str::to_ascii_lowercase));
-        if let Some(gate) = &route.gate {
+        if let Some(gate) = route.effect.gate_rule() {
             index.gated_namespaces.insert(gate.namespace.clone());
         }
-        if route.is_guarded() {
+        if route.effect.is_guarded() {
             index.gated_methods.insert(route.request.method.clone());
         }
         self.routes.push(route);
@@ -84,13 +84,13 @@ impl Routes {
             index.tools_by_letters.entry(letters(&name)).or_default().push(at);
             index.tools_by_name.entry(name).or_insert(at);
         }
-        index.has_gated_tools |= tool.gate.is_some();
-        index.gated_namespaces.extend(tool.gate.as_ref().map(|gate| gate.namespace.clone()));
+        index.has_gated_tools |= tool.effect.gate_rule().is_some();
+        index.gated_namespaces.extend(tool.effect.gate_rule().map(|gate| gate.namespace.clone()));
         self.tools.push(tool);
     }
 
     pub fn set_graphql(&mut self, graphql: Graphql) {
-        let gates = graphql.rules.iter().filter_map(|rule| rule.gate.as_ref());
+        let gates = graphql.rules.iter().filter_map(|rule| rule.effect.gate_rule());
         self.index.gated_namespaces.extend(gates.map(|gate| gate.namespace.clone()));
         self.graphql = Some(graphql);
     }
@@ -113,7 +113,7 @@ impl Routes {
         self.find_tool(name)
             .into_iter()
             .chain(self.lookalike_tools(name))
-            .find_map(|tool| tool.refuse.as_ref())
+            .find_map(|tool| tool.effect.refuse_rule())
     }
 
     /// The gated and refused tools that a server may confuse with `name`, such as `drop_db` for
@@ -138,7 +138,7 @@ impl Routes {
         let similar = found.into_iter().map(|at| &self.tools[at]);
         // An entry that matches the name as it was sent is not a lookalike. The policy's order
         // decides there: an earlier `drop_tmp_*` can allow what `drop_*` would gate.
-        similar.filter(move |tool| tool.is_guarded() && !glob_matches(&tool.tool, name))
+        similar.filter(move |tool| tool.effect.is_guarded() && !glob_matches(&tool.tool, name))
     }
 
     /// The routes that a backend may match under some interpretation of these paths, or in the name
@@ -204,7 +204,7 @@ mod fuzz_tests {
     use proptest::{collection::vec, option, prelude::*, sample::select};
 
     use super::*;
-    use crate::{GateRule, HttpRequest, Settings, Source, Template, Wait};
+    use crate::{Effect, GateRule, HttpRequest, Settings, Source, Template, Wait};
 
     const METHODS: [&str; 4] = ["GET", "POST", "DELETE", "PURGE"];
     const TEMPLATE_PARTS: [&str; 9] =
@@ -271,7 +271,7 @@ mod fuzz_tests {
 
     /// The same policy with its index, and with every route and tool as a candidate.
     fn policies() -> impl Strategy<Value = [Routes; 2]> {
-        let gate = Some(gate_rule());
+        let gate = Effect::Gate(Box::new(gate_rule()));
         let routes = vec((template(), 0..5), 1..10);
         let tools = vec((select(&TOOLS[..]), any::<bool>()), 0..4);
         (routes, tools).prop_map(move |(routes, tools)| {
@@ -279,27 +279,27 @@ mod fuzz_tests {
             let refuse =
                 RefuseRule { reason: "never".to_owned().try_into().unwrap(), enforce: false };
             for (request, kind) in routes {
-                indexed.add_route(Route {
-                    request,
-                    gate: gate.clone().filter(|_| kind < 2),
-                    refuse: (kind == 2).then(|| refuse.clone()),
-                    websocket: false,
-                });
+                let effect = match kind {
+                    0 | 1 => gate.clone(),
+                    2 => Effect::Refuse(refuse.clone()),
+                    _ => Effect::Allow,
+                };
+                indexed.add_route(Route { request, effect, websocket: false });
             }
             for (tool, is_gated) in tools {
-                let gate = gate.clone().filter(|_| is_gated);
-                indexed.add_tool(Tool { tool: tool.to_owned(), gate, refuse: None });
+                let effect = if is_gated { gate.clone() } else { Effect::Allow };
+                indexed.add_tool(Tool { tool: tool.to_owned(), effect });
             }
             for method in ["GET", "POST"] {
                 let request = Template::try_from(format!("{method} /{{rest...}}")).unwrap();
-                indexed.add_route(Route { request, gate: None, refuse: None, websocket: false });
+                indexed.add_route(Route { request, effect: Effect::Allow, websocket: false });
             }
-            let gated = indexed.routes.iter().filter(|route| route.is_guarded());
+            let gated = indexed.routes.iter().filter(|route| route.effect.is_guarded());
             let index = RouteIndex {
                 unindexed_routes: (0..indexed.routes.len()).collect(),
                 unindexed_tools: (0..indexed.tools.len()).collect(),
                 gated_methods: gated.map(|route| route.request.method.clone()).collect(),
-                has_gated_tools: indexed.tools.iter().any(|tool| tool.gate.is_some()),
+                has_gated_tools: indexed.tools.iter().any(|tool| tool.effect.gate_rule().is_some()),
                 ..RouteIndex::default()
             };
             [Routes { index, ..indexed.clone() }, indexed]

@@ -1,17 +1,22 @@
 //! API descriptions seldom say which fields can hold slashes, as in `contents/docs/a.md`. A route
 //! that ends with `{path}` then misses requests that the backend passes to its handler.
 
-use crate::{GateRule, Route, Routes, Template};
+use crate::{Effect, Route, Routes, Template};
 
 impl Route {
     /// Whether this route widens the last field of `other`, as `/files/{name...}` widens
     /// `/files/{name}`, and has the same action, namespace and workspace, if any.
     pub(crate) fn extends(&self, other: &Self) -> bool {
-        let operation = |gate: &GateRule| {
-            (gate.action.clone(), gate.namespace.clone(), gate.workspace_id.clone())
+        let has_same_effect = match (&self.effect, &other.effect) {
+            (Effect::Allow, Effect::Allow) => true,
+            (Effect::Gate(own), Effect::Gate(other)) => {
+                own.action == other.action
+                    && own.namespace == other.namespace
+                    && own.workspace_id == other.workspace_id
+            }
+            _ => false,
         };
-        other.request.with_rest().is_some_and(|rest| rest == self.request)
-            && self.gate.as_ref().map(operation) == other.gate.as_ref().map(operation)
+        has_same_effect && other.request.with_rest().is_some_and(|rest| rest == self.request)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Stage 2: finds the route or the tool that a request matches.
 
 use self::closed::closing_gate;
-use super::{ParsedRequest, Refusal, Route, Template, Tool, read::path::Path};
+use super::{Effect, ParsedRequest, Refusal, Route, Template, Tool, read::path::Path};
 
 pub(crate) mod closed;
 pub(crate) mod index;
@@ -26,7 +26,8 @@ impl ParsedRequest<'_> {
     /// gated route and workspace.
     pub(crate) fn route(&self) -> Result<&Route, Refusal> {
         let operation = |route: &Route, path: &Path<'_>| {
-            let workspace = route.gate.as_ref()?.workspace_id.text(&route.request.fields(path));
+            let workspace =
+                route.effect.gate_rule()?.workspace_id.text(&route.request.fields(path));
             Some((route.request.clone(), workspace))
         };
         let route = self.route_of(&self.path)?;
@@ -44,10 +45,10 @@ impl ParsedRequest<'_> {
     /// splits the path there could run a different operation.
     pub(crate) fn route_of(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
         let route = self.find(path)?;
-        let Route { request: template, gate, .. } = route;
+        let Route { request: template, effect, .. } = route;
         let may_reach = |gate: &&Template| !gate.is_catch_all() && gate.is_in(path);
         let has_one_workspace =
-            gate.as_ref().is_some_and(|gate| gate.workspace_id.constant().is_some());
+            effect.gate_rule().is_some_and(|gate| gate.workspace_id.constant().is_some());
         // Encoded slashes don't matter if a fallback holds the request in a constant workspace, and
         // no interpretation of the path reaches a more specific gated or refused route.
         if route.is_fallback() && has_one_workspace && !self.gates.iter().any(may_reach) {
@@ -56,7 +57,8 @@ impl ParsedRequest<'_> {
         let agrees = |plain: Path<'_>| {
             self.find(&plain).is_ok_and(|found| {
                 (found == route || found.extends(route))
-                    && (gate.is_none() || found.request.fields(&plain) == template.fields(path))
+                    && (*effect == Effect::Allow
+                        || found.request.fields(&plain) == template.fields(path))
             })
         };
         let plain = path.with_plain_slashes(|at| template.has_slashes(at));
@@ -74,35 +76,25 @@ impl ParsedRequest<'_> {
         let mut refused = None;
         let routes = self.routes.iter().copied().filter(|route| route.request.is_for(method));
         for route in routes.filter(|route| route.request.matches(path)) {
-            if let Some(refuse) = &route.refuse {
-                return Err(refuse.refusal());
-            }
-            if let Some(closed) = self.closing_refusal(route, path) {
-                // A later route may open the path, but must not allow what this one gates.
-                refused = Some(closed);
-                match route.gate {
-                    Some(_) => break,
-                    None => continue,
+            let takes_escapes = route.request.takes_escapes_of(path);
+            match (&route.effect, self.closing_refusal(route, path)) {
+                (Effect::Refuse(rule), _) => return Err(rule.refusal()),
+                (_, Some(refusal)) => refused = Some(refusal),
+                (_, None) if !takes_escapes => rejects_escapes = Some(&route.request),
+                (Effect::Gate(_), None) => {
+                    return self.check_evades_no_gate(route, path).map(|()| route);
                 }
+                // A `GET` with a body may be a write, so a catch-all route does not allow it.
+                (Effect::Allow, None)
+                    if route.request.is_catch_all() && self.request.is_read_with_body() => {}
+                (Effect::Allow, None) => match closing_gate(&self.gates, &route.request, path) {
+                    None => return Ok(route),
+                    Some(gate) => closed_by = Some(gate),
+                },
             }
-            if !route.request.takes_escapes_of(path) {
-                rejects_escapes = Some(&route.request);
-                // A later route must not allow what this one gates.
-                match route.gate {
-                    Some(_) => break,
-                    None => continue,
-                }
-            }
-            if route.gate.is_some() {
-                return self.check_evades_no_gate(route, path).map(|()| route);
-            }
-            // A `GET` with a body may be a write, so a catch-all route does not allow it.
-            if route.request.is_catch_all() && self.request.is_read_with_body() {
-                continue;
-            }
-            match closing_gate(&self.gates, &route.request, path) {
-                None => return Ok(route),
-                Some(gate) => closed_by = Some(gate),
+            // A later route may accept the path, but must not allow what this route gates.
+            if route.effect.is_guarded() {
+                break;
             }
         }
         if let Some(refusal) = refused.or_else(|| self.lookalike_refusal(path)) {

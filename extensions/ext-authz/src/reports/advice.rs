@@ -10,7 +10,7 @@ use approval_api::{names::Action, selector::Selector};
 use approval_core::traffic::{Group, RefusalRule};
 use approval_policy::{Policy, Role};
 use approval_routes::{
-    GateRule, Path, Route, Routes, Source, Template, Tool,
+    Effect, GateRule, Path, Route, Routes, Source, Template, Tool,
     backend::Backend,
     decision::{ID, READS, example_path},
     is_name,
@@ -156,7 +156,7 @@ impl<'a> Adviser<'a> {
             return Advice::text(TOO_MANY);
         }
         let path = Path::read(&example);
-        let gated = backend.routes.routes.iter().filter(|route| route.is_guarded());
+        let gated = backend.routes.routes.iter().filter(|route| route.effect.is_guarded());
         let gated = gated.filter(|route| !route.is_fallback());
         let warning =
             gated.map(|route| &route.request).find(|gate| gate.is_in(&path)).map(|gate| {
@@ -167,7 +167,7 @@ impl<'a> Adviser<'a> {
         if let Some((shorter, longer)) = backend.routes.longer_route(method, &path)
             && add_if_it_helps(routes, &longer, method, &example)
         {
-            let keys = longer.gate.as_ref().map(|gate| gate_keys(backend, gate));
+            let keys = longer.effect.gate_rule().map(|gate| gate_keys(backend, gate));
             let keys = keys.unwrap_or_else(|| "allow = true\n".to_owned());
             return Advice {
                 text: format!(
@@ -189,11 +189,13 @@ impl<'a> Adviser<'a> {
         let is_encoded = group.target.contains('%');
         // `allow` could open a gated read under a path variant, and `{+name}` can hold any path.
         let may_be_gated = backend.routes.routes.iter().any(|route @ Route { request, .. }| {
-            route.is_guarded() && request.is_for(method) && (is_encoded || request.is_in(&path))
+            route.effect.is_guarded()
+                && request.is_for(method)
+                && (is_encoded || request.is_in(&path))
         });
         let is_read = READS.contains(&method);
-        let gate = if is_read && !may_be_gated {
-            None
+        let effect = if is_read && !may_be_gated {
+            Effect::Allow
         } else {
             let word = request.last_literal().unwrap_or("root");
             let Some(gate) = self.new_gate(backend, &format!("{method}_{word}")) else {
@@ -201,9 +203,10 @@ impl<'a> Adviser<'a> {
             };
             // If the request may reach an enforced route, observe mode refuses it today. Enforce
             // the new route too, or adding it would let the request pass.
-            Some(GateRule { enforce: backend.may_reach_enforced(method, &example), ..gate })
+            let enforce = backend.may_reach_enforced(method, &example);
+            Effect::Gate(Box::new(GateRule { enforce, ..gate }))
         };
-        let route = Route { request, gate, refuse: None, websocket: false };
+        let route = Route { request, effect, websocket: false };
         if !add_if_it_helps(routes, &route, method, &example) {
             return Advice::text(if is_encoded {
                 "A route matches, but its field does not accept %2F, %25 or %23. Write that \
@@ -214,7 +217,7 @@ impl<'a> Adviser<'a> {
             });
         }
         let table = route_table(backend, &route.request);
-        let mut advice = match &route.gate {
+        let mut advice = match route.effect.gate_rule() {
             Some(gate) if is_read => {
                 let text = "No route lists this read, and it could reach a gated one.";
                 self.hold(backend, text, &table, gate)
@@ -226,7 +229,7 @@ impl<'a> Adviser<'a> {
             },
         };
         // Don't offer `allow` for a path with `{id}`: that segment may really name an operation.
-        if route.gate.is_some()
+        if route.effect.gate_rule().is_some()
             && warning.is_empty()
             && !group.target.contains(ID)
             && check_is_harmless(method, &group.target).is_ok()
@@ -249,7 +252,8 @@ impl<'a> Adviser<'a> {
         };
         let enforce = backend.may_be_enforced_tool(name);
         let gate = GateRule { enforce, ..gate };
-        routes.add_tool(Tool { tool: name.to_owned(), gate: Some(gate.clone()), refuse: None });
+        routes
+            .add_tool(Tool { tool: name.to_owned(), effect: Effect::Gate(Box::new(gate.clone())) });
         let table = format!("{}tool = {}\n", header(backend, "tools"), string(&name));
         let advice = self.hold(backend, "The policy does not list this tool.", &table, &gate);
         Advice { toml: advice.toml + ALLOW_INSTEAD, ..advice }

@@ -10,7 +10,7 @@ use approval_core::{
 };
 use approval_policy::title::RequestLine;
 use approval_routes::{
-    Path, Route, Routes, Template,
+    Effect, Path, Route, Routes, Template,
     backend::Backend,
     decision::{GRAPHQL, ID, TOOL_CALL, example_path},
     words,
@@ -103,7 +103,7 @@ impl<'a> Offers<'a> {
         }
         let path = Path::read(&example);
         let names_it = |route: &Route| {
-            route.is_guarded() && !route.is_fallback() && route.request.is_in(&path)
+            route.effect.is_guarded() && !route.is_fallback() && route.request.is_in(&path)
         };
         if self.routes.routes.iter().any(names_it) || self.routes.shadows(&request) {
             return Err(NAMED);
@@ -115,8 +115,7 @@ impl<'a> Offers<'a> {
         let mut extended = self.routes.clone();
         extended.add_route(Route {
             request: request.clone(),
-            gate: None,
-            refuse: None,
+            effect: Effect::Allow,
             websocket: false,
         });
         if !extended.allows(method, &example) {

@@ -139,11 +139,11 @@ fn unmatched(backend: &Backend, counts: &[(Group, Count)]) -> Vec<String> {
     // Each entry is (whether it is a tool, the name of the tool or route).
     let reached: HashSet<(bool, &str)> =
         counts.iter().map(|(group, _)| (group.method == TOOL_CALL, &*group.route)).collect();
-    let routes = backend.routes.routes.iter().filter(|route| route.gate.is_some());
+    let routes = backend.routes.routes.iter().filter(|route| route.effect.gate_rule().is_some());
     let routes = routes.map(|route| route.request.to_string());
-    let tools = backend.routes.tools.iter().filter(|tool| tool.gate.is_some());
+    let tools = backend.routes.tools.iter().filter(|tool| tool.effect.gate_rule().is_some());
     let tools = tools.filter(|tool| !reached.contains(&(true, tool.tool.as_str())));
-    let fields = backend.routes.graphql_rules().filter(|rule| rule.gate.is_some());
+    let fields = backend.routes.graphql_rules().filter(|rule| rule.effect.gate_rule().is_some());
     routes
         .chain(fields.map(|rule| rule.tool.clone()))
         .filter(|route| !reached.contains(&(false, route.as_str())))
