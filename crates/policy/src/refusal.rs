@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use approval_api::names::{Action, Text};
 use approval_core::approval::{Operation, Proxied, workspace::Placement};
 use approval_routes::{
-    HttpRequest, REQUEST_FIELD, Refusal, Settings, Treatment, backend::Backends,
+    Cause, HttpRequest, REQUEST_FIELD, Refusal, Settings, Treatment, backend::Backends,
 };
 use approval_shell::RuleSet;
 use serde::Deserialize;
@@ -130,7 +130,7 @@ impl Policy {
         let target = text("path")?;
         let request = HttpRequest { method, target, ..HttpRequest::default() };
         match routes.gating(&request, &Settings::default()).0 {
-            Treatment::Refused(Refusal::ByPolicy(reason)) => Some(reason),
+            Treatment::Refused(Refusal { cause: Cause::Policy, message }) => Some(message),
             Treatment::Refused(_) | Treatment::Gated(_) | Treatment::Ungated => None,
         }
     }

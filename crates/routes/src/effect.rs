@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::{Action, BackendName, Namespace, Text};
 
-use crate::{Refusal, Source, Wait};
+use crate::{Cause, Refusal, Source, Wait};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
@@ -95,6 +95,6 @@ pub struct RefuseRule {
 
 impl RefuseRule {
     pub(crate) fn refusal(&self) -> Refusal {
-        Refusal::ByPolicy(self.reason.to_string())
+        Refusal::new(Cause::Policy, self.reason.to_string())
     }
 }

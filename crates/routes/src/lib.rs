@@ -39,10 +39,10 @@ pub use self::{
         covered::without_hidden_values, gated::GatedRequest, operation::GIVEN_REASON_LABEL,
         secrets::is_secret_name, source::Source,
     },
-    decode::graphql::{OperationType, PERSISTED_QUERY_NOT_FOUND},
+    decode::graphql::OperationType,
     effect::{Effect, GateRule, RefuseRule},
     graphql::{GRAPHQL_FIELD, Graphql},
-    grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE, UNKNOWN_METHOD},
+    grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE},
     invalid_value::InvalidValue,
     matching::{closed::ClosedPath, template::Template},
     read::{
@@ -55,6 +55,7 @@ pub use self::{
         stdio::{InvalidLine, StdioMessage},
         tool_call::{ClientRequest, ELICITATION_KEY_PREFIX},
     },
+    refusal::{Cause, Refusal, RefusalKind},
     wait::Wait,
 };
 
@@ -68,6 +69,7 @@ mod grpc;
 mod invalid_value;
 mod matching;
 mod read;
+mod refusal;
 mod wait;
 pub mod words;
 
@@ -126,19 +128,6 @@ pub enum Treatment {
     Gated(Box<GatedRequest>),
     /// It is refused.
     Refused(Refusal),
-}
-
-/// Why a request is refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// Backends may interpret it in different ways, or it lacks a value.
-    Invalid(String),
-    /// The proxy did not send the complete body.
-    Incomplete(String),
-    /// The policy does not list it.
-    Unlisted(String),
-    /// A route or a tool refuses it, for this reason.
-    ByPolicy(String),
 }
 
 impl Routes {
@@ -245,25 +234,27 @@ pub(crate) struct ParsedRequest<'a> {
 }
 
 impl ParsedRequest<'_> {
-    /// The treatment, plus the route and the tool call if the request is unambiguous.
+    /// The treatment, plus the route and the tool call if they were found before any refusal.
     pub(crate) fn gating(&self) -> (Treatment, Option<&Route>, Option<ToolCall<'_>>) {
-        let checked = match self.request.transport {
-            Transport::Http => self.check(),
-            Transport::McpStdio => self.check_stdio().map(|call| (None, call)),
+        let (route, checked) = match self.request.transport {
+            Transport::Http => match self.route_unless_mcp() {
+                Ok(route) => (route, self.check_http(route)),
+                Err(refusal) => (None, Err(refusal)),
+            },
+            Transport::McpStdio => (None, self.check_stdio()),
         };
-        let (route, call) = match checked {
-            Ok(checked) => checked,
-            Err(refusal) => return (Treatment::Refused(refusal), None, None),
+        let call = match checked {
+            Ok(call) => call,
+            Err(refusal) => return (Treatment::Refused(refusal), route, None),
         };
         (self.treatment(route, call.as_ref()).unwrap_or_else(Treatment::Refused), route, call)
     }
 
-    /// Checks that the request is unambiguous. Returns its route and its tool call.
-    fn check(&self) -> Result<(Option<&Route>, Option<ToolCall<'_>>), Refusal> {
-        let route = self.route_unless_mcp()?;
+    /// Checks that the request is unambiguous. Returns its tool call.
+    fn check_http(&self, route: Option<&Route>) -> Result<Option<ToolCall<'_>>, Refusal> {
         self.request.check_headers()?;
         let is_on_gated_path = self.check_fields()?;
-        Ok((route, self.check_body(route, is_on_gated_path)?))
+        self.check_body(route, is_on_gated_path)
     }
 
     /// The request's route. A `GET`, `POST` or `DELETE` on an MCP server's path needs no route, and
@@ -273,7 +264,7 @@ impl ParsedRequest<'_> {
             && self.request.is(&["GET", "POST", "DELETE"])
             && self.path.escaped_segments().next().is_none();
         match self.route() {
-            Err(refusal @ Refusal::ByPolicy(_)) => Err(refusal),
+            Err(refusal @ Refusal { cause: Cause::Policy, .. }) => Err(refusal),
             Err(_) if is_mcp_request => Ok(None),
             route => route.map(Some),
         }
@@ -305,17 +296,14 @@ impl ParsedRequest<'_> {
             let policy_reads_body = is_mcp_message || gate.is_some_and(GateRule::reads_body);
             body.check_complete(request.sent, policy_reads_body)?;
         } else if can_select_operation {
-            let cause = if is_on_gated_path {
+            let why = if is_on_gated_path {
                 "a held route, such as a wildcard, also matches its path, and a field such as \
                  _method could select that route"
             } else {
                 "its body could name a held route or tool"
             };
-            body.check_complete(request.sent, false).map_err(|refusal| match refusal {
-                Refusal::Incomplete(why) => {
-                    Refusal::Incomplete(format!("{why}. This request is not held, but {cause}"))
-                }
-                other => other,
+            body.check_complete(request.sent, false).map_err(|Refusal { cause, message }| {
+                Refusal::new(cause, format!("{message}. This request is not held, but {why}"))
             })?;
         }
         // On a gated route, invalid JSON is refused, because its secrets could not be hidden from
@@ -332,7 +320,9 @@ impl ParsedRequest<'_> {
             _ => McpMessage::find(json),
         };
         let call = message.and_then(|message| policy.check_message(message));
-        call.map_err(|why| Refusal::Invalid(format!("the body {why}")))
+        let is_json_in_grpc = gate.is_some() && request.is_protobuf_call() && json.is_some();
+        let cause = if is_json_in_grpc { Cause::UnreadableGrpc } else { Cause::AmbiguousBody };
+        call.map_err(|why| Refusal::new(cause, format!("the body {why}")))
     }
 
     /// Holds the request if its route or its tool is gated.
@@ -358,8 +348,10 @@ impl ParsedRequest<'_> {
                 (rule, None, call.map(Call::of_tool))
             }
             (Some(Effect::Gate(_)), Some(Effect::Gate(_))) => {
-                let why = "the request matches two different operations";
-                return Err(Refusal::Invalid(why.to_owned()));
+                // A tool call is JSON, so it cannot be a gRPC message.
+                let is_grpc = self.request.is_protobuf_call();
+                let cause = if is_grpc { Cause::UnreadableGrpc } else { Cause::InvalidOperation };
+                return Err(Refusal::new(cause, "the request matches two different operations"));
             }
         };
         let fields_in = |path| template.map(|template| template.fields(path)).unwrap_or_default();
@@ -372,7 +364,8 @@ impl ParsedRequest<'_> {
         let parts = RequestParts::new(self.request, &fields, body, call);
         let rival = template.and_then(|template| self.rival_gate(template));
         let operation = rule.operation(&parts, decoded_path.as_deref(), rival, call, self.settings);
-        Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))
+        let gated = operation.map_err(|why| Refusal::new(Cause::InvalidOperation, why))?;
+        Ok(Treatment::Gated(Box::new(gated)))
     }
 
     /// Another gated or refused route that a backend may match for this path. An `allow` route with

@@ -1,13 +1,11 @@
 //! Which backend a proxy may use.
 
+use approval_api::ext_authz::RejectionKind;
 use approval_policy::proxy_config::UserSource;
-use approval_routes::{
-    Refusal,
-    backend::{Backend, extensions::Extensions},
-};
+use approval_routes::backend::{Backend, extensions::Extensions};
 use approval_service::extension::auth::Caller;
 
-use super::user::NO_USER_SOURCE;
+use super::{response::Rejection, user::NO_USER_SOURCE};
 
 /// The backend that the proxy names, if the proxy may use it. The proxy must also be able to
 /// identify its users, or they could approve their own requests, and evade their stops.
@@ -15,9 +13,9 @@ pub(super) fn named_backend<'a>(
     extensions: &Extensions,
     caller: &'a Caller,
     users: &UserSource,
-) -> Result<&'a Backend, Refusal> {
+) -> Result<&'a Backend, Rejection> {
     let backend = caller.policy().backends().get(extensions.backend.as_deref());
-    let backend = backend.map_err(|error| Refusal::Unlisted(error.to_string()))?;
+    let backend = backend.map_err(|error| Rejection::plain(RejectionKind::Refused, error))?;
     let name = &backend.name;
     let why = if !backend.principals.selects(caller.principal()) {
         format!("the proxy is not among the principals of the backend {name}")
@@ -30,5 +28,5 @@ pub(super) fn named_backend<'a>(
     } else {
         return Ok(backend);
     };
-    Err(Refusal::Unlisted(why))
+    Err(Rejection::plain(RejectionKind::Refused, why))
 }

@@ -6,11 +6,14 @@ use std::{
     time::Duration,
 };
 
-use approval_api::{digest::sha256_hex, ext_authz::ErrorFormat, names::IdempotencyKey};
+use approval_api::{
+    digest::sha256_hex,
+    ext_authz::{ErrorFormat, RejectionKind},
+    names::IdempotencyKey,
+};
 use approval_core::{approval::gate::Consumes, error::Error, traffic::TrafficOutcome};
 use approval_routes::{
-    BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport, Treatment,
-    Wait,
+    BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Settings, Transport, Treatment, Wait,
     backend::{Backend, extensions::Extensions},
     decision::Decision,
 };
@@ -91,7 +94,7 @@ impl AuthorizationService {
         let reply = Reply { format: self.format(&request), removed, has_key };
         let backend = match named_backend(extensions, caller, &self.proxy.on_behalf_of) {
             Ok(backend) => backend,
-            Err(refusal) => return Ok(Plan::uncounted(refusal.into(), reply)),
+            Err(rejection) => return Ok(Plan::uncounted(rejection, reply)),
         };
         let settings = self.settings(check);
         let decision = if extensions.headers_only {
@@ -308,7 +311,7 @@ fn idempotency_key(owner: &str, key: &str) -> Result<IdempotencyKey, Rejection> 
     let text = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(key);
     if !(1..=128).contains(&text.len()) || !text.bytes().all(is_plain) {
         let why = "the Idempotency-Key must have 1 to 128 letters, digits, _, ., : and -";
-        return Err(Refusal::Invalid(why.to_owned()).into());
+        return Err(Rejection::plain(RejectionKind::Invalid, why));
     }
     Ok(gate_key(owner, key)?)
 }

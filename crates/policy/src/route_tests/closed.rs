@@ -50,10 +50,12 @@ fn refusal_recommends_only_a_valid_route_that_allows_the_request() {
         ("GET /en/api/users/%7B*%20/tokens", Some("GET /en/api/users/{+segment4}/tokens")),
         ("GET //api/users/u/tokens", None),
     ] {
-        let Treatment::Refused(Refusal::Unlisted(why)) = full(&policy(&forge()), (line, &[], "")).0
+        let Treatment::Refused(Refusal { cause, message: why }) =
+            full(&policy(&forge()), (line, &[], "")).0
         else {
             panic!("{line} is not refused");
         };
+        assert_eq!(cause.kind(), RefusalKind::Unlisted, "{line}");
         let recommended = why.split('"').nth(1);
         assert_eq!(recommended, expected, "{why}");
         if let Some(route) = recommended {

@@ -2,7 +2,9 @@
 //! workspace for a request that was allowed, or a different workspace from the approved one.
 
 use approval_fuzz as fuzz;
-use approval_routes::{HttpRequest, Refusal, Settings, Treatment, is_same_field, pairs};
+use approval_routes::{
+    HttpRequest, Refusal, RefusalKind, Settings, Treatment, is_same_field, pairs,
+};
 use percent_encoding::percent_decode_str;
 use proptest::{
     collection::vec,
@@ -314,11 +316,7 @@ fn check_deletions(text: &str) {
                     }
                     Ok("held")
                 }
-                Treatment::Refused(refusal) => {
-                    let (Refusal::Invalid(why)
-                    | Refusal::Incomplete(why)
-                    | Refusal::Unlisted(why)
-                    | Refusal::ByPolicy(why)) = refusal;
+                Treatment::Refused(Refusal { message: why, .. }) => {
                     fuzz::check_displayable(&why)?;
                     if text == POLICY {
                         check_recommendation(POLICY, &request, &why)?;
@@ -342,7 +340,9 @@ fn check_recommendation(
     ));
     let extended = extended.map_err(|errors| TestCaseError::fail(format!("{why}: {errors:?}")))?;
     let (treatment, _) = extended.routes().gating(request, &Settings::default());
-    prop_assert!(!matches!(treatment, Treatment::Refused(Refusal::Unlisted(_))), "{}", why);
+    if let Treatment::Refused(refusal) = treatment {
+        prop_assert_ne!(refusal.cause.kind(), RefusalKind::Unlisted, "{}", why);
+    }
     Ok(())
 }
 
@@ -418,12 +418,9 @@ fn no_reading_of_an_escaped_path_runs_another_operation() {
                 (Some(gated), "held")
             }
             Treatment::Gated(gated) => (Some(gated), "held with two readings"),
-            Treatment::Refused(
-                Refusal::Invalid(why)
-                | Refusal::Incomplete(why)
-                | Refusal::Unlisted(why)
-                | Refusal::ByPolicy(why),
-            ) => return check_recommendation(ESCAPES_POLICY, &request, &why).map(|()| "refused"),
+            Treatment::Refused(Refusal { message: why, .. }) => {
+                return check_recommendation(ESCAPES_POLICY, &request, &why).map(|()| "refused");
+            }
         };
         let approved =
             approved.as_ref().map(|one| (one.action.as_str(), one.workspace_id.as_str()));

@@ -185,7 +185,7 @@ fn no_path_variant_or_transport_gets_around_the_rules() {
         let target = "/api/graphql";
         let headers = &[JSON][..];
         let request = HttpRequest { method, target, headers, body, sent, ..Default::default() };
-        assert!(outcome(decide(POLICY, &request)).starts_with("Incomplete"));
+        assert!(outcome(decide(POLICY, &request)).contains("IncompleteBody"));
     }
 }
 

@@ -4,7 +4,7 @@ use approval_api::{digest::sha256_hex, names::Principal};
 use approval_core::traffic::{RefusalRule, TrafficOutcome};
 use approval_fuzz::grpc::{SHOP, delimited, frame, gzip, order, varint};
 use approval_routes::{
-    GatedRequest, HttpRequest, Refusal, Settings, Treatment, UNKNOWN_FIELD, UNKNOWN_MESSAGE,
+    Cause, GatedRequest, HttpRequest, Refusal, Settings, Treatment, UNKNOWN_FIELD, UNKNOWN_MESSAGE,
     backend::Backend, decision::Decision,
 };
 use aws_lc_rs::hmac;
@@ -153,10 +153,11 @@ fn gated_call_must_be_one_protobuf_message_of_a_described_method() {
     let one = frame(0, &order("id: 'o1'"));
     let refusal = |target: &str, headers: &[(&str, &str)], body: &[u8]| {
         let Decision { treatment, group, .. } = send(&policy, target, headers, body);
-        let Treatment::Refused(Refusal::Invalid(why)) = treatment else {
+        let Treatment::Refused(Refusal { cause, message: why }) = treatment else {
             panic!("{target} {headers:?}: {treatment:?}")
         };
         assert_eq!(group.rule, Some(RefusalRule::UnreadableGrpc), "{why}");
+        assert_eq!(cause == Cause::UnknownGrpcMethod, why.contains("must name a method"), "{why}");
         why
     };
     for kind in ["application/grpc+json", "application/grpc-web", "application/proto"] {
@@ -177,7 +178,10 @@ fn gated_call_must_be_one_protobuf_message_of_a_described_method() {
     assert!(refusal(DELETE, &[GRPC, ("grpc-encoding", "gzip")], &long).contains("1000 bytes"));
 
     let truncated = send(&policy, DELETE, &[GRPC], &one[..6]).treatment;
-    assert!(matches!(truncated, Treatment::Refused(Refusal::Incomplete(_))), "{truncated:?}");
+    assert!(
+        matches!(truncated, Treatment::Refused(Refusal { cause: Cause::IncompleteBody, .. })),
+        "{truncated:?}"
+    );
     // The same port can serve plain HTTP.
     assert_eq!(context(&gated(send(&policy, "/v1/orders", &json, b"{}")))["request"]["body"], "{}");
 }
@@ -190,7 +194,10 @@ fn without_descriptors_the_approval_covers_the_hash_of_one_message() {
     assert_eq!(request["body_sha256"], sha256_hex(&one));
     assert_eq!(request[UNKNOWN_FIELD], json!([UNKNOWN_MESSAGE]));
     let two = send(&policy, QUOTE, &[GRPC, ("content-length", "18")], &one.repeat(2));
-    assert!(matches!(two.treatment, Treatment::Refused(Refusal::Invalid(_))), "{two:?}");
+    assert!(
+        matches!(two.treatment, Treatment::Refused(Refusal { cause: Cause::UnreadableGrpc, .. })),
+        "{two:?}"
+    );
 }
 
 #[test]

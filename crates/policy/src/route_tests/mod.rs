@@ -2,7 +2,8 @@
 
 use approval_api::{digest::sha256_hex, names::Principal};
 use approval_routes::{
-    BodySent, ClientRequest, GatedRequest, HttpRequest, Refusal, Settings, Treatment,
+    BodySent, Cause, ClientRequest, GatedRequest, HttpRequest, Refusal, RefusalKind, Settings,
+    Treatment,
 };
 use aws_lc_rs::hmac;
 use serde_json::{Value, json};
@@ -100,10 +101,12 @@ fn brief(policy: &Policy, sent: Sent<'_>) -> String {
     match full(policy, sent).0 {
         Treatment::Ungated => "allow".to_owned(),
         Treatment::Gated(gated) => format!("{} in {}", gated.action, gated.workspace_id),
-        Treatment::Refused(Refusal::Invalid(_)) => "400".to_owned(),
-        Treatment::Refused(Refusal::Unlisted(_)) => "403".to_owned(),
-        Treatment::Refused(Refusal::Incomplete(_)) => "413".to_owned(),
-        Treatment::Refused(Refusal::ByPolicy(why)) => why,
+        Treatment::Refused(Refusal { cause, message }) => match cause.kind() {
+            RefusalKind::Invalid => "400".to_owned(),
+            RefusalKind::Unlisted => "403".to_owned(),
+            RefusalKind::Incomplete => "413".to_owned(),
+            RefusalKind::ByPolicy => message,
+        },
     }
 }
 
@@ -205,7 +208,7 @@ fn allow_route_matches_a_gated_path_only_with_the_same_fixed_segments() {
         assert_eq!(brief(&policy, (line, &[], "")), expected, "{line}");
     }
     let refused = |line| match full(&policy, (line, &[], "")).0 {
-        Treatment::Refused(Refusal::Unlisted(why)) => why,
+        Treatment::Refused(Refusal { cause: Cause::UnlistedRoute, message: why }) => why,
         other => panic!("{other:?}"),
     };
     let why = refused("GET /orgs/o/secrets");

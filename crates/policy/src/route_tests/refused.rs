@@ -129,7 +129,8 @@ fn refused_tool_is_not_opened_by_a_later_pattern() {
         policy.routes().gating(&HttpRequest::stdio(line.as_bytes()), &settings).0
     };
     for name in ["drop_table", "DROP_TABLE", "drop-table", "db.drop_table", " drop_table"] {
-        assert_eq!(outcome(name), Treatment::Refused(Refusal::ByPolicy("never".to_owned())));
+        let refusal = Refusal { cause: Cause::Policy, message: "never".to_owned() };
+        assert_eq!(outcome(name), Treatment::Refused(refusal));
     }
     assert_eq!(outcome("list_tables"), Treatment::Ungated);
 }

@@ -130,7 +130,9 @@ fn secrets_in_forms_and_queries_are_hidden() {
 fn field_after_a_semicolon_is_never_hidden_with_a_secret() {
     for form in ["password=s;force=1", "force=1;password=s"] {
         let refused = request_under(POLICY, ("POST /data", &[FORM], form));
-        assert!(matches!(refused, Err(Refusal::Invalid(why)) if why.contains("semicolon")));
+        assert!(
+            matches!(refused, Err(Refusal { cause: Cause::InvalidOperation, message: why }) if why.contains("semicolon"))
+        );
     }
 }
 
@@ -138,7 +140,9 @@ fn field_after_a_semicolon_is_never_hidden_with_a_secret() {
 fn text_that_is_only_labelled_as_a_form_is_never_hidden() {
     for sql in ["SELECT 1 WHERE password='a' OR 1", "SELECT 1 /*&password=*/+1"] {
         let refused = request_under(POLICY, ("POST /data", &[FORM], sql));
-        assert!(matches!(refused, Err(Refusal::Invalid(why)) if why.contains("may not be a form")));
+        assert!(
+            matches!(refused, Err(Refusal { cause: Cause::InvalidOperation, message: why }) if why.contains("may not be a form"))
+        );
     }
     for text in ["SELECT(1)WHERE(password='a')OR(1)", "SELECT 1 WHERE id=1"] {
         assert_eq!(shown("body", ("POST /data", &[FORM], text)), text);

@@ -1,4 +1,4 @@
-use approval_routes::{HttpRequest, Refusal, Settings, StdioMessage, Treatment};
+use approval_routes::{Cause, HttpRequest, Refusal, Settings, StdioMessage, Treatment};
 use serde_json::json;
 
 use crate::file;
@@ -39,7 +39,10 @@ fn treatment(policy: &str, line: &str) -> Treatment {
 fn only_tools_apply_and_approvers_see_nothing_of_http() {
     assert_eq!(treatment(POLICY, &call("list")), Treatment::Ungated);
     let unlisted = treatment(POLICY, &call("other"));
-    assert!(matches!(unlisted, Treatment::Refused(Refusal::Unlisted(_))), "{unlisted:?}");
+    assert!(
+        matches!(unlisted, Treatment::Refused(Refusal { cause: Cause::UnlistedTool, .. })),
+        "{unlisted:?}"
+    );
     let Treatment::Gated(gated) = treatment(POLICY, &call("drop")) else { panic!("gated") };
     assert_eq!(
         gated.context.as_str(),
@@ -51,7 +54,10 @@ fn only_tools_apply_and_approvers_see_nothing_of_http() {
 #[test]
 fn line_that_reaches_the_body_limit_may_be_cut_off() {
     let padded = treatment(POLICY, &format!("{:200}", call("list")));
-    assert!(matches!(padded, Treatment::Refused(Refusal::Incomplete(_))), "{padded:?}");
+    assert!(
+        matches!(padded, Treatment::Refused(Refusal { cause: Cause::IncompleteBody, .. })),
+        "{padded:?}"
+    );
 }
 
 #[test]

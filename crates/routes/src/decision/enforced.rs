@@ -4,7 +4,7 @@
 //! ones. An observed request then gets no further than an `allow` route would let it.
 
 use crate::{
-    Effect, ParsedRequest, Refusal, Route, Routes, Template, Tool, Transport,
+    Cause, Effect, ParsedRequest, Refusal, Route, Routes, Template, Tool, Transport,
     matching::closed::may_share_handler,
     read::{form_fields::is_same_field, path::Path},
 };
@@ -119,7 +119,7 @@ impl ParsedRequest<'_> {
             |path: &Path<'_>| gates.iter().any(|gate| gate.is_for(method) && gate.is_in(path));
         match self.route_unless_mcp() {
             Ok(None) => false,
-            Err(Refusal::ByPolicy(_)) => true,
+            Err(Refusal { cause: Cause::Policy, .. }) => true,
             Ok(Some(route)) if route.effect.is_guarded() => true,
             Ok(Some(route)) if route.request.is_wildcard() => has_gate(&self.path),
             // An observed route must not hide a gate behind the encoded slashes of `{+name}`, or

@@ -3,27 +3,21 @@
 use approval_core::traffic::{Group, RefusalRule, TrafficOutcome};
 
 use super::group::OTHER;
-use crate::{Refusal, Treatment, graphql::Judgement, read::field_names::is_name};
+use crate::{Cause, Refusal, Treatment, graphql::Judgement, read::field_names::is_name};
 
 /// The method of a group of GraphQL operations.
 pub const GRAPHQL: &str = "graphql";
 
 impl Judgement<'_> {
     pub(super) fn group(&self) -> Group {
-        let rule = match (&self.treatment, &self.field) {
-            (Treatment::Ungated | Treatment::Gated(_), _) => None,
-            (Treatment::Refused(Refusal::ByPolicy(_)), _) => Some(RefusalRule::Policy),
-            (Treatment::Refused(Refusal::Unlisted(_)), _) => {
-                Some(RefusalRule::UnlistedGraphqlField)
+        let (outcome, rule) = match &self.treatment {
+            Treatment::Ungated => (TrafficOutcome::Allowed, None),
+            Treatment::Gated(_) => (TrafficOutcome::Held, None),
+            // Here, such a header is one more way to make the operation unclear.
+            Treatment::Refused(Refusal { cause: Cause::OverridingHeader, .. }) => {
+                (TrafficOutcome::Refused, Some(RefusalRule::AmbiguousGraphql))
             }
-            (Treatment::Refused(Refusal::Incomplete(_)), _) => Some(RefusalRule::IncompleteBody),
-            (Treatment::Refused(Refusal::Invalid(_)), None) => Some(RefusalRule::AmbiguousGraphql),
-            (Treatment::Refused(Refusal::Invalid(_)), _) => Some(RefusalRule::InvalidOperation),
-        };
-        let outcome = match self.treatment {
-            Treatment::Ungated => TrafficOutcome::Allowed,
-            Treatment::Gated(_) => TrafficOutcome::Held,
-            Treatment::Refused(_) => TrafficOutcome::Refused,
+            Treatment::Refused(refusal) => (TrafficOutcome::Refused, Some(refusal.cause.into())),
         };
         // Report the field's name unless its rule already spells it out. Skip allowed reads too,
         // which would only crowd the report.

@@ -4,7 +4,7 @@ use approval_core::traffic::{Group, RefusalRule, TrafficOutcome};
 
 use super::path_template::example_path;
 use crate::{
-    ParsedRequest, Refusal, Route, Transport, Treatment,
+    Cause, ParsedRequest, Refusal, Route, Transport, Treatment,
     read::{field_names::is_name, tool_call::ToolCall},
 };
 
@@ -33,9 +33,11 @@ impl ParsedRequest<'_> {
         let (outcome, rule, route) = match treatment {
             Treatment::Ungated => (TrafficOutcome::Allowed, None, route),
             Treatment::Gated(_) => (TrafficOutcome::Held, None, route),
+            Treatment::Refused(Refusal { cause: Cause::Policy, .. }) if call.is_none() => {
+                (TrafficOutcome::Refused, Some(RefusalRule::Policy), self.refused_route())
+            }
             Treatment::Refused(refusal) => {
-                let (rule, route) = self.refusing_rule(refusal);
-                (TrafficOutcome::Refused, Some(rule), route)
+                (TrafficOutcome::Refused, Some(refusal.cause.into()), route)
             }
         };
         // Start from the overflow group, because all its strings are empty.
@@ -71,9 +73,14 @@ impl ParsedRequest<'_> {
                 group.target = method.to_owned();
             }
         }
-        // The path was refused, but its template matches a route. Count it as a lookalike, or the
-        // report would conclude that a newer policy has added the missing route.
-        if matches!(rule, Some(RefusalRule::UnlistedRoute | RefusalRule::EncodedPath))
+        // A route may match the request without its body, or match the path's template. Count these
+        // separately, or the report would conclude that a newer policy has added the missing route.
+        if rule == Some(RefusalRule::UnlistedRoute)
+            && self.request.is_read_with_body()
+            && self.policy.lists(self.request.method, self.request.target)
+        {
+            group.rule = Some(RefusalRule::ReadWithBody);
+        } else if matches!(rule, Some(RefusalRule::UnlistedRoute | RefusalRule::EncodedPath))
             && self.policy.lists(&group.method, &example_path(&group.target))
         {
             group.rule = Some(RefusalRule::LookalikePath);
@@ -110,49 +117,24 @@ impl ParsedRequest<'_> {
         refused
             .find(|one| one.request.is_for(self.request.method) && one.request.matches(&self.path))
     }
+}
 
-    /// Repeats the checks to find the one that refused. Returns the route, too, if there is one.
-    fn refusing_rule(&self, refusal: &Refusal) -> (RefusalRule, Option<&Route>) {
-        let (route, body) = match self.request.transport {
-            Transport::McpStdio => (None, self.check_stdio()),
-            Transport::Http => {
-                let route = match self.route_unless_mcp() {
-                    Ok(route) => route,
-                    Err(Refusal::ByPolicy(_)) => {
-                        return (RefusalRule::Policy, self.refused_route());
-                    }
-                    Err(_) if self.path.segments.is_none() => {
-                        return (RefusalRule::AmbiguousPath, None);
-                    }
-                    Err(Refusal::Unlisted(_))
-                        if self.request.is_read_with_body()
-                            && self.policy.lists(self.request.method, self.request.target) =>
-                    {
-                        return (RefusalRule::ReadWithBody, None);
-                    }
-                    Err(Refusal::Unlisted(_)) => return (RefusalRule::UnlistedRoute, None),
-                    Err(_) => return (RefusalRule::EncodedPath, None),
-                };
-                if self.request.check_headers().is_err() {
-                    return (RefusalRule::OverridingHeader, route);
-                }
-                let Ok(is_on_gated_path) = self.check_fields() else {
-                    return (RefusalRule::OverridingField, route);
-                };
-                (route, self.check_body(route, is_on_gated_path))
-            }
-        };
-        let gate = route.and_then(|route| route.effect.gate_rule());
-        let rule = match refusal {
-            Refusal::Incomplete(_) => RefusalRule::IncompleteBody,
-            Refusal::Unlisted(_) => RefusalRule::UnlistedTool,
-            Refusal::ByPolicy(_) => RefusalRule::Policy,
-            Refusal::Invalid(_) if gate.is_some_and(|gate| self.grpc_message(gate).is_err()) => {
-                RefusalRule::UnreadableGrpc
-            }
-            Refusal::Invalid(_) if body.is_err() => RefusalRule::AmbiguousBody,
-            Refusal::Invalid(_) => RefusalRule::InvalidOperation,
-        };
-        (rule, route)
+impl From<Cause> for RefusalRule {
+    fn from(cause: Cause) -> Self {
+        match cause {
+            Cause::Policy => Self::Policy,
+            Cause::UnlistedRoute => Self::UnlistedRoute,
+            Cause::UnlistedTool => Self::UnlistedTool,
+            Cause::UnlistedGraphqlField => Self::UnlistedGraphqlField,
+            Cause::AmbiguousPath => Self::AmbiguousPath,
+            Cause::EncodedPath => Self::EncodedPath,
+            Cause::OverridingHeader => Self::OverridingHeader,
+            Cause::OverridingField => Self::OverridingField,
+            Cause::IncompleteBody => Self::IncompleteBody,
+            Cause::AmbiguousBody => Self::AmbiguousBody,
+            Cause::InvalidOperation => Self::InvalidOperation,
+            Cause::UnknownGrpcMethod | Cause::UnreadableGrpc => Self::UnreadableGrpc,
+            Cause::PersistedQuery | Cause::AmbiguousGraphql => Self::AmbiguousGraphql,
+        }
     }
 }

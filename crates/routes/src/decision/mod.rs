@@ -12,7 +12,7 @@ pub use self::{
     path_template::{ID, example_path},
 };
 use crate::{
-    BodySent, ClientRequest, HttpRequest, Refusal, Settings, Treatment,
+    BodySent, Cause, ClientRequest, HttpRequest, Refusal, Settings, Treatment,
     backend::{Backend, Mode},
 };
 
@@ -95,7 +95,7 @@ impl Backend {
             Treatment::Gated(_) => None,
             // Only descriptors say whether a method is a client stream. Without them, waiting for
             // the body could block a stream, so observe mode lets a gated call pass now.
-            Treatment::Refused(Refusal::Incomplete(_)) => {
+            Treatment::Refused(Refusal { cause: Cause::IncompleteBody, .. }) => {
                 let is_gated = !decision.group.action.is_empty();
                 let passes = is_gated && decision.is_waived && self.routes.descriptors.is_none();
                 if !passes {

@@ -8,8 +8,8 @@ use aws_lc_rs::hmac;
 use serde_json::{Map, Value, value::RawValue};
 
 use super::{
-    Effect, GateRule, GatedRequest, HttpRequest, ParsedRequest, Refusal, Template, Tool, Transport,
-    Treatment,
+    Cause, Effect, GateRule, GatedRequest, HttpRequest, ParsedRequest, Refusal, Template, Tool,
+    Transport, Treatment,
     build::{
         source::{Location, RequestParts},
         unnamed,
@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     InvalidValue,
-    decode::graphql::{Field, Masks, Operation, OperationType, Request},
+    decode::graphql::{Field, Masks, Operation, OperationType, Request, RequestError},
 };
 
 /// The context field of a request that holds the document, as a JSON object in a string.
@@ -128,12 +128,13 @@ impl ParsedRequest<'_> {
             })?;
         let treatment = match rule.map(|rule| &rule.effect) {
             Some(Effect::Refuse(refuse)) => Treatment::Refused(refuse.refusal()),
-            None => {
-                Treatment::Refused(Refusal::Unlisted(format!("the policy does not list {name}")))
-            }
+            None => Treatment::Refused(Refusal::new(
+                Cause::UnlistedGraphqlField,
+                format!("the policy does not list {name}"),
+            )),
             Some(Effect::Gate(gate)) => match self.gated_graphql_request(gate, &operation, field) {
                 Ok(gated) => Treatment::Gated(Box::new(gated)),
-                Err(why) => Treatment::Refused(Refusal::Invalid(why)),
+                Err(why) => Treatment::Refused(Refusal::new(Cause::InvalidOperation, why)),
             },
             Some(Effect::Allow) => Treatment::Ungated,
         };
@@ -176,14 +177,14 @@ impl ParsedRequest<'_> {
 
     fn graphql_operation(&self, graphql: &Graphql) -> Result<Operation, Refusal> {
         let Self { request, body, path, .. } = self;
-        let invalid = |why: &str| Refusal::Invalid(why.to_owned());
+        let invalid = |why: &str| Refusal::new(Cause::AmbiguousGraphql, why);
         if !graphql.endpoint.matches(path) || !path.other_readings.is_empty() {
             let endpoint = graphql.endpoint.path();
             let why = format!(
                 "some servers treat this path as the GraphQL endpoint: send operations to \
                  {endpoint}"
             );
-            return Err(Refusal::Invalid(why));
+            return Err(Refusal::new(Cause::AmbiguousGraphql, why));
         } else if request.is_websocket_handshake() {
             return Err(invalid("a WebSocket could carry any operation: send each as a POST"));
         }
@@ -200,12 +201,17 @@ impl ParsedRequest<'_> {
                 Request::from_json(self.graphql_body()?)
             }
             ("POST", _) => {
-                Err("a POST must not have a query string: send only a body, or `ignore` its fields"
-                    .to_owned())
+                let why = "a POST must not have a query string: send only a body, or `ignore` its \
+                           fields";
+                return Err(invalid(why));
             }
-            _ => Err("GraphQL needs POST, or GET for a query".to_owned()),
+            _ => return Err(invalid("GraphQL needs POST, or GET for a query")),
         };
-        let operation = read.and_then(Operation::of).map_err(Refusal::Invalid)?;
+        let document = read.map_err(|error| match error {
+            RequestError::BareHash => Refusal::new(Cause::PersistedQuery, error.to_string()),
+            RequestError::Invalid(why) => invalid(&why),
+        })?;
+        let operation = Operation::of(document).map_err(|why| invalid(&why))?;
         if request.method == "GET" && operation.operation_type == OperationType::Mutation {
             return Err(invalid("a mutation must not use GET: send it as a POST"));
         }
@@ -214,7 +220,7 @@ impl ParsedRequest<'_> {
 
     fn graphql_body(&self) -> Result<&RawValue, Refusal> {
         let Self { request, body, .. } = self;
-        let invalid = |why: &str| Refusal::Invalid(why.to_owned());
+        let invalid = |why: &str| Refusal::new(Cause::AmbiguousGraphql, why);
         let content_type = request.header("content-type").unwrap_or_default();
         if body.kind == BodyKind::Multipart {
             return Err(invalid("uploads are not supported: send files apart from GraphQL"));

@@ -5,7 +5,7 @@ use aws_lc_rs::hmac;
 use prost_reflect::FieldDescriptor;
 
 use super::{
-    GateRule, HttpRequest, ParsedRequest, Refusal, Routes,
+    Cause, GateRule, HttpRequest, ParsedRequest, Refusal, Routes,
     build::source::{Location, Source},
     read::{body::Body, path::is_same},
 };
@@ -19,10 +19,6 @@ pub const UNKNOWN_FIELD: &str = "not_in_descriptors";
 
 /// The only entry of [`UNKNOWN_FIELD`] if the backend has no descriptors.
 pub const UNKNOWN_MESSAGE: &str = "the message";
-
-/// The refusal reason for an unknown method. gRPC clients get it with the code `UNIMPLEMENTED`.
-pub const UNKNOWN_METHOD: &str =
-    "a gated gRPC call must name a method in the backend's descriptors exactly";
 
 const CONTENT_TYPES: [&str; 2] = ["application/grpc", "application/grpc+proto"];
 
@@ -72,7 +68,8 @@ impl ParsedRequest<'_> {
         if !request.is_grpc() && !descriptors.is_some_and(|all| self.may_be_method_of(all)) {
             return Ok(None);
         }
-        let invalid = |why: &str| Refusal::Invalid(format!("a gated gRPC call {why}"));
+        let invalid =
+            |why: &str| Refusal::new(Cause::UnreadableGrpc, format!("a gated gRPC call {why}"));
         if !request.is_protobuf_call() {
             return Err(invalid("must be a POST of application/grpc or application/grpc+proto"));
         }
@@ -80,7 +77,8 @@ impl ParsedRequest<'_> {
             .filter(|_| request.header("content-encoding").is_none())
             .ok_or_else(|| invalid("must be uncompressed, or use grpc-encoding: gzip"))?;
         // Otherwise a path variant of the method would hide the message from approvers.
-        let unknown = || Refusal::Invalid(UNKNOWN_METHOD.to_owned());
+        let why = "a gated gRPC call must name a method in the backend's descriptors exactly";
+        let unknown = || Refusal::new(Cause::UnknownGrpcMethod, why);
         let method = descriptors.map(|all| all.method(request.target).ok_or_else(unknown));
         let method = method.transpose()?;
         if method.is_some_and(Method::is_client_stream) || grpc::has_several_messages(request.body)
@@ -101,7 +99,8 @@ impl ParsedRequest<'_> {
     /// The message of a complete request that this rule gates. `None`: it is not a gRPC call.
     pub(crate) fn grpc_message(&self, rule: &GateRule) -> Result<Option<Message<'_>>, Refusal> {
         let Some(Call { encoding, method }) = self.grpc_call()? else { return Ok(None) };
-        let invalid = |why: String| Refusal::Invalid(format!("the gRPC message {why}"));
+        let invalid =
+            |why: String| Refusal::new(Cause::UnreadableGrpc, format!("the gRPC message {why}"));
         let body = self.request.body;
         let max_bytes = self.settings.max_body_bytes.min(output_budget(body.len()));
         let bytes = grpc::only_message(body, encoding, max_bytes);

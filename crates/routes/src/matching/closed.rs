@@ -7,8 +7,10 @@
 //! A refused route also closes its path to gated routes. If `/purge` is refused, nobody is asked to
 //! approve a path variant such as `/purge.json`.
 
+use super::unlisted;
 use crate::{
-    Effect, GateRule, ParsedRequest, Refusal, Route, Routes, Template, Tool, read::path::Path,
+    Cause, Effect, GateRule, ParsedRequest, Refusal, Route, Routes, Template, Tool,
+    read::path::Path,
 };
 
 impl Route {
@@ -16,7 +18,7 @@ impl Route {
     fn indirect_refusal(&self) -> Option<Refusal> {
         let reason = &self.effect.refuse_rule()?.reason;
         let request = &self.request;
-        Some(Refusal::ByPolicy(format!("{reason} (some backends treat it as {request})")))
+        Some(Refusal::new(Cause::Policy, format!("{reason} (some backends treat it as {request})")))
     }
 
     /// Whether this route is refused, and closes a path to another route that matches it.
@@ -61,10 +63,7 @@ impl ParsedRequest<'_> {
                 && closing_gate(&[&route.request], &held.request, path).is_some()
         });
         let Some((_, Route { request, .. })) = evaded else { return Ok(()) };
-        Err(Refusal::Unlisted(format!(
-            "the policy does not list {} {}: some backends treat it as {request}",
-            self.request.method, path.written
-        )))
+        Err(unlisted(self.request.method, path, &format!(": some backends treat it as {request}")))
     }
 
     /// The refusal of a path that matches no route, but is a variant of a refused one.

@@ -1,7 +1,7 @@
 //! Stage 2: finds the route or the tool that a request matches.
 
 use self::closed::closing_gate;
-use super::{Effect, ParsedRequest, Refusal, Route, Template, Tool, read::path::Path};
+use super::{Cause, Effect, ParsedRequest, Refusal, Route, Template, Tool, read::path::Path};
 
 pub(crate) mod closed;
 pub(crate) mod index;
@@ -16,10 +16,12 @@ impl ParsedRequest<'_> {
         }
         if let Some(Tool { tool, .. }) = self.policy.lookalike_tools(name).next() {
             let why = format!("some servers treat the tool {name:?} as {tool:?}: use that name");
-            return Err(Refusal::Unlisted(why));
+            return Err(Refusal::new(Cause::UnlistedTool, why));
         }
         let tool = self.policy.find_tool(name);
-        tool.ok_or_else(|| Refusal::Unlisted(format!("the policy does not list the tool {name:?}")))
+        tool.ok_or_else(|| {
+            Refusal::new(Cause::UnlistedTool, format!("the policy does not list the tool {name:?}"))
+        })
     }
 
     /// The route of the request. Every interpretation of the path must be allowed, or have the same
@@ -38,7 +40,7 @@ impl ParsedRequest<'_> {
         let why = "the path has a different route or workspace on backends that decode it twice or \
              truncate it at #";
         let all_agree = self.path.other_readings.iter().all(agrees);
-        all_agree.then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
+        all_agree.then_some(route).ok_or_else(|| Refusal::new(Cause::EncodedPath, why))
     }
 
     /// The route for one interpretation of the path. Refuses a path with `%2F` if a backend that
@@ -64,7 +66,10 @@ impl ParsedRequest<'_> {
         let plain = path.with_plain_slashes(|at| template.has_slashes(at));
         let why =
             "backends disagree about the encoded slash: use {+name} in the route to accept it";
-        plain.is_none_or(agrees).then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
+        plain
+            .is_none_or(agrees)
+            .then_some(route)
+            .ok_or_else(|| Refusal::new(Cause::EncodedPath, why))
     }
 
     /// The first route that matches a path, and to which the path is not [`closed`]. For example,
@@ -116,6 +121,12 @@ impl ParsedRequest<'_> {
             }
             (None, None) => String::new(),
         };
-        Err(Refusal::Unlisted(format!("the policy does not list {method} {}{why}", path.written)))
+        Err(unlisted(method, path, &why))
     }
+}
+
+/// The refusal of a path that no route accepts. `why` is empty, or begins with a colon.
+fn unlisted(method: &str, path: &Path<'_>, why: &str) -> Refusal {
+    let cause = if path.segments.is_some() { Cause::UnlistedRoute } else { Cause::AmbiguousPath };
+    Refusal::new(cause, format!("the policy does not list {method} {}{why}", path.written))
 }

@@ -7,7 +7,7 @@ use super::{
     form_fields::{Field, pairs},
     multipart::Multipart,
 };
-use crate::{BodySent, HttpRequest, Refusal};
+use crate::{BodySent, Cause, HttpRequest, Refusal};
 
 /// The kind of a body, according to its content type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,16 +123,19 @@ impl<'a> Body<'a> {
             _ if self.is_complete => return Ok(()),
             _ => {
                 if let Some(limit) = self.reached_limit {
-                    return Err(Refusal::Incomplete(format!(
-                        "the authority needs the complete body, but reads at most {limit} bytes \
+                    return Err(Refusal::new(
+                        Cause::IncompleteBody,
+                        format!(
+                            "the authority needs the complete body, but reads at most {limit} bytes \
                          (proxy.max_body_bytes)"
-                    )));
+                        ),
+                    ));
                 }
                 "the authority needs the complete body, but it is truncated or has no \
                  Content-Length"
             }
         };
-        Err(Refusal::Incomplete(why.to_owned()))
+        Err(Refusal::new(Cause::IncompleteBody, why))
     }
 
     /// The JSON fields, regardless of the body's content type.

@@ -1,7 +1,7 @@
 //! Fields from which some backends take another path or method than the request's own.
 
 use super::{body::BodyKind, path::is_same, request::names_method};
-use crate::{ParsedRequest, Refusal, Template};
+use crate::{Cause, ParsedRequest, Refusal, Template};
 
 /// The methods that a field can name instead of the request's own, besides those of gated routes.
 const METHODS: [&str; 9] =
@@ -16,7 +16,8 @@ impl ParsedRequest<'_> {
 
     pub(crate) fn check_fields_against(&self, gates: &[&Template]) -> Result<bool, Refusal> {
         let Self { policy, request, path, query, destination, body, .. } = self;
-        let invalid = |why: String| Err(Refusal::Invalid(why + " for some backends"));
+        let invalid =
+            |why: String| Err(Refusal::new(Cause::OverridingField, why + " for some backends"));
         let fields = query.iter().chain(&body.form);
         // An ambiguous path has no segments, and could be any gated path.
         let mut is_on_gated_path = path.segments.is_none();

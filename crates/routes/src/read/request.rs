@@ -1,7 +1,7 @@
 //! An HTTP request, as a proxy describes it.
 
 use super::{form_fields::normalise_name, path::Path};
-use crate::Refusal;
+use crate::{Cause, Refusal};
 
 /// Set by Envoy if it sent the beginning of a longer body.
 const PARTIAL_BODY_HEADER: &str = "x-envoy-auth-partial-body";
@@ -178,7 +178,7 @@ impl<'a> HttpRequest<'a> {
                 _ => continue,
             };
             let why = format!("{name:?} overrides {replaced} on some backends");
-            return Err(Refusal::Invalid(why));
+            return Err(Refusal::new(Cause::OverridingHeader, why));
         }
         Ok(())
     }

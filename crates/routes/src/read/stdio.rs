@@ -4,7 +4,7 @@ use approval_api::json;
 use serde_json::{Value, value::RawValue};
 
 use super::tool_call::{EXTRA_FIELD_ERROR, McpMessage, Response, ToolCall};
-use crate::{HttpRequest, ParsedRequest, Refusal, Transport};
+use crate::{Cause, HttpRequest, ParsedRequest, Refusal, Transport};
 
 /// Why a line cannot be forwarded. The message completes the sentence "the line ...".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,7 +64,7 @@ impl<'a> HttpRequest<'a> {
 impl ParsedRequest<'_> {
     /// Checks that the line is unambiguous. Returns its tool call.
     pub(crate) fn check_stdio(&self) -> Result<Option<ToolCall<'_>>, Refusal> {
-        let invalid = |why| Refusal::Invalid(format!("the line {why}"));
+        let invalid = |why| Refusal::new(Cause::AmbiguousBody, format!("the line {why}"));
         let message = one_message(self.request.body).map_err(invalid)?;
         self.body.check_complete(self.request.sent, true)?;
         let message = McpMessage::parse(Some(message)).map_err(invalid)?;

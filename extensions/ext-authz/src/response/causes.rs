@@ -2,19 +2,20 @@
 
 use approval_api::ext_authz::{Flag, RejectionKind};
 use approval_core::error::Error;
-use approval_routes::Refusal;
+use approval_routes::{Refusal, RefusalKind};
 use approval_service::proto::grpc_status;
 
 use super::{PENDING_RETRY_SECONDS, Rejection};
 
 impl From<Refusal> for Rejection {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::Invalid(why) => Self::plain(RejectionKind::Invalid, why),
-            Refusal::Incomplete(why) => Self::plain(RejectionKind::Incomplete, why),
-            Refusal::ByPolicy(why) => Self::plain(RejectionKind::RefusedByPolicy, why),
-            Refusal::Unlisted(why) => Self::plain(RejectionKind::Refused, why),
-        }
+    fn from(Refusal { cause, message }: Refusal) -> Self {
+        let kind = match cause.kind() {
+            RefusalKind::Invalid => RejectionKind::Invalid,
+            RefusalKind::Incomplete => RejectionKind::Incomplete,
+            RefusalKind::ByPolicy => RejectionKind::RefusedByPolicy,
+            RefusalKind::Unlisted => RejectionKind::Refused,
+        };
+        Self { cause: Some(cause), ..Self::plain(kind, message) }
     }
 }
 

@@ -19,9 +19,7 @@ use approval_core::{
     traffic::RefusalRule,
 };
 use approval_policy::proxy_config::PendingStatus;
-use approval_routes::{
-    ClientRequest, ELICITATION_KEY_PREFIX, PERSISTED_QUERY_NOT_FOUND, UNKNOWN_METHOD,
-};
+use approval_routes::{Cause, ClientRequest, ELICITATION_KEY_PREFIX};
 use approval_service::proto::{
     envoy::{
         CheckResponse, DeniedHttpResponse, HeaderValue, HeaderValueOption, HttpStatus,
@@ -120,6 +118,8 @@ impl ApprovalSummary {
 #[derive(Debug, PartialEq)]
 pub(super) struct Rejection {
     kind: RejectionKind,
+    /// Set if the routes have refused the request.
+    cause: Option<Cause>,
     reason: String,
     approval: Option<Box<ApprovalSummary>>,
     /// Why a pending request cannot be approved.
@@ -259,6 +259,7 @@ impl Rejection {
     pub(super) fn plain(kind: RejectionKind, reason: impl ToString) -> Self {
         Self {
             kind,
+            cause: None,
             reason: reason.to_string(),
             approval: None,
             blocked_reason: String::new(),
@@ -383,7 +384,7 @@ impl Rejection {
                     extensions["approval_id"] = approval.id.as_str().into();
                 }
                 let mut message = self.http_message();
-                if self.is_invalid_for(PERSISTED_QUERY_NOT_FOUND) {
+                if self.cause == Some(Cause::PersistedQuery) {
                     message.clone_from(&self.reason);
                     extensions["code"] = "PERSISTED_QUERY_NOT_FOUND".into();
                 }
@@ -427,14 +428,10 @@ impl Rejection {
         Some(json!({ "resultType": "input_required", "inputRequests": requests }))
     }
 
-    fn is_invalid_for(&self, reason: &str) -> bool {
-        self.kind == RejectionKind::Invalid && self.reason == reason
-    }
-
     /// A headers-only gRPC response.
     fn grpc_headers(&self, content_type: &str) -> Vec<HeaderValueOption> {
         // Only after this code does grpcurl try the older version of reflection.
-        let code = if self.is_invalid_for(UNKNOWN_METHOD) {
+        let code = if self.cause == Some(Cause::UnknownGrpcMethod) {
             Code::Unimplemented
         } else {
             codes(self.kind).1

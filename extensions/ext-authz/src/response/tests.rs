@@ -38,3 +38,16 @@ fn internal_errors_are_not_revealed_to_senders() {
     let answer = Rejection::from(Error::internal("password=hunter2 at 10.0.0.7"));
     assert!(!answer.reason.contains("hunter2"), "{answer:?}");
 }
+
+#[test]
+fn only_the_cause_asks_a_client_for_the_text_of_its_persisted_query() {
+    let message = "PersistedQueryNotFound";
+    for (cause, asks) in [(Cause::PersistedQuery, true), (Cause::AmbiguousGraphql, false)] {
+        let refusal = approval_routes::Refusal { cause, message: message.to_owned() };
+        let response = Rejection::from(refusal).response(&ResponseFormat::Graphql).http_response;
+        let Some(HttpResponse::DeniedResponse(denied)) = response else { panic!("it is refused") };
+        let body: Value = serde_json::from_str(&denied.body).unwrap();
+        assert_eq!(body["errors"][0]["message"] == message, asks);
+        assert_eq!(body["errors"][0]["extensions"]["code"] == "PERSISTED_QUERY_NOT_FOUND", asks);
+    }
+}

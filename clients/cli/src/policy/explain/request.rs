@@ -9,7 +9,9 @@ use approval_api::{
 };
 use approval_core::approval::{Terms, workspace::Placement};
 use approval_policy::{Policy, Requirement, groups_in};
-use approval_routes::{GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Treatment};
+use approval_routes::{
+    GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, RefusalKind, Treatment,
+};
 use aws_lc_rs::hmac;
 use serde_json::Value;
 
@@ -97,11 +99,11 @@ fn describe(policy: &Policy, gating: &Treatment, tags: &[Tag]) -> Result<Explana
             Explanation::new(Outcome::Allow, "allow: the request needs no approval".to_owned())
         }
         Treatment::Gated(gated) => describe_gated(policy, gated, tags)?,
-        Treatment::Refused(refusal) => match refusal {
-            Refusal::Invalid(why) => Explanation::new(Outcome::Invalid, refused(400, why)),
-            Refusal::Incomplete(why) => Explanation::new(Outcome::Invalid, refused(413, why)),
-            Refusal::Unlisted(why) => Explanation::unlisted(Outcome::Refuse, refused(403, why)),
-            Refusal::ByPolicy(why) => Explanation::new(Outcome::Refuse, refused(403, why)),
+        Treatment::Refused(Refusal { cause, message: why }) => match cause.kind() {
+            RefusalKind::Invalid => Explanation::new(Outcome::Invalid, refused(400, why)),
+            RefusalKind::Incomplete => Explanation::new(Outcome::Invalid, refused(413, why)),
+            RefusalKind::Unlisted => Explanation::unlisted(Outcome::Refuse, refused(403, why)),
+            RefusalKind::ByPolicy => Explanation::new(Outcome::Refuse, refused(403, why)),
         },
     })
 }

@@ -8,7 +8,7 @@
 
 pub use self::{
     operation::{Field, Operation},
-    request::{PERSISTED_QUERY_NOT_FOUND, Request},
+    request::{Request, RequestError},
     syntax::OperationType,
     view::Masks,
 };

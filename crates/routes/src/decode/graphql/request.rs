@@ -6,8 +6,21 @@ use approval_api::{digest::sha256_hex, json};
 use serde::Deserialize;
 use serde_json::{Value, value::RawValue};
 
-/// The error for a bare hash. After exactly this message, Apollo Client and urql send the text.
-pub const PERSISTED_QUERY_NOT_FOUND: &str = "PersistedQueryNotFound";
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    /// A persisted query without its text. After exactly this message, Apollo Client and urql send
+    /// the text.
+    #[error("PersistedQueryNotFound")]
+    BareHash,
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl From<&str> for RequestError {
+    fn from(why: &str) -> Self {
+        Self::Invalid(why.to_owned())
+    }
+}
 
 /// A document with its inputs. It is deliberately not printable, because it can hold secrets.
 pub struct Request {
@@ -46,7 +59,7 @@ struct ClientLibrary {
 
 impl Request {
     /// Reads the body of a `POST`, as [`json::written`] returns it.
-    pub(crate) fn from_json(body: &RawValue) -> Result<Self, String> {
+    pub(crate) fn from_json(body: &RawValue) -> Result<Self, RequestError> {
         let why = "the body must be one JSON object: send each operation of a batch by itself";
         let mut fields = json::members(body).ok_or(why)?;
         let mut take = |name: &str| fields.remove(name).filter(|value| value.get() != "null");
@@ -55,11 +68,11 @@ impl Request {
         if !fields.is_empty() {
             return Err("the request has an unknown parameter: send only query, variables and \
                         operationName"
-                .to_owned());
+                .into());
         }
         let is_persisted = |all: BTreeMap<String, _>| all.contains_key("persistedQuery");
         if document.is_none() && extensions.and_then(json::members).is_some_and(is_persisted) {
-            return Err(PERSISTED_QUERY_NOT_FOUND.to_owned());
+            return Err(RequestError::BareHash);
         }
         let why = "query is missing: send the document as a string, also with a persisted query";
         let document = document.and_then(json::text).ok_or(why)?;
@@ -76,7 +89,7 @@ impl Request {
         {
             return Err("the persisted query does not match: send version 1 and the SHA-256 hash \
                         of query, or no hash"
-                .to_owned());
+                .into());
         }
         Ok(Self {
             document,
@@ -92,21 +105,24 @@ impl Request {
     pub(crate) fn from_query(
         query: &str,
         is_ignored: impl Fn(&str) -> bool,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RequestError> {
         if query.contains([';', '#']) {
-            return Err("servers disagree about ; and # in a URL: send %3B and %23".to_owned());
+            return Err("servers disagree about ; and # in a URL: send %3B and %23".into());
         }
         let mut fields = Vec::new();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             let value = match &*name {
                 name if is_ignored(name) => continue,
                 _ if value.contains(char::REPLACEMENT_CHARACTER) => {
-                    return Err("the query string must be UTF-8".to_owned());
+                    return Err("the query string must be UTF-8".into());
                 }
                 "variables" | "extensions" if value.is_empty() => "null".to_owned(),
                 "variables" | "extensions" => match json::written(value.as_bytes()) {
                     Ok(written) => written.get().to_owned(),
-                    Err(_) => return Err(format!("{name} must be JSON without duplicate fields")),
+                    Err(_) => {
+                        let why = format!("{name} must be JSON without duplicate fields");
+                        return Err(RequestError::Invalid(why));
+                    }
                 },
                 _ => Value::from(&*value).to_string(),
             };

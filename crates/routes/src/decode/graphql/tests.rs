@@ -5,7 +5,9 @@ use super::{view::View, *};
 
 pub(super) fn read(body: &Value) -> Result<Operation, String> {
     let body = body.to_string();
-    Request::from_json(json::written(body.as_bytes()).expect("JSON")).and_then(Operation::of)
+    Request::from_json(json::written(body.as_bytes()).expect("JSON"))
+        .map_err(|error| error.to_string())
+        .and_then(Operation::of)
 }
 
 /// The type and the top-level fields, or the error.
@@ -162,7 +164,11 @@ fn only_known_parameters_are_accepted() {
         ("query={a}%ff", "UTF-8"),
         ("query={a}&id=1", "unknown parameter"),
     ] {
-        let found = summary(Request::from_query(query, |_| false).and_then(Operation::of));
+        let found = summary(
+            Request::from_query(query, |_| false)
+                .map_err(|error| error.to_string())
+                .and_then(Operation::of),
+        );
         assert!(found.contains(expected), "{query}: {found}");
     }
 }
