@@ -16,6 +16,7 @@ use crate::urls::PublicUrl;
 mod approval_service;
 mod change;
 pub mod decide;
+pub mod gate_answer;
 pub mod read;
 pub mod reader;
 mod receipt;

@@ -6,7 +6,7 @@
 //! | `ParsedRequire::parse` | the validated call |
 //! | `apply_policy` | a [`Requirement`]. If no approval is needed, `not_required` checks the stops and answers, without the next steps |
 //! | [`submit_call`](approval_engine::executor::Executor::submit_call) | the [`GateOutcome`] of [`evaluate`](approval_core::approval::gate::evaluate), once it is durable |
-//! | `gate_response` | the response |
+//! | `gate_answer` | the [`GateAnswer`], which becomes the response |
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use approval_api::{
 use approval_core::{
     approval::{
         Approval, Operation, Proxied, Terms,
-        gate::{Allowance, Consumes, GateOutcome, Require},
+        gate::{Consumes, GateOutcome, Require},
     },
     error::Error,
 };
@@ -26,7 +26,7 @@ use approval_engine::{
     auth::{Caller, permissions::Rpc},
     background::stops::{StopSubject, StoppedCall},
 };
-use approval_policy::{Policy, Requirement, groups_in};
+use approval_policy::{Requirement, groups_in};
 use approval_runtime::{certificate::Certificate, telemetry::metrics::METRICS};
 use approval_store::batch::JobId;
 use futures_util::future::OptionFuture;
@@ -37,9 +37,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::Request;
 use uuid::Uuid;
 
-use super::{ApprovalService, wait::WaitingCall};
+use super::{ApprovalService, gate_answer::GateAnswer, wait::WaitingCall};
 use crate::{
-    proto::{convert, fields::FieldParser, links::page_of},
+    proto::fields::FieldParser,
     transport::{
         auth_layer::{self, AuthenticatedCall},
         deadline::{self, OnTimeout, with_deadline},
@@ -56,7 +56,7 @@ pub(super) async fn require_approval(
     service: &Arc<ApprovalService>,
     request: Request<proto::RequireApprovalRequest>,
 ) -> Result<proto::RequireApprovalResponse, Error> {
-    parse_and_answer(service, request, |call| call).await
+    parse_and_answer(service, request, |call| call).await.map(Into::into)
 }
 
 /// `PrepareApproval`: like `RequireApproval`, but it consumes nothing.
@@ -84,9 +84,7 @@ pub(super) async fn prepare_approval(
         }
     });
     let consume_nothing = |call| ParsedRequire { consumes: Consumes::Nothing, ..call };
-    let proto::RequireApprovalResponse { approval, blocked_reason, url, .. } =
-        parse_and_answer(service, request, consume_nothing).await?;
-    Ok(proto::PrepareApprovalResponse { approval, blocked_reason, url })
+    parse_and_answer(service, request, consume_nothing).await.map(Into::into)
 }
 
 /// Handles both RPCs. `PrepareApproval` uses `adjust` to make the parsed call consume nothing.
@@ -94,15 +92,15 @@ async fn parse_and_answer(
     service: &Arc<ApprovalService>,
     mut request: Request<proto::RequireApprovalRequest>,
     adjust: fn(ParsedRequire) -> ParsedRequire,
-) -> Result<proto::RequireApprovalResponse, Error> {
+) -> Result<GateAnswer, Error> {
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     let call = adjust(ParsedRequire::parse(request.into_inner(), &caller)?);
     let certificate_expiry = caller.certificate().map(|certificate| certificate.not_after);
-    let response = service.answer_within_deadline(deadline, &slot, caller, call).await?;
+    let answer = service.answer_within_deadline(deadline, &slot, caller, call).await?;
     let certificate_has_expired =
         certificate_expiry.is_some_and(|expiry| expiry <= Timestamp::now());
-    if certificate_has_expired && response.outcome() == proto::Outcome::Pending {
+    if certificate_has_expired && answer.has_open_approval() {
         // This error makes the client reconnect and wait for the rest of its time. Extensions use
         // `ask_gate`, which returns PENDING instead, because only the extension knows whether its
         // client retries.
@@ -110,7 +108,7 @@ async fn parse_and_answer(
     }
     // The response is ready, so start the time limit for the client to read it.
     slot.complete();
-    Ok(response)
+    Ok(answer)
 }
 
 /// A parsed call to the gate.
@@ -199,7 +197,7 @@ impl ApprovalService {
         slot: &Arc<CallSlot>,
         caller: Caller,
         call: ParsedRequire,
-    ) -> Result<proto::RequireApprovalResponse, Error> {
+    ) -> Result<GateAnswer, Error> {
         call.check_operation(&caller)?;
         self.answer_within_deadline(deadline, slot, caller, call).await
     }
@@ -222,7 +220,7 @@ impl ApprovalService {
         slot: &Arc<CallSlot>,
         caller: Caller,
         call: ParsedRequire,
-    ) -> Result<proto::RequireApprovalResponse, Error> {
+    ) -> Result<GateAnswer, Error> {
         let wait_slot = if call.wait.is_zero() { None } else { slot.begin_wait(&call.namespace) };
         let wait =
             if wait_slot.is_some() { deadline::wait(deadline, call.wait) } else { Duration::ZERO };
@@ -279,7 +277,7 @@ impl ApprovalService {
         parsed: &ParsedRequire,
         until: Option<Instant>,
         disconnected: &CancellationToken,
-    ) -> Result<Attempt<proto::RequireApprovalResponse>, Error> {
+    ) -> Result<Attempt<GateAnswer>, Error> {
         // Starts to save the caller's aliases in the background, unless this server already has.
         let saving_aliases = self.store.use_aliases(&caller.actor());
         let terms = match self.apply_policy(&caller, parsed).await? {
@@ -334,54 +332,8 @@ impl ApprovalService {
             GateOutcome::Denied { .. } => METRICS.gate_denied.inc(),
         }
         let blocked_reason = self.blocked_reason(&caller, &outcome).await;
-        self.gate_response(&outcome, blocked_reason, caller.policy()).map(Attempt::Done)
-    }
-
-    fn gate_response(
-        &self,
-        outcome: &GateOutcome,
-        blocked_reason: Option<String>,
-        policy: &Policy,
-    ) -> Result<proto::RequireApprovalResponse, Error> {
-        let blocked_reason = blocked_reason.unwrap_or_default();
-        let mut response = proto::RequireApprovalResponse { blocked_reason, ..Default::default() };
-        let approval = match outcome {
-            // Only a call with `Consumes::Nothing` gets this outcome. Code that makes such a call
-            // must not take NOT_REQUIRED for a permission.
-            GateOutcome::BudgetHasRoom => {
-                response.set_outcome(proto::Outcome::NotRequired);
-                return Ok(response);
-            }
-            GateOutcome::Allowed(allowance) => {
-                response.set_outcome(proto::Outcome::NotRequired);
-                response.replayed = *allowance == Allowance::Replayed;
-                return Ok(response);
-            }
-            GateOutcome::Approved { approval, replayed } => {
-                response.set_outcome(proto::Outcome::Approved);
-                response.replayed = *replayed;
-                approval
-            }
-            // `Unused` means that the request is approved, but this call may not consume it, as
-            // with `PrepareApproval`. The caller must not run the operation, so it gets PENDING.
-            GateOutcome::Pending { approval, .. } | GateOutcome::Unused(approval) => {
-                response.set_outcome(proto::Outcome::Pending);
-                let page = page_of(&approval.request.namespace, &[approval.id()]);
-                response.url =
-                    self.inbox.as_ref().map(|inbox| inbox.join(&page)).unwrap_or_default();
-                approval
-            }
-            GateOutcome::Denied { approval, retry_after } => {
-                response.set_outcome(proto::Outcome::Denied);
-                response.retry_after = Some(convert::duration(*retry_after));
-                approval
-            }
-        };
-        let message = response.approval.insert(convert::for_requester(approval, policy)?);
-        if let GateOutcome::Pending { previous_denial: Some(reason), .. } = outcome {
-            message.previous_denial_reason = reason.to_string();
-        }
-        Ok(response)
+        self.gate_answer(&outcome, parsed.consumes, blocked_reason, caller.policy())
+            .map(Attempt::Done)
     }
 
     /// Why a pending request cannot be approved. It only explains the outcome, so a failed read
@@ -430,13 +382,13 @@ impl ApprovalService {
             .await
     }
 
-    /// The response for an operation that needs no approval, unless it is stopped.
+    /// The answer for an operation that needs no approval, unless it is stopped.
     async fn not_required(
         &self,
         caller: &Caller,
         parsed: &ParsedRequire,
         count: &IntCounter,
-    ) -> Result<Attempt<proto::RequireApprovalResponse>, Error> {
+    ) -> Result<Attempt<GateAnswer>, Error> {
         let ParsedRequire { namespace, operation, proxied, .. } = parsed;
         let subject = StopSubject {
             requester: caller.actor(),
@@ -450,8 +402,7 @@ impl ApprovalService {
         let attempt = caller.commit_permissions().check()?;
         Ok(attempt.map(|_| {
             count.inc();
-            let outcome = proto::Outcome::NotRequired.into();
-            proto::RequireApprovalResponse { outcome, ..Default::default() }
+            GateAnswer::permitted(parsed.consumes, None, false)
         }))
     }
 

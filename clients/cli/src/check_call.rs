@@ -1,7 +1,7 @@
 //! The call to `Check`, and the parts of it that `mcp` shares with `proxy`.
 
 use approval_api::{
-    ext_authz::{APPROVAL_ID_HEADER, NAMESPACE_FIELD},
+    ext_authz::{APPROVAL_ID_HEADER, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER},
     proto::{self, NAMESPACE_KEY, ReportResultRequest},
 };
 use approval_client::{
@@ -22,8 +22,10 @@ use crate::authority::Authority;
 pub(super) enum Decision {
     /// Forward the request now, once, with these changes to its headers.
     Pass(OkHttpResponse, Option<ConsumedApproval>),
+    /// The check has consumed nothing, but a consuming check would pass.
+    Ready,
     Reject(DeniedHttpResponse),
-    /// The response is neither of these, so the request is not forwarded.
+    /// The response is none of these, so the request is not forwarded.
     Invalid,
 }
 
@@ -64,7 +66,13 @@ impl From<CheckResponse> for Decision {
                 let id = approval_id(&changes.headers);
                 Self::Pass(changes, id.map(|id| ConsumedApproval { namespace, id }))
             }
-            Some(HttpResponse::DeniedResponse(denied)) => Self::Reject(denied),
+            Some(HttpResponse::DeniedResponse(denied)) => {
+                if header(&denied.headers, STATUS_HEADER) == Some(RejectionKind::Ready.label()) {
+                    Self::Ready
+                } else {
+                    Self::Reject(denied)
+                }
+            }
             Some(HttpResponse::OkResponse(_)) | None => Self::Invalid,
         }
     }

@@ -6,7 +6,6 @@ use approval_api::{
     escape::Sentence,
     ext_authz::{Flag, RejectionKind},
     names::Namespace,
-    proto::Outcome,
 };
 use approval_core::{
     approval::{Operation, State, gate::Consumes},
@@ -14,14 +13,16 @@ use approval_core::{
 };
 use approval_routes::Wait;
 use approval_service::{
-    extension::auth::Caller, rpc::require::ParsedRequire, transport::limits::CallSlot,
+    extension::auth::Caller,
+    rpc::{gate_answer::GateAnswer, require::ParsedRequire},
+    transport::limits::CallSlot,
 };
 
 use super::{
     AuthorizationService,
     observe::{CountOnDrop, gate_outcome},
     other_headers::variants,
-    response::{self, Hints, Pass, Rejection},
+    response::{ApprovalSummary, Hints, Pass, Rejection},
     wait::{self, Waiting},
 };
 use crate::traffic::CheckedRequest;
@@ -77,10 +78,10 @@ impl AuthorizationService {
         // With separate checks, the proxy adds the approval id, not the sender. So count the
         // request and word its rejection as for a single check that names no approval.
         let asked = if waiting.is_separate { Consumes::Any } else { call.consumes };
-        let is_counted_later = answer
-            .as_ref()
-            .is_ok_and(|answer| waiting.another_check_follows(call.consumes, answer));
-        let outcome = gate_outcome(&answer, asked, may_replay).filter(|_| !is_counted_later);
+        let should_wait =
+            answer.as_ref().is_ok_and(|answer| waiting.proxy_should_wait(call.consumes, answer));
+        // If the proxy waits, its last check counts the request.
+        let outcome = gate_outcome(&answer, asked, may_replay).filter(|_| !should_wait);
         *counted = request.zip(outcome).map(|(mut request, (outcome, rule))| {
             request.set_outcome(outcome, rule);
             request
@@ -89,18 +90,27 @@ impl AuthorizationService {
         let let_through = |which: &str| format!("{which} request with this {key} was let through");
         // The arms that don't return reject the request because another one has already passed.
         let why_repeated = match answer {
-            Ok(answer) if !call.consumes.may_consume() && response::would_pass(&answer) => {
-                return Err(Rejection::ready(&answer));
+            Ok(GateAnswer::Execute { replayed: true, .. }) if !may_replay => {
+                let_through("an earlier")
             }
-            Ok(answer) if answer.replayed && !may_replay => let_through("an earlier"),
-            Ok(answer) if waiting.proxy_should_wait(call.consumes, &answer) => {
-                return response::pass_or_rejection(&answer)
-                    .map_err(|pending| pending.with(Flag::MayWait));
+            Ok(GateAnswer::Execute { approval, .. }) => {
+                let retry_may_pass = idempotent && !has_proxy_key && call.key.is_some();
+                let approval = approval.as_ref().map(ApprovalSummary::of);
+                return Ok(Pass { approval, is_exclusive: !retry_may_pass, may_upgrade: false });
             }
-            Ok(answer) if answer.outcome() == Outcome::Pending => {
-                let pending = response::pass_or_rejection(&answer);
-                // The answer can be megabytes long, and the next read may wait for a connection.
-                drop(answer);
+            Ok(GateAnswer::Ready { approval, .. }) => {
+                return Err(Rejection::ready(approval.as_ref()));
+            }
+            Ok(GateAnswer::Denied { approval, retry_after }) => {
+                return Err(Rejection::denied(&approval, retry_after));
+            }
+            Ok(GateAnswer::Pending { approval, url, blocked_reason }) => {
+                let pending = Rejection::pending(&approval, url, blocked_reason);
+                if should_wait {
+                    return Err(pending.with(Flag::MayWait));
+                }
+                // The approval can be megabytes long, and the next read may wait for a connection.
+                drop(approval);
                 let ParsedRequire { namespace, operation, proxied, .. } = &call;
                 let hints = Hints {
                     other_headers: self.other_headers(&caller, namespace, operation).await,
@@ -114,12 +124,7 @@ impl AuthorizationService {
                 {
                     counted.set_differing_headers(&hints.other_headers);
                 }
-                return pending.map_err(|pending| pending.with_hints(hints));
-            }
-            Ok(answer) => {
-                let retry_may_pass = idempotent && !has_proxy_key && call.key.is_some();
-                return response::pass_or_rejection(&answer)
-                    .map(|pass| Pass { is_exclusive: !retry_may_pass, ..pass });
+                return Err(pending.with_hints(hints));
             }
             // A repeated request id means that the proxy is retrying its own check, so the backend
             // has not received the request. Don't tell the sender that it was let through.

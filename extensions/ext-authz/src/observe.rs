@@ -3,10 +3,7 @@
 
 use std::time::Duration;
 
-use approval_api::{
-    names::WorkspaceId,
-    proto::{self, RequireApprovalResponse},
-};
+use approval_api::names::WorkspaceId;
 use approval_core::{
     approval::{State, gate::Consumes},
     error::Error,
@@ -16,12 +13,12 @@ use approval_policy::Requirement;
 use approval_routes::{Treatment, backend::Backend};
 use approval_service::{
     extension::{StopsByNamespace, auth::Caller},
-    rpc::require::ParsedRequire,
+    rpc::{gate_answer::GateAnswer, require::ParsedRequire},
 };
 
 use super::{
     AuthorizationService,
-    response::{self, Pass, Rejection},
+    response::{Pass, Rejection},
     stops::Sender,
 };
 use crate::traffic::{CheckedRequest, Traffic};
@@ -150,7 +147,7 @@ impl Drop for CountOnDrop<'_> {
 ///
 /// `None` for a check that only prepares or follows another one about the same request.
 pub(super) fn gate_outcome(
-    answer: &Result<RequireApprovalResponse, Error>,
+    answer: &Result<GateAnswer, Error>,
     consumes: Consumes,
     may_replay: bool,
 ) -> Option<Counted> {
@@ -174,17 +171,16 @@ pub(super) fn gate_outcome(
             ));
         }
     };
-    let outcome = match answer.outcome() {
-        _ if !consumes.may_consume() && response::would_pass(answer) => return None,
-        proto::Outcome::Pending if matches!(consumes, Consumes::PollOnly(_)) => return None,
-        _ if answer.replayed && !may_replay => {
+    let outcome = match answer {
+        GateAnswer::Execute { replayed: true, .. } if !may_replay => {
             return Some((TrafficOutcome::Refused, Some(RefusalRule::Repeated)));
         }
-        proto::Outcome::Pending => TrafficOutcome::Held,
-        proto::Outcome::Approved => TrafficOutcome::Approved,
-        proto::Outcome::Denied => TrafficOutcome::Denied,
-        proto::Outcome::NotRequired => TrafficOutcome::Exempt,
-        proto::Outcome::Unspecified => TrafficOutcome::Failed,
+        GateAnswer::Execute { approval: Some(_), .. } => TrafficOutcome::Approved,
+        GateAnswer::Execute { approval: None, .. } => TrafficOutcome::Exempt,
+        GateAnswer::Ready { .. } => return None,
+        GateAnswer::Pending { .. } if matches!(consumes, Consumes::PollOnly(_)) => return None,
+        GateAnswer::Pending { .. } => TrafficOutcome::Held,
+        GateAnswer::Denied { .. } => TrafficOutcome::Denied,
     };
     Some((outcome, None))
 }

@@ -2,10 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::{
-    ext_authz::RejectionKind,
-    proto::{Outcome, RequireApprovalResponse},
-};
+use approval_api::ext_authz::RejectionKind;
 use approval_core::{
     approval::{State, gate::Consumes},
     error::Error,
@@ -13,13 +10,13 @@ use approval_core::{
 use approval_routes::Wait;
 use approval_service::{
     extension::auth::Caller,
-    rpc::{ApprovalService, require::ParsedRequire},
+    rpc::{ApprovalService, gate_answer::GateAnswer, require::ParsedRequire},
     transport::limits::CallSlot,
 };
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::response::{self, Rejection};
+use super::response::Rejection;
 
 /// How a check treats the `wait` of its route.
 #[derive(Clone, Copy)]
@@ -32,24 +29,9 @@ pub(super) struct Waiting {
 
 impl Waiting {
     /// Whether the proxy should follow this answer with a check that waits.
-    pub(super) fn proxy_should_wait(
-        self,
-        consumes: Consumes,
-        answer: &RequireApprovalResponse,
-    ) -> bool {
+    pub(super) fn proxy_should_wait(self, consumes: Consumes, answer: &GateAnswer) -> bool {
         let has_wait = self.is_separate && self.wait != Wait::default();
-        has_wait && consumes == Consumes::Any && can_be_approved(answer)
-    }
-
-    /// Whether the proxy will check the same request again after this answer. Only the last check
-    /// counts the request.
-    pub(super) fn another_check_follows(
-        self,
-        consumes: Consumes,
-        answer: &RequireApprovalResponse,
-    ) -> bool {
-        self.proxy_should_wait(consumes, answer)
-            || !consumes.may_consume() && response::would_pass(answer)
+        has_wait && consumes == Consumes::Any && approvable_id(answer).is_some()
     }
 
     /// Asks the gate. If the request is pending and a slot is free, waits for the decision about
@@ -64,7 +46,7 @@ impl Waiting {
         slot: &Arc<CallSlot>,
         caller: Caller,
         call: ParsedRequire,
-    ) -> Result<RequireApprovalResponse, Error> {
+    ) -> Result<GateAnswer, Error> {
         let Self { wait, is_separate } = self;
         let wait = wait.within(deadline);
         if is_separate && matches!(call.consumes, Consumes::PollOnly(_)) {
@@ -74,7 +56,7 @@ impl Waiting {
             // If the proxy's certificate expired during the wait, the error makes the proxy repeat
             // the check on a new connection.
             let has_expired = expires.is_some_and(|expires| expires <= Timestamp::now());
-            if has_expired && answer.outcome() == Outcome::Pending {
+            if has_expired && answer.has_open_approval() {
                 return Err(Error::CertificateExpired);
             }
             return Ok(answer);
@@ -86,10 +68,10 @@ impl Waiting {
         let until = Instant::now() + wait;
         let answer = approvals.ask_gate(deadline, slot, caller.clone(), call.clone()).await?;
         let wait = until.saturating_duration_since(Instant::now());
-        let pending =
-            answer.approval.as_ref().filter(|_| can_be_approved(&answer) && !wait.is_zero());
-        let Some(pending) = pending else { return Ok(answer) };
-        let id = pending.id.parse().map_err(Error::internal)?;
+        let Some(id) = approvable_id(&answer).filter(|_| !wait.is_zero()) else {
+            return Ok(answer);
+        };
+        let id = id.parse().map_err(Error::internal)?;
         drop(answer);
         // Name the approval. If two identical requests wait, the first consumes the approval, and
         // the second must then fail instead of creating a new request.
@@ -99,8 +81,10 @@ impl Waiting {
     }
 }
 
-fn can_be_approved(answer: &RequireApprovalResponse) -> bool {
-    answer.outcome() == Outcome::Pending && answer.blocked_reason.is_empty()
+/// The id of the pending request, unless nobody can approve it.
+fn approvable_id(answer: &GateAnswer) -> Option<&str> {
+    let GateAnswer::Pending { approval, blocked_reason: None, .. } = answer else { return None };
+    Some(&approval.id)
 }
 
 /// The rejection of a request whose approval was closed while it waited.

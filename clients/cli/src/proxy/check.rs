@@ -149,10 +149,8 @@ impl Checker {
         let timeout = remaining.clamp(WAIT_MARGIN, WAIT_TIMEOUT);
         let answer = self.call(request, Consumes::PollOnly(approval), timeout).await;
         match Decision::from(answer.map_err(|error| rejection(&error))?) {
-            Decision::Reject(denied) => {
-                let rejection = Rejection::from(denied);
-                if rejection.is(RejectionKind::Ready) { Ok(()) } else { Err(rejection) }
-            }
+            Decision::Ready => Ok(()),
+            Decision::Reject(denied) => Err(denied.into()),
             // A reload has opened the route.
             Decision::Pass(..) => Ok(()),
             Decision::Invalid => Err(Rejection::unavailable(INVALID_ANSWER)),
@@ -223,7 +221,10 @@ fn read(response: CheckResponse) -> Checked {
             Some(approval) if may_wait => Checked::Pending(approval),
             Some(_) | None => Checked::Rejected(denied.into()),
         },
-        Decision::Invalid => Checked::Rejected(Rejection::unavailable(INVALID_ANSWER)),
+        // Only a check that consumes nothing can be answered with "ready".
+        Decision::Ready | Decision::Invalid => {
+            Checked::Rejected(Rejection::unavailable(INVALID_ANSWER))
+        }
     }
 }
 
@@ -255,7 +256,7 @@ fn is_unavailable(answer: &Result<CheckResponse, Error>) -> bool {
         Ok(Decision::Reject(denied)) => {
             header(&denied.headers, STATUS_HEADER) == Some(RejectionKind::Unavailable.label())
         }
-        Ok(Decision::Pass(..) | Decision::Invalid) => false,
+        Ok(Decision::Pass(..) | Decision::Ready | Decision::Invalid) => false,
         Err(error) => matches!(error, Error::Unavailable(_)),
     }
 }

@@ -11,7 +11,7 @@ use approval_api::{
         APPROVAL_ID_HEADER, ErrorFormat, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER,
         tool_error,
     },
-    proto::{self, Outcome, RequireApprovalResponse},
+    proto,
 };
 use approval_core::{
     approval::{Approval, OperationResult},
@@ -28,6 +28,7 @@ use approval_service::proto::{
     },
     grpc_status::DOMAIN,
 };
+use jiff::SignedDuration;
 use serde_json::{Map, Value, json};
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
@@ -100,17 +101,16 @@ pub(super) struct ApprovalSummary {
 }
 
 impl ApprovalSummary {
-    fn of(answer: &RequireApprovalResponse) -> Option<Box<Self>> {
-        let approval = answer.approval.as_ref()?;
-        Some(Box::new(Self {
+    pub(super) fn of(approval: &proto::Approval) -> Box<Self> {
+        Box::new(Self {
             id: approval.id.clone(),
             namespace: approval.namespace.clone(),
             action: approval.action.clone(),
             title: approval.title.clone(),
-            url: answer.url.clone(),
+            url: String::new(),
             previous_denial: approval_display::previous_denial(approval),
             progress: approval_display::progress(approval),
-        }))
+        })
     }
 }
 
@@ -207,54 +207,6 @@ impl Pass {
     }
 }
 
-/// Whether the request of a check that consumes nothing would pass.
-pub(super) fn would_pass(answer: &RequireApprovalResponse) -> bool {
-    let state = answer.approval.as_ref().map(proto::Approval::state);
-    answer.outcome() == Outcome::NotRequired || state == Some(proto::ApprovalState::Approved)
-}
-
-/// What the gate's answer means for a request. This ignores `answer.replayed`. If a retry must not
-/// reach the backend, the caller must check that field first.
-pub(super) fn pass_or_rejection(answer: &RequireApprovalResponse) -> Result<Pass, Rejection> {
-    let outcome = answer.outcome();
-    let Some(approval) = &answer.approval else {
-        // A case of the policy allows the operation.
-        if outcome == Outcome::NotRequired {
-            return Ok(Pass::default());
-        }
-        return Err(Rejection::unavailable("the authority gave no valid answer"));
-    };
-    let about = |kind, reason: &str, retry_after| Rejection {
-        approval: ApprovalSummary::of(answer),
-        blocked_reason: answer.blocked_reason.clone(),
-        retry_after,
-        ..Rejection::plain(kind, reason)
-    };
-    Err(match outcome {
-        Outcome::Approved => {
-            return Ok(Pass { approval: ApprovalSummary::of(answer), ..Pass::default() });
-        }
-        Outcome::Pending => {
-            about(RejectionKind::Pending, &approval.reason, Some(PENDING_RETRY_SECONDS))
-        }
-        Outcome::Denied => {
-            let denial =
-                approval.verdicts.iter().find(|one| one.decision() == proto::Decision::Deny);
-            let reason = denial.map_or("", |denial| denial.reason.as_str());
-            // Rounded up, because a client that retries too early is refused again.
-            let seconds = answer.retry_after.map(|wait| wait.seconds + i64::from(wait.nanos > 0));
-            about(
-                RejectionKind::Denied,
-                reason,
-                seconds.and_then(|seconds| seconds.try_into().ok()),
-            )
-        }
-        Outcome::NotRequired | Outcome::Unspecified => {
-            Rejection::unavailable("the authority gave no valid answer")
-        }
-    })
-}
-
 impl Rejection {
     pub(super) fn plain(kind: RejectionKind, reason: impl ToString) -> Self {
         Self {
@@ -316,10 +268,41 @@ impl Rejection {
         }
     }
 
-    /// For a check that consumes nothing, if its request [would pass](would_pass).
-    pub(super) fn ready(answer: &RequireApprovalResponse) -> Self {
+    /// For a check that consumes nothing, if a consuming check would pass. Envoy's protocol has no
+    /// third answer, so this is a rejection on the wire.
+    pub(super) fn ready(approval: Option<&proto::Approval>) -> Self {
         let why = "the request is permitted, but has not run yet; repeat it";
-        Self { approval: ApprovalSummary::of(answer), ..Self::plain(RejectionKind::Ready, why) }
+        Self {
+            approval: approval.map(ApprovalSummary::of),
+            ..Self::plain(RejectionKind::Ready, why)
+        }
+    }
+
+    pub(super) fn pending(
+        approval: &proto::Approval,
+        url: String,
+        blocked_reason: Option<String>,
+    ) -> Self {
+        let mut summary = ApprovalSummary::of(approval);
+        summary.url = url;
+        Self {
+            approval: Some(summary),
+            blocked_reason: blocked_reason.unwrap_or_default(),
+            retry_after: Some(PENDING_RETRY_SECONDS),
+            ..Self::plain(RejectionKind::Pending, &approval.reason)
+        }
+    }
+
+    pub(super) fn denied(approval: &proto::Approval, retry_after: SignedDuration) -> Self {
+        let denial = approval.verdicts.iter().find(|one| one.decision() == proto::Decision::Deny);
+        let reason = denial.map_or("", |denial| denial.reason.as_str());
+        // Rounded up, because a client that retries too early is refused again.
+        let seconds = retry_after.as_secs() + i64::from(retry_after.subsec_nanos() > 0);
+        Self {
+            approval: Some(ApprovalSummary::of(approval)),
+            retry_after: seconds.try_into().ok(),
+            ..Self::plain(RejectionKind::Denied, reason)
+        }
     }
 
     /// For a check of the headers alone that cannot be decided.
