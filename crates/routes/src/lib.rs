@@ -16,7 +16,7 @@
 //! | [`backend`] | the systems behind proxies, each with its [`Routes`] |
 //! | [`decision`] | a backend's decision about a request, in enforce and observe mode |
 //! | [`decode`] | decoders for gRPC and GraphQL |
-//! | [`words`] | guesses what an operation does from its wording |
+//! | [`advice`] | advice for policy authors |
 //!
 //! `approval-policy` reads the routes from the policy file, so the tests that start from such a
 //! file are in its module `route_tests`.
@@ -44,7 +44,7 @@ pub use self::{
     graphql::{GRAPHQL_FIELD, Graphql},
     grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE},
     invalid_value::InvalidValue,
-    matching::{closed::ClosedPath, template::Template},
+    matching::template::Template,
     read::{
         field_names::{field_names, header_names, is_name},
         form_fields::{is_same_field, pairs},
@@ -59,6 +59,7 @@ pub use self::{
     wait::Wait,
 };
 
+pub mod advice;
 pub mod backend;
 mod build;
 pub mod decision;
@@ -71,7 +72,6 @@ mod matching;
 mod read;
 mod refusal;
 mod wait;
-pub mod words;
 
 /// The context field that holds what the approval is bound to, besides the fields that a
 /// route names.

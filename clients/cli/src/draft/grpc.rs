@@ -4,8 +4,8 @@ use std::slice;
 
 use approval_routes::{
     Template,
+    advice::words,
     decode::grpc::{Descriptors, Method},
-    words,
 };
 
 use super::{

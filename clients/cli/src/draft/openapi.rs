@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use approval_routes::words::Wording;
+use approval_routes::advice::words::Wording;
 use serde_json::Value;
 
 use super::{

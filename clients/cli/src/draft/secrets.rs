@@ -6,8 +6,8 @@ use std::{
 };
 
 use approval_routes::{
+    advice::words::{is_in, split},
     is_secret_name,
-    words::{is_in, split},
 };
 use percent_encoding::percent_decode_str;
 use serde_json::Value;

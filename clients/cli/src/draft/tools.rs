@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use approval_core::approval::case_fold::fold;
-use approval_routes::words::{self, Wording};
+use approval_routes::advice::words::{self, Wording};
 use serde_json::Value;
 
 use super::{Draft, DraftError, Options, output::Writer, secrets::SecretFinder};

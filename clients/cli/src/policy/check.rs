@@ -12,7 +12,8 @@ use approval_policy::{
     severity::Severity,
 };
 use approval_routes::{
-    ClosedPath, Effect, GateRule, RefuseRule, Routes,
+    Effect, GateRule, RefuseRule, Routes,
+    advice::ClosedPath,
     backend::{Backend, Mode},
 };
 use jiff::SignedDuration;

@@ -49,7 +49,7 @@ impl Routes {
     }
 
     /// Whether a server may take a name for that of a gated or refused tool.
-    pub(super) fn may_be_gated_tool(&self, name: &str) -> bool {
+    pub(crate) fn may_be_gated_tool(&self, name: &str) -> bool {
         if let Some(tool) = self.find_tool(name).filter(|tool| !tool.tool.contains('*')) {
             return tool.effect.is_guarded();
         }
@@ -65,7 +65,7 @@ impl Routes {
 impl ParsedRequest<'_> {
     /// Whether a backend may interpret the request as a gated route or tool. Unlike
     /// [`gating`](Self::gating), this ignores whether the request is unlisted.
-    pub(super) fn may_reach_gate(&self) -> bool {
+    pub(crate) fn may_reach_gate(&self) -> bool {
         if let Some(reaches) = self.may_reach_graphql_gate() {
             return reaches;
         }

@@ -16,8 +16,7 @@ use crate::{
     backend::{Backend, Mode},
 };
 
-mod enforced;
-mod examples;
+pub(crate) mod enforced;
 mod graphql;
 mod group;
 mod grpc_method;

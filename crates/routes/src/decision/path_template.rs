@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::{Routes, read::path::Path, words};
+use crate::{Routes, advice::words, read::path::Path};
 
 /// Stands for a segment that a group's path template does not keep.
 pub const ID: &str = "{id}";

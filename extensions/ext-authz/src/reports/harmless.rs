@@ -1,6 +1,6 @@
 //! Guesses whether a path is harmless enough to suggest an `allow` route for it.
 
-use approval_routes::words;
+use approval_routes::advice::words;
 
 /// Words of paths on which the body chooses the operation.
 const DISPATCHER_WORDS: &str = "graphql gql rpc jsonrpc xmlrpc mcp batch bulk sql exec execute \

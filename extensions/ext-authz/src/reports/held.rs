@@ -11,9 +11,9 @@ use approval_core::{
 use approval_policy::title::RequestLine;
 use approval_routes::{
     Effect, Path, Route, Routes, Template,
+    advice::words,
     backend::Backend,
     decision::{GRAPHQL, ID, TOOL_CALL, example_path},
-    words,
 };
 
 use super::{

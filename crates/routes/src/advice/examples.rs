@@ -1,7 +1,8 @@
 //! Tests a suggested route against an example request before it is offered.
 
-use super::group::READS;
-use crate::{Effect, HttpRequest, Path, Route, Routes, Settings, Template, backend::Backend};
+use crate::{
+    Effect, HttpRequest, Path, Route, Routes, Settings, Template, backend::Backend, decision::READS,
+};
 
 impl Routes {
     /// Whether a request with this method and path would match a route.
