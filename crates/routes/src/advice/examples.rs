@@ -1,7 +1,10 @@
 //! Tests a suggested route against an example request before it is offered.
 
 use crate::{
-    Effect, HttpRequest, Path, Route, Routes, Settings, Template, backend::Backend, decision::READS,
+    Effect, HttpRequest, Path, Route, Routes, Settings, Template,
+    backend::Backend,
+    decision::{READS, enforced},
+    matching,
 };
 
 impl Routes {
@@ -9,20 +12,21 @@ impl Routes {
     pub fn lists(&self, method: &str, target: &str) -> bool {
         let request = HttpRequest { method, target, ..HttpRequest::default() };
         let settings = Settings::default();
-        self.parse(&request, &settings).route().is_ok()
+        matching::find_route(&self.parse(&request, &settings)).is_ok()
     }
 
     /// Whether a route would let a handshake with this path upgrade.
     pub fn lists_websocket(&self, target: &str) -> bool {
         let request = HttpRequest { method: "GET", target, ..HttpRequest::default() };
-        self.parse(&request, &Settings::default()).has_websocket_route()
+        matching::has_websocket_route(&self.parse(&request, &Settings::default()))
     }
 
     /// Whether a request with this method and path would match an `allow` route.
     pub fn allows(&self, method: &str, target: &str) -> bool {
         let request = HttpRequest { method, target, ..HttpRequest::default() };
         let settings = Settings::default();
-        self.parse(&request, &settings).route().is_ok_and(|route| route.effect == Effect::Allow)
+        matching::find_route(&self.parse(&request, &settings))
+            .is_ok_and(|route| route.effect == Effect::Allow)
     }
 
     /// The route whose last field may hold the rest of the path, and its copy with `{name...}`.
@@ -61,7 +65,9 @@ impl Backend {
     pub fn may_reach_enforced(&self, method: &str, target: &str) -> bool {
         let request = HttpRequest { method, target, ..HttpRequest::default() };
         let settings = Settings::default();
-        self.enforced.as_ref().is_some_and(|only| only.parse(&request, &settings).may_reach_gate())
+        self.enforced
+            .as_ref()
+            .is_some_and(|only| enforced::may_reach_gate(&only.parse(&request, &settings)))
     }
 
     /// Whether an observed backend could treat a name as one of its enforced tools.

@@ -1,4 +1,4 @@
-//! Stage 3: builds the operation that approvers see, and that their approval covers.
+//! Stage 4: builds the operation that approvers see, and that their approval covers.
 
 pub(crate) mod covered;
 pub(crate) mod credentials;

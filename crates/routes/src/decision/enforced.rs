@@ -5,7 +5,9 @@
 
 use crate::{
     Cause, Effect, ParsedRequest, Refusal, Route, Routes, Template, Tool, Transport,
-    matching::closed::may_share_handler,
+    check::{self, body, overrides},
+    graphql,
+    matching::{self, closed::may_share_handler},
     read::{form_fields::is_same_field, path::Path},
 };
 
@@ -62,83 +64,83 @@ impl Routes {
     }
 }
 
-impl ParsedRequest<'_> {
-    /// Whether a backend may interpret the request as a gated route or tool. Unlike
-    /// [`gating`](Self::gating), this ignores whether the request is unlisted.
-    pub(crate) fn may_reach_gate(&self) -> bool {
-        if let Some(reaches) = self.may_reach_graphql_gate() {
-            return reaches;
-        }
-        let has_tools = !self.policy.tools.is_empty();
-        let call = match self.request.transport {
-            Transport::McpStdio if !has_tools => return false,
-            Transport::McpStdio => self.check_stdio(),
-            Transport::Http => {
-                let widened = self.widened_gates();
-                let mut gates: Vec<&Template> = widened.iter().collect();
-                gates.extend_from_slice(&self.gates);
-                let is_gated = self.may_have_route_of(&gates);
-                let Ok(is_on_gated_path) = self.check_fields_against(&gates) else { return true };
-                // A header that overrides the path always matters. Other overrides, such as of the
-                // method, matter only on a gated path, or if there are tools, which can be on any
-                // path.
-                let has_overriding_header = if is_on_gated_path || has_tools {
-                    self.request.check_headers().is_err()
-                } else {
-                    self.request.has_path_header()
-                };
-                if is_gated || has_overriding_header {
-                    return true;
-                }
-                self.check_body(None, is_on_gated_path)
-            }
-        };
-        match call {
-            Ok(None) => false,
-            Ok(Some(call)) => self.policy.may_be_gated_tool(&call.name),
-            Err(_) => true,
-        }
+/// Whether a backend may interpret the request as a gated route or tool. Unlike
+/// [`gating`](crate::stages::gating), this ignores whether the request is unlisted.
+pub(crate) fn may_reach_gate(parsed: &ParsedRequest<'_>) -> bool {
+    if let Some(reaches) = graphql::may_reach_gate(parsed) {
+        return reaches;
     }
-
-    /// Copies of the gated routes whose last field also matches slashes: `/files/{name...}` for
-    /// `/files/{name}`. A route is widened if no route continues its path, as `/files/{name}/tags`
-    /// would, or if the policy already has the widened route, perhaps without `enforce = true`.
-    fn widened_gates(&self) -> Vec<Template> {
-        let widened = self.gates.iter().filter_map(|gate| {
-            let widened = gate.with_rest()?;
-            let has_copy = self.routes.iter().any(|route| route.request == widened);
-            (has_copy || self.policy.is_leaf(gate)).then_some(widened)
-        });
-        widened.collect()
+    let has_tools = !parsed.policy.tools.is_empty();
+    let call = match parsed.request.transport {
+        Transport::McpStdio if !has_tools => return false,
+        Transport::McpStdio => check::stdio(parsed),
+        Transport::Http => {
+            let widened = widened_gates(parsed);
+            let mut gates: Vec<&Template> = widened.iter().collect();
+            gates.extend_from_slice(&parsed.gates);
+            let is_gated = may_have_route_of(parsed, &gates);
+            let Ok(is_on_gated_path) = overrides::check_fields_against(parsed, &gates) else {
+                return true;
+            };
+            // A header that overrides the path always matters. Other overrides, such as of the
+            // method, matter only on a gated path, or if there are tools, which can be on any
+            // path.
+            let has_overriding_header = if is_on_gated_path || has_tools {
+                parsed.request.check_headers().is_err()
+            } else {
+                parsed.request.has_path_header()
+            };
+            if is_gated || has_overriding_header {
+                return true;
+            }
+            body::check_body(parsed, None, is_on_gated_path)
+        }
+    };
+    match call {
+        Ok(None) => false,
+        Ok(Some(call)) => parsed.policy.may_be_gated_tool(&call.name),
+        Err(_) => true,
     }
+}
 
-    /// Whether the method and the path may lead to one of `gates`, which include the widened ones.
-    fn may_have_route_of(&self, gates: &[&Template]) -> bool {
-        let method = self.request.method;
-        let has_gate =
-            |path: &Path<'_>| gates.iter().any(|gate| gate.is_for(method) && gate.is_in(path));
-        match self.route_unless_mcp() {
-            Ok(None) => false,
-            Err(Refusal { cause: Cause::Policy, .. }) => true,
-            Ok(Some(route)) if route.effect.is_guarded() => true,
-            Ok(Some(route)) if route.request.is_wildcard() => has_gate(&self.path),
-            // An observed route must not hide a gate behind the encoded slashes of `{+name}`, or
-            // below a prefix such as `/en`.
-            Ok(Some(_)) => {
-                let is_prefixed = |gate: &&Template| {
-                    gate.is_for(method) && self.path.readings().any(|one| gate.is_below_prefix(one))
-                };
-                let readings = self.path.readings();
-                let mut plain = readings.filter_map(|path| path.with_plain_slashes(|_| false));
-                plain.any(|path| has_gate(&path)) || self.gates.iter().any(is_prefixed)
-            }
-            Err(_) => {
-                // No route accepts the request. The backend may still run a gated route's handler,
-                // even one for another method.
-                let mut same_handler =
-                    self.gates.iter().filter(|gate| may_share_handler(gate, method));
-                has_gate(&self.path) || same_handler.any(|gate| gate.is_in(&self.path))
-            }
+/// Copies of the gated routes whose last field also matches slashes: `/files/{name...}` for
+/// `/files/{name}`. A route is widened if no route continues its path, as `/files/{name}/tags`
+/// would, or if the policy already has the widened route, perhaps without `enforce = true`.
+fn widened_gates(parsed: &ParsedRequest<'_>) -> Vec<Template> {
+    let widened = parsed.gates.iter().filter_map(|gate| {
+        let widened = gate.with_rest()?;
+        let has_copy = parsed.routes.iter().any(|route| route.request == widened);
+        (has_copy || parsed.policy.is_leaf(gate)).then_some(widened)
+    });
+    widened.collect()
+}
+
+/// Whether the method and the path may lead to one of `gates`, which include the widened ones.
+fn may_have_route_of(parsed: &ParsedRequest<'_>, gates: &[&Template]) -> bool {
+    let method = parsed.request.method;
+    let has_gate =
+        |path: &Path<'_>| gates.iter().any(|gate| gate.is_for(method) && gate.is_in(path));
+    match matching::route_unless_mcp(parsed) {
+        Ok(None) => false,
+        Err(Refusal { cause: Cause::Policy, .. }) => true,
+        Ok(Some(route)) if route.effect.is_guarded() => true,
+        Ok(Some(route)) if route.request.is_wildcard() => has_gate(&parsed.path),
+        // An observed route must not hide a gate behind the encoded slashes of `{+name}`, or
+        // below a prefix such as `/en`.
+        Ok(Some(_)) => {
+            let is_prefixed = |gate: &&Template| {
+                gate.is_for(method) && parsed.path.readings().any(|one| gate.is_below_prefix(one))
+            };
+            let readings = parsed.path.readings();
+            let mut plain = readings.filter_map(|path| path.with_plain_slashes(|_| false));
+            plain.any(|path| has_gate(&path)) || parsed.gates.iter().any(is_prefixed)
+        }
+        Err(_) => {
+            // No route accepts the request. The backend may still run a gated route's handler,
+            // even one for another method.
+            let mut same_handler =
+                parsed.gates.iter().filter(|gate| may_share_handler(gate, method));
+            has_gate(&parsed.path) || same_handler.any(|gate| gate.is_in(&parsed.path))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A backend's decision about a request, in enforce mode and in observe mode.
+//! Stage 5: a backend's decision about a request, in enforce mode and in observe mode.
 //!
 //! An observed backend makes the same decision as any other. [`Backend::decide`] also says whether
 //! that decision takes effect, and under which [`Group`] it is counted.
@@ -14,6 +14,7 @@ pub use self::{
 use crate::{
     BodySent, Cause, ClientRequest, HttpRequest, Refusal, Settings, Treatment,
     backend::{Backend, Mode},
+    matching, stages,
 };
 
 pub(crate) mod enforced;
@@ -45,14 +46,14 @@ impl Backend {
     /// or tool is treated as in enforce mode.
     pub fn decide(&self, request: &HttpRequest<'_>, settings: &Settings) -> Decision {
         let parsed = self.routes.parse(request, settings);
-        let (treatment, mut group, client, is_graphql) = match parsed.graphql() {
+        let (treatment, mut group, client, is_graphql) = match crate::graphql::judge(&parsed) {
             Some(judgement) => {
                 let group = judgement.group();
                 (judgement.treatment, group, None, judgement.is_graphql_client)
             }
             None => {
-                let (treatment, route, call) = parsed.gating();
-                let group = parsed.group(&treatment, route, call.as_ref());
+                let (treatment, route, call) = stages::gating(&parsed);
+                let group = group::choose(&parsed, &treatment, route, call.as_ref());
                 (treatment, group, call.map(|call| call.client), false)
             }
         };
@@ -60,16 +61,19 @@ impl Backend {
             (Mode::Enforce, _) | (Mode::Observe, Treatment::Ungated) => false,
             (Mode::Observe, Treatment::Gated(_) | Treatment::Refused(_)) => {
                 let enforced = self.enforced.as_ref();
-                !enforced.is_some_and(|routes| routes.parse(request, settings).may_reach_gate())
+                !enforced.is_some_and(|routes| {
+                    enforced::may_reach_gate(&routes.parse(request, settings))
+                })
             }
         };
         let mut may_upgrade = false;
         if request.is_websocket_handshake() {
-            let is_listed = treatment == Treatment::Ungated && parsed.has_websocket_route();
+            let is_listed =
+                treatment == Treatment::Ungated && matching::has_websocket_route(&parsed);
             // Messages on a socket could reach any route, also an enforced one.
             may_upgrade = is_listed || self.mode == Mode::Observe && self.enforced.is_none();
             if !is_listed {
-                parsed.count_as_unlisted_websocket(&mut group);
+                group::count_as_unlisted_websocket(&parsed, &mut group);
             }
         }
         if is_waived || may_upgrade {

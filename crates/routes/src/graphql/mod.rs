@@ -24,6 +24,7 @@ use super::{
 use crate::{
     InvalidValue,
     decode::graphql::{Field, Masks, Operation, OperationType, Request, RequestError},
+    matching,
 };
 
 /// The context field of a request that holds the document, as a JSON object in a string.
@@ -101,188 +102,185 @@ pub(crate) struct Judgement<'a> {
     pub(crate) is_graphql_client: bool,
 }
 
-impl ParsedRequest<'_> {
-    /// `None`: the request cannot carry an operation to a GraphQL endpoint, so routes decide.
-    pub(crate) fn graphql(&self) -> Option<Judgement<'_>> {
-        let graphql = self.policy.graphql.as_ref().filter(|one| self.may_carry_operation(one))?;
-        let is_graphql_client =
-            graphql.endpoint.matches(&self.path) && self.request.header("upgrade").is_none();
-        let operation = match self.graphql_operation(graphql) {
-            Ok(operation) => operation,
-            Err(refusal) => {
-                let treatment = Treatment::Refused(refusal);
-                return Some(Judgement { treatment, field: None, rule: None, is_graphql_client });
-            }
-        };
-        let fields = operation.fields.iter().map(|field| {
-            let name = full_name(&operation, field);
-            (graphql.rule(&name), name, field)
-        });
-        // The strictest rule decides.
-        let (rule, name, field) =
-            fields.min_by_key(|(rule, ..)| match rule.map(|rule| &rule.effect) {
-                Some(Effect::Refuse(_)) => 0,
-                None => 1,
-                Some(Effect::Gate(_)) => 2,
-                Some(Effect::Allow) => 3,
-            })?;
-        let treatment = match rule.map(|rule| &rule.effect) {
-            Some(Effect::Refuse(refuse)) => Treatment::Refused(refuse.refusal()),
-            None => Treatment::Refused(Refusal::new(
-                Cause::UnlistedGraphqlField,
-                format!("the policy does not list {name}"),
-            )),
-            Some(Effect::Gate(gate)) => match self.gated_graphql_request(gate, &operation, field) {
-                Ok(gated) => Treatment::Gated(Box::new(gated)),
-                Err(why) => Treatment::Refused(Refusal::new(Cause::InvalidOperation, why)),
-            },
-            Some(Effect::Allow) => Treatment::Ungated,
-        };
-        Some(Judgement { treatment, field: Some(name), rule, is_graphql_client: true })
-    }
-
-    /// Whether a server may run a gated or refused field for the request. `None`: routes decide.
-    pub(crate) fn may_reach_graphql_gate(&self) -> Option<bool> {
-        let graphql = self.policy.graphql.as_ref().filter(|one| self.may_carry_operation(one))?;
-        let Ok(operation) = self.graphql_operation(graphql) else { return Some(true) };
-        let mut names = operation.fields.iter().map(|field| full_name(&operation, field));
-        Some(names.any(|name| graphql.rule(&name).is_some_and(|rule| rule.effect.is_guarded())))
-    }
-
-    fn may_carry_operation(&self, graphql: &Graphql) -> bool {
-        let request = self.request;
-        let [mount, _] = &graphql.mounts;
-        // Such as a CORS preflight, or the page of GraphiQL.
-        let is_bare = request.is(&["GET", "HEAD", "OPTIONS"])
-            && request.query().is_none()
-            && !request.is_websocket_handshake()
-            && self.has_no_body();
-        if request.transport != Transport::Http || is_bare || !mount.is_in(&self.path) {
-            return false;
+/// `None`: the request cannot carry an operation to a GraphQL endpoint, so routes decide.
+pub(crate) fn judge<'a>(parsed: &'a ParsedRequest<'_>) -> Option<Judgement<'a>> {
+    let graphql = parsed.policy.graphql.as_ref().filter(|one| may_carry_operation(parsed, one))?;
+    let is_graphql_client =
+        graphql.endpoint.matches(&parsed.path) && parsed.request.header("upgrade").is_none();
+    let operation = match read_operation(parsed, graphql) {
+        Ok(operation) => operation,
+        Err(refusal) => {
+            let treatment = Treatment::Refused(refusal);
+            return Some(Judgement { treatment, field: None, rule: None, is_graphql_client });
         }
-        // `/repos/graphql/issues` contains the endpoint `/graphql`, but does not start with it.
-        // Such a path counts as GraphQL unless its route has `graphql` as a literal segment.
-        let names_segments = |route: &Template| {
-            mount.words().all(|word| route.words().any(|own| is_same(word, own)))
-        };
-        self.path.readings().any(|path| mount.matches(path))
-            || !self.route().is_ok_and(|route| names_segments(&route.request))
-    }
-
-    fn has_no_body(&self) -> bool {
-        self.body.kind == BodyKind::Empty
-            && self.request.header("transfer-encoding").is_none()
-            && self.request.header("content-length").is_none_or(|length| length == "0")
-    }
-
-    fn graphql_operation(&self, graphql: &Graphql) -> Result<Operation, Refusal> {
-        let Self { request, body, path, .. } = self;
-        let invalid = |why: &str| Refusal::new(Cause::AmbiguousGraphql, why);
-        if !graphql.endpoint.matches(path) || !path.other_readings.is_empty() {
-            let endpoint = graphql.endpoint.path();
-            let why = format!(
-                "some servers treat this path as the GraphQL endpoint: send operations to \
-                 {endpoint}"
-            );
-            return Err(Refusal::new(Cause::AmbiguousGraphql, why));
-        } else if request.is_websocket_handshake() {
-            return Err(invalid("a WebSocket could carry any operation: send each as a POST"));
-        }
-        request.check_headers()?;
-        let read = match (request.method, request.query().unwrap_or_default()) {
-            ("GET", query) => {
-                body.check_complete(request.sent, false)?;
-                if !self.has_no_body() {
-                    return Err(invalid("a GET must not have a body: send it as a POST"));
-                }
-                Request::from_query(query, |name| graphql.ignores(name))
-            }
-            ("POST", _) if self.query.iter().all(|(name, _)| graphql.ignores(name)) => {
-                Request::from_json(self.graphql_body()?)
-            }
-            ("POST", _) => {
-                let why = "a POST must not have a query string: send only a body, or `ignore` its \
-                           fields";
-                return Err(invalid(why));
-            }
-            _ => return Err(invalid("GraphQL needs POST, or GET for a query")),
-        };
-        let document = read.map_err(|error| match error {
-            RequestError::BareHash => Refusal::new(Cause::PersistedQuery, error.to_string()),
-            RequestError::Invalid(why) => invalid(&why),
+    };
+    let fields = operation.fields.iter().map(|field| {
+        let name = full_name(&operation, field);
+        (graphql.rule(&name), name, field)
+    });
+    // The strictest rule decides.
+    let (rule, name, field) =
+        fields.min_by_key(|(rule, ..)| match rule.map(|rule| &rule.effect) {
+            Some(Effect::Refuse(_)) => 0,
+            None => 1,
+            Some(Effect::Gate(_)) => 2,
+            Some(Effect::Allow) => 3,
         })?;
-        let operation = Operation::of(document).map_err(|why| invalid(&why))?;
-        if request.method == "GET" && operation.operation_type == OperationType::Mutation {
-            return Err(invalid("a mutation must not use GET: send it as a POST"));
-        }
-        Ok(operation)
-    }
+    let treatment = match rule.map(|rule| &rule.effect) {
+        Some(Effect::Refuse(refuse)) => Treatment::Refused(refuse.refusal()),
+        None => Treatment::Refused(Refusal::new(
+            Cause::UnlistedGraphqlField,
+            format!("the policy does not list {name}"),
+        )),
+        Some(Effect::Gate(gate)) => match gated_request(parsed, gate, &operation, field) {
+            Ok(gated) => Treatment::Gated(Box::new(gated)),
+            Err(why) => Treatment::Refused(Refusal::new(Cause::InvalidOperation, why)),
+        },
+        Some(Effect::Allow) => Treatment::Ungated,
+    };
+    Some(Judgement { treatment, field: Some(name), rule, is_graphql_client: true })
+}
 
-    fn graphql_body(&self) -> Result<&RawValue, Refusal> {
-        let Self { request, body, .. } = self;
-        let invalid = |why: &str| Refusal::new(Cause::AmbiguousGraphql, why);
-        let content_type = request.header("content-type").unwrap_or_default();
-        if body.kind == BodyKind::Multipart {
-            return Err(invalid("uploads are not supported: send files apart from GraphQL"));
-        } else if !CONTENT_TYPES.contains(&&*content_type.to_ascii_lowercase().replace(' ', "")) {
-            return Err(invalid("a GraphQL request must have Content-Type: application/json"));
-        }
-        body.check_complete(request.sent, true)?;
-        match (body.error, body.json) {
-            (None, Some(json)) => Ok(json),
-            (error, _) => Err(invalid(&format!("the body {}", error.unwrap_or("must be JSON")))),
-        }
-    }
+/// Whether a server may run a gated or refused field for the request. `None`: routes decide.
+pub(crate) fn may_reach_gate(parsed: &ParsedRequest<'_>) -> Option<bool> {
+    let graphql = parsed.policy.graphql.as_ref().filter(|one| may_carry_operation(parsed, one))?;
+    let Ok(operation) = read_operation(parsed, graphql) else { return Some(true) };
+    let mut names = operation.fields.iter().map(|field| full_name(&operation, field));
+    Some(names.any(|name| graphql.rule(&name).is_some_and(|rule| rule.effect.is_guarded())))
+}
 
-    fn gated_graphql_request(
-        &self,
-        rule: &GateRule,
-        operation: &Operation,
-        field: &Field,
-    ) -> Result<GatedRequest, String> {
-        let name = full_name(operation, field);
-        if operation.fields.len() > 1 {
-            return Err(format!(
-                "{name} needs an approval, so it must be the only top-level field, and occur \
-                 once: send each field or alias in its own request"
-            ));
-        }
-        let key = self.settings.redaction_key.as_ref();
-        let covered = rule.covered(Location::Arguments, key);
-        let by_name = rule.covered_by_name(key);
-        let top_level = |arguments: &RawValue| covered.json(arguments);
-        let nested = |arguments: &RawValue| by_name.json(arguments);
-        let hash = |bytes: &[u8]| match key {
-            Some(key) => hex::encode(hmac::sign(key, bytes)),
-            None => sha256_hex(bytes),
-        };
-        let masks = Masks { top_level: &top_level, nested: &nested, hash: &hash };
-        let view = operation.view(field, &masks).map_err(|why| format!("the operation {why}"))?;
-        let bound = [("field", name.clone()), (GRAPHQL_FIELD, view.rest)];
-        let call = Call {
-            kind: CallKind::Graphql,
-            name: &name,
-            arguments: Some(&*view.arguments),
-            bound: bound.into_iter().map(|(key, text)| (key.to_owned(), text.into())).collect(),
-            unnamed: Vec::new(),
-        };
-        // Drop the query string, and any header into which a proxy has copied the target. In a
-        // `GET`, they contain the unmasked operation, and `view` already has the masked one.
-        let sent = self.request;
-        let is_copy = |value: &str| sent.query().is_some() && value == sent.target;
-        let headers: Vec<(&str, &str)> =
-            sent.headers.iter().copied().filter(|(_, value)| !is_copy(value)).collect();
-        let request = HttpRequest { target: sent.path(), headers: &headers, ..*sent };
-        let body = Body::decoded(&[], None, Vec::new());
-        let parts = RequestParts::new(&request, &[], &body, Some(&call));
-        let mut gated = rule.operation(&parts, None, None, Some(&call), self.settings)?;
-        // The policy's cases see only the values that the rule reads. If the operation has
-        // undeclared inputs, no case applies, not even one that only lowers the quorum.
-        gated.is_ambiguous =
-            !view.other_inputs.is_empty() || !rule.unnamed_content(&parts, Some(&call)).is_empty();
-        gated.unnamed = unnamed::shortened(gated.unnamed.into_iter().chain(view.other_inputs));
-        Ok(gated)
+fn may_carry_operation(parsed: &ParsedRequest<'_>, graphql: &Graphql) -> bool {
+    let request = parsed.request;
+    let [mount, _] = &graphql.mounts;
+    // Such as a CORS preflight, or the page of GraphiQL.
+    let is_bare = request.is(&["GET", "HEAD", "OPTIONS"])
+        && request.query().is_none()
+        && !request.is_websocket_handshake()
+        && has_no_body(parsed);
+    if request.transport != Transport::Http || is_bare || !mount.is_in(&parsed.path) {
+        return false;
     }
+    // `/repos/graphql/issues` contains the endpoint `/graphql`, but does not start with it.
+    // Such a path counts as GraphQL unless its route has `graphql` as a literal segment.
+    let names_segments =
+        |route: &Template| mount.words().all(|word| route.words().any(|own| is_same(word, own)));
+    parsed.path.readings().any(|path| mount.matches(path))
+        || !matching::find_route(parsed).is_ok_and(|route| names_segments(&route.request))
+}
+
+fn has_no_body(parsed: &ParsedRequest<'_>) -> bool {
+    parsed.body.kind == BodyKind::Empty
+        && parsed.request.header("transfer-encoding").is_none()
+        && parsed.request.header("content-length").is_none_or(|length| length == "0")
+}
+
+fn read_operation(parsed: &ParsedRequest<'_>, graphql: &Graphql) -> Result<Operation, Refusal> {
+    let ParsedRequest { request, body, path, .. } = parsed;
+    let invalid = |why: &str| Refusal::new(Cause::AmbiguousGraphql, why);
+    if !graphql.endpoint.matches(path) || !path.other_readings.is_empty() {
+        let endpoint = graphql.endpoint.path();
+        let why = format!(
+            "some servers treat this path as the GraphQL endpoint: send operations to \
+             {endpoint}"
+        );
+        return Err(Refusal::new(Cause::AmbiguousGraphql, why));
+    } else if request.is_websocket_handshake() {
+        return Err(invalid("a WebSocket could carry any operation: send each as a POST"));
+    }
+    request.check_headers()?;
+    let read = match (request.method, request.query().unwrap_or_default()) {
+        ("GET", query) => {
+            body.check_complete(request.sent, false)?;
+            if !has_no_body(parsed) {
+                return Err(invalid("a GET must not have a body: send it as a POST"));
+            }
+            Request::from_query(query, |name| graphql.ignores(name))
+        }
+        ("POST", _) if parsed.query.iter().all(|(name, _)| graphql.ignores(name)) => {
+            Request::from_json(json_body(parsed)?)
+        }
+        ("POST", _) => {
+            let why = "a POST must not have a query string: send only a body, or `ignore` its \
+                       fields";
+            return Err(invalid(why));
+        }
+        _ => return Err(invalid("GraphQL needs POST, or GET for a query")),
+    };
+    let document = read.map_err(|error| match error {
+        RequestError::BareHash => Refusal::new(Cause::PersistedQuery, error.to_string()),
+        RequestError::Invalid(why) => invalid(&why),
+    })?;
+    let operation = Operation::of(document).map_err(|why| invalid(&why))?;
+    if request.method == "GET" && operation.operation_type == OperationType::Mutation {
+        return Err(invalid("a mutation must not use GET: send it as a POST"));
+    }
+    Ok(operation)
+}
+
+fn json_body<'a>(parsed: &'a ParsedRequest<'_>) -> Result<&'a RawValue, Refusal> {
+    let ParsedRequest { request, body, .. } = parsed;
+    let invalid = |why: &str| Refusal::new(Cause::AmbiguousGraphql, why);
+    let content_type = request.header("content-type").unwrap_or_default();
+    if body.kind == BodyKind::Multipart {
+        return Err(invalid("uploads are not supported: send files apart from GraphQL"));
+    } else if !CONTENT_TYPES.contains(&&*content_type.to_ascii_lowercase().replace(' ', "")) {
+        return Err(invalid("a GraphQL request must have Content-Type: application/json"));
+    }
+    body.check_complete(request.sent, true)?;
+    match (body.error, body.json) {
+        (None, Some(json)) => Ok(json),
+        (error, _) => Err(invalid(&format!("the body {}", error.unwrap_or("must be JSON")))),
+    }
+}
+
+fn gated_request(
+    parsed: &ParsedRequest<'_>,
+    rule: &GateRule,
+    operation: &Operation,
+    field: &Field,
+) -> Result<GatedRequest, String> {
+    let name = full_name(operation, field);
+    if operation.fields.len() > 1 {
+        return Err(format!(
+            "{name} needs an approval, so it must be the only top-level field, and occur \
+             once: send each field or alias in its own request"
+        ));
+    }
+    let key = parsed.settings.redaction_key.as_ref();
+    let covered = rule.covered(Location::Arguments, key);
+    let by_name = rule.covered_by_name(key);
+    let top_level = |arguments: &RawValue| covered.json(arguments);
+    let nested = |arguments: &RawValue| by_name.json(arguments);
+    let hash = |bytes: &[u8]| match key {
+        Some(key) => hex::encode(hmac::sign(key, bytes)),
+        None => sha256_hex(bytes),
+    };
+    let masks = Masks { top_level: &top_level, nested: &nested, hash: &hash };
+    let view = operation.view(field, &masks).map_err(|why| format!("the operation {why}"))?;
+    let bound = [("field", name.clone()), (GRAPHQL_FIELD, view.rest)];
+    let call = Call {
+        kind: CallKind::Graphql,
+        name: &name,
+        arguments: Some(&*view.arguments),
+        bound: bound.into_iter().map(|(key, text)| (key.to_owned(), text.into())).collect(),
+        unnamed: Vec::new(),
+    };
+    // Drop the query string, and any header into which a proxy has copied the target. In a
+    // `GET`, they contain the unmasked operation, and `view` already has the masked one.
+    let sent = parsed.request;
+    let is_copy = |value: &str| sent.query().is_some() && value == sent.target;
+    let headers: Vec<(&str, &str)> =
+        sent.headers.iter().copied().filter(|(_, value)| !is_copy(value)).collect();
+    let request = HttpRequest { target: sent.path(), headers: &headers, ..*sent };
+    let body = Body::decoded(&[], None, Vec::new());
+    let parts = RequestParts::new(&request, &[], &body, Some(&call));
+    let mut gated = rule.operation(&parts, None, None, Some(&call), parsed.settings)?;
+    // The policy's cases see only the values that the rule reads. If the operation has
+    // undeclared inputs, no case applies, not even one that only lowers the quorum.
+    gated.is_ambiguous =
+        !view.other_inputs.is_empty() || !rule.unnamed_content(&parts, Some(&call)).is_empty();
+    gated.unnamed = unnamed::shortened(gated.unnamed.into_iter().chain(view.other_inputs));
+    Ok(gated)
 }
 
 fn full_name(operation: &Operation, field: &Field) -> String {

@@ -59,75 +59,74 @@ impl HttpRequest<'_> {
     }
 }
 
-impl ParsedRequest<'_> {
-    /// Validates a gRPC call on a gated route, as far as possible without the complete body.
-    /// Returns `None` if the request is not gRPC, and its path is not a method in the descriptors.
-    pub(crate) fn grpc_call(&self) -> Result<Option<Call<'_>>, Refusal> {
-        let request = self.request;
-        let descriptors = self.policy.descriptors.as_ref();
-        if !request.is_grpc() && !descriptors.is_some_and(|all| self.may_be_method_of(all)) {
-            return Ok(None);
-        }
-        let invalid =
-            |why: &str| Refusal::new(Cause::UnreadableGrpc, format!("a gated gRPC call {why}"));
-        if !request.is_protobuf_call() {
-            return Err(invalid("must be a POST of application/grpc or application/grpc+proto"));
-        }
-        let encoding = Encoding::of_header(request.header("grpc-encoding"))
-            .filter(|_| request.header("content-encoding").is_none())
-            .ok_or_else(|| invalid("must be uncompressed, or use grpc-encoding: gzip"))?;
-        // Otherwise a path variant of the method would hide the message from approvers.
-        let why = "a gated gRPC call must name a method in the backend's descriptors exactly";
-        let unknown = || Refusal::new(Cause::UnknownGrpcMethod, why);
-        let method = descriptors.map(|all| all.method(request.target).ok_or_else(unknown));
-        let method = method.transpose()?;
-        if method.is_some_and(Method::is_client_stream) || grpc::has_several_messages(request.body)
-        {
-            return Err(invalid("must be one message: a client stream can only be allowed"));
-        }
-        Ok(Some(Call { encoding, method }))
+/// Validates a gRPC call on a gated route, as far as possible without the complete body.
+/// Returns `None` if the request is not gRPC, and its path is not a method in the descriptors.
+pub(crate) fn check_call<'a>(parsed: &'a ParsedRequest<'_>) -> Result<Option<Call<'a>>, Refusal> {
+    let request = parsed.request;
+    let descriptors = parsed.policy.descriptors.as_ref();
+    if !request.is_grpc() && !descriptors.is_some_and(|all| may_be_method_of(parsed, all)) {
+        return Ok(None);
     }
+    let invalid =
+        |why: &str| Refusal::new(Cause::UnreadableGrpc, format!("a gated gRPC call {why}"));
+    if !request.is_protobuf_call() {
+        return Err(invalid("must be a POST of application/grpc or application/grpc+proto"));
+    }
+    let encoding = Encoding::of_header(request.header("grpc-encoding"))
+        .filter(|_| request.header("content-encoding").is_none())
+        .ok_or_else(|| invalid("must be uncompressed, or use grpc-encoding: gzip"))?;
+    // Otherwise a path variant of the method would hide the message from approvers.
+    let why = "a gated gRPC call must name a method in the backend's descriptors exactly";
+    let unknown = || Refusal::new(Cause::UnknownGrpcMethod, why);
+    let method = descriptors.map(|all| all.method(request.target).ok_or_else(unknown));
+    let method = method.transpose()?;
+    if method.is_some_and(Method::is_client_stream) || grpc::has_several_messages(request.body) {
+        return Err(invalid("must be one message: a client stream can only be allowed"));
+    }
+    Ok(Some(Call { encoding, method }))
+}
 
-    /// Connect and Twirp take JSON at a method's path, but with other names and with Base64 for
-    /// bytes, which the route would misread.
-    fn may_be_method_of(&self, descriptors: &Descriptors) -> bool {
-        let paths = self.path.readings().filter_map(|path| path.segments.as_ref());
-        let mut paths = paths.map(|segments| format!("/{}", segments.join("/")));
-        paths.any(|path| descriptors.methods().any(|(method, _)| is_same(method, &path)))
-    }
+/// Connect and Twirp take JSON at a method's path, but with other names and with Base64 for
+/// bytes, which the route would misread.
+fn may_be_method_of(parsed: &ParsedRequest<'_>, descriptors: &Descriptors) -> bool {
+    let paths = parsed.path.readings().filter_map(|path| path.segments.as_ref());
+    let mut paths = paths.map(|segments| format!("/{}", segments.join("/")));
+    paths.any(|path| descriptors.methods().any(|(method, _)| is_same(method, &path)))
+}
 
-    /// The message of a complete request that this rule gates. `None`: it is not a gRPC call.
-    pub(crate) fn grpc_message(&self, rule: &GateRule) -> Result<Option<Message<'_>>, Refusal> {
-        let Some(Call { encoding, method }) = self.grpc_call()? else { return Ok(None) };
-        let invalid =
-            |why: String| Refusal::new(Cause::UnreadableGrpc, format!("the gRPC message {why}"));
-        let body = self.request.body;
-        let max_bytes = self.settings.max_body_bytes.min(output_budget(body.len()));
-        let bytes = grpc::only_message(body, encoding, max_bytes);
-        let bytes = bytes.map_err(invalid)?;
-        let Some(method) = method else { return Ok(Some(Message::Opaque(body))) };
-        let read = rule.context.values().chain([&rule.workspace_id]);
-        let read: Vec<Vec<String>> = read.filter_map(path_in_body).collect();
-        // An unknown field can be a password, which could be guessed from a plain hash.
-        let hash = |bytes: &[u8]| match &self.settings.redaction_key {
-            Some(key) => hex::encode(hmac::sign(key, bytes)),
-            None => sha256_hex(bytes),
-        };
-        let covered = rule.covered(Location::Body, self.settings.redaction_key.as_ref());
-        let is_redacted = |field: &FieldDescriptor| {
-            self.policy.descriptors.as_ref().is_some_and(|all| all.is_redacted(field.full_name()))
-        };
-        let redact = |fields: &[FieldDescriptor], text: String| {
-            if !text.is_empty() && fields.iter().any(is_redacted) {
-                covered.hide(text)
-            } else {
-                Ok(text)
-            }
-        };
-        let decoded =
-            grpc::decode(&method.input(), &bytes, &read, &hash, &redact).map_err(invalid)?;
-        Ok(Some(Message::Decoded(bytes.into_owned(), decoded)))
-    }
+/// The message of a complete request that this rule gates. `None`: it is not a gRPC call.
+pub(crate) fn message<'a>(
+    parsed: &'a ParsedRequest<'_>,
+    rule: &GateRule,
+) -> Result<Option<Message<'a>>, Refusal> {
+    let Some(Call { encoding, method }) = check_call(parsed)? else { return Ok(None) };
+    let invalid =
+        |why: String| Refusal::new(Cause::UnreadableGrpc, format!("the gRPC message {why}"));
+    let body = parsed.request.body;
+    let max_bytes = parsed.settings.max_body_bytes.min(output_budget(body.len()));
+    let bytes = grpc::only_message(body, encoding, max_bytes);
+    let bytes = bytes.map_err(invalid)?;
+    let Some(method) = method else { return Ok(Some(Message::Opaque(body))) };
+    let read = rule.context.values().chain([&rule.workspace_id]);
+    let read: Vec<Vec<String>> = read.filter_map(path_in_body).collect();
+    // An unknown field can be a password, which could be guessed from a plain hash.
+    let hash = |bytes: &[u8]| match &parsed.settings.redaction_key {
+        Some(key) => hex::encode(hmac::sign(key, bytes)),
+        None => sha256_hex(bytes),
+    };
+    let covered = rule.covered(Location::Body, parsed.settings.redaction_key.as_ref());
+    let is_redacted = |field: &FieldDescriptor| {
+        parsed.policy.descriptors.as_ref().is_some_and(|all| all.is_redacted(field.full_name()))
+    };
+    let redact = |fields: &[FieldDescriptor], text: String| {
+        if !text.is_empty() && fields.iter().any(is_redacted) {
+            covered.hide(text)
+        } else {
+            Ok(text)
+        }
+    };
+    let decoded = grpc::decode(&method.input(), &bytes, &read, &hash, &redact).map_err(invalid)?;
+    Ok(Some(Message::Decoded(bytes.into_owned(), decoded)))
 }
 
 /// `/etcdserverpb.KV` for `/etcdserverpb.KV/Put`.

@@ -30,46 +30,48 @@ impl Route {
     }
 }
 
-impl ParsedRequest<'_> {
-    /// The refusal that closes a path to a route that matches it.
-    pub(crate) fn closing_refusal(&self, route: &Route, path: &Path<'_>) -> Option<Refusal> {
-        self.routes.iter().find(|one| one.closes(&route.request, path))?.indirect_refusal()
-    }
+/// The refusal that closes a path to a route that matches it.
+pub(crate) fn closing_refusal(
+    parsed: &ParsedRequest<'_>,
+    route: &Route,
+    path: &Path<'_>,
+) -> Option<Refusal> {
+    parsed.routes.iter().find(|one| one.closes(&route.request, path))?.indirect_refusal()
+}
 
-    /// Refuses a lookalike of an earlier gated route, such as `/purge.json` for `/purge`. `held` is
-    /// the gated route that the path matches. If it applied, the request would escape the earlier
-    /// route's quorum, stops and denials.
-    ///
-    /// If `held` is a wildcard, a route whose action has refusal conditions is protected even if
-    /// that route comes later, or is for another method that may share the handler.
-    pub(crate) fn check_evades_no_gate(
-        &self,
-        held: &Route,
-        path: &Path<'_>,
-    ) -> Result<(), Refusal> {
-        let position = self.routes.iter().position(|route| route.request == held.request);
-        let evaded = self.routes.iter().enumerate().find(|(at, route)| {
-            // Whether `route`, rather than `held`, would get a request for `/purge` itself.
-            let has_precedence = position.is_none_or(|position| *at < position)
-                && route.request.is_for(self.request.method)
-                && route.request.may_overlap(&held.request);
-            let closes =
-                |gate: &GateRule| has_precedence || gate.has_refusals && held.request.is_wildcard();
-            route.effect.gate_rule().is_some_and(closes)
-                && route.request != held.request
-                && closing_gate(&[&route.request], &held.request, path).is_some()
-        });
-        let Some((_, Route { request, .. })) = evaded else { return Ok(()) };
-        Err(unlisted(self.request.method, path, &format!(": some backends treat it as {request}")))
-    }
+/// Refuses a lookalike of an earlier gated route, such as `/purge.json` for `/purge`. `held` is
+/// the gated route that the path matches. If it applied, the request would escape the earlier
+/// route's quorum, stops and denials.
+///
+/// If `held` is a wildcard, a route whose action has refusal conditions is protected even if
+/// that route comes later, or is for another method that may share the handler.
+pub(crate) fn check_evades_no_gate(
+    parsed: &ParsedRequest<'_>,
+    held: &Route,
+    path: &Path<'_>,
+) -> Result<(), Refusal> {
+    let position = parsed.routes.iter().position(|route| route.request == held.request);
+    let evaded = parsed.routes.iter().enumerate().find(|(at, route)| {
+        // Whether `route`, rather than `held`, would get a request for `/purge` itself.
+        let has_precedence = position.is_none_or(|position| *at < position)
+            && route.request.is_for(parsed.request.method)
+            && route.request.may_overlap(&held.request);
+        let closes =
+            |gate: &GateRule| has_precedence || gate.has_refusals && held.request.is_wildcard();
+        route.effect.gate_rule().is_some_and(closes)
+            && route.request != held.request
+            && closing_gate(&[&route.request], &held.request, path).is_some()
+    });
+    let Some((_, Route { request, .. })) = evaded else { return Ok(()) };
+    Err(unlisted(parsed.request.method, path, &format!(": some backends treat it as {request}")))
+}
 
-    /// The refusal of a path that matches no route, but is a variant of a refused one.
-    pub(crate) fn lookalike_refusal(&self, path: &Path<'_>) -> Option<Refusal> {
-        let mut refused = self.routes.iter().filter(|route| route.effect.refuse_rule().is_some());
-        refused
-            .find(|route| route.request.is_for(self.request.method) && route.request.is_in(path))?
-            .indirect_refusal()
-    }
+/// The refusal of a path that matches no route, but is a variant of a refused one.
+pub(crate) fn lookalike_refusal(parsed: &ParsedRequest<'_>, path: &Path<'_>) -> Option<Refusal> {
+    let mut refused = parsed.routes.iter().filter(|route| route.effect.refuse_rule().is_some());
+    refused
+        .find(|route| route.request.is_for(parsed.request.method) && route.request.is_in(path))?
+        .indirect_refusal()
 }
 
 /// The gated route that closes a path to an `allow` route that matches it.

@@ -7,7 +7,7 @@ use super::{
     form_fields::{Field, pairs},
     multipart::Multipart,
 };
-use crate::{BodySent, Cause, HttpRequest, Refusal};
+use crate::HttpRequest;
 
 /// The kind of a body, according to its content type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,9 +33,9 @@ pub(crate) struct Body<'a> {
     pub(crate) form: Vec<Field>,
     pub(crate) multipart: Option<Multipart<'a>>,
     /// Whether we have the complete body.
-    is_complete: bool,
+    pub(crate) is_complete: bool,
     /// The proxy's limit in bytes, if the body has reached it.
-    reached_limit: Option<usize>,
+    pub(crate) reached_limit: Option<usize>,
     /// Set if the body is ambiguous: why backends may find different fields in it.
     pub(crate) error: Option<&'static str>,
     /// The parts of a gRPC message that approvers see only as a hash.
@@ -104,38 +104,6 @@ impl<'a> Body<'a> {
             error: None,
             unknown,
         }
-    }
-
-    /// Refuses a partial body. [`BodySent::NoBody`] can pass, because the backend gets no body
-    /// either, but not if the policy reads the body.
-    pub(crate) fn check_complete(
-        &self,
-        sent: BodySent,
-        policy_reads_body: bool,
-    ) -> Result<(), Refusal> {
-        let why = match sent {
-            BodySent::NoBody | BodySent::HeadersOnly if policy_reads_body => {
-                "the policy reads the body, but the proxy did not send it: Envoy and Traefik can"
-            }
-            BodySent::HeadersOnly => {
-                "the proxy must send the body, as Envoy and Traefik can, or drop it and set X-No-Body"
-            }
-            _ if self.is_complete => return Ok(()),
-            _ => {
-                if let Some(limit) = self.reached_limit {
-                    return Err(Refusal::new(
-                        Cause::IncompleteBody,
-                        format!(
-                            "the authority needs the complete body, but reads at most {limit} bytes \
-                         (proxy.max_body_bytes)"
-                        ),
-                    ));
-                }
-                "the authority needs the complete body, but it is truncated or has no \
-                 Content-Length"
-            }
-        };
-        Err(Refusal::new(Cause::IncompleteBody, why))
     }
 
     /// The JSON fields, regardless of the body's content type.

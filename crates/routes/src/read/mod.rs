@@ -5,7 +5,7 @@ pub(crate) mod call;
 pub(crate) mod field_names;
 pub(crate) mod form_fields;
 pub(crate) mod multipart;
-pub(crate) mod overrides;
+pub(crate) mod parsed;
 pub(crate) mod path;
 pub(crate) mod request;
 pub(crate) mod stdio;

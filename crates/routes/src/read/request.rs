@@ -1,7 +1,6 @@
 //! An HTTP request, as a proxy describes it.
 
 use super::{form_fields::normalise_name, path::Path};
-use crate::{Cause, Refusal};
 
 /// Set by Envoy if it sent the beginning of a longer body.
 const PARTIAL_BODY_HEADER: &str = "x-envoy-auth-partial-body";
@@ -12,7 +11,7 @@ const PATH_HEADERS: [&str; 6] =
     ["originalur", "rewriteur", "forwardeduri", "forwardedpath", "pathinfo", "scriptname"];
 
 /// Headers that the gate reads or sets.
-const GATE_HEADERS: [&str; 5] =
+pub(crate) const GATE_HEADERS: [&str; 5] =
     ["content-encoding", "content-length", "content-type", "idempotency-key", "x-approval-id"];
 
 /// Joins the values of a repeated header. No value contains a line feed, so the headers `a` and `b`
@@ -158,29 +157,9 @@ impl<'a> HttpRequest<'a> {
 
     /// Whether a header such as `X-Original-URL` names a path other than the request's own.
     /// `letters` is the header's name without punctuation.
-    fn overrides_path(&self, letters: &str, value: &str) -> bool {
+    pub(crate) fn overrides_path(&self, letters: &str, value: &str) -> bool {
         PATH_HEADERS.iter().any(|word| letters.contains(word))
             && ![self.target, self.path()].contains(&value)
-    }
-
-    /// Refuses a header that some backends interpret as another method, path or header.
-    pub(crate) fn check_headers(&self) -> Result<(), Refusal> {
-        // One buffer for all names, because this runs for each request.
-        let mut letters = String::with_capacity(64);
-        for &(name, value) in self.headers.iter().filter(|(name, _)| !name.starts_with(':')) {
-            letters.clear();
-            letters.extend(name.chars().filter(char::is_ascii_alphanumeric));
-            let has = |word: &str| letters.contains(word);
-            let replaced = match value {
-                _ if self.overrides_path(&letters, value) => "the path",
-                _ if has("method") && names_method(name) && !self.is(&[value]) => "the method",
-                _ if GATE_HEADERS.iter().any(|own| is_cgi_alias(name, own)) => "another header",
-                _ => continue,
-            };
-            let why = format!("{name:?} overrides {replaced} on some backends");
-            return Err(Refusal::new(Cause::OverridingHeader, why));
-        }
-        Ok(())
     }
 }
 
@@ -195,30 +174,6 @@ mod tests {
         }
         for name in ["payment_method", "access-control-request-method", "mcp-method", "http"] {
             assert!(!names_method(name), "{name}");
-        }
-    }
-
-    #[test]
-    fn headers_that_replace_others_or_the_path_are_refused() {
-        for (header, is_refused) in [
-            (("x-original-url", "/y"), true),
-            (("script_name", "/y"), true),
-            (("x-original-uri", "/x?a=1"), false),
-            (("x-forwarded-path", "/x"), false),
-            (("x-envoy-original-path", "/y"), false),
-            (("idempotency_key", "1"), true),
-            (("x_approval_id", "1"), true),
-            (("x-approval_id", "1"), true),
-            (("idempotency.key", "1"), true),
-            (("content_length", "1"), true),
-            (("x-http-method", "MERGE"), true),
-            (("x_team", "red"), false),
-            ((":path", "/x"), false),
-        ] {
-            let headers = [header];
-            let request =
-                HttpRequest { target: "/x?a=1", headers: &headers, ..HttpRequest::default() };
-            assert_eq!(request.check_headers().is_err(), is_refused, "{header:?}");
         }
     }
 }

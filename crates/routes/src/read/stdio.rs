@@ -4,7 +4,7 @@ use approval_api::json;
 use serde_json::{Value, value::RawValue};
 
 use super::tool_call::{EXTRA_FIELD_ERROR, McpMessage, Response, ToolCall};
-use crate::{Cause, HttpRequest, ParsedRequest, Refusal, Transport};
+use crate::{HttpRequest, Transport};
 
 /// Why a line cannot be forwarded. The message completes the sentence "the line ...".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,7 +45,7 @@ impl<'a> StdioMessage<'a> {
 }
 
 /// The JSON of a line, if every server reads it as one message.
-fn one_message(line: &[u8]) -> Result<&RawValue, String> {
+pub(crate) fn one_message(line: &[u8]) -> Result<&RawValue, String> {
     // JSON allows both as white space, and servers end a line at either.
     if line.strip_suffix(b"\r").unwrap_or(line).iter().any(|byte| b"\r\n".contains(byte)) {
         return Err("must not contain a line break".to_owned());
@@ -58,21 +58,5 @@ impl<'a> HttpRequest<'a> {
     pub fn stdio(line: &'a [u8]) -> Self {
         let headers = &[("content-type", "application/json")];
         Self { headers, body: line, transport: Transport::McpStdio, ..Self::default() }
-    }
-}
-
-impl ParsedRequest<'_> {
-    /// Checks that the line is unambiguous. Returns its tool call.
-    pub(crate) fn check_stdio(&self) -> Result<Option<ToolCall<'_>>, Refusal> {
-        let invalid = |why| Refusal::new(Cause::AmbiguousBody, format!("the line {why}"));
-        let message = one_message(self.request.body).map_err(invalid)?;
-        self.body.check_complete(self.request.sent, true)?;
-        let message = McpMessage::parse(Some(message)).map_err(invalid)?;
-        let mut call = self.policy.check_message(message).map_err(invalid)?;
-        if let Some(call) = &mut call {
-            // The call waits for the decision instead.
-            call.client.shows_pages = false;
-        }
-        Ok(call)
     }
 }
