@@ -128,6 +128,6 @@ fn warnings(caller: &Caller, namespace: &Namespace) -> Vec<String> {
                        ask the operator to check the issuer's alias_claim";
         warnings.push(warning.to_owned());
     }
-    warnings.extend(caller.no_groups().map(str::to_owned));
+    warnings.extend(caller.missing_groups_reason().map(str::to_owned));
     warnings
 }

@@ -181,10 +181,10 @@ fn require_role(caller: Caller) -> Result<Caller, Error> {
     tracing::info!(
         principal = %caller.principal(),
         groups = caller.groups().len(),
-        no_groups = caller.no_groups(),
+        no_groups = caller.missing_groups_reason(),
         "no role for the call"
     );
-    Err(refusal(caller.grants()))
+    Err(refusal(caller.accepted_grants()))
 }
 
 /// The bearer token. A request with two tokens is refused.

@@ -184,12 +184,12 @@ impl Rule {
 
 impl Policy {
     /// The values that keep the first `allow` case whose condition is true from matching a proxied
-    /// request. `unnamed`: the values that its route does not name.
+    /// request. `undeclared`: the values that its route neither reads nor ignores.
     pub fn unread_values(
         &self,
         operation: &Operation,
         proxied: Option<&Proxied>,
-        unnamed: &[String],
+        undeclared: &[String],
     ) -> Vec<String> {
         let rule = self.actions().get(&operation.action).filter(|rule| !rule.cases.is_empty());
         let mut matches =
@@ -199,7 +199,7 @@ impl Policy {
             CaseMatch::Yes | CaseMatch::No | CaseMatch::Unknown => None,
         });
         let values = unread.into_iter().flatten().flat_map(|field| match field.as_str() {
-            REQUEST_FIELD => unnamed.to_vec(),
+            REQUEST_FIELD => undeclared.to_vec(),
             _ => vec![format!("context.{field}")],
         });
         values.collect()

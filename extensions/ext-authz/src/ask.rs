@@ -36,14 +36,14 @@ pub(super) struct Ask {
     /// Whether the key is the proxy's id of the request, and not the sender's.
     pub(super) has_proxy_key: bool,
     /// The parts of the request that its route neither reads nor ignores, such as `query:force`.
-    pub(super) unnamed: Vec<String>,
+    pub(super) undeclared: Vec<String>,
 }
 
 impl AuthorizationService {
     /// Also sets the outcome of `counted`, or clears it if another check counts the request.
     pub(super) async fn ask(
         &self,
-        Ask { call, waiting, idempotent, has_proxy_key, unnamed }: Ask,
+        Ask { call, waiting, idempotent, has_proxy_key, undeclared }: Ask,
         caller: Caller,
         deadline: Option<Duration>,
         slot: &Arc<CallSlot>,
@@ -51,7 +51,8 @@ impl AuthorizationService {
     ) -> Result<Pass, Rejection> {
         // A client that changes a header on every retry creates a new request each time. Refuse the
         // call once too many such requests are pending.
-        if call.consumes.named().is_none() && unnamed.iter().any(|name| name.starts_with("header:"))
+        if call.consumes.named().is_none()
+            && undeclared.iter().any(|name| name.starts_with("header:"))
         {
             let variants =
                 variants(&self.approvals, &caller, &call.namespace, &call.operation).await;
@@ -114,10 +115,10 @@ impl AuthorizationService {
                 let ParsedRequire { namespace, operation, proxied, .. } = &call;
                 let hints = Hints {
                     other_headers: self.other_headers(&caller, namespace, operation).await,
-                    unnamed_values: caller.policy().unread_values(
+                    undeclared_values: caller.policy().unread_values(
                         operation,
                         proxied.as_ref(),
-                        &unnamed,
+                        &undeclared,
                     ),
                 };
                 if let Some(counted) = counted.as_mut().filter(|_| !hints.other_headers.is_empty())

@@ -175,7 +175,7 @@ impl AuthorizationService {
             Treatment::Gated(gated) => {
                 auth_layer::check_namespace(&check.metadata, gated.namespace.as_str())?;
                 let idempotent = gated.idempotent;
-                let unnamed = gated.unnamed.clone();
+                let undeclared = gated.undeclared.clone();
                 // An MCP client gives up without disconnecting, so its call could run unnoticed.
                 let wait = if is_tool_call { Wait::default() } else { gated.wait };
                 let waiting = Waiting { wait, is_separate: check.extensions.separate_wait };
@@ -184,7 +184,7 @@ impl AuthorizationService {
                         let ChosenKey { key, is_from_proxy: has_proxy_key } =
                             choose_key(call.key, &check.extensions, consumes)?;
                         let call = ParsedRequire { key, consumes, ..call };
-                        let ask = Ask { call, waiting, idempotent, has_proxy_key, unnamed };
+                        let ask = Ask { call, waiting, idempotent, has_proxy_key, undeclared };
                         Step::Ask(Box::new(ask))
                     }
                     Err(refused) => {

@@ -42,8 +42,8 @@ pub(crate) struct CallerSummary {
     principal: Principal,
     /// The grants of the method that it calls.
     grants: &'static [Grant],
-    /// See [`Caller::no_groups`].
-    no_groups: Option<String>,
+    /// See [`Caller::missing_groups_reason`].
+    missing_groups_reason: Option<String>,
     /// See [`groups_without_role`].
     groups_without_role: Option<String>,
 }
@@ -52,8 +52,8 @@ impl CallerSummary {
     pub(crate) fn of(caller: &Caller) -> Self {
         Self {
             principal: caller.principal().clone(),
-            grants: caller.grants(),
-            no_groups: caller.no_groups().map(str::to_owned),
+            grants: caller.accepted_grants(),
+            missing_groups_reason: caller.missing_groups_reason().map(str::to_owned),
             groups_without_role: groups_without_role(caller),
         }
     }
@@ -92,7 +92,7 @@ pub(crate) fn to_status_for(
     namespace: Option<&Namespace>,
 ) -> Status {
     let place = namespace.map(|name| format!(" in the namespace \"{name}\"")).unwrap_or_default();
-    let groups = match (&caller.no_groups, &caller.groups_without_role) {
+    let groups = match (&caller.missing_groups_reason, &caller.groups_without_role) {
         (Some(why), _) => format!("; your token has no groups, because {why}"),
         (None, Some(names)) => format!("; your groups are {names}"),
         (None, None) => String::new(),

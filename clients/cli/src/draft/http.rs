@@ -161,7 +161,7 @@ fn held_reads<'r, 'a>(writing: &'r [Route<'a>]) -> Result<Vec<(&'r Route<'a>, Te
         let template = route.template("GET").ok().filter(|template| !template.is_catch_all());
         let template = template
             .ok_or_else(|| format!("GET {path} sounds like a write, but no route can name it"))?;
-        if !held.iter().any(|(_, earlier)| earlier.includes(&template)) {
+        if !held.iter().any(|(_, earlier)| earlier.matches_all_of(&template)) {
             held.push((route, template));
         }
     }
@@ -189,7 +189,7 @@ fn closed_reads(held: &[(&Route<'_>, Template)], reading: &[Route<'_>]) -> Vec<T
         if let (Treatment::Refused(_), Ok(template)) = (treatment, route.template("GET"))
             && closed.len() < MAX_HELD_READS
             && !routes.shadows(&template)
-            && !closed.iter().any(|earlier| earlier.includes(&template))
+            && !closed.iter().any(|earlier| earlier.matches_all_of(&template))
         {
             closed.push(template);
         }
@@ -209,7 +209,7 @@ fn offer_queries(draft: &mut Writer<'_>, posts: &[Route<'_>]) {
         // `POST /logs/{id}` would also allow `POST /logs/_delete_by_query`.
         if template.is_catch_all()
             || writes.iter().any(|write| may_overlap(&shapes, write))
-            || offered.iter().any(|earlier| earlier.includes(&template))
+            || offered.iter().any(|earlier| earlier.matches_all_of(&template))
         {
             continue;
         }

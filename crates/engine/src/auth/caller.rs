@@ -70,9 +70,9 @@ pub struct Caller {
     alias: Option<Alias>,
     may_approve: bool,
     login_time: Option<Timestamp>,
-    no_groups: Option<String>,
+    missing_groups_reason: Option<String>,
     passkeys: Vec<Uuid>,
-    grants: &'static [Grant],
+    accepted_grants: &'static [Grant],
     policy: Arc<Policy>,
     commits: Commits,
     call: CallState,
@@ -87,10 +87,17 @@ impl Caller {
         access: &Access,
         credential: Credential,
         identity: Identity,
-        grants: &'static [Grant],
+        accepted_grants: &'static [Grant],
     ) -> Self {
-        let Identity { principal, groups, expires, alias, may_approve, login_time, no_groups } =
-            identity;
+        let Identity {
+            principal,
+            groups,
+            expires,
+            alias,
+            may_approve,
+            login_time,
+            missing_groups_reason,
+        } = identity;
         let policy = access.policy.clone();
         let commits = access.commits.clone();
         Self {
@@ -103,9 +110,9 @@ impl Caller {
             alias,
             may_approve,
             login_time,
-            no_groups,
+            missing_groups_reason,
             passkeys: Vec::new(),
-            grants,
+            accepted_grants,
             policy,
             commits,
             call: CallState::default(),
@@ -150,8 +157,8 @@ impl Caller {
     }
 
     /// Why its token names no groups.
-    pub fn no_groups(&self) -> Option<&str> {
-        self.no_groups.as_deref()
+    pub fn missing_groups_reason(&self) -> Option<&str> {
+        self.missing_groups_reason.as_deref()
     }
 
     /// The passkeys that an inbox user has used, to sign in or to confirm this call.
@@ -159,9 +166,9 @@ impl Caller {
         &self.passkeys
     }
 
-    /// The grants that the called method accepts. The caller does not necessarily have any of them.
-    pub fn grants(&self) -> &'static [Grant] {
-        self.grants
+    /// The grants that the called method accepts.
+    pub fn accepted_grants(&self) -> &'static [Grant] {
+        self.accepted_grants
     }
 
     /// The policy that gives it roles.
@@ -187,7 +194,7 @@ impl Caller {
     /// principal, and with [`Error::CertificateExpired`] if its certificate has expired.
     pub fn renewed(&self, access: &Access, now: Timestamp) -> Result<Self, Error> {
         let identity = access.identify(&self.credential, now)?;
-        let renewed = Self::new(access, self.credential.clone(), identity, self.grants);
+        let renewed = Self::new(access, self.credential.clone(), identity, self.accepted_grants);
         let renewed = Self { call: self.call.clone(), passkeys: self.passkeys.clone(), ..renewed };
         if renewed.principal == self.principal { Ok(renewed) } else { Err(Error::Unauthenticated) }
     }
@@ -218,7 +225,7 @@ impl Caller {
 
     /// Like [`Self::calling`], without a copy.
     pub fn into_calling(self, rpc: Rpc) -> Self {
-        Self { grants: rpc.grants(), ..self }
+        Self { accepted_grants: rpc.grants(), ..self }
     }
 
     /// The same session user with a different login time.
@@ -246,7 +253,7 @@ impl Caller {
     /// The namespaces in which the caller has a role for this call, in order.
     pub fn namespaces(&self) -> Selector<Namespace> {
         let is_granted =
-            |binding: &&Binding| self.grants.iter().any(|(role, _)| *role == binding.role);
+            |binding: &&Binding| self.accepted_grants.iter().any(|(role, _)| *role == binding.role);
         let mut namespaces = BTreeSet::new();
         for binding in self.bindings().filter(is_granted) {
             match &binding.namespaces {
@@ -311,7 +318,7 @@ impl Caller {
 
     /// The workspaces of a namespace for which the caller may make this call.
     pub fn scope(&self, namespace: &Namespace) -> Option<Scope> {
-        self.scope_by(self.grants, namespace, None)
+        self.scope_by(self.accepted_grants, namespace, None)
     }
 
     /// The workspaces of a namespace for which the caller may make another call.
@@ -325,7 +332,7 @@ impl Caller {
         let scope = self.scope(namespace);
         let mut bindings = self.bindings().filter(|binding| binding.namespaces.selects(namespace));
         let sees_own =
-            bindings.any(|binding| self.grants.contains(&(binding.role, GrantedFor::Own)));
+            bindings.any(|binding| self.accepted_grants.contains(&(binding.role, GrantedFor::Own)));
         let requested_by = sees_own.then(|| self.principal.clone());
         (scope.is_some() || sees_own).then(|| ReadScope {
             scope: scope.unwrap_or_else(|| Scope::Subtrees(Vec::new())),
@@ -351,7 +358,7 @@ impl Caller {
         bindings.any(|binding| {
             let is_everywhere = matches!(binding.workspaces, Selector::All);
             is_everywhere
-                && self.grants.iter().any(|(role, extent)| {
+                && self.accepted_grants.iter().any(|(role, extent)| {
                     *role == binding.role
                         && match extent {
                             GrantedFor::Workspaces => true,
@@ -366,7 +373,8 @@ impl Caller {
 
     /// Whether the caller may make this call at all.
     pub fn has_any_role(&self) -> bool {
-        self.bindings().any(|binding| self.grants.iter().any(|(role, _)| *role == binding.role))
+        self.bindings()
+            .any(|binding| self.accepted_grants.iter().any(|(role, _)| *role == binding.role))
     }
 
     fn scope_by(

@@ -72,7 +72,8 @@ impl ScopeCheck {
         };
         // To a caller who may not see it, the approval appears not to exist.
         covering(READERS_AND_REQUESTER).ok_or(Error::ApprovalNotFound)?;
-        let scope = covering(caller.grants()).ok_or_else(|| refusal(caller.grants()))?;
+        let scope =
+            covering(caller.accepted_grants()).ok_or_else(|| refusal(caller.accepted_grants()))?;
         if self.must_confirm {
             caller.confirm(&request.operation.action, now)?;
         }

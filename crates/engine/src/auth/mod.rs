@@ -86,7 +86,7 @@ pub struct Identity {
     /// 1.0, section 2).
     pub login_time: Option<Timestamp>,
     /// Why a token names no groups although its issuer has a `groups_claim`, and what to change.
-    pub no_groups: Option<String>,
+    pub missing_groups_reason: Option<String>,
 }
 
 impl Identity {
@@ -99,7 +99,7 @@ impl Identity {
             alias: None,
             may_approve: true,
             login_time: None,
-            no_groups: None,
+            missing_groups_reason: None,
         }
     }
 }

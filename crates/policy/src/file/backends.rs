@@ -63,7 +63,7 @@ impl GraphqlTable {
         let rules = routes::graphql_rules(self.rules, defaults, actions, errors);
         match Graphql::new(self.path.get_ref()) {
             Ok(mut graphql) => {
-                if routes.mcp_paths.iter().any(|path| path.includes(&graphql.endpoint)) {
+                if routes.mcp_paths.iter().any(|path| path.matches_all_of(&graphql.endpoint)) {
                     errors.add(&span, "graphql.path must differ from mcp.path");
                 }
                 graphql.rules = rules;

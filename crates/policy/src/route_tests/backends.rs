@@ -73,7 +73,7 @@ fn approval_covers_the_backend_and_denial_does_not() {
     assert_eq!(request_field("git", "backend"), "git");
     assert_eq!(held("git").reason.as_str(), "git: DELETE /w1");
     assert_eq!(held("git").denial_hash, held("api").denial_hash);
-    assert!(held("git").unnamed.is_empty(), "a case can still allow it");
+    assert!(held("git").undeclared.is_empty(), "a case can still allow it");
 }
 
 #[test]

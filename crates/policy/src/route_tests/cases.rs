@@ -159,7 +159,7 @@ fn values_that_keep_a_case_from_matching_are_named() {
     let unread = |sent| {
         let gated = gated(&policy, sent);
         let operation = gated.operation(Principal::parse("tokens:proxy").unwrap(), None);
-        policy.unread_values(&operation, Some(&gated.proxied()), &gated.unnamed).join(", ")
+        policy.unread_values(&operation, Some(&gated.proxied()), &gated.undeclared).join(", ")
     };
     let refund = "POST /refunds/w1";
     let small = r#"{"amount":10}"#;
@@ -198,7 +198,10 @@ fn body_in_which_the_route_finds_no_value_ends_the_case() {
             ),
         )
     });
-    assert_eq!((empty.unnamed, empty.denial_hash), (vec!["the body".to_owned()], none.denial_hash));
+    assert_eq!(
+        (empty.undeclared, empty.denial_hash),
+        (vec!["the body".to_owned()], none.denial_hash)
+    );
 }
 
 #[test]

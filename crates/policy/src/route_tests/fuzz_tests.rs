@@ -413,7 +413,7 @@ fn no_reading_of_an_escaped_path_runs_another_operation() {
         let (approved, outcome) = match policy.routes().gating(&request, &Settings::default()).0 {
             Treatment::Ungated if target.contains("%2") => (None, "allowed with escapes"),
             Treatment::Ungated => (None, "allowed"),
-            Treatment::Gated(gated) if gated.unnamed.is_empty() => {
+            Treatment::Gated(gated) if gated.undeclared.is_empty() => {
                 prop_assert_eq!(readings.len(), 1, "a case could allow {}", target);
                 (Some(gated), "held")
             }

@@ -120,9 +120,9 @@ fn mcp_path_in_another_reading_gets_no_exemption() {
 fn path_with_several_readings_is_unnamed_and_shares_their_denial() {
     let policy = object_store();
     let delete = |path: &str| gated(&policy, (&format!("DELETE {path}"), &[], ""));
-    assert_eq!(delete("/b/50%25%20off").unnamed, [] as [&str; 0]);
+    assert_eq!(delete("/b/50%25%20off").undeclared, [] as [&str; 0]);
     for path in ["/b/key%23x", "/b/%256bey"] {
-        assert_eq!(delete(path).unnamed, ["the other interpretations of the path"]);
+        assert_eq!(delete(path).undeclared, ["the other interpretations of the path"]);
         assert_eq!(delete(path).denial_hash, delete("/b/key").denial_hash, "{path}");
         assert_ne!(delete(path).context, delete("/b/key").context, "{path}");
     }

@@ -38,8 +38,9 @@ impl Routes {
                     continue;
                 }
                 let opener = self.opener(&gates, method, &path);
-                let is_new =
-                    |opener: &Template| !closed.iter().any(|one| one.opener.covers(opener));
+                let is_new = |opener: &Template| {
+                    !closed.iter().any(|one| one.opener.makes_redundant(opener))
+                };
                 closed.extend(opener.filter(is_new).map(|opener| ClosedPath {
                     gated,
                     wildcard,
@@ -82,9 +83,9 @@ impl Routes {
             self.routes.iter().filter(|one| !one.is_fallback() || later.is_catch_all());
         earlier.any(|route| {
             if route.effect.is_guarded() {
-                route.request.includes(later)
+                route.request.matches_all_of(later)
             } else {
-                route.request.covers(later)
+                route.request.makes_redundant(later)
             }
         })
     }

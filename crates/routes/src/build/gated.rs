@@ -26,7 +26,7 @@ pub struct GatedRequest {
     pub other_denial_hashes: Vec<RequestHash>,
     /// The values that the route neither reads nor ignores, such as `query:force`. No case allows
     /// a request that has any. The sender chose their names, so escape them.
-    pub unnamed: Vec<String>,
+    pub undeclared: Vec<String>,
     /// As in [`Proxied::is_ambiguous`].
     pub is_ambiguous: bool,
     /// A summary of the request, for approvers.
@@ -50,7 +50,7 @@ impl GatedRequest {
     /// The facts that the policy and the gate need besides the operation.
     pub fn proxied(&self) -> Proxied {
         Proxied {
-            is_fully_declared: self.unnamed.is_empty(),
+            is_fully_declared: self.undeclared.is_empty(),
             is_ambiguous: self.is_ambiguous,
             other_workspaces: self.other_workspaces.clone(),
             may_ignore_case: self.may_ignore_case,

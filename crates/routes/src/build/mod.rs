@@ -8,5 +8,5 @@ pub(crate) mod path_variants;
 pub(crate) mod secrets;
 pub(crate) mod source;
 pub(crate) mod tool_meta;
-pub(crate) mod unnamed;
+pub(crate) mod undeclared;
 pub(crate) mod volatile;

@@ -17,7 +17,7 @@ use super::{
     path_variants::other_workspaces,
     secrets::Secrets,
     source::{Location, RequestParts, Source, decimal},
-    unnamed,
+    undeclared,
     volatile::volatile_query_fields,
 };
 use crate::{
@@ -97,8 +97,9 @@ impl GateRule {
         let tool = call.map(|call| call.name);
         // If `named` has all of the content, its encoding must not matter: `10` or `10.0`, JSON or
         // a form. Otherwise a budget would allow a variant of a denied request.
-        let unnamed_content = self.unnamed_content(parts, call);
-        let denial_content = if unnamed_content.is_empty() { "" } else { &content.denial_content };
+        let undeclared_content = self.undeclared_content(parts, call);
+        let denial_content =
+            if undeclared_content.is_empty() { "" } else { &content.denial_content };
         // Nor must the encoding of the path: `a`, `%2561` or `a%23b`.
         let path = decoded_path.unwrap_or(parts.path);
         for (name, source) in &self.context {
@@ -135,14 +136,14 @@ impl GateRule {
         let other_hashes = variants.iter().map(|other| denial_hash(&other.workspace, &other.path));
         let mut other_hashes = other_hashes.collect::<Result<BTreeSet<_>, String>>()?;
         other_hashes.remove(&own_hash);
-        let unread_body = unnamed_content.is_empty() && call.is_none() && self.skips_body(parts);
+        let unread_body = undeclared_content.is_empty() && call.is_none() && self.skips_body(parts);
         let ambiguity = decoded_path.map(|_| "the other interpretations of the path".to_owned());
         let ambiguity = ambiguity.or(rival_gate.map(|gate| format!("a path that may be {gate}")));
         let ambiguity = ambiguity.or_else(|| parts.body.unknown.first().cloned());
         let is_ambiguous = ambiguity.is_some();
-        let unnamed = ambiguity.into_iter().chain(self.unnamed_outside_body(parts, settings));
-        let unnamed =
-            unnamed.chain(unnamed_content).chain(unread_body.then(|| "the body".to_owned()));
+        let undeclared = ambiguity.into_iter().chain(self.undeclared_outside_body(parts, settings));
+        let undeclared =
+            undeclared.chain(undeclared_content).chain(unread_body.then(|| "the body".to_owned()));
         Ok(GatedRequest {
             namespace: self.namespace.clone(),
             other_workspaces: other_workspaces(&workspace_id, &variants),
@@ -153,7 +154,7 @@ impl GateRule {
             context,
             denial_hash: own_hash,
             other_denial_hashes: other_hashes.into_iter().collect(),
-            unnamed: unnamed::shortened(unnamed),
+            undeclared: undeclared::shortened(undeclared),
             is_ambiguous,
             reason: self.reason(parts, call)?,
             wait: self.wait,

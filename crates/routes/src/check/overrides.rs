@@ -56,12 +56,12 @@ pub(crate) fn check_fields_against(
         let is_in_field = fields.clone().any(|(name, value)| {
             gate.may_match_field_text(name) || gate.may_match_field_text(value)
         });
-        if destination.as_ref().is_some_and(|path| gate.is_in(path)) {
+        if destination.as_ref().is_some_and(|path| gate.matches_leniently(path)) {
             return invalid(format!("the Destination header is the path of {gate}"));
         } else if is_in_field && gate.is_for(request.method) {
             return invalid(format!("a field is the path of {gate}"));
         }
-        is_on_gated_path |= is_in_field || gate.is_in(path);
+        is_on_gated_path |= is_in_field || gate.matches_leniently(path);
     }
     if !is_on_gated_path {
         return Ok(false);

@@ -118,8 +118,9 @@ fn widened_gates(parsed: &ParsedRequest<'_>) -> Vec<Template> {
 /// Whether the method and the path may lead to one of `gates`, which include the widened ones.
 fn may_have_route_of(parsed: &ParsedRequest<'_>, gates: &[&Template]) -> bool {
     let method = parsed.request.method;
-    let has_gate =
-        |path: &Path<'_>| gates.iter().any(|gate| gate.is_for(method) && gate.is_in(path));
+    let has_gate = |path: &Path<'_>| {
+        gates.iter().any(|gate| gate.is_for(method) && gate.matches_leniently(path))
+    };
     match matching::route_unless_mcp(parsed) {
         Ok(None) => false,
         Err(Refusal { cause: Cause::Policy, .. }) => true,
@@ -140,7 +141,7 @@ fn may_have_route_of(parsed: &ParsedRequest<'_>, gates: &[&Template]) -> bool {
             // even one for another method.
             let mut same_handler =
                 parsed.gates.iter().filter(|gate| may_share_handler(gate, method));
-            has_gate(&parsed.path) || same_handler.any(|gate| gate.is_in(&parsed.path))
+            has_gate(&parsed.path) || same_handler.any(|gate| gate.matches_leniently(&parsed.path))
         }
     }
 }

@@ -12,7 +12,7 @@ use super::{
     Transport, Treatment,
     build::{
         source::{Location, RequestParts},
-        unnamed,
+        undeclared,
     },
     read::{
         body::{Body, BodyKind},
@@ -157,7 +157,7 @@ fn may_carry_operation(parsed: &ParsedRequest<'_>, graphql: &Graphql) -> bool {
         && request.query().is_none()
         && !request.is_websocket_handshake()
         && has_no_body(parsed);
-    if request.transport != Transport::Http || is_bare || !mount.is_in(&parsed.path) {
+    if request.transport != Transport::Http || is_bare || !mount.matches_leniently(&parsed.path) {
         return false;
     }
     // `/repos/graphql/issues` contains the endpoint `/graphql`, but does not start with it.
@@ -263,7 +263,7 @@ fn gated_request(
         name: &name,
         arguments: Some(&*view.arguments),
         bound: bound.into_iter().map(|(key, text)| (key.to_owned(), text.into())).collect(),
-        unnamed: Vec::new(),
+        undeclared: Vec::new(),
     };
     // Drop the query string, and any header into which a proxy has copied the target. In a
     // `GET`, they contain the unmasked operation, and `view` already has the masked one.
@@ -278,8 +278,8 @@ fn gated_request(
     // The policy's cases see only the values that the rule reads. If the operation has
     // undeclared inputs, no case applies, not even one that only lowers the quorum.
     gated.is_ambiguous =
-        !view.other_inputs.is_empty() || !rule.unnamed_content(&parts, Some(&call)).is_empty();
-    gated.unnamed = unnamed::shortened(gated.unnamed.into_iter().chain(view.other_inputs));
+        !view.other_inputs.is_empty() || !rule.undeclared_content(&parts, Some(&call)).is_empty();
+    gated.undeclared = undeclared::shortened(gated.undeclared.into_iter().chain(view.other_inputs));
     Ok(gated)
 }
 

@@ -26,7 +26,8 @@ impl Route {
         let is_wider_write = other.is_wildcard() && !other.is_for("GET") && !refused.is_wildcard();
         self.effect.refuse_rule().is_some()
             && may_share_handler(refused, &other.method)
-            && (refused.may_be_bypassed_by(other, path) || is_wider_write && refused.is_in(path))
+            && (refused.may_be_bypassed_by(other, path)
+                || is_wider_write && refused.matches_leniently(path))
     }
 }
 
@@ -70,7 +71,9 @@ pub(crate) fn check_evades_no_gate(
 pub(crate) fn lookalike_refusal(parsed: &ParsedRequest<'_>, path: &Path<'_>) -> Option<Refusal> {
     let mut refused = parsed.routes.iter().filter(|route| route.effect.refuse_rule().is_some());
     refused
-        .find(|route| route.request.is_for(parsed.request.method) && route.request.is_in(path))?
+        .find(|route| {
+            route.request.is_for(parsed.request.method) && route.request.matches_leniently(path)
+        })?
         .indirect_refusal()
 }
 

@@ -64,7 +64,7 @@ pub(crate) fn find_route<'a>(parsed: &'a ParsedRequest<'_>) -> Result<&'a Route,
 fn route_of<'a>(parsed: &'a ParsedRequest<'_>, path: &Path<'_>) -> Result<&'a Route, Refusal> {
     let route = first_match(parsed, path)?;
     let Route { request: template, effect, .. } = route;
-    let may_reach = |gate: &&Template| !gate.is_catch_all() && gate.is_in(path);
+    let may_reach = |gate: &&Template| !gate.is_catch_all() && gate.matches_leniently(path);
     let has_one_workspace =
         effect.gate_rule().is_some_and(|gate| gate.workspace_id.constant().is_some());
     // Encoded slashes don't matter if a fallback holds the request in a constant workspace, and

@@ -154,7 +154,7 @@ impl Template {
 
     /// Whether a lenient backend may match a path to this template. Unlike [`Self::matches`], this
     /// finds `/v1/purge` in `/v1/purge.json`, `/en/v1/purge`, `/v1%2Fpurge` and `/purge`.
-    pub fn is_in(&self, path: &Path<'_>) -> bool {
+    pub fn matches_leniently(&self, path: &Path<'_>) -> bool {
         path.readings().any(|path| {
             let plain = path.with_plain_slashes(|_| false);
             plain.iter().chain([path]).any(|path| self.tails_found_in(path).next().is_some())
@@ -235,7 +235,7 @@ impl Template {
     }
 
     /// Whether this template matches every request that the other matches.
-    pub fn includes(&self, other: &Self) -> bool {
+    pub fn matches_all_of(&self, other: &Self) -> bool {
         // A policy compares all pairs of routes, and this rules out most without parsing a path.
         let differs = |(own, other): (&Segment, &Segment)| {
             own.kind == SegmentKind::Fixed
@@ -263,9 +263,10 @@ impl Template {
             && is_long_enough(other, self)
     }
 
-    /// Whether this template includes the other, and opens every gated path that the other opens.
-    pub(crate) fn covers(&self, other: &Self) -> bool {
-        self.includes(other)
+    /// Whether this template matches all of the other's requests, and opens every gated path that
+    /// the other opens.
+    pub(crate) fn makes_redundant(&self, other: &Self) -> bool {
+        self.matches_all_of(other)
             && literals(&other.path)
                 .all(|word| literals(&self.path).any(|name| is_same(word, name)))
             && suffixes(&other.path).all(|one| suffixes(&self.path).any(|own| is_same(one, own)))
@@ -425,19 +426,19 @@ mod tests {
     #[test]
     fn a_backend_may_find_a_template_behind_other_segments_or_without_the_first() {
         let secrets = template("POST /v1/Orgs/{org}/secrets/{name}");
-        let is_in = |path| secrets.is_in(&Path::read(path));
+        let matches = |path| secrets.matches_leniently(&Path::read(path));
         for path in [
             "/v1/orgs/o/secrets/a",
             "/en/v1/x/orgs.json/o/secrets/a",
             "/orgs/o/secrets/a",
             "//v1;/orgs/o/%2573ecrets",
         ] {
-            assert!(is_in(path), "{path}");
+            assert!(matches(path), "{path}");
         }
         for path in
             ["/v1/orgs/o/secrets", "/v1/orgs/o/x/secrets/a", "/en/orgs/o/secrets/a", "/v1;/orgs"]
         {
-            assert!(!is_in(path), "{path}");
+            assert!(!matches(path), "{path}");
         }
         assert!(
             secrets.may_match_field_text("orgs/o/secrets/a")
@@ -480,8 +481,8 @@ mod tests {
     }
 
     #[test]
-    fn one_template_covers_another() {
-        for (one, other, covers) in [
+    fn wider_template_with_the_same_literals_makes_another_redundant() {
+        for (one, other, expected) in [
             ("GET /a/{rest...}", "GET /A/{b}", true),
             ("GET /{rest...}", "GET /a/{b}", false),
             ("GET /a/{x}", "GET /A/{y}", true),
@@ -494,7 +495,7 @@ mod tests {
             ("GET /a/{x}:get", "GET /a/{y}:GET", true),
             ("PUT /{rest...}", "GET /a", false),
         ] {
-            assert_eq!(template(one).covers(&template(other)), covers, "{one} {other}");
+            assert_eq!(template(one).makes_redundant(&template(other)), expected, "{one} {other}");
         }
     }
 }

@@ -18,8 +18,8 @@ pub(crate) struct Call<'a> {
     pub(crate) arguments: Option<&'a RawValue>,
     /// The approval covers these context fields besides the arguments: `{"tool": "drop_db"}`.
     pub(crate) bound: Map<String, Value>,
-    /// [`ToolCall::unnamed`], each with the prefix `params.`. Empty for GraphQL.
-    pub(crate) unnamed: Vec<String>,
+    /// [`ToolCall::undeclared`], each with the prefix `params.`. Empty for GraphQL.
+    pub(crate) undeclared: Vec<String>,
 }
 
 impl<'a> Call<'a> {
@@ -30,7 +30,13 @@ impl<'a> Call<'a> {
                 call.others.iter().map(|(name, value)| (name.clone(), value.as_str().into()));
             bound.insert("params".to_owned(), Value::Object(others.collect()));
         }
-        let unnamed = call.unnamed.iter().map(|name| format!("params.{name}")).collect();
-        Self { kind: CallKind::Tool, name: &call.name, arguments: call.arguments, bound, unnamed }
+        let undeclared = call.undeclared.iter().map(|name| format!("params.{name}")).collect();
+        Self {
+            kind: CallKind::Tool,
+            name: &call.name,
+            arguments: call.arguments,
+            bound,
+            undeclared,
+        }
     }
 }

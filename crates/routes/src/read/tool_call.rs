@@ -56,7 +56,7 @@ pub(crate) struct ToolCall<'a> {
     pub(crate) others: BTreeMap<String, String>,
     /// The keys of `others`, except for a `_meta` that only describes the conversation. No rule
     /// names these parameters, so the action's cases cannot allow a call that has any.
-    pub(crate) unnamed: Vec<String>,
+    pub(crate) undeclared: Vec<String>,
 }
 
 /// A parsed message to an MCP server.
@@ -162,16 +162,16 @@ impl<'a> ToolCall<'a> {
             && capabilities.pointer(URL_ELICITATION_POINTER).is_some_and(Value::is_object);
         let compact = |(name, value): (&String, &&RawValue)| (name.clone(), json::compact(value));
         let mut others: BTreeMap<String, String> = params.iter().map(compact).collect();
-        let mut unnamed: Vec<String> = others.keys().cloned().collect();
+        let mut undeclared: Vec<String> = others.keys().cloned().collect();
         if let Some(meta) = BoundMeta::of(meta) {
-            unnamed.extend((!meta.is_conversation).then(|| "_meta".to_owned()));
+            undeclared.extend((!meta.is_conversation).then(|| "_meta".to_owned()));
             others.insert("_meta".to_owned(), meta.json);
         }
         let id = message.get("id").and_then(|id| serde_json::from_str(id.get()).ok());
         match id {
             Some(id @ (Value::String(_) | Value::Number(_))) => {
                 let client = ClientRequest { id, shows_pages, shown };
-                Ok(Self { client, name, arguments, others, unnamed })
+                Ok(Self { client, name, arguments, others, undeclared })
             }
             Some(_) | None => Err("must have an id in a tool call".to_owned()),
         }
@@ -333,7 +333,7 @@ mod tests {
             );
             let body = json::written(text.as_bytes()).expect("JSON");
             let call = call_in(Some(body), true).expect("valid").expect("a call");
-            (call.others, call.unnamed)
+            (call.others, call.undeclared)
         };
         // `#` is replaced with the attempt's number.
         let claude = r##"{"claudecode/toolUseId":"toolu_#","progressToken":#}"##;

@@ -158,8 +158,10 @@ impl<'a> Adviser<'a> {
         let path = Path::read(&example);
         let gated = backend.routes.routes.iter().filter(|route| route.effect.is_guarded());
         let gated = gated.filter(|route| !route.is_fallback());
-        let warning =
-            gated.map(|route| &route.request).find(|gate| gate.is_in(&path)).map(|gate| {
+        let warning = gated
+            .map(|route| &route.request)
+            .find(|gate| gate.matches_leniently(&path))
+            .map(|gate| {
                 format!(" Careful: some backends treat this path as the gated route {gate}.")
             });
         let warning = warning.unwrap_or_default();
@@ -191,7 +193,7 @@ impl<'a> Adviser<'a> {
         let may_be_gated = backend.routes.routes.iter().any(|route @ Route { request, .. }| {
             route.effect.is_guarded()
                 && request.is_for(method)
-                && (is_encoded || request.is_in(&path))
+                && (is_encoded || request.matches_leniently(&path))
         });
         let is_read = READS.contains(&method);
         let effect = if is_read && !may_be_gated {

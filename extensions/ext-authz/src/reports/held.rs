@@ -103,7 +103,9 @@ impl<'a> Offers<'a> {
         }
         let path = Path::read(&example);
         let names_it = |route: &Route| {
-            route.effect.is_guarded() && !route.is_fallback() && route.request.is_in(&path)
+            route.effect.is_guarded()
+                && !route.is_fallback()
+                && route.request.matches_leniently(&path)
         };
         if self.routes.routes.iter().any(names_it) || self.routes.shadows(&request) {
             return Err(NAMED);

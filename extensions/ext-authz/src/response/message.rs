@@ -14,7 +14,7 @@ impl Hints {
             ("It differs from an open approval only in these headers", &self.other_headers),
             (
                 "The policy cannot allow it automatically because of these values",
-                &self.unnamed_values,
+                &self.undeclared_values,
             ),
         ];
         let hints = hints.into_iter().filter(|(_, names)| !names.is_empty());

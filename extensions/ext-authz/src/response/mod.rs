@@ -149,7 +149,7 @@ pub(super) struct Hints {
     /// The differing headers, if it differs from another open approval only in its headers.
     pub(super) other_headers: Vec<String>,
     /// The request values, such as `query:force`, that keep an `allow` case from matching.
-    pub(super) unnamed_values: Vec<String>,
+    pub(super) undeclared_values: Vec<String>,
 }
 
 /// Permission to forward a request now, once.
@@ -349,8 +349,8 @@ impl Rejection {
                 if !self.hints.other_headers.is_empty() {
                     body["other_headers"] = self.hints.other_headers.clone().into();
                 }
-                if !self.hints.unnamed_values.is_empty() {
-                    body["unnamed_values"] = self.hints.unnamed_values.clone().into();
+                if !self.hints.undeclared_values.is_empty() {
+                    body["unnamed_values"] = self.hints.undeclared_values.clone().into();
                 }
                 if !self.blocked_reason.is_empty() {
                     body["blocked_reason"] = self.blocked_reason.as_str().into();

@@ -362,13 +362,20 @@ impl Inbox {
     ) -> Result<Response, Problem> {
         self.end_session(headers).await?;
         let caller = self.sign_in.caller(identity.clone(), passkey, Timestamp::now());
-        let Identity { principal, groups, alias, may_approve, login_time, no_groups, .. } =
-            identity;
+        let Identity {
+            principal,
+            groups,
+            alias,
+            may_approve,
+            login_time,
+            missing_groups_reason,
+            ..
+        } = identity;
         // Even without a role, they may be allowed to see an approval's page.
         let lacks_role = caller.is_ok_and(|caller| !caller.has_any_role());
         if lacks_role && !next.starts_with("/approvals/") {
-            tracing::info!(%principal, groups = groups.len(), no_groups, "no role on the inbox page");
-            return Err(no_role(&principal, no_groups.as_deref()));
+            tracing::info!(%principal, groups = groups.len(), no_groups = missing_groups_reason, "no role on the inbox page");
+            return Err(no_role(&principal, missing_groups_reason.as_deref()));
         }
         let key = new_key();
         let login_for = is_fresh.then(|| next.to_owned());
@@ -385,7 +392,7 @@ impl Inbox {
         };
         self.logins.begin_session(&key_hash(&key), &session).await.map_err(database_problem)?;
         let Session { principal, groups, .. } = &session;
-        tracing::info!(%principal, groups = groups.len(), no_groups, "signed in to the inbox page");
+        tracing::info!(%principal, groups = groups.len(), no_groups = missing_groups_reason, "signed in to the inbox page");
         Ok(redirect_with_cookies(
             next,
             &[self.set_cookie(SESSION_COOKIE, &key, LIFETIME.as_secs())],

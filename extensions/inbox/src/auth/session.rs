@@ -250,12 +250,13 @@ pub(crate) fn database_problem(failure: StoreError) -> Problem {
     Problem { next, ..Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Something went wrong", text) }
 }
 
-/// The error page for a user without a role. `no_groups` says why the login has no groups.
-pub(crate) fn no_role(principal: &Principal, no_groups: Option<&str>) -> Problem {
-    let no_groups = no_groups.map(|why| format!(" Your sign-in has no groups: {why}."));
+/// The error page for a user without a role.
+pub(crate) fn no_role(principal: &Principal, missing_groups_reason: Option<&str>) -> Problem {
+    let explanation =
+        missing_groups_reason.map(|why| format!(" Your sign-in has no groups: {why}."));
     let text = format!(
         "You are signed in as {principal}, and the policy gives this name no role.{} Ask your administrator for one.",
-        no_groups.unwrap_or_default()
+        explanation.unwrap_or_default()
     );
     let next = ("Sign in with another account", login_again_path("/"));
     Problem { next, ..Problem::new(StatusCode::FORBIDDEN, "You don't have access", text) }

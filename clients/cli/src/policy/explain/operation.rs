@@ -184,7 +184,7 @@ pub(super) fn case_explanation(
                 if let Some(gated) = gated.filter(|_| !rest.is_empty()) {
                     text += &format!(
                         "\ncase {number} would allow it, but the route neither reads nor ignores {}",
-                        Sentence(&gated.unnamed.join(", "))
+                        Sentence(&gated.undeclared.join(", "))
                     );
                 }
             }

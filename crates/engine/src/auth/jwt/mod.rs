@@ -219,7 +219,7 @@ impl Issuer {
         let principal =
             principal.map_err(|why| TokenError::Subject(claim.clone(), why.to_string()))?;
         let (alias, may_approve) = self.alias(claims);
-        let (groups, no_groups) = match self.groups(claims) {
+        let (groups, missing_groups_reason) = match self.groups(claims) {
             Ok(groups) => (groups, None),
             Err(why) => (Vec::new(), Some(why)),
         };
@@ -227,7 +227,15 @@ impl Issuer {
         // use that claim for something else.
         let login_time = claims.login_time();
         let expires = Some(expires);
-        Ok(Identity { principal, groups, expires, alias, may_approve, login_time, no_groups })
+        Ok(Identity {
+            principal,
+            groups,
+            expires,
+            alias,
+            may_approve,
+            login_time,
+            missing_groups_reason,
+        })
     }
 
     /// The name that the issuer vouches for, and whether it is enough to approve.
@@ -251,10 +259,10 @@ impl Issuer {
                 "does not match the userinfo".into(),
             ));
         }
-        if identity.no_groups.is_some()
+        if identity.missing_groups_reason.is_some()
             && let Ok(groups) = self.groups(userinfo)
         {
-            (identity.groups, identity.no_groups) = (groups, None);
+            (identity.groups, identity.missing_groups_reason) = (groups, None);
         }
         if !identity.may_approve {
             (identity.alias, identity.may_approve) = self.alias(userinfo);

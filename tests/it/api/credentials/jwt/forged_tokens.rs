@@ -211,7 +211,7 @@ async fn a_token_without_groups_says_which_claim_is_wrong() {
         let token = key.token("k", &claims_with(&changed));
         let identity = examine(&with_claim(claim), &token).await.expect("good");
         assert_eq!(identity.groups.len(), usize::from(why.is_none()), "{changed}");
-        let logged = identity.no_groups.unwrap_or_default();
+        let logged = identity.missing_groups_reason.unwrap_or_default();
         assert!(
             logged.contains(why.unwrap_or_default()) && logged.is_empty() == why.is_none(),
             "{logged}"

@@ -28,8 +28,8 @@ pub(crate) fn shortened(names: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 impl GateRule {
-    /// The unnamed values of the path, the query and the headers.
-    pub(crate) fn unnamed_outside_body(
+    /// The undeclared values of the path, the query and the headers.
+    pub(crate) fn undeclared_outside_body(
         &self,
         parts: &RequestParts<'_>,
         settings: &Settings,
@@ -38,7 +38,7 @@ impl GateRule {
         let path = path.filter(|name| !self.known_sources().any(|source| source.has_field(name)));
 
         let volatile = volatile_query_fields(&parts.query);
-        let query = self.unnamed(parts.query.iter().map(|(name, _)| name), Location::Query);
+        let query = self.undeclared(parts.query.iter().map(|(name, _)| name), Location::Query);
         let query = query.filter(|name| !volatile.contains(name));
 
         let user_header = settings.user_header.as_deref();
@@ -46,7 +46,7 @@ impl GateRule {
         let Ok(headers) = covered.headers(parts.request.headers, user_header) else {
             return vec!["the headers".to_owned()];
         };
-        let headers = self.unnamed(headers.keys(), Location::Header);
+        let headers = self.undeclared(headers.keys(), Location::Header);
         let headers = headers.filter(|name| user_header != Some(*name));
         path.map(|name| format!("{{{name}}}"))
             .chain(query.map(|name| format!("query:{name}")))
@@ -54,8 +54,8 @@ impl GateRule {
             .collect()
     }
 
-    /// The unnamed values of the body, or of the tool call in it.
-    pub(crate) fn unnamed_content(
+    /// The undeclared values of the body, or of the tool call in it.
+    pub(crate) fn undeclared_content(
         &self,
         parts: &RequestParts<'_>,
         call: Option<&Call<'_>>,
@@ -65,13 +65,16 @@ impl GateRule {
             (Some(call), _, _) => {
                 let arguments = call.arguments.into_iter();
                 let arguments = arguments
-                    .flat_map(|json| self.unnamed_json(json, Location::Arguments, "arguments"));
-                arguments.chain(call.unnamed.iter().cloned()).collect()
+                    .flat_map(|json| self.undeclared_json(json, Location::Arguments, "arguments"));
+                arguments.chain(call.undeclared.iter().cloned()).collect()
             }
             (None, BodyKind::Empty, _) => Vec::new(),
-            (None, BodyKind::Json, Some(json)) => self.unnamed_json(json, Location::Body, "body"),
+            (None, BodyKind::Json, Some(json)) => {
+                self.undeclared_json(json, Location::Body, "body")
+            }
             (None, BodyKind::Form, _) if str::from_utf8(body.bytes).is_ok() => {
-                let fields = self.unnamed(body.form.iter().map(|(name, _)| name), Location::Body);
+                let fields =
+                    self.undeclared(body.form.iter().map(|(name, _)| name), Location::Body);
                 fields.map(|name| format!("body:/{name}")).collect()
             }
             // The authority cannot parse it into separate values.
@@ -89,19 +92,19 @@ impl GateRule {
         !parts.body.bytes.is_empty() && !self.read_sources().chain(&self.reason).any(has_value)
     }
 
-    /// A field that the rule reads counts as unnamed if its name occurs again at any depth.
-    fn unnamed_json(&self, json: &RawValue, location: Location, part: &str) -> Vec<String> {
-        let unnamed = uncovered(json, &self.known_pointers(location)).into_iter();
-        let unnamed = unnamed.map(|pointer| match pointer.as_str() {
+    /// A field that the rule reads counts as undeclared if its name occurs again at any depth.
+    fn undeclared_json(&self, json: &RawValue, location: Location, part: &str) -> Vec<String> {
+        let undeclared = uncovered(json, &self.known_pointers(location)).into_iter();
+        let undeclared = undeclared.map(|pointer| match pointer.as_str() {
             "" => format!("the {part}"),
             pointer => format!("{part}:{pointer}"),
         });
         let read = self.read_sources().filter_map(|source| source.pointer()?.1.pop());
         let repeated = read.filter(|name| count(json, name) > 1);
-        unnamed.chain(repeated.map(|name| format!("a second {name} in the {part}"))).collect()
+        undeclared.chain(repeated.map(|name| format!("a second {name} in the {part}"))).collect()
     }
 
-    fn unnamed<'f>(
+    fn undeclared<'f>(
         &self,
         names: impl Iterator<Item = &'f String>,
         location: Location,
