@@ -47,6 +47,7 @@ pub use self::{
         path::{Path, glob_matches},
         request::{
             BodySent, HEADER_SEPARATOR, HttpRequest, Transport, changes_request, is_cgi_alias,
+            original_header,
         },
         stdio::{InvalidLine, StdioMessage},
         tool_call::{ClientRequest, ELICITATION_KEY_PREFIX},

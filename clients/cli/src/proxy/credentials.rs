@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_client::is_misplaced_token;
-use approval_routes::changes_request;
+use approval_routes::{changes_request, original_header};
 use approval_runtime::{telemetry::outage::failing, token::TokenHash};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -35,6 +35,13 @@ struct Secrets {
     client_token: TokenHash,
 }
 
+impl Secrets {
+    /// Whether a backend may take a client's header for one of these.
+    fn replaces(&self, name: &str) -> bool {
+        is_alias_of_any(name, &self.names) || is_alias_of_any(original_header(name), &self.names)
+    }
+}
+
 impl Credentials {
     pub(super) fn load(files: Files) -> Result<Self> {
         Ok(Self { current: watch::Sender::new(files.read()?), files })
@@ -59,7 +66,7 @@ impl Credentials {
         let secrets = self.current.borrow();
         let is_known = (secrets.names.iter().flat_map(|name| headers.get_all(name)))
             .any(|value| has_token(value, secrets.client_token));
-        remove_where(headers, |name| is_alias_of_any(name, &secrets.names));
+        remove_where(headers, |name| secrets.replaces(name));
         is_known.then_some(secrets.client_token)
     }
 
@@ -71,7 +78,7 @@ impl Credentials {
     pub(super) fn set_headers(&self, headers: &mut HeaderMap) {
         let secrets = self.current.borrow();
         // A reload may have added a name since the client was authenticated.
-        remove_where(headers, |name| is_alias_of_any(name, &secrets.names));
+        remove_where(headers, |name| secrets.replaces(name));
         for (name, value) in secrets.names.iter().zip(&secrets.values) {
             headers.insert(name, value.clone());
         }

@@ -255,3 +255,41 @@ fn user_header_is_never_hidden() {
     let shown = bound(&policy, ("DELETE /workspaces/w1", &[("x-auth-user", "sam")], ""));
     assert_eq!(shown["headers"]["x-auth-user"], "sam");
 }
+
+#[test]
+fn grpc_gateway_copy_of_a_header_is_covered_only_if_the_original_is() {
+    let policy = with("");
+    let line = "DELETE /workspaces/w1";
+    for (name, is_covered) in [
+        ("connect-timeout-ms", false),
+        ("grpcgateway-authorization", false),
+        ("grpcgateway-cookie", false),
+        ("grpcgateway-user-agent", false),
+        ("grpcgateway-content-type", true),
+        ("grpcgateway-grpcgateway-accept", true),
+        ("grpcgateway-host", true),
+        ("grpcgateway-if-match", true),
+        ("grpcgateway-x-approval-id", true),
+    ] {
+        let headers = &bound(&policy, (line, &[(name, "a=1")], ""))["headers"];
+        assert_eq!(headers.get(name).is_some(), is_covered, "{name}");
+    }
+}
+
+#[test]
+fn grpc_gateway_cookie_cannot_name_another_workspace() {
+    for cookies in ["a=1; workspace_id=w2", "a=1,\nworkspace_id=w2"] {
+        let headers = [("cookie", "b=1"), ("grpcgateway-cookie", cookies)];
+        assert_eq!(brief(&with(""), ("DELETE /workspaces/w1", &headers, "")), "400", "{cookies}");
+    }
+}
+
+#[test]
+fn redact_also_covers_and_hides_the_grpc_gateway_copy() {
+    let route = gating("PUT /hidden/{workspace_id}", "secret_write");
+    let policy = with(&(route + "redact = ['header:cookie']"));
+    let first = bound(&policy, ("PUT /hidden/w1", &[("grpcgateway-cookie", "a=hunter1")], ""));
+    let second = bound(&policy, ("PUT /hidden/w1", &[("grpcgateway-cookie", "a=hunter2")], ""));
+    assert_ne!(first, second);
+    assert!(!first.to_string().contains("hunter"), "{first}");
+}

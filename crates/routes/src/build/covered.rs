@@ -7,7 +7,7 @@ use serde_json::{Map, Value, value::RawValue};
 
 use super::{credentials, secrets::Secrets, volatile::is_volatile_header};
 use crate::{
-    HEADER_SEPARATOR,
+    HEADER_SEPARATOR, original_header,
     read::{
         form_fields::{is_same_field, matches_pattern, pairs},
         multipart::Multipart,
@@ -97,15 +97,17 @@ impl Covered<'_> {
         let has = |all: &[Vec<String>], name: &str| {
             all.iter().any(|names| matches_pattern(&names[0], name))
         };
+        let is_redacted =
+            |name: &str| has(&self.hidden, name) || has(&self.hidden, original_header(name));
         let covered = headers.iter().filter(|(name, _)| {
             let is_ignored =
                 name.starts_with(':') || is_volatile_header(name) || has(&self.ignored, name);
-            !is_ignored || has(&self.hidden, name)
+            !is_ignored || is_redacted(name)
         });
         let shown = covered.map(|(name, value)| {
             let is_secret = is_secret(Place::Header, name) && !is_switch(value);
             let is_user = user_header == Some(*name);
-            let is_hidden = !is_user && (is_secret || has(&self.hidden, name));
+            let is_hidden = !is_user && (is_secret || is_redacted(name));
             if !is_hidden && value.contains(char::REPLACEMENT_CHARACTER) {
                 return Err(format!("has a header {name} that is not UTF-8"));
             }

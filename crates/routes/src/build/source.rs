@@ -10,6 +10,7 @@ use serde_json::{Number, Value, value::RawValue};
 use crate::{
     HttpRequest, InvalidValue,
     matching::template::Template,
+    original_header,
     read::{
         body::{Body, BodyKind},
         call::Call,
@@ -310,8 +311,13 @@ impl<'a> RequestParts<'a> {
         let headers = request.headers.iter().map(|(name, _)| *name);
         let headers =
             headers.filter(|name| !name.starts_with(':') && !STANDARD_HEADERS.contains(name));
-        let cookies = request.header("cookie").unwrap_or_default().split(';');
-        let cookies = cookies.filter_map(|cookie| Some(cookie.split_once('=')?.0.trim()));
+        let cookies = request
+            .headers
+            .iter()
+            .filter(|(name, _)| original_header(name) == "cookie")
+            // A line feed separates the values of a repeated header.
+            .flat_map(|(_, value)| value.split([';', '\n']))
+            .filter_map(|cookie| Some(cookie.split_once('=')?.0.trim()));
         let others = query.iter().map(|(name, _)| name.as_str()).chain(headers).chain(cookies);
         let mut fields: Vec<SeenField> = others.map(|name| SeenField::new(name, None)).collect();
         // In a tool call, the body's own fields are just the JSON-RPC envelope, so they are

@@ -1,7 +1,10 @@
 //! The values that change between two attempts of one request. An approval does not cover them.
 
 use super::credentials::SIGN_IN_HEADERS;
-use crate::read::form_fields::{Field, matches_pattern};
+use crate::{
+    original_header,
+    read::form_fields::{Field, matches_pattern},
+};
 
 /// Credentials, and headers that clients and proxies renew automatically. A final `*` matches any
 /// suffix.
@@ -16,23 +19,17 @@ const STANDARD_HEADERS: &[&str] = &[
     "cache-control",
     "cf-connecting-ip",
     "cf-ray",
+    "connect-timeout-ms",
     "connection",
-    "content-length",
-    // Covered with the body.
-    "content-type",
     "cookie",
     "date",
     "dpop",
     "expect",
     "grpc-accept-encoding",
-    // A gated call is uncompressed or gzip, and its message says which.
-    "grpc-encoding",
     "grpc-previous-rpc-attempts",
     "grpc-tags-bin",
     "grpc-timeout",
     "grpc-trace-bin",
-    "host",
-    "idempotency-key",
     "keep-alive",
     "kubectl-session",
     "last-event-id",
@@ -61,8 +58,6 @@ const STANDARD_HEADERS: &[&str] = &[
     "x-amz-security-token",
     "x-amzn-trace-id",
     "x-api-key",
-    // The proxy removes or replaces it.
-    "x-approval-id",
     "x-b3-*",
     "x-correlation-id",
     "x-envoy-*",
@@ -77,6 +72,20 @@ const STANDARD_HEADERS: &[&str] = &[
     "x-request-id",
     "x-stainless-*",
     "x-stripe-client-telemetry",
+];
+
+/// Headers that the gate covers or checks in another way. That does not extend to grpc-gateway's
+/// copies of them, so an approval covers the copies.
+const CHECKED_HEADERS: &[&str] = &[
+    "content-length",
+    // Covered with the body.
+    "content-type",
+    // A gated call is uncompressed or gzip, and its message says which.
+    "grpc-encoding",
+    "host",
+    "idempotency-key",
+    // The proxy removes or replaces it.
+    "x-approval-id",
 ];
 
 /// Headers that CDNs, load balancers and tracing agents add to each request. A prefix is listed
@@ -144,7 +153,8 @@ const PRESIGNED_FIELDS: &[&str] =
 /// `name` is in lower case.
 pub(crate) fn is_volatile_header(name: &str) -> bool {
     let mut patterns = STANDARD_HEADERS.iter().chain(VENDOR_HEADERS).chain(SIGN_IN_HEADERS);
-    patterns.any(|pattern| matches_pattern(pattern, name))
+    let original = original_header(name);
+    CHECKED_HEADERS.contains(&name) || patterns.any(|pattern| matches_pattern(pattern, original))
 }
 
 /// The names of the fields that change each time a query is signed.

@@ -79,6 +79,12 @@ pub fn changes_request(name: &str) -> bool {
         || GATE_HEADERS.iter().any(|own| normalise_name(own) == letters)
 }
 
+/// `cookie` for `grpcgateway-cookie`, the name under which grpc-gateway passes that header to a
+/// gRPC backend. Other names are unchanged. `name` is in lower case.
+pub fn original_header(name: &str) -> &str {
+    name.strip_prefix("grpcgateway-").unwrap_or(name)
+}
+
 /// Whether some backends confuse a header with another: CGI reads `x_user` as `x-user`.
 pub fn is_cgi_alias(name: &str, own: &str) -> bool {
     let in_cgi = |byte: u8| if byte.is_ascii_alphanumeric() { byte } else { b'_' };

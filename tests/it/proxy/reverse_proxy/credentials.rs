@@ -46,7 +46,13 @@ async fn only_the_backend_gets_its_credential() {
     let api = GatedApi::new().await;
     let files = Files::new();
     let mut proxy = files.proxy(&api).await;
-    let own = [BEARER, ("x-tenant", "own"), ("X_Tenant", "own"), ("connection", "x-tenant")];
+    let own = [
+        BEARER,
+        ("grpcgateway-authorization", BEARER.1),
+        ("x-tenant", "own"),
+        ("X_Tenant", "own"),
+        ("connection", "x-tenant"),
+    ];
     let held = proxy.send(DELETE, &own, "").await;
     let approval = api.alice.approve(&held.id()).await;
     let context = String::from_utf8_lossy(approval.context.as_ref().unwrap().as_encoded());
