@@ -58,7 +58,7 @@ impl Checked {
 }
 
 pub(super) fn not_executed(why: impl std::fmt::Display) -> String {
-    format!("Nothing was executed: {why}.")
+    format!("This attempt was not executed: {why}.")
 }
 
 impl Checker {

@@ -246,8 +246,8 @@ impl Session {
                     turn = Some(next.map_err(|_| {
                         format!(
                             "Approval {approval} was granted, but another approved call is \
-                             still running. Nothing was executed. Call again with the same \
-                             arguments."
+                             still running. This attempt was not executed. Call again with the \
+                             same arguments."
                         )
                     })?);
                     // Never abandoned halfway, so that each consumed approval gets a result.

@@ -1,5 +1,6 @@
 //! The sentences of a rejection. Many clients show nothing else, so they must not suggest that an
-//! operation never ran if an earlier attempt may have passed.
+//! operation never ran if an earlier attempt may have passed. A library can retry without its
+//! caller's knowledge, so that is always possible.
 
 use approval_api::ext_authz::ErrorFormat;
 use approval_api::{escape::Sentence, ext_authz::RejectionKind};
@@ -60,8 +61,8 @@ impl Rejection {
             format!("at {url}")
         };
         format!(
-            "Nothing was executed, because this request needs an approval.{}{} Repeat the same \
-             request once a person has approved it {place}",
+            "This attempt was not executed, because this request needs an approval.{}{} Repeat \
+             the same request once a person has approved it {place}",
             approval.sentences(),
             self.hints.sentences()
         )
@@ -79,15 +80,16 @@ impl Rejection {
         let details = verdicts + &self.hints.sentences();
         match self.kind {
             RejectionKind::Pending if !self.blocked_reason.is_empty() => format!(
-                "Approval {id} is pending, but it cannot be approved: {}. Nothing was executed.",
+                "Approval {id} is pending, but it cannot be approved: {}. This attempt was not \
+                 executed.",
                 self.blocked_reason
             ),
             RejectionKind::Pending => format!(
-                "Approval {id} is pending. Nothing was executed. Call again with the same arguments after a person has \
-                 approved it.{details}"
+                "Approval {id} is pending. This attempt was not executed. Call again with the same \
+                 arguments after a person has approved it.{details}"
             ),
             RejectionKind::Denied => {
-                format!("A person denied this call: {reason}. Nothing was executed.{wait}")
+                format!("A person denied this call: {reason}. This attempt was not executed.{wait}")
             }
             // The gate is not asked about a refused route, so nothing is known of earlier attempts.
             RejectionKind::RefusedByPolicy => {
@@ -106,7 +108,7 @@ impl Rejection {
     fn refusal(&self) -> String {
         let Self { reason, .. } = self;
         let result = match self.earlier {
-            Earlier::Nothing => return format!("Nothing was executed: {reason}."),
+            Earlier::Nothing => return format!("This attempt was not executed: {reason}."),
             Earlier::Unknown => {
                 return format!(
                     "This request was not forwarded: {reason}. An earlier request with this \

@@ -20,8 +20,8 @@ async fn an_approved_request_reaches_the_backend_once(front: Front) {
     assert!(held.headers.contains("retry-after: 10"), "{held:?}");
     assert!(held.headers.contains("content-type: application/json"), "{held:?}");
     let message = format!(
-        "Nothing was executed, because this request needs an approval. Repeat the same request \
-         once a person has approved it with `approvalctl approve {}`",
+        "This attempt was not executed, because this request needs an approval. Repeat the same \
+         request once a person has approved it with `approvalctl approve {}`",
         held.id()
     );
     let expected = json!({

@@ -123,7 +123,7 @@ async fn a_client_shows_the_page_of_the_approval_and_repeats_the_call() {
         },
     });
     let refused = envoy.send("POST /mcp", &[], &late.to_string()).await.body;
-    assert!(refused.contains("Nothing was executed"), "{refused}");
+    assert!(refused.contains("This attempt was not executed"), "{refused}");
     let all = authority.caller("viewer").await.listed().await;
     assert_eq!(all.len(), 1, "nobody was asked again");
 }

@@ -135,8 +135,8 @@ async fn withdrawal_and_stop_end_the_wait_and_a_stop_of_the_user_reaches_allowed
     client.send(write(2, "b.txt")).await;
     tools.pending("b.txt").await;
     tools.alice.stop("", "sam").await.expect("stopped");
-    assert!(text(&client.receive().await).starts_with("Nothing was executed"));
-    assert_eq!(text(&client.exchange(read(3)).await), "Nothing was executed: stopped.");
+    assert!(text(&client.receive().await).starts_with("This attempt was not executed"));
+    assert_eq!(text(&client.exchange(read(3)).await), "This attempt was not executed: stopped.");
     tools.around_cat(&["--user", "kim"]).passes(&read(1)).await;
     assert_eq!(tools.alice.listed().await.len(), 2);
 }
@@ -204,7 +204,10 @@ async fn approval_for_one_backend_does_not_work_for_another() {
     tools.alice.approve(&tools.pending("staging").await.id).await;
     assert!(text(&prod.exchange(write(1, "a.txt")).await).contains("is pending"));
     let refused = unknown.exchange(write(1, "a.txt")).await;
-    assert!(text(&refused).starts_with("Nothing was executed") && text(&refused).contains("dev"));
+    assert!(
+        text(&refused).starts_with("This attempt was not executed")
+            && text(&refused).contains("dev")
+    );
     staging.passes(&write(2, "a.txt")).await;
 }
 

@@ -253,3 +253,16 @@ async fn tool_call_never_succeeds_by_its_http_status() {
         );
     }
 }
+
+#[tokio::test]
+async fn retry_after_a_502_is_told_only_that_this_attempt_did_not_run() {
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
+    let line = "DELETE /workspaces/502";
+    api.approve(&proxy, line).await;
+    assert_eq!(proxy.send(line, &[], "").await.status, 502);
+    let retry = proxy.send(line, &[], "").await.json();
+    let message = retry["message"].as_str().expect("a message");
+    assert!(message.starts_with("This attempt was not executed"), "{message}");
+    assert_eq!(api.backend.count(), 1);
+}
