@@ -235,6 +235,7 @@ impl Gateway {
         (record.outcome, record.approval) = (record::APPROVED.into(), Some(approval.id));
         let has_left = next.is_closed() || request.body.is_complete() && client.has_disconnected();
         let is_grpc = record.grpc_type.is_some();
+        let is_connect_stream = grpc::is_connect_stream(&request.headers);
         let is_graphql = kind == CallKind::Graphql;
         let mut sent = if self.closing.is_cancelled() {
             Err(Failure::NotSent("the proxy is shutting down"))
@@ -276,6 +277,7 @@ impl Gateway {
                 let ending = self.closing.run_until_cancelled(watcher.ending()).await;
                 BackendOutcome::Grpc(status, ending.unwrap_or_default())
             }
+            (Ok(status), None) if is_connect_stream => BackendOutcome::ConnectStream(status),
             (Ok(status), None) if kind == CallKind::Tool => BackendOutcome::Tool(status),
             (Ok(status), None) => BackendOutcome::Http(status),
             (Err(failure), _) => BackendOutcome::Failure(failure),

@@ -32,6 +32,13 @@ pub(super) fn content_type(headers: &HeaderMap) -> Option<&HeaderValue> {
     headers.get(CONTENT_TYPE).filter(|kind| kind.as_bytes().starts_with(CONTENT_TYPE_PREFIX))
 }
 
+/// Whether the content type is that of a streaming call in the Connect protocol.
+pub(super) fn is_connect_stream(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| {
+        kind.as_bytes().to_ascii_lowercase().starts_with(b"application/connect+")
+    })
+}
+
 /// Whether the content type is that of gRPC itself, which needs HTTP/2, unlike gRPC-Web.
 pub(super) fn is_native(headers: &HeaderMap) -> bool {
     let next = content_type(headers).map(|kind| kind.as_bytes().get(CONTENT_TYPE_PREFIX.len()));

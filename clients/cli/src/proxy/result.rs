@@ -15,6 +15,8 @@ pub(super) enum BackendOutcome {
     Graphql(StatusCode, Answer),
     /// An MCP server also returns its errors with the status 200.
     Tool(StatusCode),
+    /// A Connect stream has its result in its last message.
+    ConnectStream(StatusCode),
     Failure(Failure),
 }
 
@@ -28,6 +30,10 @@ impl BackendOutcome {
             Self::Tool(status) if status.is_success() => {
                 (OperationResult::Unknown, format!("HTTP {status}, the tool's result was not read"))
             }
+            Self::ConnectStream(status) => (
+                OperationResult::Unknown,
+                format!("HTTP {status}, the stream's result was not read"),
+            ),
             Self::Http(status) | Self::Tool(status) => {
                 let result = match status.as_u16() {
                     200..300 => OperationResult::Succeeded,

@@ -266,3 +266,25 @@ async fn retry_after_a_502_is_told_only_that_this_attempt_did_not_run() {
     assert!(message.starts_with("This attempt was not executed"), "{message}");
     assert_eq!(api.backend.count(), 1);
 }
+
+#[tokio::test]
+async fn connect_stream_and_cancelled_call_have_an_unknown_result() {
+    use proto::OperationResult::{Failed, Succeeded, Unknown};
+    let api = GatedApi::new().await;
+    let proxy = api.proxy().await;
+    for (content_type, status, expected) in [
+        ("application/connect+proto", 200, Unknown),
+        ("Application/Connect+Proto", 200, Unknown),
+        ("application/connect+proto", 404, Unknown),
+        ("application/proto", 499, Unknown),
+        ("application/proto", 404, Failed),
+        ("application/proto", 200, Succeeded),
+    ] {
+        let line = format!("DELETE /workspaces/{status}");
+        let headers = [("content-type", content_type)];
+        let id = proxy.send(&line, &headers, "\0\0\0\0\0").await.id();
+        api.alice.approve(&id).await;
+        assert_eq!(proxy.send(&line, &headers, "\0\0\0\0\0").await.status, status);
+        assert_eq!(api.alice.until_reported(&id).await, expected, "{content_type} {status}");
+    }
+}
