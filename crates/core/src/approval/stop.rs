@@ -131,27 +131,38 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::approval::people::Person;
+    use crate::{
+        approval::{State, people::Person},
+        test_util::example_principal,
+    };
+
+    /// A stop in all workspaces. An empty `requester` stands for everybody.
+    fn stop_of(requester: &str) -> Stop {
+        Stop {
+            id: Uuid::nil(),
+            namespace: Namespace::default_namespace(),
+            workspace_id: WorkspaceId::wildcard(),
+            requester: OnBehalfOf::parse(requester).ok(),
+            aliases: Vec::new(),
+            users: Vec::new(),
+            reason: Text::empty(),
+            stopped_by: example_principal("admin"),
+            stopped_by_alias: None,
+            stop_time: Timestamp::UNIX_EPOCH,
+            is_resumed: false,
+            is_merged: false,
+        }
+    }
+
+    fn workspace(id: &str) -> WorkspaceId {
+        WorkspaceId::parse(id).unwrap()
+    }
 
     /// `corp:7 sam@corp.example` is a principal and the value of its `alias_claim`.
     fn bars(people: &People, stopped: &str, actor: &str) -> bool {
         let (principal, alias) = actor.split_once(' ').unwrap_or((actor, ""));
         let principal = Principal::parse(principal).unwrap();
-        let stop = Stop {
-            id: Uuid::nil(),
-            namespace: Namespace::default_namespace(),
-            workspace_id: WorkspaceId::wildcard(),
-            requester: Some(OnBehalfOf::parse(stopped).unwrap()),
-            aliases: Vec::new(),
-            users: Vec::new(),
-            reason: Text::empty(),
-            stopped_by: principal.clone(),
-            stopped_by_alias: None,
-            stop_time: Timestamp::UNIX_EPOCH,
-            is_resumed: false,
-            is_merged: false,
-        };
-        stop.may_name(&Actor { principal, alias: Alias::parse(alias).ok() }, people)
+        stop_of(stopped).may_name(&Actor { principal, alias: Alias::parse(alias).ok() }, people)
     }
 
     const ALICE: [&str; 8] = [
@@ -222,5 +233,84 @@ mod tests {
             assert!(!bars(&people, stopped, "k8s:system:sa:x"), "{stopped}");
         }
         assert!(bars(&people, "system:sa:x", "corp:8 kim"));
+    }
+
+    #[test]
+    fn only_the_first_workspace_of_a_path_may_differ_in_case() {
+        let stop = Stop { workspace_id: workspace("prod"), ..stop_of("") };
+        for (path, ignores_case, expected) in [
+            (["db", "prod"], false, true),
+            (["PROD", "org"], true, true),
+            (["PROD", "org"], false, false),
+            (["db", "PROD"], true, false),
+        ] {
+            assert_eq!(stop.is_on_path(&path.map(workspace), ignores_case), expected, "{path:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_owners_stop_of_everything_comes_from_a_restore() {
+        let stopped_by = Principal::new(OWNER_AUTHENTICATOR, "owner").unwrap();
+        let restore = Stop { stopped_by, ..stop_of("") };
+        assert!(restore.is_from_restore());
+        for other in [
+            stop_of(""),
+            Stop { workspace_id: workspace("prod"), ..restore.clone() },
+            Stop { requester: OnBehalfOf::parse("sam").ok(), ..restore.clone() },
+            Stop { id: Stop::PERMANENT_ID, ..restore },
+        ] {
+            assert!(!other.is_from_restore(), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn stop_applies_to_its_target_and_to_principals_that_have_used_the_name() {
+        let approval = Approval::example();
+        for (stop, expected) in [
+            (stop_of("tokens:backend"), true),
+            (stop_of("sam"), false),
+            (Stop { users: vec![example_principal("backend")], ..stop_of("sam") }, true),
+        ] {
+            assert_eq!(
+                stop.applies_to_request(&approval, &People::default()),
+                expected,
+                "{stop:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn stop_ends_only_its_targets_older_open_approvals() {
+        let create_time = Approval::example().request.create_time;
+        for (requester, stop_time, state, expected) in [
+            ("backend", create_time, State::Approved, true),
+            ("backend", create_time, State::Consumed, false),
+            ("backend", Timestamp::UNIX_EPOCH, State::Approved, false),
+            ("sam", create_time, State::Approved, false),
+        ] {
+            let stop = Stop { stop_time, ..stop_of(requester) };
+            let ends = stop.ends(&Approval::example_in(state).into(), &People::default());
+            assert_eq!(ends, expected, "{requester} {stop_time} {state:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_reason_for_stopping_one_requester_everywhere_is_redacted() {
+        for (stop, expected) in [
+            (stop_of("sam"), ""),
+            (stop_of(""), "leak"),
+            (Stop { workspace_id: workspace("prod"), ..stop_of("sam") }, "leak"),
+        ] {
+            let stop = Stop { reason: Text::parse("leak").unwrap(), ..stop };
+            assert_eq!(stop.event().redacted().reason.as_str(), expected, "{stop:?}");
+        }
+    }
+
+    #[test]
+    fn stored_event_type_tells_a_stop_from_its_end() {
+        for resumes in [false, true] {
+            let event = StopEvent { resumes, ..stop_of("").event() };
+            assert_eq!(StopEvent::resumes(event.type_name()), Some(resumes));
+        }
     }
 }

@@ -234,7 +234,7 @@ mod tests {
     fn stop_matches_only_its_target() {
         let prod = "corp:spiffe://x.example/ns/prod/sa/default";
         // A stop, the requesters that it matches, and those that it does not.
-        let table: [(&str, &[&str], &[&str]); 9] = [
+        let table: [(&str, &[&str], &[&str]); 10] = [
             (
                 "system:serviceaccount:prod:agent-7",
                 &[
@@ -265,6 +265,8 @@ mod tests {
                     "Sam <sam@corp.example>",
                     "sam",
                     "sam+ci@corp.example",
+                    "for sam@corp.example (ci)",
+                    "sam,kim@other.example",
                     "corp:sam@corp.example",
                     "tokens:sam",
                     "corp:7 sam@corp.example",
@@ -280,6 +282,7 @@ mod tests {
                     "corp:kim",
                     "corp:7 sam@other.example",
                     "jo.sam@corp.example",
+                    "sam+ci@other.example",
                 ],
             ),
             (
@@ -309,6 +312,7 @@ mod tests {
                     "sam:kim",
                 ],
             ),
+            ("@sam", &["sam", "tokens:sam"], &["kim@sam"]),
             ("sam.jones", &["sam.jones", "tokens:sam.jones"], &["sam", "tokens:sam", "jones"]),
             (
                 "Sam Jones <sam@corp.example>",
@@ -356,6 +360,7 @@ mod tests {
             }
         }
         assert!(!reaches(&people, "sj", "tokens:backend", "agent 00u1 of kim"));
+        assert!(!reaches(&people, "sj@other.example", "tokens:sam", ""));
     }
 
     #[test]

@@ -110,6 +110,8 @@ fn the_exact_name_of_a_listed_person_means_no_other() {
         let alone = People::new(vec![miller.clone()], Vec::new());
         assert!(mentions(&alone, text, "tokens:dave"), "{text}");
     }
+    assert!(!people.may_mean("dave miller", &actor("tokens:dave")));
+    assert!(people.may_mean("dave miller", &actor("other:dave")));
     for text in ["dave.miller", "dave.miller@corp.example, dave", "dm", "dave (Dave Miller)"] {
         assert!(mentions(&people, text, "tokens:dave"), "{text}");
     }
@@ -190,6 +192,8 @@ fn only_the_policy_distinguishes_people_with_the_same_name() {
         );
     }
     assert!(people.is_contradictory(&actor_with_alias("partner:alice a.smith@corp.example")));
+    // The subject of a listed principal is not an alias.
+    assert!(!people.is_contradictory(&actor_with_alias("partner:alice asmith")));
 }
 
 #[test]
@@ -203,4 +207,11 @@ fn a_third_login_can_show_that_two_are_one_person() {
         assert_eq!(nobody.count(order), 1);
     }
     assert_eq!(nobody.count([]), 0);
+}
+
+#[test]
+fn every_valid_value_of_an_alias_claim_is_kept() {
+    let alias = join_aliases(&["sam", "two\nlines", "sam@corp.example"]);
+    let sam = Actor { alias, ..actor("corp:7") };
+    assert_eq!(sam.aliases().collect::<Vec<_>>(), ["sam", "sam@corp.example"]);
 }
