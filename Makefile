@@ -67,9 +67,11 @@ fuzz: linker ## run the fuzz tests at depth, CASES=25000; SEED=NUMBER repeats a 
 	cargo test --locked --package approval-shell -- --include-ignored || \
 	{ echo "to repeat this run: make fuzz CASES=$$PROPTEST_CASES SEED=$$PROPTEST_RNG_SEED" >&2; exit 1; }
 
-mutants: linker ## check that the unit tests notice changes to the core's rules; ARGS=--iterate repeats only the survivors
-	mutants=$$(scripts/tool cargo-mutants) && mkdir -p target && CARGO_INCREMENTAL=1 \
-	"$$mutants" mutants --package approval-core --output target $(ARGS)
+# Most tests of the routes are in approval-policy.
+mutants: linker ## check that the unit tests notice changes to the core's and the routes' rules; ARGS=--iterate repeats only the survivors
+	mutants=$$(scripts/tool cargo-mutants) && mkdir -p target/mutants && export CARGO_INCREMENTAL=1 && \
+	"$$mutants" mutants --package approval-core --output target/mutants/core $(ARGS) && \
+	"$$mutants" mutants --package approval-routes --cargo-arg=--package=approval-policy --output target/mutants/routes $(ARGS)
 
 bench: postgres linker ## run the benchmarks; compare figures only within one run
 	cargo build --profile ctl --locked --package approval-cli

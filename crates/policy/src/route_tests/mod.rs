@@ -14,6 +14,7 @@ mod apis;
 mod approved;
 mod backends;
 mod cases;
+mod causes;
 mod closed;
 mod decision;
 mod fuzz_tests;

@@ -46,6 +46,8 @@ fn ambiguous_form_is_refused_only_on_a_gated_path() {
         ("multipart/form-data; boundary=c", form(&named)),
         (TYPE, form(&named).replace("hunter2", "1\n--b\n")),
         (TYPE, form(&named) + "epilogue"),
+        ("multipart/form-data; boundary=\"b c\"", form(&named).replace("--b", "--b c")),
+        (TYPE, form(&format!("{named}\r\nContent-Type: text/plain; name=a"))),
     ] {
         let headers = [("content-type", content_type)];
         assert_eq!(brief(&policy, ("DELETE /workspaces/w1", &headers, &body)), "400", "{body}");
@@ -63,4 +65,6 @@ fn name_hides_no_part_of_a_batch() {
 fn gated_path_is_found_in_a_malformed_form() {
     let body = form(DISPOSITION).replace("hunter2", "/orgs/o/secrets") + "epilogue";
     assert_eq!(brief(&policy(ROUTES), ("POST /open/a", &[("content-type", TYPE)], &body)), "400");
+    let text = body.replace("/orgs", "See this page:\r\n/orgs");
+    assert_eq!(brief(&policy(ROUTES), ("POST /open/a", &[("content-type", TYPE)], &text)), "allow");
 }

@@ -225,3 +225,31 @@ fn path_is_refused_if_a_reading_changes_its_series() {
     assert_eq!(brief(&policy, ("PUT /services/api/build%237", &[], "")), "deploy in w1");
     assert_eq!(brief(&policy, ("PUT /services/api%237/1", &[], "")), "400");
 }
+
+#[test]
+fn fallback_is_ambiguous_on_the_path_of_another_gated_route() {
+    let policy = with(&(gating("PUT /{rest...}", "secret_write") + "workspace_id = 'api'"));
+    assert!(gated(&policy, ("PUT /workspaces/w1", &[], "")).is_ambiguous);
+    assert!(!gated(&policy, ("PUT /other/w1", &[], "")).is_ambiguous);
+}
+
+#[test]
+fn gated_literal_is_found_at_the_end_of_a_segment() {
+    let policy = with(&allowing("PUT /{rest...}"));
+    assert_eq!(brief(&policy, ("PUT /index~workspaces/w1", &[], "")), "403");
+}
+
+#[test]
+fn encoded_slash_is_accepted_if_the_longer_route_has_the_same_operation() {
+    let shorter = gating("PUT /files/{name}", "secret_write") + "workspace_id = 'a'\n";
+    for (action, keys, expected) in [
+        ("secret_write", "workspace_id = 'a'", "secret_write in a"),
+        ("secret_write", "workspace_id = 'b'", "400"),
+        ("secret_write", "workspace_id = 'a'\nnamespace = 'other'", "400"),
+        ("delete_workspace", "workspace_id = 'a'", "400"),
+    ] {
+        let longer = gating("PUT /files/{name...}", action);
+        let policy = with(&format!("{shorter}{longer}{keys}"));
+        assert_eq!(brief(&policy, ("PUT /files/x%2Fy", &[], "")), expected, "{action} {keys}");
+    }
+}

@@ -167,3 +167,19 @@ fn a_client_answers_a_server_only_if_no_tool_is_gated() {
         assert_eq!(brief(&policy(ROUTES), ("POST /open/x", &[JSON], body)), expected, "{body}");
     }
 }
+
+#[test]
+fn response_to_the_server_is_refused_with_several_gated_tools() {
+    let second =
+        "[[backends.api.tools]]\ntool = 'wipe'\naction = 'secret_write'\nworkspace_id = 'a'";
+    let policy = policy(&format!("{ROUTES}{second}"));
+    let response = r#"{"jsonrpc":"2.0","id":1,"result":{"action":"accept"}}"#;
+    assert_eq!(brief(&policy, ("POST /mcp", &[JSON], response)), "400");
+}
+
+#[test]
+fn pattern_allows_a_lookalike_of_an_allowed_tool() {
+    let policy = policy(&format!("{ROUTES}[[backends.api.tools]]\ntool = '*'\nallow = true"));
+    let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"files.list"}}"#;
+    assert_eq!(brief(&policy, ("POST /mcp", &[JSON], call)), "allow");
+}

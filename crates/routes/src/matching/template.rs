@@ -429,6 +429,7 @@ mod tests {
         let matches = |path| secrets.matches_leniently(&Path::read(path));
         for path in [
             "/v1/orgs/o/secrets/a",
+            "/v1/v1/orgs/o/secrets/a",
             "/en/v1/x/orgs.json/o/secrets/a",
             "/orgs/o/secrets/a",
             "//v1;/orgs/o/%2573ecrets",
@@ -496,6 +497,36 @@ mod tests {
             ("PUT /{rest...}", "GET /a", false),
         ] {
             assert_eq!(template(one).makes_redundant(&template(other)), expected, "{one} {other}");
+        }
+    }
+
+    #[test]
+    fn literals_are_not_fields() {
+        let keys = template("GET /v1/keys/{name}");
+        assert_eq!(keys.last_literal(), Some("keys"));
+        assert!(keys.has("name") && !keys.has("keys") && !keys.has("other"));
+    }
+
+    #[test]
+    fn wildcard_with_the_same_suffix_is_no_bypass() {
+        let gate = template("POST /keys/{name}:destroy");
+        let path = Path::read("/keys/a:destroy");
+        assert!(gate.may_be_bypassed_by(&template("GET /keys/{rest...}"), &path));
+        assert!(!gate.may_be_bypassed_by(&template("GET /keys/{rest...}:destroy"), &path));
+    }
+
+    #[test]
+    fn templates_are_related_only_by_the_same_literals() {
+        let own = template("GET /a/{x}");
+        for (other, may_overlap, is_parent) in [
+            ("GET /a/b", true, false),
+            ("GET /b/{x}", false, false),
+            ("GET /a", false, false),
+            ("GET /a/{x}/c", false, true),
+            ("GET /b/{x}/c", false, false),
+        ] {
+            assert_eq!(own.may_overlap(&template(other)), may_overlap, "{other}");
+            assert_eq!(own.is_parent_of(&template(other)), is_parent, "{other}");
         }
     }
 }

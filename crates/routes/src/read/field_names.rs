@@ -52,3 +52,14 @@ pub fn is_name(text: &str) -> bool {
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.[]".contains(&byte))
         && text.bytes().filter(u8::is_ascii_digit).count() <= MAX_NAME_DIGITS
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn header_name_that_may_be_a_token_is_dropped() {
+        let headers = ["x-team", "x-4f9a77c1"].map(str::to_owned);
+        assert_eq!(header_names(&headers).headers, ["x-team"]);
+    }
+}

@@ -278,6 +278,7 @@ mod tests {
             ("/b/50%25%20off", &["b|50% off"][..]),
             ("/b/issue%237/x", &["b|issue#7|x", "b|issue"]),
             ("/b/%237", &["b|#7", "b"]),
+            ("/a%2F%2562", &["a/%62", "a/b"]),
             ("/%252561", &["%2561", "%61", "a"]),
             ("/a%2523b%23c", &["a%23b#c", "a%23b", "a#b#c", "a#b", "a"]),
         ] {
@@ -334,5 +335,6 @@ mod tests {
         assert!(is_same("workspaces", "WorkSpaces"));
         assert!(is_same("workspaces", "work\u{17f}paces"), "its upper case is an S");
         assert!(!is_same("workspaces", "workspace"));
+        assert!(!is_same("workspaces", "größe"));
     }
 }

@@ -182,4 +182,33 @@ mod tests {
             assert!(!names_method(name), "{name}");
         }
     }
+
+    #[test]
+    fn headers_that_change_a_request_are_known_by_any_alias() {
+        for name in ["x-http-method", "destination", "x_original_url", "content_type"] {
+            assert!(changes_request(name), "{name}");
+        }
+        assert!(!changes_request("authorization"));
+    }
+
+    #[test]
+    fn destination_is_read_without_its_host() {
+        let headers = &[("destination", "https://files.example/a/b")];
+        let request = HttpRequest { headers, ..HttpRequest::default() };
+        assert_eq!(request.destination().unwrap().written, "/a/b");
+    }
+
+    #[test]
+    fn read_has_a_body_if_it_sends_or_announces_one() {
+        for (headers, body, expected) in [
+            (&[][..], "a", true),
+            (&[("content-length", "1")], "", true),
+            (&[("transfer-encoding", "chunked")], "", true),
+            (&[("content-length", "0")], "", false),
+        ] {
+            let body = body.as_bytes();
+            let request = HttpRequest { method: "GET", headers, body, ..HttpRequest::default() };
+            assert_eq!(request.is_read_with_body(), expected, "{headers:?}");
+        }
+    }
 }
