@@ -41,13 +41,18 @@ func toJSON(value reflect.Value) (any, error) {
 	case Context:
 		return map[string]any(special), nil
 	case fmt.Stringer:
-		if isDecimal(value.Type()) {
+		if isShopspring(value.Type(), "Decimal") {
 			return special.String(), nil
 		}
 	}
 	switch kind := value.Kind(); {
 	case implements[proto.Message](value.Type()):
 		return nil, fmt.Errorf("contains the protobuf message %s, so marshal it with protojson and EmitUnpopulated, and unmarshal that into a map", value.Type())
+	case isShopspring(value.Type(), "NullDecimal"):
+		if !value.FieldByName("Valid").Bool() {
+			return nil, nil
+		}
+		return toJSON(value.FieldByName("Decimal"))
 	case hasOwnEncoding(value.Type()):
 		return marshalledString(value)
 	case kind == reflect.Bool:
@@ -74,10 +79,10 @@ func toJSON(value reflect.Value) (any, error) {
 	return nil, fmt.Errorf("contains a %s, which is not JSON", value.Type())
 }
 
-// isDecimal recognises shopspring's type without importing it. Its string is exact, but 19.90 comes
+// isShopspring recognises a decimal type without importing it. Its string is exact, but 19.90 comes
 // back as 19.9, which marshalledString takes for a loss.
-func isDecimal(t reflect.Type) bool {
-	return t.PkgPath() == "github.com/shopspring/decimal" && t.Name() == "Decimal"
+func isShopspring(t reflect.Type, name string) bool {
+	return t.PkgPath() == "github.com/shopspring/decimal" && t.Name() == name
 }
 
 // implements also counts the methods with a pointer receiver.

@@ -15,12 +15,18 @@ func TestDecimalBecomesItsExactString(t *testing.T) {
 		"19.99": "19.99", "19.90": "19.9", "0.00": "0", "1e3": "1000", "-0.12345678901234567890123": "-0.12345678901234567890123",
 	} {
 		amount := decimal.RequireFromString(text)
-		for _, value := range []any{amount, &amount} {
+		for _, value := range []any{amount, &amount, decimal.NewNullDecimal(amount)} {
 			canonical, err := approvals.Canonical(approvals.Context{"amount": value})
 			if canonical != `{"amount":"`+expected+`"}` {
 				t.Errorf("%s: %s, %v", text, canonical, err)
 			}
 		}
+	}
+}
+
+func TestMissingDecimalIsNull(t *testing.T) {
+	if canonical, err := approvals.Canonical(approvals.Context{"amount": decimal.NullDecimal{}}); canonical != `{"amount":null}` {
+		t.Error(canonical, err)
 	}
 }
 
