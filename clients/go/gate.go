@@ -217,16 +217,6 @@ func (p *Permit) Report(ctx context.Context, result OperationResult) error {
 	return p.gate.Call(ctx, report, &pb.ReportResultResponse{})
 }
 
-// reportInBackground counts the report before it returns, so that a Close right after it waits.
-func (p *Permit) reportInBackground(ctx context.Context, result OperationResult) {
-	reports := p.gate.servers.reports
-	reports.add(1)
-	go func() {
-		defer reports.add(-1)
-		p.tryReport(ctx, result)
-	}()
-}
-
 // tryReport reports a result unless the operation already has. It does so even if the context is
 // done, and logs any error.
 func (p *Permit) tryReport(ctx context.Context, result OperationResult) {

@@ -72,7 +72,14 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 			ctx := context.WithValue(context.WithoutCancel(r.Context()), permitKey{}, permit)
 			recorder := &recorder{ResponseWriter: w}
 			result := Unknown // after a panic
-			defer func() { permit.reportInBackground(ctx, result) }()
+			// Close waits from here on, because Shutdown doesn't wait for a handler that has timed out.
+			gate.servers.reports.add(1)
+			defer func() {
+				go func() {
+					defer gate.servers.reports.add(-1)
+					permit.tryReport(ctx, result)
+				}()
+			}()
 			isRPC := hasResultInTrailers(r) // before the handler can change the headers
 			next.ServeHTTP(recorder, r.WithContext(ctx))
 			if !isRPC {

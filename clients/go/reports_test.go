@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,4 +82,19 @@ func TestCloseEndsCallsAtOnceAndWaitsFiveSecondsForReports(t *testing.T) {
 			equal(t, reportErr == nil, latency < 5*time.Second)
 		})
 	}
+}
+
+func TestCloseWaitsForAHandlerThatIsStillRunning(t *testing.T) {
+	fake := approvalstest.New(t)
+	fake.Approve(pendingID(t, fake.Gate, "w1"))
+	var closing sync.WaitGroup
+	gated(fake.Gate, func(w http.ResponseWriter, _ *http.Request) {
+		closing.Go(fake.Gate.Close)
+		for errorOf(first(fake.Gate.ListApprovals(ctx, nil))) == nil {
+			// Close has not begun yet.
+		}
+		w.WriteHeader(http.StatusNoContent)
+	}).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", nil))
+	closing.Wait()
+	equal(t, approvals.OperationResult(fake.Approvals()[0].Result), approvals.Succeeded)
 }

@@ -370,6 +370,11 @@ export class Gate {
     if (this.#ownsConnections) await this.#servers.close();
   }
 
+  /** @internal Makes `close` wait for a report that has not started yet. */
+  delayClose(report: Promise<void>): void {
+    void this.#servers.delayClose(report);
+  }
+
   #call<Response>(attempt: Attempt<Response>): Promise<Response> {
     return this.#servers.call(this.#token, 0, attempt, this.#closed);
   }

@@ -42,7 +42,8 @@ export async function authorize(
       void permit.tryReport("failed");
       return undefined;
     }
-    attachPermit(request, response, permit);
+    // A server does not wait for a handler whose client has gone, so the gate must.
+    gate.delayClose(attachPermit(request, response, permit));
     return permit;
   } catch (error) {
     if (error instanceof ApprovalError) return response.headersSent ? undefined : error;
@@ -52,17 +53,19 @@ export async function authorize(
 }
 
 /** Remembers the permit of a request, and reports the result when its handler ends the response. */
-function attachPermit(request: object, response: ServerResponse, permit: Permit): void {
+function attachPermit(request: object, response: ServerResponse, permit: Permit): Promise<void> {
   permits.set(request, permit);
   const hasResultInTrailers = RPC_CONTENT_TYPE.test(response.req.headers["content-type"] ?? "");
   const end = response.end;
   // Wrap `end` instead of listening for an event: none fires if the client has disconnected, but
   // the handler keeps running.
-  response.end = function (this: ServerResponse, ...content: unknown[]) {
-    response.end = end;
-    void permit.tryReport(hasResultInTrailers ? "unknown" : resultFor(response.statusCode));
-    return Reflect.apply(end, this, content);
-  } as typeof end;
+  return new Promise((resolve) => {
+    response.end = function (this: ServerResponse, ...content: unknown[]) {
+      response.end = end;
+      resolve(permit.tryReport(hasResultInTrailers ? "unknown" : resultFor(response.statusCode)));
+      return Reflect.apply(end, this, content);
+    } as typeof end;
+  });
 }
 
 function resultFor(status: number): "succeeded" | "failed" | "unknown" {

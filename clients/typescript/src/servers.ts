@@ -64,8 +64,9 @@ export class Servers {
   readonly #connections: Connection[];
   readonly #tls: () => ConnectionOptions;
   readonly #deadline: number;
-  readonly #reports = new Set<Promise<unknown>>();
   readonly #disconnecting = new AbortController();
+  #expectedReports = 0;
+  #isClosing = false;
   /** The server that answered last. */
   #preferred = 0;
 
@@ -101,18 +102,26 @@ export class Servers {
 
   /** Waits for the reports, and closes the connections that calls share. */
   async close(): Promise<void> {
-    const timer = setTimeout(() => this.#disconnecting.abort(), CLOSE_TIMEOUT_MS);
-    while (this.#reports.size > 0) await Promise.allSettled(this.#reports);
-    clearTimeout(timer);
+    this.#isClosing = true;
+    if (this.#expectedReports > 0) await pause(CLOSE_TIMEOUT_MS, this.#disconnecting.signal);
     this.#disconnecting.abort();
     for (const connection of this.#connections) connection.close();
   }
 
   /** Makes a call that `close` waits for. */
   report<Response>(token: Token | undefined, attempt: Attempt<Response>): Promise<Response> {
-    const report = this.call(token, 0, attempt, [this.#disconnecting.signal]);
-    this.#reports.add(report);
-    return report.finally(() => this.#reports.delete(report));
+    return this.delayClose(this.call(token, 0, attempt, [this.#disconnecting.signal]));
+  }
+
+  /** Makes `close` wait until `report` settles. It keeps no reference, because that may never happen. */
+  async delayClose<Value>(report: Promise<Value>): Promise<Value> {
+    this.#expectedReports++;
+    try {
+      return await report;
+    } finally {
+      this.#expectedReports--;
+      if (this.#isClosing && this.#expectedReports === 0) this.#disconnecting.abort();
+    }
   }
 
   /**

@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { Decision, Gate, NOBODY, OperationResult, Pending } from "approval-client";
 import * as forExpress from "approval-client/express";
 import * as forFastify from "approval-client/fastify";
+import { FakeGate } from "approval-client/testing";
 import express from "express";
 import fastify from "fastify";
 import oldestFastify from "fastify-5.0";
@@ -159,6 +160,21 @@ for (const [name, start] of Object.entries(applications)) {
     assert.deepEqual(executed, []);
   });
 }
+
+test("close waits for the result of a handler that is still running", async (t) => {
+  const gate = new FakeGate();
+  let closed;
+  const app = await applications.expressRoute(gate, deletion, () => {
+    closed = gate.close();
+    return 204;
+  });
+  t.after(() => app.close());
+  await fetch(`${app.url}/w1`, { method: "DELETE" });
+  gate.approve(gate.approvals[0].id);
+  await fetch(`${app.url}/w1`, { method: "DELETE" });
+  await closed;
+  assert.equal(gate.approvals[0].result, OperationResult.SUCCEEDED);
+});
 
 test("a handler without a gate gets no permit", () => {
   assert.throws(() => forExpress.permitOf({}));
