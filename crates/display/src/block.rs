@@ -7,15 +7,13 @@ use std::iter::successors;
 
 use super::{
     diff::Diff,
+    difference::excerpt,
     outline::Outline,
     tree::{Change, Line},
 };
 
 /// More empty lines than this in a row are shown as a number.
 const MAX_EMPTY_LINES: usize = 3;
-
-/// A block with more [screen lines](Line::screen_lines) does not fit on a phone.
-const MAX_SHORT_SCREEN_LINES: usize = 40;
 
 /// A value or a diff of several lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,11 +30,6 @@ impl Block {
 
     pub(super) fn of_diff(Diff { lines, timed_out }: Diff) -> Self {
         Self { lines: merge_bullets(lines), timed_out }
-    }
-
-    /// Whether a reader has to scroll through it.
-    pub fn is_long(&self) -> bool {
-        self.lines.iter().map(Line::screen_lines).sum::<usize>() > MAX_SHORT_SCREEN_LINES
     }
 
     /// Numbers the lines as they are shown. A block that is only text keeps the text's numbers.
@@ -58,7 +51,7 @@ impl Block {
             let place = match line.number {
                 Some(number) => format!("line {number}"),
                 None => match objects.find_map(|object| outline.identities[object]) {
-                    Some(identity) => self.lines[identity].text.clone(),
+                    Some(identity) => excerpt(&self.lines[identity].text, 0),
                     None => String::new(),
                 },
             };

@@ -108,7 +108,7 @@ impl<'a> Highlighter<'a> {
             // An unchanged line of a diff is marked once for each side.
             if line.matches.iter().all(|known| known.pattern != found.pattern) {
                 let ranges = found.ranges_in(&line.text);
-                let is_complete = ranges.len() == found.count;
+                let is_complete = ranges.len() == found.count && found.is_shown_plainly(line);
                 line.matches.push(LineMatch {
                     pattern: found.pattern.to_owned(),
                     ranges,
@@ -120,6 +120,13 @@ impl<'a> Highlighter<'a> {
 }
 
 impl Match<'_> {
+    /// Whether the escaped text has its words as often as the source does. Otherwise a similar word
+    /// could stand in for a disguised match. An escape such as `\t` could start such a word.
+    fn is_shown_plainly(&self, line: &Line) -> bool {
+        let shown = line.text.to_ascii_lowercase().matches(&self.words).count();
+        !line.text.contains('\\') && shown == normalise(&line.source).matches(&self.words).count()
+    }
+
     /// Its words in an escaped text. `DROP ` skips `dropped`, because an excerpt around that word
     /// would make the warning look like a false alarm.
     fn ranges_in(&self, text: &str) -> Vec<Range<usize>> {

@@ -34,9 +34,9 @@ pub(super) fn full(Parameters { rows, diff }: &Parameters) -> String {
         lines.push(format!("{style}{flag}{name}:{space}{}{style:#}", line.text));
         lines.extend(value.iter().map(|value| block(&value.lines, false)));
     }
-    if let Some(FieldDiff { name, note, block: changes }) = diff {
+    if let Some(FieldDiff { name, note, block: changes, is_numbered }) = diff {
         lines.push(format!("{name}: {}. {note}.", changes.summary()));
-        lines.push(block(&changes.lines, changes.is_long()));
+        lines.push(block(&changes.lines, *is_numbered));
     }
     if lines.is_empty() { "none".to_owned() } else { lines.join("\n") }
 }

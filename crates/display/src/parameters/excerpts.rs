@@ -14,9 +14,8 @@ const MAX_QUOTED_CHANGES: usize = 20;
 const MAX_CHANGE_BYTES: usize = 100;
 const CHANGE_LEAD_BYTES: usize = 40;
 
-/// With more highlighted lines than this, or a longer excerpt, the lines are grouped by pattern.
+/// With more highlighted lines than this, the lines are grouped by pattern.
 const MAX_UNGROUPED_HIGHLIGHTS: usize = 5;
-const MAX_UNGROUPED_BYTES: usize = 300;
 
 /// The bytes that an excerpt keeps before its first highlight and after its last.
 const HIGHLIGHT_MARGIN_BYTES: usize = 60;
@@ -53,15 +52,26 @@ pub struct HighlightGroup {
 }
 
 impl FieldDiff {
-    /// `None` if the diff is short, or has no changes.
+    /// `None` if the parameters are short, or the diff has no changes.
     pub fn change_summary(&self) -> Option<ChangeSummary> {
-        let mut changed = self.block.lines.iter().filter(|line| line.change != Change::Same);
-        let excerpts: Vec<Excerpt> =
-            changed.by_ref().take(MAX_QUOTED_CHANGES).map(Excerpt::of_change).collect();
-        if excerpts.is_empty() || !self.block.is_long() {
+        let removed = self.block.count(Change::Removed);
+        let added = self.block.count(Change::Added);
+        if !self.is_numbered || removed + added == 0 {
             return None;
         }
-        let rest = match changed.count() {
+        // Each side gets at least half, or a long removal could crowd out everything new.
+        let mut removed_left = removed.min(MAX_QUOTED_CHANGES - added.min(MAX_QUOTED_CHANGES / 2));
+        let mut added_left = MAX_QUOTED_CHANGES - removed_left;
+        let mut excerpts = Vec::new();
+        for line in &self.block.lines {
+            match line.change {
+                Change::Removed if removed_left > 0 => removed_left -= 1,
+                Change::Added if added_left > 0 => added_left -= 1,
+                Change::Removed | Change::Added | Change::Same => continue,
+            }
+            excerpts.push(Excerpt::of_change(line));
+        }
+        let rest = match removed + added - excerpts.len() {
             0 => String::new(),
             1 => "and 1 more changed line".to_owned(),
             count => format!("and {count} more changed lines"),
@@ -81,9 +91,7 @@ impl Parameters {
                 .iter()
                 .map(|(place, line)| Excerpt::of_matches(place, line, &line.matches))
                 .collect();
-            if excerpts.iter().all(|excerpt| excerpt.text.len() <= MAX_UNGROUPED_BYTES) {
-                return vec![HighlightGroup { label: None, excerpts }];
-            }
+            return vec![HighlightGroup { label: None, excerpts }];
         }
         let mut by_pattern: BTreeMap<&str, Vec<Excerpt>> = BTreeMap::new();
         for (place, line) in &lines {
@@ -177,6 +185,16 @@ mod tests {
     }
 
     #[test]
+    fn neither_another_field_nor_a_long_removal_buries_a_new_line() {
+        let padded = json!({ "before": 1, "after": 2, "padding": script(200, (0, "")) });
+        let diff = Parameters::new(&context(&padded), &rule(&[])).diff.unwrap();
+        assert_eq!(quotes(&diff.change_summary().unwrap().excerpts), ["line 1: 1", "line 2: 2"]);
+
+        let replaced = summary(script(200, (0, "")), "a\nb").unwrap();
+        assert_eq!(quotes(&replaced.excerpts)[18..], ["line 1: a", "line 2: b"]);
+    }
+
+    #[test]
     fn change_in_a_long_line_is_shortened_around_the_change() {
         let padding = "é ".repeat(2_000);
         let found = summary(format!("{padding}old {padding}."), format!("{padding}new {padding}."));
@@ -202,10 +220,13 @@ mod tests {
 
     #[test]
     fn harmless_match_does_not_hide_another_on_its_line() {
-        for drop in ["DROP", "DR\u{200b}OP"] {
-            let sql = format!("ALTER b DROP NOT NULL; {}{drop} SCHEMA c;", "SELECT 1; ".repeat(50));
+        for (first, drop) in
+            [("DROP", "DROP"), ("DROP", "DR\u{200b}OP"), ("\"drop\"", "DR\u{200b}OP")]
+        {
+            let sql =
+                format!("ALTER b {first} NOT NULL; {}{drop} SCHEMA c;", "SELECT 1; ".repeat(50));
             let group = groups(&sql).remove(0);
-            assert!(group.label.is_some() && group.excerpts[0].text.ends_with("OP SCHEMA c;"));
+            assert!(group.label.is_none() && group.excerpts[0].text.ends_with("OP SCHEMA c;"));
         }
     }
 }

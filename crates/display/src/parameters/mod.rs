@@ -38,6 +38,9 @@ const MAX_PATH_BYTES: usize = 100;
 /// Longer values come after all others.
 const MAX_SHORT_VALUE_BYTES: usize = 200;
 
+/// Parameters with more [screen lines](screen_lines) do not fit on a phone.
+const MAX_SHORT_SCREEN_LINES: usize = 40;
+
 /// All values of a context.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parameters {
@@ -66,6 +69,8 @@ pub struct FieldDiff {
     /// Says that the old value is only the requester's claim, or which field is missing.
     pub note: String,
     pub block: Block,
+    /// Whether it has line numbers and a summary, because it or the other values are long.
+    pub is_numbered: bool,
 }
 
 /// The lines of a context that contain `highlight` strings.
@@ -110,15 +115,23 @@ impl Parameters {
                     (_, None) => format!("The requester sent no \"{after}\". {claim}"),
                     (Some(_), Some(_)) => claim,
                 };
-                let mut block = Block::of_diff(diff);
-                if block.is_long() {
-                    block.number_lines();
-                }
-                Some(FieldDiff { name: format!("{before} → {after}"), note, block })
+                let block = Block::of_diff(diff);
+                Some(FieldDiff {
+                    name: format!("{before} → {after}"),
+                    note,
+                    block,
+                    is_numbered: false,
+                })
             }
             _ => None,
         };
         let mut parameters = Self { rows, diff };
+        if parameters.screen_lines() > MAX_SHORT_SCREEN_LINES
+            && let Some(diff) = &mut parameters.diff
+        {
+            diff.is_numbered = true;
+            diff.block.number_lines();
+        }
         parameters.set_anchors();
         parameters
     }
@@ -182,7 +195,8 @@ impl Highlights {
             let lines: Vec<Line> =
                 node.iter().flat_map(|node| node.lines(Label::None, 0)).collect();
             for at in matching_lines(lines.iter().collect()) {
-                in_diff.entry((lines[at].depth, lines[at].text.clone())).or_default()[side] += 1;
+                let text = lines[at].text.trim_end_matches(tree::FINAL_NEWLINE_MARK);
+                in_diff.entry((lines[at].depth, text.to_owned())).or_default()[side] += 1;
             }
         }
         let in_diff: usize = in_diff.values().map(|[old, new]| old.max(new)).sum();

@@ -260,6 +260,7 @@ fn spacing_case_and_invisible_characters_do_not_evade_a_highlight() {
         count(json!({"before": "drop table a\n1", "after": "drop table a\ndrop table b"})),
         2
     );
+    assert_eq!(count(json!({"before": "drop table a\n", "after": "drop table a\nb\n"})), 1);
     let found = Highlights::new(&context(&json!({"a": "Destroy"})), &rule(&["DROP ", "destroy"]));
     assert_eq!(found.found, ["destroy"]);
 }

@@ -89,7 +89,7 @@ pub(crate) async fn render_page(
         let read = inbox.read(user, *id).await;
         let (card, details) = read.map_err(|error| user.problem(&error))?;
         screen_lines += details.total_screen_lines();
-        if card.buttons.is_mine() && screen_lines <= MAX_SCREEN_LINES {
+        if card.buttons.is_mine() && (open.is_empty() || screen_lines <= MAX_SCREEN_LINES) {
             open.push((card, details));
         } else {
             left_out.push(card);

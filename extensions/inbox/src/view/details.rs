@@ -60,8 +60,10 @@ impl OperationDetails {
     pub(crate) fn total_screen_lines(&self) -> usize {
         let excerpts = self.highlight_groups.iter().flat_map(|group| &group.excerpts);
         // A mark costs the browser about as much as a line, and one line can have thousands.
-        let marks: usize = excerpts.map(|excerpt| excerpt.marks.len().max(1)).sum();
-        self.parameters.screen_lines() + self.comparison_screen_lines() + marks
+        let quoted: usize = excerpts
+            .map(|one| screen_lines(&format!("{} {}", one.place, one.text)).max(one.marks.len()))
+            .sum();
+        self.parameters.screen_lines() + self.comparison_screen_lines() + quoted
     }
 
     fn comparison_screen_lines(&self) -> usize {
