@@ -60,13 +60,7 @@ pub fn fields(context: &Context, rule: &ActionPolicy) -> Fields {
 pub fn group<T>(items: Vec<T>, approval: impl Fn(&T) -> &Approval) -> Vec<Vec<T>> {
     let key = |item: &T| {
         let one = approval(item);
-        let key = [
-            &one.namespace,
-            &one.action,
-            &one.requested_by,
-            &one.requester_alias,
-            &one.on_behalf_of,
-        ];
+        let key = [&one.namespace, &one.action, &one.requested_by, &one.on_behalf_of];
         (one.state() == ApprovalState::Pending && !one.has_high_severity())
             .then(|| key.map(String::clone))
     };

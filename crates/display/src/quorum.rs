@@ -31,7 +31,7 @@ pub fn clauses(approval: &Approval) -> String {
     clauses.join(", ")
 }
 
-/// For a row of a list: `1 of 3 · dba, leads`. Empty whenever [`sentences`] is.
+/// For a row of a list: `1 of 3 · needs dba, leads`. Empty whenever [`sentences`] is.
 pub fn badge(approval: &Approval, name: fn(&str) -> String) -> String {
     let Some(hints) = approval.display_hints.as_ref().filter(|_| is_waiting(approval)) else {
         return String::new();
@@ -44,7 +44,7 @@ pub fn badge(approval: &Approval, name: fn(&str) -> String) -> String {
     match (given_and_needed(approval), groups.as_str()) {
         ((_, ..2), "") => String::new(),
         ((given, needed), "") => format!("{given} of {needed}"),
-        ((given, needed), _) => format!("{given} of {needed} · {groups}"),
+        ((given, needed), _) => format!("{given} of {needed} · needs {groups}"),
     }
 }
 
@@ -58,11 +58,12 @@ pub fn open_places(approval: &Approval, name: fn(&str) -> String) -> Vec<String>
         let people = waiting_for(approval, name);
         return people.iter().map(|people| format!("Waiting for {people}.")).collect();
     }
-    let mut places: Vec<String> = hints
-        .missing_groups
-        .iter()
-        .map(|group| format!("someone in {}", name(subject(group))))
-        .collect();
+    let mut places = Vec::new();
+    for (index, group) in hints.missing_groups.iter().enumerate() {
+        let who =
+            if hints.missing_groups[..index].contains(group) { "someone else" } else { "someone" };
+        places.push(format!("{who} in {}", name(subject(group))));
+    }
     places.resize(to_count(hints.missing_approvers), "any approver".to_owned());
     places
 }
@@ -202,13 +203,13 @@ mod tests {
     fn places_are_listed_only_if_they_are_certain() {
         for (approval, expected_badge, places) in [
             (pending(1, 1, 0, ""), "", &["any approver"][..]),
-            (pending(3, 2, 2, "ab"), "1 of 3 · a, b", &["someone in a", "someone in b"]),
+            (pending(3, 2, 2, "ab"), "1 of 3 · needs a, b", &["someone in a", "someone in b"]),
             (
                 pending(3, 3, 2, "aa"),
-                "0 of 3 · a",
-                &["someone in a", "someone in a", "any approver"],
+                "0 of 3 · needs a",
+                &["someone in a", "someone else in a", "any approver"],
             ),
-            (pending(2, 1, 1, "ab"), "1 of 2 · a or b", &["Waiting for someone in a or b."]),
+            (pending(2, 1, 1, "ab"), "1 of 2 · needs a or b", &["Waiting for someone in a or b."]),
             (pending(2, 0, 0, ""), "1 of 2", &[]),
         ] {
             assert_eq!(badge(&approval, quoted), expected_badge);

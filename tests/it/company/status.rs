@@ -51,7 +51,7 @@ async fn first_of_three_approvers_sees_who_is_missing() {
     let screen = phone.text_on_screen().await;
     assert_has(&screen, &["You approved. Waiting for 2 more · 3 days left", "1 highlighted line"]);
     assert_has(&screen, &["You (dba)", "checked the locks", "someone in dba", "someone in leads"]);
-    assert!(!screen.contains('?') && !screen.contains("No binding"), "{screen}");
+    assert!(!screen.contains('?') && !screen.contains("maintainer"), "{screen}");
     phone.picture("status-waiting").await;
     phone.check().await;
 
@@ -161,10 +161,31 @@ async fn ticks_and_notes_follow_the_policy() {
 
     let id = company.request(&company.support_agent, export(9, "For the tax office"), &[]).await;
     let mut phone = company.browser(PRIYA, PHONE, "/").await;
-    assert_has(&open(&company, &mut phone, &id).await, &["No binding gives security the approver"]);
+    assert_has(&open(&company, &mut phone, &id).await, &["members of security approvers"]);
     assert_eq!(count(&mut phone, "main .warning").await, 0);
     phone.picture("status-unbound").await;
     let in_both = Employee { name: "noor.aziz", groups: &["payments", "security"] };
     company.caller(in_both).await.approve(&id).await;
     assert_has(&open(&company, &mut phone, &id).await, &["someone in payments or security"]);
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn approval_that_does_not_count_never_turns_green() {
+    let mut company = Company::new().await;
+    let used = company.request(&company.ops_agent, migration("orders"), &[JONAS]).await;
+    let policy = format!("distrusted = ['corp:{}']\n{}", JONAS.subject(), policy());
+    reload(&mut company, &policy).await;
+    let others = [DANA, Employee { name: "mei.tanaka", groups: &["dba"] }, LEILA];
+    company.request(&company.ops_agent, migration("orders"), &others).await;
+    company.ops_agent.ask(migration("orders")).await.unwrap();
+    let mut phone = company.browser(DANA, PHONE, &format!("/approvals/{used}")).await;
+    assert_eq!(count(&mut phone, ".verdict.counts").await, 3);
+
+    let unused = company.request(&company.ops_agent, migration("users"), &others).await;
+    let principals = format!("['corp:{}', 'corp:{}']", DANA.subject(), LEILA.subject());
+    let one_person = format!("{policy}\n[[people]]\nname = 'dana'\nprincipals = {principals}\n");
+    reload(&mut company, &one_person).await;
+    assert_has(&open(&company, &mut phone, &unused).await, &["Approved, but cannot be used"]);
+    assert_eq!(count(&mut phone, ".status.yes, .verdict.counts").await, 2);
 }

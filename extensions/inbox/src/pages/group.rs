@@ -22,8 +22,8 @@ use crate::{
         card::Card,
         decision::DecisionControls,
         layout::{Layout, redirect, render},
-        queue::{Group, MAX_GROUP_LINES},
-        text::Html,
+        queue::{Group, MAX_GROUP_LINES, heading_html},
+        text::{self, Html},
     },
 };
 
@@ -88,9 +88,10 @@ pub(super) fn render_page(
     links: Links,
 ) -> Response {
     mine.extend(others);
-    let Some(Group { heading, mut cards, .. }) = Group::new(mine) else {
+    let Some(Group { mut cards, .. }) = Group::new(mine) else {
         return redirect(&user.layout("", "").waiting);
     };
+    let heading = heading_html(&groups::heading(&cards[0].summary, cards.len(), text::name));
     let title = groups::heading(&cards[0].summary, cards.len(), exact);
     let omitted = omitted + cards.len().saturating_sub(MAX_GROUP_LINES);
     cards.truncate(MAX_GROUP_LINES);

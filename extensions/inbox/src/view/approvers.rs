@@ -87,14 +87,24 @@ fn verdict_rows(
             ApprovalState::Pending | ApprovalState::Approved => {
                 !is_outdated(summary) && counted.contains(&verdict.approver)
             }
-            state => state == ApprovalState::Consumed,
+            // Nothing records which verdicts counted, but all did unless there are spare ones.
+            ApprovalState::Consumed => {
+                let (_, needed) = display::quorum::given_and_needed(summary);
+                summary.verdicts.len() <= needed || counted.contains(&verdict.approver)
+            }
+            ApprovalState::Denied
+            | ApprovalState::Expired
+            | ApprovalState::Withdrawn
+            | ApprovalState::Revoked
+            | ApprovalState::Cancelled
+            | ApprovalState::Unspecified => false,
         };
         rows.push(VerdictRow { name, line, counts });
     }
     rows
 }
 
-/// One principal for each person whose verdict counts for an open request.
+/// One principal for each person whose verdict counts under the current policy.
 fn counted_principals(approval: &Approval, people: &People) -> Vec<String> {
     let mut undecided = approval.clone();
     let eligible: Vec<people::Actor> = std::mem::take(&mut undecided.status.verdicts)
@@ -159,8 +169,8 @@ fn unbound_groups_note(approval: &Approval, reader: &Reader<'_>) -> Option<Strin
     }
     let names: Vec<String> = unbound.iter().map(|group| text::name(group.subject())).collect();
     Some(format!(
-        "No binding gives {} the approver role here, so members can approve only if they have that \
-         role in another way.",
+        "The policy does not make the members of {} approvers here. If they cannot open this \
+         request, ask the policy's maintainer.",
         any_of(&names)
     ))
 }

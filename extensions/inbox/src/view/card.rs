@@ -99,6 +99,8 @@ pub(crate) struct Card {
     /// Why nobody can approve it. Empty if it can be approved, or if that is unknown.
     pub(crate) blocked_reason: String,
     pub(crate) is_pending: bool,
+    /// Whether it is approved, but the gate would not use it under the current policy.
+    pub(crate) is_unusable: bool,
     /// The state's class in the stylesheet.
     pub(crate) colour: &'static str,
     pub(crate) buttons: Buttons,
@@ -118,6 +120,8 @@ impl Card {
         let buttons = Buttons::of(reader, approval, &summary);
         let rule = policy.actions().get(&request.operation.action);
         let is_pending = summary.state() == ApprovalState::Pending;
+        let is_unusable = summary.state() == ApprovalState::Approved
+            && (status::is_outdated(&summary) || approval.missing(policy.people()).people > 0);
         let expires_soon = is_pending && expire_time.duration_since(now) < EXPIRY_WARNING_THRESHOLD;
         let time_left = display::time_left(&summary, now);
         let mut identifiers = display::identifiers(&summary);
@@ -181,7 +185,8 @@ impl Card {
                 seconds => display::length(seconds),
             },
             is_pending,
-            colour: status::colour(&summary),
+            colour: status::colour(&summary, is_unusable),
+            is_unusable,
             can_revoke_pending: is_pending
                 && display::is_approved_by(&summary, reader.caller().principal().as_str())
                 && reader.may_call(Rpc::RevokeApproval, approval),

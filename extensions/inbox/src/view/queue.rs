@@ -36,11 +36,7 @@ impl Group {
     /// `None` if there are no cards.
     pub(crate) fn new(mut cards: Vec<Card>) -> Option<Self> {
         let first = cards.first()?;
-        let heading = groups::row_heading(&first.summary, cards.len(), text::name);
-        let (action, size) = heading.split_once(": ")?;
-        let action = sentence(action).0;
-        let size = sentence(size).0;
-        let heading = HtmlSafeOutput(format!("{action} <span class=\"subtitle\">{size}</span>"));
+        let heading = heading_html(&groups::row_heading(&first.summary, cards.len(), text::name));
         let link = first.group_link.clone();
         let age = first.age.clone();
         let expiry_warning = first.expiry_warning.clone();
@@ -93,6 +89,16 @@ impl Group {
             self.previews()
         }
     }
+}
+
+/// A group's heading, with its size and its requester on a second line.
+pub(crate) fn heading_html(heading: &str) -> Html {
+    let (action, size) = heading.split_once(": ").unwrap_or((heading, ""));
+    HtmlSafeOutput(format!(
+        "{} <span class=\"subtitle\">{}</span>",
+        sentence(action),
+        sentence(size)
+    ))
 }
 
 impl ListRow {

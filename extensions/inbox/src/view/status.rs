@@ -32,11 +32,20 @@ impl Status {
         };
         match summary.state() {
             ApprovalState::Pending => (status.heading, status.explanation) = pending(card),
-            ApprovalState::Approved => status.heading += ", not used yet",
+            ApprovalState::Approved if card.is_unusable => {
+                status.heading += ", but cannot be used";
+                if !is_outdated(summary) {
+                    status.explanation = "Too few of its approvals still count".to_owned();
+                }
+            }
+            ApprovalState::Approved => {
+                status.heading += ", not used yet";
+                status.explanation.insert_str(0, "Waiting for the requester. ");
+            }
             ApprovalState::Consumed => {
                 status.heading = display::result_heading(summary);
                 status.time = None;
-                status.explanation.clear();
+                status.explanation = result_advice(summary.result()).to_owned();
                 status.events.insert(0, Line { word: "approval used", ..card.state.clone() });
             }
             ApprovalState::Denied
@@ -49,9 +58,25 @@ impl Status {
         if summary.cancellation.iter().any(|it| it.cause() == CancellationCause::Restore) {
             status.explanation += ". The operation may have run after that backup";
         } else if display::was_stopped(summary) {
-            status.explanation = "An emergency stop cancelled this request".to_owned();
+            status.explanation = "An emergency stop cancelled it before it was used".to_owned();
+        } else if summary.state() == ApprovalState::Revoked {
+            status.explanation =
+                "It was never used, and none of its approvals counts now".to_owned();
+        } else if summary.state() == ApprovalState::Cancelled && !status.explanation.is_empty() {
+            status.explanation += ". This request was never used";
         }
         status
+    }
+}
+
+fn result_advice(result: OperationResult) -> &'static str {
+    match result {
+        OperationResult::Succeeded => "",
+        OperationResult::Failed => "To retry, the requester must ask again",
+        OperationResult::Unknown => "It may have taken effect, so somebody should check",
+        OperationResult::Unspecified => {
+            "It was allowed to run. The requester has not said how it ended"
+        }
     }
 }
 
@@ -62,7 +87,8 @@ fn pending(card: &Card) -> (String, String) {
         return ("Cannot be approved".to_owned(), String::new());
     }
     if card.summary.display_hints.iter().any(|hints| hints.missing_approvers == 0) {
-        let why = "A policy change completed the quorum, but only a person can approve the request";
+        let why = "These approvals became enough only when the policy changed. Any approver can \
+                   confirm them by approving now";
         return ("One approver must approve again".to_owned(), why.to_owned());
     }
     let (given, needed) = display::quorum::given_and_needed(&card.summary);
@@ -80,10 +106,10 @@ fn pending(card: &Card) -> (String, String) {
 }
 
 /// A state's class in the stylesheet. Only a usable approval and a good result are green.
-pub(super) fn colour(summary: &proto::Approval) -> &'static str {
+pub(super) fn colour(summary: &proto::Approval, is_unusable: bool) -> &'static str {
     match summary.state() {
         ApprovalState::Pending => "waiting",
-        ApprovalState::Approved if is_outdated(summary) => "unsure",
+        ApprovalState::Approved if is_unusable => "unsure",
         ApprovalState::Approved => "yes",
         ApprovalState::Consumed => match summary.result() {
             OperationResult::Succeeded => "yes",

@@ -256,6 +256,10 @@ impl Notice {
             notices.iter().all(|one| one.details.contains(detail))
         };
         let mut details = vec![(groups::UNUSUAL, titles(true)), ("Requests", titles(false))];
+        if notices.iter().any(|one| one.approval.requester_alias != first.approval.requester_alias)
+        {
+            details.push(("Requested by", escape(&quoted(&first.approval.requested_by))));
+        }
         details.extend(first.details.iter().filter(is_common).cloned());
         if public_url.is_none() {
             let Approval { namespace, action, .. } = &first.approval;
