@@ -7,8 +7,8 @@ use std::iter::successors;
 
 use super::{
     diff::Diff,
-    difference::excerpt,
     outline::Outline,
+    shorten::excerpt,
     tree::{Change, Line},
 };
 

@@ -8,13 +8,10 @@ use std::collections::{BTreeSet, HashMap};
 
 use approval_api::{escape::exact, proto::Approval};
 
-use super::groups::{Fields, WORKSPACE_FIELD};
-
-/// The maximum length of a name or a value. The request itself shows all of it.
-const MAX_CHARS: usize = 60;
-
-/// How many characters precede a difference that is too far into its line to be seen otherwise.
-const LEAD_CHARS: usize = 20;
+use super::{
+    groups::{Fields, WORKSPACE_FIELD},
+    shorten::excerpt,
+};
 
 /// For each item, the first parameter that differs among those with its title, on one line:
 /// `role: admin (+2 more)`. Empty if the title is unique, if the operations are the same, or if the
@@ -82,28 +79,16 @@ fn first_difference(values: &[&str]) -> usize {
     values.windows(2).filter(|two| two[0] != two[1]).map(shared).min().unwrap_or(0)
 }
 
-/// The part of a line that includes the byte `position`, with an ellipsis for what is left out.
-pub(super) fn excerpt(text: &str, position: usize) -> String {
-    let before = text.get(..position).unwrap_or_default();
-    let line = before.rsplit('\n').next().unwrap_or_default();
-    let lead = match line.chars().count() {
-        count if count + LEAD_CHARS <= MAX_CHARS => line.len(),
-        _ => line.chars().rev().take(LEAD_CHARS).map(char::len_utf8).sum(),
-    };
-    let rest = &text[before.len() - lead..];
-    let shown: String = rest.chars().take_while(|c| *c != '\n').take(MAX_CHARS).collect();
-    let start = if rest.len() < text.len() { "…" } else { "" };
-    let end = if shown == rest.strip_suffix('\n').unwrap_or(rest) { "" } else { "…" };
-    format!("{start}{shown}{end}")
-}
-
 #[cfg(test)]
 mod tests {
     use approval_api::{digest::Context, proto::ActionPolicy};
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::groups;
+    use crate::{
+        groups,
+        shorten::{LEAD_CHARS, MAX_CHARS},
+    };
 
     fn of(items: &[(Approval, Value)]) -> Vec<String> {
         let fields = |item: &(Approval, Value)| {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use approval_api::escape::{is_invisible, is_mark};
 
-use super::tree::Line;
+use super::tree::{Line, LineMatch};
 
 /// The `highlight` strings of an action.
 pub(super) struct Highlighter<'a> {
@@ -24,29 +24,6 @@ pub(super) struct Match<'a> {
     continues: bool,
     /// How often the string occurs on this line.
     count: usize,
-}
-
-/// Where one of the strings is in a line's escaped text.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct LineMatch {
-    pub(super) pattern: String,
-    ranges: Vec<Range<usize>>,
-    /// Whether `ranges` has every occurrence. It lacks those with an escape or extra spaces.
-    pub(super) is_complete: bool,
-}
-
-/// The ranges of all these matches, in order and without overlaps.
-pub(super) fn merged_ranges(matches: &[LineMatch]) -> Vec<Range<usize>> {
-    let mut ranges: Vec<_> = matches.iter().flat_map(|found| found.ranges.clone()).collect();
-    ranges.sort_by_key(|range| range.start);
-    let mut merged: Vec<Range<usize>> = Vec::new();
-    for range in ranges {
-        match merged.last_mut() {
-            Some(last) if range.start <= last.end => last.end = last.end.max(range.end),
-            _ => merged.push(range),
-        }
-    }
-    merged
 }
 
 impl<'a> Highlighter<'a> {

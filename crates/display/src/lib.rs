@@ -31,6 +31,7 @@ mod outline;
 pub mod parameters;
 pub mod quorum;
 pub mod record;
+mod shorten;
 pub mod stats;
 mod tree;
 

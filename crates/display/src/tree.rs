@@ -12,8 +12,6 @@ use approval_api::{
 };
 use serde_json::{Value, value::RawValue};
 
-use super::highlight::{LineMatch, merged_ranges};
-
 /// The width of a value on a phone.
 const SCREEN_LINE_BYTES: usize = 40;
 
@@ -83,6 +81,29 @@ pub struct Line {
     pub(super) bullets: usize,
     /// The text before escaping and quoting.
     pub(super) source: String,
+}
+
+/// Where one of the strings is in a line's escaped text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct LineMatch {
+    pub(super) pattern: String,
+    pub(super) ranges: Vec<Range<usize>>,
+    /// Whether `ranges` has every occurrence. It lacks those with an escape or extra spaces.
+    pub(super) is_complete: bool,
+}
+
+/// The ranges of all these matches, in order and without overlaps.
+pub(super) fn merged_ranges(matches: &[LineMatch]) -> Vec<Range<usize>> {
+    let mut ranges: Vec<_> = matches.iter().flat_map(|found| found.ranges.clone()).collect();
+    ranges.sort_by_key(|range| range.start);
+    let mut merged: Vec<Range<usize>> = Vec::new();
+    for range in ranges {
+        match merged.last_mut() {
+            Some(last) if range.start <= last.end => last.end = last.end.max(range.end),
+            _ => merged.push(range),
+        }
+    }
+    merged
 }
 
 impl Line {

@@ -14,10 +14,10 @@ pub use self::fold::Section;
 use super::{
     block::Block,
     diff::{self, Diff},
-    difference::excerpt,
     groups,
     notices::{Notice, already_ran},
     parameters::{is_within, rule_for, with_money},
+    shorten::excerpt,
     tree::{self, Change, Node, field_name},
 };
 

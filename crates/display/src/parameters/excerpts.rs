@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range, slice};
 use approval_api::escape::Visible;
 
 use super::{Change, FieldDiff, Line, Parameters};
-use crate::highlight::{LineMatch, merged_ranges};
+use crate::tree::{LineMatch, merged_ranges};
 
 /// The maximum number of lines that a diff's summary quotes.
 const MAX_QUOTED_CHANGES: usize = 20;

@@ -20,9 +20,9 @@ pub use super::tree::{Change, Line, screen_lines};
 use super::{
     block::Block,
     diff::{self, Diff},
-    difference::excerpt,
     highlight::Highlighter,
     notices::has_raw_values,
+    shorten::excerpt,
     tree::{self, Fields, Label, Node, field_name},
 };
 

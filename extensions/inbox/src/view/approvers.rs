@@ -15,8 +15,8 @@ use approval_service::rpc::reader::Reader;
 
 use super::{
     card::Card,
+    colour::is_outdated,
     quorum::other_approvers,
-    status::is_outdated,
     text::{self, Html, isolated, sentence},
 };
 

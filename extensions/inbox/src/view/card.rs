@@ -32,7 +32,8 @@ use prost_types::Timestamp as ProtoTimestamp;
 
 use super::{
     buttons::Buttons,
-    http_request, status,
+    colour::{colour, is_outdated},
+    http_request,
     text::{self, Html, sentence},
 };
 
@@ -121,7 +122,7 @@ impl Card {
         let rule = policy.actions().get(&request.operation.action);
         let is_pending = summary.state() == ApprovalState::Pending;
         let is_unusable = summary.state() == ApprovalState::Approved
-            && (status::is_outdated(&summary) || approval.missing(policy.people()).people > 0);
+            && (is_outdated(&summary) || approval.missing(policy.people()).people > 0);
         let expires_soon = is_pending && expire_time.duration_since(now) < EXPIRY_WARNING_THRESHOLD;
         let time_left = display::time_left(&summary, now);
         let mut identifiers = display::identifiers(&summary);
@@ -185,7 +186,7 @@ impl Card {
                 seconds => display::length(seconds),
             },
             is_pending,
-            colour: status::colour(&summary, is_unusable),
+            colour: colour(&summary, is_unusable),
             is_unusable,
             can_revoke_pending: is_pending
                 && display::is_approved_by(&summary, reader.caller().principal().as_str())

@@ -6,6 +6,7 @@ pub(super) mod buttons;
 pub(super) mod card;
 pub(super) mod change;
 pub(super) mod chart;
+mod colour;
 pub(super) mod decision;
 pub(super) mod details;
 pub(super) mod difference;

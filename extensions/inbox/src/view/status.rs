@@ -1,10 +1,10 @@
 //! Where a request stands, as the first line below its title says it.
 
-use approval_api::proto::{self, ApprovalState, CancellationCause, OperationResult, PolicyChange};
+use approval_api::proto::{ApprovalState, CancellationCause, OperationResult};
 use approval_display::{self as display, Line, capitalised};
 use prost_types::Timestamp;
 
-use super::card::Card;
+use super::{card::Card, colour::is_outdated};
 
 /// Every state has the same layout: a heading, and then details.
 pub(crate) struct Status {
@@ -103,29 +103,4 @@ fn pending(card: &Card) -> (String, String) {
         _ => format!("Waiting for {missing}{more} approvals"),
     };
     (heading, card.buttons.disabled_reason().to_owned())
-}
-
-/// A state's class in the stylesheet. Only a usable approval and a good result are green.
-pub(super) fn colour(summary: &proto::Approval, is_unusable: bool) -> &'static str {
-    match summary.state() {
-        ApprovalState::Pending => "waiting",
-        ApprovalState::Approved if is_unusable => "unsure",
-        ApprovalState::Approved => "yes",
-        ApprovalState::Consumed => match summary.result() {
-            OperationResult::Succeeded => "yes",
-            OperationResult::Failed => "no",
-            OperationResult::Unknown => "unsure",
-            OperationResult::Unspecified => "",
-        },
-        ApprovalState::Denied | ApprovalState::Revoked => "no",
-        ApprovalState::Expired
-        | ApprovalState::Withdrawn
-        | ApprovalState::Cancelled
-        | ApprovalState::Unspecified => "",
-    }
-}
-
-/// Whether the current policy prevents it from running, whoever has approved.
-pub(super) fn is_outdated(summary: &proto::Approval) -> bool {
-    matches!(summary.policy_change(), PolicyChange::Stricter | PolicyChange::Refused)
 }
