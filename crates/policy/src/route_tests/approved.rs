@@ -293,3 +293,21 @@ fn redact_also_covers_and_hides_the_grpc_gateway_copy() {
     assert_ne!(first, second);
     assert!(!first.to_string().contains("hunter"), "{first}");
 }
+
+#[test]
+fn ignore_also_applies_to_the_grpc_gateway_copy() {
+    let route = gating("PUT /ignored/{workspace_id}", "secret_write");
+    let policy = with(&(route + "ignore = ['header:x-attempt']"));
+    let with_copy = bound(&policy, ("PUT /ignored/w1", &[("grpcgateway-x-attempt", "2")], ""));
+    assert_eq!(with_copy, bound(&policy, ("PUT /ignored/w1", &[], "")));
+}
+
+#[test]
+fn grpc_gateway_copy_cannot_differ_from_a_header_that_the_route_reads() {
+    let route = gating("PUT /sites/{workspace_id}", "secret_write");
+    let policy = with(&(route + "context = { site = 'header:origin' }"));
+    for (copy, expected) in [("a", "secret_write in w1"), ("b", "400")] {
+        let headers = [("origin", "a"), ("grpcgateway-origin", copy)];
+        assert_eq!(brief(&policy, ("PUT /sites/w1", &headers, "")), expected);
+    }
+}

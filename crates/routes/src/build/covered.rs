@@ -95,19 +95,20 @@ impl Covered<'_> {
         user_header: Option<&str>,
     ) -> Result<Map<String, Value>, String> {
         let has = |all: &[Vec<String>], name: &str| {
-            all.iter().any(|names| matches_pattern(&names[0], name))
+            all.iter().any(|names| {
+                matches_pattern(&names[0], name)
+                    || matches_pattern(&names[0], original_header(name))
+            })
         };
-        let is_redacted =
-            |name: &str| has(&self.hidden, name) || has(&self.hidden, original_header(name));
         let covered = headers.iter().filter(|(name, _)| {
             let is_ignored =
                 name.starts_with(':') || is_volatile_header(name) || has(&self.ignored, name);
-            !is_ignored || is_redacted(name)
+            !is_ignored || has(&self.hidden, name)
         });
         let shown = covered.map(|(name, value)| {
             let is_secret = is_secret(Place::Header, name) && !is_switch(value);
             let is_user = user_header == Some(*name);
-            let is_hidden = !is_user && (is_secret || is_redacted(name));
+            let is_hidden = !is_user && (is_secret || has(&self.hidden, name));
             if !is_hidden && value.contains(char::REPLACEMENT_CHARACTER) {
                 return Err(format!("has a header {name} that is not UTF-8"));
             }

@@ -267,7 +267,16 @@ impl Source {
             }
             SourceKind::Header(name) => {
                 parts.check_once(name)?;
-                match parts.request.header(name) {
+                let original = parts.request.header(name);
+                // The backend may read grpc-gateway's copy, which an approval may not cover.
+                for (copy, value) in parts.request.headers {
+                    if copy != name && original_header(copy) == name && Some(*value) != original {
+                        return Err(format!(
+                            "the header {copy} must have the same value as {name}"
+                        ));
+                    }
+                }
+                match original {
                     // Proxies join two headers with a comma.
                     Some(value) if value.contains(',') => {
                         Err(format!("the header {name} must have one value, without a comma"))
