@@ -156,7 +156,7 @@ impl Stops {
     }
 }
 
-/// What an approver's role must cover to resume a stop.
+/// To resume a stop, an approver needs a role with this scope.
 pub(super) fn resume_scope(stop: &Stopped) -> String {
     match stop.workspace_id.as_str() {
         "" => "all actions in all workspaces".to_owned(),

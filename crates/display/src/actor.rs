@@ -38,7 +38,7 @@ impl Actor {
         }
     }
 
-    /// Whoever created a stop.
+    /// The creator of a stop.
     pub fn of_stop(stop: &Stop) -> Self {
         Self::new(&stop.stopped_by, &stop.stopped_by_alias)
     }

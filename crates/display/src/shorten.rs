@@ -6,7 +6,7 @@ pub(super) const MAX_CHARS: usize = 60;
 /// How many characters precede a difference that is too far into its line to be seen otherwise.
 pub(super) const LEAD_CHARS: usize = 20;
 
-/// The part of a line that includes the byte `position`, with an ellipsis for what is left out.
+/// The part of a line that includes the byte `position`. An ellipsis marks omitted text.
 pub(super) fn excerpt(text: &str, position: usize) -> String {
     let before = text.get(..position).unwrap_or_default();
     let line = before.rsplit('\n').next().unwrap_or_default();

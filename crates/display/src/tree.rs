@@ -66,7 +66,7 @@ pub struct Line {
     pub number: Option<usize>,
     /// For a changed or highlighted line of a request: a number that is unique in that request.
     pub anchor: Option<usize>,
-    /// Whether it is a line of a multi-line string. Mark it, or it could pass for a field.
+    /// Whether the line is part of a multi-line string. Unmarked, such lines look like fields.
     pub is_verbatim: bool,
     /// Whether it contains one of the policy's `highlight` strings, or a dangerous command.
     pub is_highlighted: bool,

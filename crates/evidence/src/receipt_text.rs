@@ -18,7 +18,7 @@ use super::{
     receipt::VerifiedReceipt,
 };
 
-/// What a receipt does not prove.
+/// The limits of a receipt as evidence.
 const LIMITS: [&str; 3] = [
     "The authority vouches for the login of each person, not for who used it.",
     "Events after the checkpoint are not part of this receipt.",

@@ -60,7 +60,7 @@ impl TreeCheck {
         check
     }
 
-    /// Adds the next tile of leaves. `stored_root` is its entry in the level above, if it has one.
+    /// Adds the next tile of leaves. `stored_root` is the tile's hash in the level above, if any.
     pub fn add_tile(&mut self, leaves: &[Hash], stored_root: Option<Hash>) {
         for leaf in leaves {
             if self.checkpoints.is_empty() {

@@ -1,4 +1,4 @@
-//! What the policy says about the requests that match a route or a tool.
+//! The policy's effect on the requests that match a route or a tool.
 
 use std::collections::{BTreeMap, BTreeSet};
 

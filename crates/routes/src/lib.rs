@@ -11,7 +11,7 @@
 //! [`Backend::decide`](backend::Backend::decide) takes a request through these stages, in order.
 //! `stages.rs` connects the middle three.
 //!
-//! | stage | what it does | can it refuse? |
+//! | stage | task | can it refuse? |
 //! |---|---|---|
 //! | 1. `read` | reads the path, the query and the body in every way that a backend might | no |
 //! | 2. `matching` | finds the route, and later the tool that stage 3 finds in the body | yes, if it is unlisted or refused |

@@ -18,7 +18,7 @@ use super::{Inbox, auth::session::CurrentUser};
 /// How many rows a search reads at once. The database has no index for words.
 const BATCH_SIZE: usize = 500;
 
-/// After this time, a search reads no further batch, and shows what it has found.
+/// After this time, a search reads no further batch, and shows its results so far.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Inbox {

@@ -2,7 +2,8 @@
 
 use crate::{ParsedRequest, Route, read::field_names::is_name};
 
-/// The path of a gRPC call, unless its route names it in full or it may hold a secret.
+/// The path of a gRPC call. `None` if the route names the whole path, or if the path may hold a
+/// secret.
 pub(super) fn to_report<'a>(
     parsed: &'a ParsedRequest<'_>,
     route: Option<&Route>,

@@ -7,7 +7,7 @@ use askama::Template;
 const MAX_PREVIEW_CHARS: usize = 140;
 const MAX_PREVIEW_LINES: usize = 3;
 
-/// Renders as nothing if its text is empty. Put it directly after its author's name.
+/// Quoted text, shown directly after the author's name. An empty quotation renders as nothing.
 #[derive(Template)]
 #[template(path = "quotation.html")]
 pub(crate) struct Quotation {

@@ -167,7 +167,7 @@ fn revoke(
         // checks as a denial with `allow_retry`.
         State::Pending if !is_identified => return Err(Error::NotAnApprover),
         State::Pending => quorum::may_approve(&approval.request, approver, people)?,
-        // Whoever revoked it, the caller has what they asked for.
+        // Revoking is idempotent, even if another approver revoked first.
         State::Revoked => return Ok(None),
         State::Denied | State::Consumed | State::Expired | State::Withdrawn | State::Cancelled => {
             return Err(Error::NotApproved(approval.state()));
