@@ -29,7 +29,9 @@ const UNITS: [(char, Duration); 6] = [
 
 /// The content type of a gRPC or gRPC-Web message. Their outcome is never in the HTTP status.
 pub(super) fn content_type(headers: &HeaderMap) -> Option<&HeaderValue> {
-    headers.get(CONTENT_TYPE).filter(|kind| kind.as_bytes().starts_with(CONTENT_TYPE_PREFIX))
+    headers
+        .get(CONTENT_TYPE)
+        .filter(|kind| kind.as_bytes().to_ascii_lowercase().starts_with(CONTENT_TYPE_PREFIX))
 }
 
 /// Whether the content type is that of a streaming call in the Connect protocol.
@@ -116,6 +118,7 @@ mod tests {
             ("application/grpc", true, true),
             ("application/grpc+proto", true, true),
             ("application/grpc-web+proto", true, false),
+            ("Application/GRPC-Web", true, false),
             ("application/json", false, false),
         ] {
             let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(kind))]);

@@ -187,6 +187,16 @@ fn gated_call_must_be_one_protobuf_message_of_a_described_method() {
 }
 
 #[test]
+fn grpc_content_type_in_upper_case_is_not_plain_http() {
+    let headers = [("content-type", "Application/GRPC"), ("content-length", "5")];
+    let treatment = send(&without_descriptors(POLICY), QUOTE, &headers, &frame(0, b"")).treatment;
+    assert!(
+        matches!(treatment, Treatment::Refused(Refusal { cause: Cause::UnreadableGrpc, .. })),
+        "{treatment:?}"
+    );
+}
+
+#[test]
 fn without_descriptors_the_approval_covers_the_hash_of_one_message() {
     let policy = without_descriptors(POLICY);
     let one = frame(0, &order("id: 'o1'"));

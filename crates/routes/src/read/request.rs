@@ -124,8 +124,10 @@ impl<'a> HttpRequest<'a> {
                 || self.header("transfer-encoding").is_some())
     }
 
+    /// Media types are case-insensitive (RFC 9110, section 8.3.1).
     pub fn is_grpc(&self) -> bool {
-        self.header("content-type").is_some_and(|kind| kind.starts_with("application/grpc"))
+        self.header("content-type")
+            .is_some_and(|kind| kind.to_ascii_lowercase().starts_with("application/grpc"))
     }
 
     /// Whether the proxy says that the body may be longer.
