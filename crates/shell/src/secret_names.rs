@@ -43,6 +43,9 @@ const FIELD_ENDINGS: [&str; 2] = ["passphrase", "privatekey"];
 const QUERY_NAMES: [&str; 7] =
     ["secret", "sig", "signature", "token", "xamzcredential", "xamzsecuritytoken", "xamzsignature"];
 
+/// `X-Vercel-Protection-Bypass` and `Grpc-Metadata-Cookie` hold secrets, unlike `X-Bypass-Trash`.
+const HEADER_ENDINGS: [&str; 2] = ["bypass", "cookie"];
+
 /// These match anywhere in a name.
 const HEADER_WORDS: [&str; 8] =
     ["auth", "cred", "key", "pass", "secret", "session", "sign", "token"];
@@ -68,8 +71,7 @@ pub fn is_secret(place: Place, name: &str) -> bool {
     has_ending(&ENDINGS)
         || match place {
             Place::Command => has_ending(&COMMAND_ENDINGS),
-            // `X-Vercel-Protection-Bypass` holds a secret, unlike `X-Bypass-Trash`.
-            Place::Header => has_header_word(name) || stem.ends_with("bypass"),
+            Place::Header => has_header_word(name) || has_ending(&HEADER_ENDINGS),
             Place::Query => has_ending(&FIELD_ENDINGS) || QUERY_NAMES.contains(&plain.as_str()),
             Place::Body => has_ending(&FIELD_ENDINGS),
         }
@@ -100,7 +102,8 @@ mod tests {
         for (place, names, expected) in [
             (Place::Body, "api_token secret_key stripeWebhookSecret", true),
             (Place::Body, "token key secret page_token secret_key_id", false),
-            (Place::Header, "X-Author x-assignee X-Bypass-Trash", false),
+            (Place::Header, "X-Author x-assignee X-Bypass-Trash X-Cookie-Consent", false),
+            (Place::Header, "Grpc-Metadata-Cookie X-Forwarded-Cookie", true),
             (Place::Header, "X-CSRFToken X-Authorization X-Author-Key X-Protection-Bypass", true),
             (Place::Command, "PGPASSWORD", true),
         ] {
