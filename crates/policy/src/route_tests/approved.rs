@@ -303,6 +303,14 @@ fn ignore_also_applies_to_the_grpc_gateway_copy() {
 }
 
 #[test]
+fn route_can_read_the_grpc_gateway_copy_itself() {
+    let route = gating("PUT /sites/{workspace_id}", "secret_write");
+    let policy = with(&(route + "context = { client = 'header:grpcgateway-user-agent' }"));
+    let headers = [("user-agent", "grpc-go/1"), ("grpcgateway-user-agent", "curl")];
+    assert_eq!(brief(&policy, ("PUT /sites/w1", &headers, "")), "secret_write in w1");
+}
+
+#[test]
 fn grpc_gateway_copy_cannot_differ_from_a_header_that_the_route_reads() {
     let route = gating("PUT /sites/{workspace_id}", "secret_write");
     let policy = with(&(route + "context = { site = 'header:origin' }"));

@@ -272,7 +272,8 @@ impl Source {
                 for (copy, value) in parts.request.headers {
                     if copy != name && original_header(copy) == name && Some(*value) != original {
                         return Err(format!(
-                            "the header {copy} must have the same value as {name}"
+                            "the header {copy} must have the same value as {name}; behind \
+                             grpc-gateway, the route should read header:{copy}"
                         ));
                     }
                 }
