@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -31,6 +32,10 @@ func toJSON(value reflect.Value) (any, error) {
 	}
 	switch special := value.Interface().(type) {
 	case time.Time:
+		// RFC 3339 has no seconds in an offset, but some historical time zones do.
+		if _, offset := special.Zone(); offset%60 != 0 {
+			special = special.UTC()
+		}
 		return special.Format(time.RFC3339Nano), nil
 	case time.Duration:
 		return special.String(), nil
@@ -131,13 +136,24 @@ func marshalledString(value reflect.Value) (plain any, err error) {
 	if text == nil {
 		return nil, nil
 	}
+	// encoding/json replaces invalid text with U+FFFD, while a json.RawMessage keeps the original.
+	if strings.ContainsRune(*text, utf8.RuneError) {
+		return nil, errLossy
+	}
 	return *text, nil
 }
 
 func mapFields(value reflect.Value) (any, error) {
 	fields := make(map[string]any, value.Len())
 	for entry := value.MapRange(); entry.Next(); {
-		switch key, item := entry.Key(), entry.Value().Interface(); {
+		key, item := entry.Key(), entry.Value().Interface()
+		// A key that masks itself must not be sent in clear.
+		if hasOwnEncoding(key.Type()) {
+			if _, err := marshalledString(key); err != nil {
+				return nil, err
+			}
+		}
+		switch {
 		case key.Kind() == reflect.String:
 			fields[key.String()] = item
 		case key.CanInt():

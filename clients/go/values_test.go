@@ -50,6 +50,7 @@ func TestValueThatJSONWouldChangeIsRejected(t *testing.T) {
 	for _, value := range []any{
 		struct{ force bool }{}, skipped{}, colliding{}, masked("a"), cycle, []string{"\xff"}, []uint64{1 << 53},
 		json.Number("0.12345678901234567890"), func() {}, 1i, make(chan int), map[bool]any{true: 1}, math.NaN(),
+		json.RawMessage(`"\ud800"`), json.RawMessage("\"\xff\""),
 	} {
 		if canonical, err := approvals.Canonical(map[string]any{"list": []any{value}}); err == nil {
 			t.Errorf("%v: %s", value, canonical)
@@ -84,6 +85,8 @@ var ordinaryValues = []struct {
 	{math.SmallestNonzeroFloat64, `5e-324`},
 	{30 * 24 * time.Hour, `"720h0m0s"`},
 	{365 * 24 * time.Hour, `"8760h0m0s"`},
+	{time.Unix(0, 0).In(time.FixedZone("", 3600)), `"1970-01-01T01:00:00+01:00"`},
+	{time.Unix(0, 0).In(time.FixedZone("", 3659)), `"1970-01-01T00:00:00Z"`},
 	{optional{}, `null`},
 	{optional{new(string)}, `""`},
 	{"<a>\x01", `"<a>\u0001"`},
@@ -119,6 +122,7 @@ func TestEncodingThatHidesDataIsRejected(t *testing.T) {
 	password := Password{"hunter2"}
 	for _, value := range []any{
 		password, &password, []Password{password}, ambiguous{password, []byte(`""`)}, price{"5", "EUR"}, struct{ *price }{&price{"5", "EUR"}},
+		map[masked]int{"hunter2": 1},
 	} {
 		encoded, err := json.Marshal(approvals.Context{"v": value})
 		if err == nil || !strings.Contains(err.Error(), "may lose data") || strings.Contains(err.Error(), "hunter2") {
