@@ -33,8 +33,8 @@ func NewGate(config Config) (*Gate, error) {
 }
 
 // Close ends the calls and subscriptions of this gate and of those made from it by WithToken. It
-// waits up to five seconds for result reports that are under way, and then closes the connections.
-// Later calls fail with *Unavailable, so shut down your own server first.
+// waits up to five seconds for running operations to report their results, and then closes the
+// connections. Later calls fail with *Unavailable, so shut down your own server first.
 //
 // Closing a gate from WithToken returns at once. The original gate stays open, and sends the reports.
 func (g *Gate) Close() {
@@ -195,6 +195,10 @@ func (p *Permit) Run(ctx context.Context, execute func() error) error {
 }
 
 func (p *Permit) executeAndReport(ctx context.Context, execute func() error) error {
+	if p.needsReport() {
+		p.gate.servers.reports.add(1)
+		defer p.gate.servers.reports.add(-1)
+	}
 	result := Unknown
 	defer func() { p.tryReport(ctx, result) }()
 	err := execute()
@@ -204,11 +208,15 @@ func (p *Permit) executeAndReport(ctx context.Context, execute func() error) err
 	return err
 }
 
+func (p *Permit) needsReport() bool {
+	// A permit that a test has built itself has no gate.
+	return p.Approval != nil && p.gate != nil
+}
+
 // Report reports the operation's result. The operation has already run, so just log any error.
 func (p *Permit) Report(ctx context.Context, result OperationResult) error {
 	p.reported.Store(true)
-	// A test may have built the permit itself.
-	if p.Approval == nil || p.gate == nil {
+	if !p.needsReport() {
 		return nil
 	}
 	report := &pb.ReportResultRequest{

@@ -98,3 +98,19 @@ func TestCloseWaitsForAHandlerThatIsStillRunning(t *testing.T) {
 	closing.Wait()
 	equal(t, approvals.OperationResult(fake.Approvals()[0].Result), approvals.Succeeded)
 }
+
+func TestCloseWaitsForAPermitThatIsStillRunning(t *testing.T) {
+	fake := approvalstest.New(t)
+	fake.Approve(pendingID(t, fake.Gate, "w1"))
+	var closing sync.WaitGroup
+	err := must(fake.Gate.Require(ctx, operation("w1"))).Run(ctx, func() error {
+		closing.Go(fake.Gate.Close)
+		for errorOf(first(fake.Gate.ListApprovals(ctx, nil))) == nil {
+			// Close has not begun yet.
+		}
+		return nil
+	})
+	equal(t, err, nil)
+	closing.Wait()
+	equal(t, approvals.OperationResult(fake.Approvals()[0].Result), approvals.Succeeded)
+}

@@ -85,6 +85,8 @@ export class Permit {
       throw new Closed("this permit was already used: call require for each attempt", "NOT_APPROVED", "CONSUMED");
     }
     this.#hasRun = true;
+    let allowClose = () => {};
+    if (this.approval) this.#gate.delayClose(new Promise((resolve) => (allowClose = resolve)));
     let result: keyof typeof RESULTS = "unknown";
     try {
       const value = await execute();
@@ -92,6 +94,7 @@ export class Permit {
       return value;
     } finally {
       await this.tryReport(result);
+      allowClose();
     }
   }
 
@@ -359,8 +362,8 @@ export class Gate {
 
   /**
    * Ends the calls and subscriptions, including those of `withToken` gates. It waits up to five
-   * seconds for result reports that are under way, and then closes the connections. Calls in
-   * progress and later ones throw `Unavailable`, so close your own server first.
+   * seconds for running operations to report their results, and then closes the connections. Calls
+   * in progress and later ones throw `Unavailable`, so close your own server first.
    *
    * Closing a gate from `withToken` resolves at once. The original gate stays open, and sends the
    * reports.

@@ -176,6 +176,20 @@ test("close waits for the result of a handler that is still running", async (t) 
   assert.equal(gate.approvals[0].result, OperationResult.SUCCEEDED);
 });
 
+test("close waits for the result of a permit that is still running", async () => {
+  const gate = new FakeGate();
+  const operation = { workspaceId: "w1", action: "delete_workspace", onBehalfOf: NOBODY };
+  await assert.rejects(gate.require(operation), Pending);
+  gate.approve(gate.approvals[0].id);
+  const permit = await gate.require(operation);
+  let closed;
+  await permit.run(() => {
+    closed = gate.close();
+  });
+  await closed;
+  assert.equal(gate.approvals[0].result, OperationResult.SUCCEEDED);
+});
+
 test("a handler without a gate gets no permit", () => {
   assert.throws(() => forExpress.permitOf({}));
 });
