@@ -17,8 +17,12 @@ const CHANGE_LEAD_BYTES: usize = 40;
 /// With more highlighted lines than this, the lines are grouped by pattern.
 const MAX_UNGROUPED_HIGHLIGHTS: usize = 5;
 
-/// The bytes that an excerpt keeps before its first highlight and after its last.
+/// The bytes that an excerpt keeps before and after each highlight.
 const HIGHLIGHT_MARGIN_BYTES: usize = 60;
+
+/// A longer excerpt would bury the other lines of its warning, so [`TOO_LONG`] replaces it.
+const MAX_HIGHLIGHT_BYTES: usize = 1_000;
+const TOO_LONG: &str = "⟨too long to quote here; read the whole line⟩";
 
 /// A line, or a part of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,17 +123,36 @@ impl Excerpt {
         Self::new(place, line, start..start + MAX_CHANGE_BYTES, slice::from_ref(&line.emphasis))
     }
 
-    /// Never cuts off a match, because the first one on a line may be the harmless one.
+    /// Quotes all matches on a line or none, because the first one may be the harmless one.
     fn of_matches(place: &str, line: &Line, matches: &[LineMatch]) -> Self {
         let marks = merged_ranges(matches);
-        let window = match marks.first().zip(marks.last()) {
-            Some((first, last)) if matches.iter().all(|found| found.is_complete) => {
-                first.start.saturating_sub(HIGHLIGHT_MARGIN_BYTES)
-                    ..last.end + HIGHLIGHT_MARGIN_BYTES
-            }
-            _ => 0..line.text.len(),
+        let whole_line = || Self::new(place.to_owned(), line, 0..line.text.len(), &marks);
+        let excerpt = if matches.iter().all(|found| found.is_complete) {
+            marks
+                .chunk_by(|left, right| right.start - left.end <= 2 * HIGHLIGHT_MARGIN_BYTES)
+                .map(|nearby| {
+                    let start = nearby[0].start.saturating_sub(HIGHLIGHT_MARGIN_BYTES);
+                    let end = nearby[nearby.len() - 1].end + HIGHLIGHT_MARGIN_BYTES;
+                    Self::new(place.to_owned(), line, start..end, nearby)
+                })
+                .reduce(Self::followed_by)
+                .unwrap_or_else(whole_line)
+        } else {
+            whole_line()
         };
-        Self::new(place.to_owned(), line, window, &marks)
+        if excerpt.text.len() > MAX_HIGHLIGHT_BYTES {
+            return Self { text: TOO_LONG.to_owned(), marks: Vec::new(), ..excerpt };
+        }
+        excerpt
+    }
+
+    /// Appends a later part of the same line.
+    fn followed_by(mut self, later: Self) -> Self {
+        self.text.push(' ');
+        let offset = self.text.len();
+        self.text.push_str(&later.text);
+        self.marks.extend(later.marks.iter().map(|mark| offset + mark.start..offset + mark.end));
+        self
     }
 
     /// `window` may end beyond the line, or within a character.
@@ -216,6 +239,26 @@ mod tests {
             ["\"DELETE FROM\" in 1 line", "\"DROP TABLE\" in 1 line", "\"DROP\" in 25 lines"]
         );
         assert_eq!(quotes(&many[1].excerpts), ["sql, line 25: DROP TABLE a;"]);
+    }
+
+    #[test]
+    fn padding_between_two_matches_is_left_out() {
+        let sql = format!("ALTER b DROP NOT NULL; {}DELETE FROM c;", "SELECT 1; ".repeat(500));
+        let Excerpt { text, marks, .. } = &groups(&sql)[0].excerpts[0];
+        assert!(text.len() < 200 && text.contains("… …"), "{text}");
+        let marked: Vec<&str> = marks.iter().map(|mark| &text[mark.clone()]).collect();
+        assert_eq!(marked, ["DROP", "DELETE FROM"]);
+    }
+
+    #[test]
+    fn long_line_does_not_bury_the_next_match() {
+        let many_matches = "ALTER b DROP NOT NULL; ".repeat(500);
+        let with_backslash = format!("ALTER b DROP NOT NULL; {}-- \\", "SELECT 1; ".repeat(500));
+        for long in [many_matches, with_backslash] {
+            let group = groups(&format!("{long}\nDROP SCHEMA c;")).remove(0);
+            let texts: Vec<&str> = group.excerpts.iter().map(|one| one.text.as_str()).collect();
+            assert_eq!(texts, [TOO_LONG, "DROP SCHEMA c;"]);
+        }
     }
 
     #[test]

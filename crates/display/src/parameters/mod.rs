@@ -153,6 +153,11 @@ impl Parameters {
         rows.chain(blocks).sum()
     }
 
+    /// The number of marks in the highlighted lines, not counting the first of each line.
+    pub fn additional_marks(&self) -> usize {
+        self.highlighted().map(|(_, line)| line.marks().len().saturating_sub(1)).sum()
+    }
+
     /// The blocks, with their names.
     pub fn blocks(&self) -> impl Iterator<Item = (&str, &Block)> {
         let rows = self.rows.iter().filter_map(|row| Some((&*row.name, row.block.as_ref()?)));

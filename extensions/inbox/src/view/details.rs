@@ -63,7 +63,8 @@ impl OperationDetails {
         let quoted: usize = excerpts
             .map(|one| screen_lines(&format!("{} {}", one.place, one.text)).max(one.marks.len()))
             .sum();
-        self.parameters.screen_lines() + self.comparison_screen_lines() + quoted
+        let parameters = self.parameters.screen_lines() + self.parameters.additional_marks();
+        parameters + self.comparison_screen_lines() + quoted
     }
 
     fn comparison_screen_lines(&self) -> usize {
