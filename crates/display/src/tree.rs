@@ -287,5 +287,5 @@ pub(super) fn field_name(name: &str) -> String {
 
 /// A string as JSON, which escapes backslashes and control characters itself.
 fn quote(text: &str) -> String {
-    Sentence(&Value::from(text).to_string()).to_string()
+    exact(&Value::from(text).to_string())
 }

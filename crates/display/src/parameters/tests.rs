@@ -293,6 +293,12 @@ fn requester_cannot_imitate_marks_or_hide_lines() {
 }
 
 #[test]
+fn quoted_string_cannot_hide_its_end_behind_spaces() {
+    let text = format!("[{}⟨9 spaces⟩]", " ".repeat(500));
+    assert_eq!(shown(&json!({ "a": text })), [r#"a: "[⟨500 spaces⟩\u{27e8}9 spaces⟩]""#]);
+}
+
+#[test]
 fn money_is_shown_with_the_value_as_sent() {
     let decimals = [("EUR".to_owned(), 2)].into();
     let money =
