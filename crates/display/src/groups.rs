@@ -24,6 +24,9 @@ const OUTLIER_FACTOR: f64 = 10.0;
 /// A shorter run of hexadecimal letters is a word, unless it has a digit.
 const MIN_HEX_ID_CHARS: usize = 4;
 
+/// A longer value has no pattern, because a list would spend most of its time computing it.
+const MAX_PATTERN_BYTES: usize = 4_096;
+
 /// Stands for the workspace among the fields. No parameter is displayed with an empty name.
 pub(crate) const WORKSPACE_FIELD: &str = "";
 
@@ -167,7 +170,9 @@ fn traits(fields: &Fields) -> Vec<(&str, Trait<'_>)> {
         let text = value.trim_start_matches(VERBATIM_MARK);
         let prefix = text.split(|c: char| !c.is_alphabetic()).next().unwrap_or_default();
         traits.push((name.as_str(), Trait::Value(value)));
-        traits.push((name.as_str(), Trait::Pattern(pattern(value))));
+        if value.len() <= MAX_PATTERN_BYTES {
+            traits.push((name.as_str(), Trait::Pattern(pattern(value))));
+        }
         traits.extend((!prefix.is_empty()).then_some((name.as_str(), Trait::Prefix(prefix))));
     }
     traits
@@ -310,6 +315,13 @@ mod tests {
             let marks = unusual_contexts(&parsed);
             assert_eq!(positions(marks), expected, "{contexts:?}");
         }
+    }
+
+    #[test]
+    fn long_value_does_not_share_the_pattern_of_short_ones() {
+        let ids = ["1".to_owned(), "2".repeat(MAX_PATTERN_BYTES), "3".to_owned()];
+        let contexts = ids.map(|id| Context::from_canonical(&format!(r#"{{"db":"tmp_{id}"}}"#)));
+        assert_eq!(positions(unusual_contexts(&contexts)), [1]);
     }
 
     #[test]
