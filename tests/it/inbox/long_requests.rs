@@ -94,9 +94,23 @@ async fn terminal_prints_the_changes_after_the_reader_quits_the_pager() {
             terminal.shows("[y/N]").await;
             terminal.types("n\n");
         }
-        let summary = ["lines skipped", "- line 62: workers = 8", "+ line 124: workers = 0"];
+        let summary = [
+            "lines skipped",
+            "requester's claim",
+            "- line 62: workers = 8",
+            "+ line 124: workers = 0",
+        ];
         check(&terminal.ends().await.1, &summary, &["option60"]);
     }
+}
+
+#[tokio::test]
+async fn summary_of_a_diff_says_that_the_old_value_is_a_claim() {
+    let site = Site::with_policy(&recipe(DIFFS)).await;
+    let [page, _] = views(&site, &id(&site.ask(apply(settings(8), settings(0))).await)).await;
+    let (_, summary) = page.split_once("change-summary").unwrap();
+    let (summary, _) = summary.split_once("</div>").unwrap();
+    check(summary, &["is not verified"], &[]);
 }
 
 #[tokio::test]

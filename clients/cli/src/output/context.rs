@@ -44,7 +44,7 @@ pub(super) fn full(Parameters { rows, diff }: &Parameters) -> String {
 /// The first changed lines of a long diff. Empty for a short one.
 pub(super) fn change_summary(diff: &FieldDiff) -> String {
     let Some(summary) = diff.change_summary() else { return String::new() };
-    let mut lines = vec![format!("{}: {}.", diff.name, diff.block.summary())];
+    let mut lines = vec![format!("{}: {}. {}.", diff.name, diff.block.summary(), diff.note)];
     for excerpt in &summary.excerpts {
         lines.push(format!("{} {}: {}", sign(excerpt.change), excerpt.place, excerpt.text));
     }
