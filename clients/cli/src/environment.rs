@@ -1,7 +1,10 @@
 //! The operating system user, and environment variables that have no command-line option. All
 //! differences between Linux and macOS are here.
 
-use std::{env, fs, io, path::PathBuf};
+use std::{
+    env, fs, io,
+    path::{Path, PathBuf},
+};
 
 use etcetera::{BaseStrategy, base_strategy::Xdg};
 use nix::{sys::signal::Signal, unistd};
@@ -44,6 +47,11 @@ pub(crate) fn directory(variable: &str) -> Option<PathBuf> {
 /// The directories in `PATH`.
 pub(crate) fn search_path() -> Vec<PathBuf> {
     env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect()
+}
+
+/// The root of the nearest Git repository or worktree.
+pub(crate) fn git_root(directory: &Path) -> Option<&Path> {
+    directory.ancestors().find(|path| path.join(".git").exists())
 }
 
 /// The directory for the last login, and the hooks' sessions and key. It follows the XDG Base

@@ -9,15 +9,13 @@ use std::{
 use sha2::{Digest, Sha256};
 
 use super::payload::ToolCall;
-use crate::exit::{CommandFailure, Exit};
+use crate::{
+    environment::git_root,
+    exit::{CommandFailure, Exit},
+};
 
 /// Git's files hold one path, one name, or a short list of tables.
 const MAX_GIT_FILE_BYTES: u64 = 4_096;
-
-/// The root of the nearest repository or worktree.
-pub(super) fn git_root(directory: &Path) -> Option<&Path> {
-    directory.ancestors().find(|path| path.join(".git").exists())
-}
 
 /// The branch that is now checked out where a shell command starts. `None` outside a repository,
 /// and for a line without the word `git`, whose approval should survive a checkout.

@@ -14,8 +14,9 @@ use approval_command::shell::quote;
 use approval_shell::{Location, Match, ParseError, Rule, RuleSet};
 use clap::Args;
 
-use super::{git::git_root, payload::ToolCall};
+use super::payload::ToolCall;
 use crate::{
+    environment::git_root,
     exit::{CommandFailure, Exit},
     output::paged,
 };

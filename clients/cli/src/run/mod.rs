@@ -7,11 +7,13 @@ use approval_client::{
     proto::{Approval, OperationResult, ReportResultRequest},
 };
 use clap::Args;
-use serde_json::{Value, json};
 use tokio::process::Command;
 use uuid::Uuid;
 
-use self::process::{Ending, Signals};
+use self::{
+    input::Input,
+    process::{Ending, Signals},
+};
 use crate::{
     authority::{Authority, ConnectionArgs},
     exit::{CommandFailure, Exit},
@@ -19,6 +21,8 @@ use crate::{
     require::{RequestArgs, describe_error, describe_outcome, notes, require},
 };
 
+mod context;
+mod input;
 mod process;
 
 const NO_ANSWER_ADVICE: &str = "the command did not run. If it was approved, the approval may be \
@@ -26,12 +30,16 @@ const NO_ANSWER_ADVICE: &str = "the command did not run. If it was approved, the
 
 #[derive(Args)]
 #[command(after_help = "\
-The command runs without a shell. Approvers see its exact arguments as \"argv\" in the context. \
-Nothing is masked, so pass secrets in the environment. The approval covers neither the \
-environment nor any files, including the program and the working directory: put a hash of the \
-files that matter in --context.
+Approvers see the exact arguments as \"argv\" in the context, and the working directory as \
+\"cwd\", relative to the root of its Git checkout. Nothing is masked, so pass secrets in the \
+environment. The approval covers neither the environment nor any files, including the program: \
+put the commit, or a hash of the files that matter, in --context.
 
-The command gets the standard streams, signals and the environment, except \
+The command runs without a shell, and your own shell handles >, | and ; without any approval. To \
+gate a whole line, run bash -o pipefail -c '...'.
+
+Without --stdin, the command can read only from a terminal, and other input is an error. It gets \
+stdout, stderr, signals and the environment, except \
 APPROVAL_AUTHORITY_TOKEN and APPROVAL_AUTHORITY_TOKEN_FILE. approvalctl prints only to stderr.
 
 The exit code is 0 if the command succeeded, and 8 if it failed with any code. It is 9 if a \
@@ -40,12 +48,16 @@ did not run, such as 3 while the request is pending, and 5 if it was denied. Aft
 approvalctl ends by that signal instead (130 in a shell), unless the command succeeded.
 
 Examples:
-  approvalctl run --wait 30m w1 delete_workspace -- ./delete w1
-  approvalctl run --context '{\"commit\": \"4f8a21c\"}' prod deploy \\
-    -- ./deploy prod")]
+  approvalctl run --wait 30m --context '{\"commit\": \"4f8a21c\"}' prod deploy \\
+    -- ./deploy prod
+  approvalctl run --stdin db migrate -- psql shop <migration.sql")]
 pub(super) struct Run {
     #[command(flatten)]
     request: RequestArgs,
+    /// Include standard input in the request, and give the command exactly those bytes. They are
+    /// stored and shown, so pipe a secret inside the command: sh -c 'printenv PW | ...'
+    #[arg(long)]
+    stdin: bool,
     /// The program and its arguments, in UTF-8.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
@@ -55,12 +67,14 @@ pub(super) struct Run {
 
 impl Run {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let Self { mut request, command: argv, connection } = self;
-        request.context = Some(with_argv(request.context.take(), &argv)?);
+        let Self { mut request, stdin, command: argv, connection } = self;
         let command = process::prepare(&argv)?;
+        let input = if stdin { Input::capture()? } else { Input::expect_none()? };
+        request.context = Some(context::with_command(request.context.take(), &argv, input.text())?);
         let authority = connection.open().await?;
         let mut signals = Signals::listen()?;
-        let Err(failure) = run_if_allowed(&authority, request, command, &mut signals).await else {
+        let Err(failure) = run_if_allowed(&authority, request, command, input, &mut signals).await
+        else {
             return Ok(());
         };
         failure.report();
@@ -73,6 +87,7 @@ async fn run_if_allowed(
     authority: &Authority,
     request: RequestArgs,
     command: Command,
+    input: Input,
     signals: &mut Signals,
 ) -> Result<(), CommandFailure> {
     let approval = tokio::select! {
@@ -81,22 +96,11 @@ async fn run_if_allowed(
         permitted = ask(authority, request) => permitted?,
         signal = signals.recv() => return Ending::interrupted(signal).into_exit(),
     };
-    let ending = process::run(command, signals).await;
+    let ending = process::run(command, input, signals).await;
     if let Some(approval) = approval {
         report(authority, &approval, &ending).await;
     }
     ending.into_exit()
-}
-
-fn with_argv(context: Option<Value>, argv: &[String]) -> Result<Value, CommandFailure> {
-    let Value::Object(mut fields) = context.unwrap_or_else(|| json!({})) else {
-        return Err(CommandFailure::new(Exit::Usage, "--context must be a JSON object"));
-    };
-    if fields.insert("argv".to_owned(), json!(argv)).is_some() {
-        let why = "--context cannot set \"argv\", which holds the command; rename the field";
-        return Err(CommandFailure::new(Exit::Usage, why));
-    }
-    Ok(Value::Object(fields))
 }
 
 /// Succeeds only if the command may run. Returns the consumed approval, unless the policy or a

@@ -29,6 +29,7 @@ use tokio::{
     time::timeout,
 };
 
+use super::input::Input;
 use crate::{
     environment::{CREDENTIAL_VARIABLES, is_ignored, search_path},
     exit::{CommandFailure, Exit},
@@ -143,8 +144,8 @@ fn find(program: &str) -> Option<PathBuf> {
     directories.map(|directory| directory.join(program)).find(|path| is_executable(path))
 }
 
-/// Runs the command until it exits, unless a signal has already arrived.
-pub(super) async fn run(mut command: Command, signals: &mut Signals) -> Ending {
+/// Runs the command until it exits, unless a signal or unseen input has already arrived.
+pub(super) async fn run(mut command: Command, input: Input, signals: &mut Signals) -> Ending {
     let terminal = File::open("/dev/tty").ok();
     if terminal.is_none() {
         command.process_group(0);
@@ -152,7 +153,7 @@ pub(super) async fn run(mut command: Command, signals: &mut Signals) -> Ending {
     if let Some(&signal) = signals.received().await.first() {
         return Ending::interrupted(signal);
     }
-    let mut child = match command.spawn() {
+    let mut child = match input.into_stdio().and_then(|stdin| command.stdin(stdin).spawn()) {
         Ok(child) => child,
         Err(error) => return Ending::NotStarted(format!("the command did not run: {error}")),
     };
@@ -207,7 +208,8 @@ mod tests {
         let mut signals =
             Signals { listeners: vec![(Signal::SIGUSR1, listener)], received: BTreeSet::new() };
         raise(Signal::SIGUSR1).unwrap();
-        let ending = run(Command::new("true"), &mut signals).await;
+        let input = Input::Unread(File::open("/dev/null").unwrap());
+        let ending = run(Command::new("true"), input, &mut signals).await;
         assert!(matches!(ending, Ending::NotStarted(why) if why.contains("SIGUSR1")));
     }
 }

@@ -2,24 +2,28 @@
 
 use std::{
     ffi::OsStr,
-    fs::{self, File, Permissions},
+    fs::{self, Permissions},
     net::SocketAddr,
     os::unix::{ffi::OsStrExt, fs::PermissionsExt},
 };
 
 use approval_client::proto::{
-    ApprovalState, DecideRequest, Decision, ListApprovalsRequest, OperationResult, context::context,
+    Approval, ApprovalState, DecideRequest, Decision, ListApprovalsRequest, OperationResult,
+    context::context,
 };
 use nix::sys::signal::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::{
     fake::{Fake, LOST, approved_response},
     fixture::Fixture,
-    program::{self, Person, Terminal, Token, bare, isolated, run, run_with},
+    program::{self, Person, Terminal, Token, bare, isolated, run},
     server::policy_text,
 };
+
+mod directory;
+mod input;
 
 const GATED: &[&str] = &["w1", "delete_workspace"];
 const WAITING: &[&str] = &["--wait", "30m", "w1", "delete_workspace"];
@@ -41,7 +45,12 @@ fn job_under(launcher: &[&str], server: SocketAddr, options: &[&str], argv: &[&s
     command.args(launcher).arg(program::ctl()).arg("run").args(options).arg("--").args(argv);
     command.env("APPROVAL_AUTHORITY_SERVER", server.to_string());
     command.env("APPROVAL_AUTHORITY_TOKEN", "backend-token-for-tests").kill_on_drop(true);
+    command.current_dir("/");
     command
+}
+
+fn sent_context(approval: &Approval) -> Value {
+    context(approval.context.as_ref().unwrap()).unwrap().as_str().parse().unwrap()
 }
 
 /// Asserts a job's exit code, and that its command runs only with code 0. Returns its stderr.
@@ -65,8 +74,7 @@ async fn approval_runs_the_exact_arguments_once() {
 
     check(&argv, 3, "").await;
     let request = alice.newest().await;
-    let sent = context(request.context.as_ref().unwrap()).unwrap();
-    assert_eq!(sent.as_str(), format!(r#"{{"argv":{},"build":7}}"#, json!(argv)));
+    assert_eq!(sent_context(&request), json!({ "argv": argv, "build": 7, "cwd": "/" }));
     assert_eq!((request.reason.as_str(), request.on_behalf_of.as_str()), ("unused", "sam"));
 
     alice.approve(&request.id).await;
@@ -166,6 +174,8 @@ async fn usage_errors_are_found_before_anybody_is_asked() {
         (job(fake.address, GATED, &[]), "COMMAND"),
         (not_utf8, "UTF-8"),
         (with_option(r#"--context={"argv":null}"#), "cannot set"),
+        (with_option(r#"--context={"cwd":"."}"#), "cannot set"),
+        (with_option(r#"--context={"stdin":""}"#), "cannot set"),
         (with_option("--context=[]"), "object"),
         (with_option("--context=-"), "JSON"),
         (with_option("--idempotency-key=k"), "unexpected argument"),
@@ -183,13 +193,12 @@ async fn usage_errors_are_found_before_anybody_is_asked() {
 async fn command_gets_the_streams_and_the_environment_but_not_the_token() {
     let Fixture { server, .. } = Fixture::new().await;
     let token = Token::of("backend");
-    let input = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&input, "input").unwrap();
-    let script = "cat; echo $0 $KEPT $APPROVAL_AUTHORITY_TOKEN $APPROVAL_AUTHORITY_TOKEN_FILE >&2";
+    let script =
+        "echo out; echo $0 $KEPT $APPROVAL_AUTHORITY_TOKEN $APPROVAL_AUTHORITY_TOKEN_FILE >&2";
     let mut command = job(server.address, UNGATED, &["sh", "-c", script]);
     command.env("KEPT", "kept").env("APPROVAL_AUTHORITY_TOKEN_FILE", token.path());
-    let ran = run_with(command, File::open(&input).unwrap()).await;
-    assert_eq!((ran.code, ran.out.as_str()), (Some(0), "input"), "{ran:?}");
+    let ran = run(command).await;
+    assert_eq!((ran.code, ran.out.as_str()), (Some(0), "out\n"), "{ran:?}");
     assert_eq!(ran.err, "allowed: no approval is required\nsh kept\n");
 }
 
@@ -246,7 +255,8 @@ async fn signals_are_forwarded_to_a_separate_process_group() {
 #[tokio::test]
 async fn command_reads_the_terminal_and_gets_ctrl_c_once() {
     let Fixture { server, .. } = Fixture::new().await;
-    let script = format!("read line; trap 'echo interrupted' INT; trap 'exit 0' TERM; {IDLE}");
+    let script =
+        format!("read line || exit; trap 'echo interrupted' INT; trap 'exit 0' TERM; {IDLE}");
     let command = job_under(&["setsid", "--ctty"], server.address, UNGATED, &["sh", "-c", &script]);
     let mut job = Terminal::start(command);
     job.types("yes\n");
@@ -301,8 +311,13 @@ async fn nohup_also_protects_the_command() {
 
 #[tokio::test]
 async fn help_states_the_limits_of_the_approval() {
-    let help = run(bare(&["run", "--help"])).await.out.replace('\n', " ");
-    for warning in ["pass secrets in the environment", "neither the environment nor any files"] {
+    let help = run(bare(&["run", "--help"])).await.out;
+    let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
+    for warning in [
+        "pass secrets in the environment",
+        "neither the environment nor any files",
+        "stored and shown",
+    ] {
         assert!(help.contains(warning), "{help}");
     }
 }

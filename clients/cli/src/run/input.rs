@@ -1,0 +1,137 @@
+//! The command's standard input, which must hold nothing that approvers have not seen.
+//!
+//! CI systems give a step a closed pipe, a pipe that never closes, a terminal or the rest of a
+//! script. Always reading would hang, and refusing every pipe would break most jobs. Silently
+//! dropping the input would record false successes, because `psql` and most other programs exit
+//! with 0 on empty input. So without `--stdin`, we inspect the input and consume none of it.
+
+use std::{
+    fs::File,
+    io::{self, IsTerminal, Read, Seek},
+    os::{
+        fd::AsFd,
+        unix::fs::{FileExt, FileTypeExt},
+    },
+    process::Stdio,
+};
+
+use approval_api::digest::CONTEXT_BYTES;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use rustix::io::ioctl_fionread;
+
+use crate::exit::{CommandFailure, Exit};
+
+const UNSEEN_INPUT_ADVICE: &str = "pass --stdin to include it in the request, or add </dev/null \
+    if it is not for the command. With --stdin it is stored and shown, so pipe a secret inside \
+    the command: sh -c 'printenv PW | ...'";
+
+pub(super) enum Input {
+    /// With `--stdin`: the text for the context, and a copy for the command. The copy is an unnamed
+    /// file, because a pipe would deliver half a statement if this process were killed.
+    Captured { text: String, copy: File },
+    /// Our own standard input, which the command gets only if it is a terminal.
+    Unread(File),
+}
+
+impl Input {
+    /// Reads standard input to its end. Fails if it is not UTF-8, or as soon as it exceeds the size
+    /// of a context.
+    pub(super) fn capture() -> Result<Self, CommandFailure> {
+        let mut bytes = Vec::new();
+        standard_input()
+            .and_then(|input| input.take(CONTEXT_BYTES as u64 + 1).read_to_end(&mut bytes))
+            .map_err(|error| usage_error(&format!("cannot be read: {error}")))?;
+        if bytes.len() > CONTEXT_BYTES {
+            let advice = "split it, or let the command read a file and put its hash in --context";
+            return Err(usage_error("is larger than 64 KiB").with_advice(advice));
+        }
+        let text = String::from_utf8(bytes)
+            .map_err(|_| usage_error("is not UTF-8, so approvers cannot read it"))?;
+        let copy = unnamed_file(&text).map_err(|error| {
+            CommandFailure::from(error).about("cannot copy standard input to TMPDIR")
+        })?;
+        Ok(Self::Captured { text, copy })
+    }
+
+    /// Fails if bytes are waiting on standard input, unless it is a terminal.
+    pub(super) fn expect_none() -> Result<Self, CommandFailure> {
+        let input = standard_input()?;
+        match State::of(&input)? {
+            State::Terminal | State::Ended | State::Silent => Ok(Self::Unread(input)),
+            State::Waiting => {
+                let failure = usage_error("has data that approvers would not see");
+                Err(failure.with_advice(UNSEEN_INPUT_ADVICE))
+            }
+        }
+    }
+
+    pub(super) fn text(&self) -> Option<&str> {
+        match self {
+            Self::Captured { text, .. } => Some(text),
+            Self::Unread(_) => None,
+        }
+    }
+
+    /// The stream for a command that starts now. Fails if bytes have arrived during the wait,
+    /// because `sh` and some other programs exit with 0 even after a failed read.
+    pub(super) fn into_stdio(self) -> io::Result<Stdio> {
+        match self {
+            Self::Captured { copy, .. } => Ok(copy.into()),
+            Self::Unread(input) => match State::of(&input)? {
+                State::Terminal => Ok(Stdio::inherit()),
+                State::Ended => Ok(Stdio::null()),
+                // As under `nohup`, a read fails and doesn't look like empty input.
+                State::Silent => Ok(File::options().write(true).open("/dev/null")?.into()),
+                State::Waiting => Err(io::Error::other(format!(
+                    "data arrived on standard input after the request; {UNSEEN_INPUT_ADVICE}"
+                ))),
+            },
+        }
+    }
+}
+
+enum State {
+    Terminal,
+    /// A read would return bytes.
+    Waiting,
+    Ended,
+    /// A read would block or fail.
+    Silent,
+}
+
+impl State {
+    fn of(mut input: &File) -> io::Result<Self> {
+        if input.is_terminal() {
+            return Ok(Self::Terminal);
+        }
+        // Poll before counting, or bytes that arrive in between would look like the end.
+        if poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO)? == 0 {
+            return Ok(Self::Silent);
+        }
+        let file_type = input.metadata()?.file_type();
+        if file_type.is_fifo() || file_type.is_socket() {
+            return Ok(if ioctl_fionread(input)? == 0 { Self::Ended } else { Self::Waiting });
+        }
+        // Devices and the files in /proc have no size. `read_at` leaves the position unchanged.
+        Ok(match input.stream_position().and_then(|position| input.read_at(&mut [0], position)) {
+            Ok(0) => Self::Ended,
+            Ok(_) => Self::Waiting,
+            Err(_) => Self::Silent,
+        })
+    }
+}
+
+/// Unlike `io::stdin`, this has no buffer, and doesn't treat an unreadable stream as an empty one.
+fn standard_input() -> io::Result<File> {
+    Ok(io::stdin().as_fd().try_clone_to_owned()?.into())
+}
+
+fn unnamed_file(text: &str) -> io::Result<File> {
+    let file = tempfile::tempfile()?;
+    file.write_all_at(text.as_bytes(), 0)?;
+    Ok(file)
+}
+
+fn usage_error(problem: &str) -> CommandFailure {
+    CommandFailure::new(Exit::Usage, format!("nothing was requested: standard input {problem}"))
+}
