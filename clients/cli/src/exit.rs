@@ -33,7 +33,7 @@ pub enum Exit {
     TryAgain = 7,
     /// `run` started its command, which exited with a code other than 0.
     CommandFailed = 8,
-    /// `run` started its command, which a signal ended or which failed after one.
+    /// `run` started its command, which a signal ended or interrupted.
     ResultUnknown = 9,
 }
 

@@ -43,9 +43,9 @@ stdout, stderr, signals and the environment, except \
 APPROVAL_AUTHORITY_TOKEN and APPROVAL_AUTHORITY_TOKEN_FILE. approvalctl prints only to stderr.
 
 The exit code is 0 if the command succeeded, and 8 if it failed with any code. It is 9 if a \
-signal ended it or it failed after one, so that its result is unknown. Codes 1 to 7 mean that it \
+signal ended or interrupted it, so that its result is unknown. Codes 1 to 7 mean that it \
 did not run, such as 3 while the request is pending, and 5 if it was denied. After SIGINT, \
-approvalctl ends by that signal instead (130 in a shell), unless the command succeeded.
+approvalctl ends by that signal instead (130 in a shell).
 
 Examples:
   approvalctl run --wait 30m --context '{\"commit\": \"4f8a21c\"}' prod deploy \\

@@ -11,7 +11,7 @@ use std::{
     future::poll_fn,
     io,
     path::{Path, PathBuf},
-    process,
+    process::{self, ExitStatus},
     task::Poll,
     time::Duration,
 };
@@ -44,6 +44,10 @@ const FORWARDED_SIGNALS: [Signal; 6] = [
     Signal::SIGUSR2,
 ];
 
+/// The signals that ask a command to stop before it has finished.
+const CANCELLING_SIGNALS: [Signal; 4] =
+    [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM];
+
 /// How the command ended. The messages go to the authority, and never contain its output.
 pub(super) enum Ending {
     NotStarted(String),
@@ -53,6 +57,25 @@ pub(super) enum Ending {
 }
 
 impl Ending {
+    fn of(status: ExitStatus, received: &BTreeSet<Signal>) -> Self {
+        let Some(code) = status.code() else {
+            return Self::Unknown(format!("the command was ended by {status}"));
+        };
+        // A command can catch the signal and exit half finished: OpenTofu with 1, and a script's
+        // cleanup trap even with 0.
+        match received.iter().find(|signal| code != 0 || CANCELLING_SIGNALS.contains(signal)) {
+            Some(signal) => Self::Unknown(format!(
+                "the command exited with code {code} after {signal}, so its result is unknown"
+            )),
+            None if code == 0 => Self::Succeeded,
+            // A shell exits with 128 plus the number of the signal that ended its child.
+            None if Signal::try_from(code - 128).is_ok() => Self::Unknown(format!(
+                "the command exited with code {code}, as after a signal, so its result is unknown"
+            )),
+            None => Self::Failed(format!("the command failed with exit code {code}")),
+        }
+    }
+
     pub(super) fn interrupted(signal: Signal) -> Self {
         Self::NotStarted(format!("the command did not run: received {signal}"))
     }
@@ -164,21 +187,7 @@ pub(super) async fn run(mut command: Command, input: Input, signals: &mut Signal
         }
     };
     match status {
-        Ok(status) => match status.code() {
-            Some(0) => Ending::Succeeded,
-            Some(code) => match signals.received().await.first() {
-                // OpenTofu catches the signal, and exits with 1 from a half-finished apply.
-                Some(signal) => Ending::Unknown(format!(
-                    "the command exited with code {code} after {signal}, so its result is unknown"
-                )),
-                // A shell exits with 128 plus the number of the signal that ended its child.
-                None if Signal::try_from(code - 128).is_ok() => Ending::Unknown(format!(
-                    "the command exited with code {code}, as after a signal, so its result is unknown"
-                )),
-                None => Ending::Failed(format!("the command failed with exit code {code}")),
-            },
-            None => Ending::Unknown(format!("the command was ended by {status}")),
-        },
+        Ok(status) => Ending::of(status, signals.received().await),
         Err(error) => Ending::Unknown(format!("cannot wait for the command: {error}")),
     }
 }

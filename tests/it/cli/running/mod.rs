@@ -268,17 +268,13 @@ async fn command_reads_the_terminal_and_gets_ctrl_c_once() {
     job.signal(Signal::SIGCONT);
     job.signal(Signal::SIGTERM);
     let (code, screen) = job.ends().await;
-    assert_eq!((code, screen.matches("interrupted").count()), (Some(0), 1), "{screen}");
+    assert_eq!((code, screen.matches("interrupted").count()), (None, 1), "{screen}");
 }
 
 #[tokio::test]
-async fn ctrl_c_ends_the_calling_script_unless_the_command_succeeds() {
+async fn ctrl_c_ends_the_calling_script_however_the_command_exits() {
     let Fixture { server, alice, .. } = Fixture::new().await;
-    for (trap, result, continues) in [
-        ("-", OperationResult::Unknown, false),
-        ("exit 1", OperationResult::Unknown, false),
-        ("exit 0", OperationResult::Succeeded, true),
-    ] {
+    for trap in ["-", "exit 1", "exit 0"] {
         let argv = ["sh", "-c", &format!("trap '{trap}' INT; {IDLE}")];
         let mut job = Terminal::start(job_under(SCRIPT, server.address, WAITING, &argv));
         job.shows("waiting: ").await;
@@ -286,8 +282,29 @@ async fn ctrl_c_ends_the_calling_script_unless_the_command_succeeds() {
         job.shows("ready\r\n").await;
         job.types("\x03");
         let (_, screen) = job.ends().await;
-        assert_eq!(screen.contains("next step"), continues, "{trap}: {screen}");
-        assert_eq!(alice.newest().await.result(), result, "{trap}: {screen}");
+        assert!(!screen.contains("next step"), "{trap}: {screen}");
+        assert_eq!(alice.newest().await.result(), OperationResult::Unknown, "{trap}: {screen}");
+    }
+}
+
+#[tokio::test]
+async fn cancelled_command_has_an_unknown_result_even_after_exit_code_0() {
+    let Fixture { server, alice, .. } = Fixture::new().await;
+    let script = format!("trap 'exit 0' HUP QUIT TERM USR1 USR2; {IDLE}");
+    for (signal, expected, result) in [
+        (Signal::SIGHUP, 9, OperationResult::Unknown),
+        (Signal::SIGQUIT, 9, OperationResult::Unknown),
+        (Signal::SIGTERM, 9, OperationResult::Unknown),
+        (Signal::SIGUSR1, 0, OperationResult::Succeeded),
+        (Signal::SIGUSR2, 0, OperationResult::Succeeded),
+    ] {
+        let mut job = Terminal::start(job(server.address, WAITING, &["sh", "-c", &script]));
+        job.shows("waiting: ").await;
+        alice.approve(&alice.newest().await.id).await;
+        job.shows("ready\r\n").await;
+        job.signal(signal);
+        let (code, screen) = job.ends().await;
+        assert_eq!((code, alice.newest().await.result()), (Some(expected), result), "{screen}");
     }
 }
 
