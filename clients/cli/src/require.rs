@@ -1,6 +1,6 @@
 //! `require`: requests permission for an operation.
 
-use std::{fs, mem, time::Duration};
+use std::{fs, mem, pin::pin, time::Duration};
 
 use approval_api::{
     digest::{Context, ContextError},
@@ -16,7 +16,7 @@ use approval_display as display;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use jiff::Timestamp;
 use serde_json::{Value, error::Category};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
 use super::{
@@ -30,6 +30,9 @@ use super::{
 
 /// A server that is shutting down answers at once, so calls need a minimum interval.
 const MIN_CALL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// CI systems end a step that prints nothing, CircleCI after ten minutes.
+const PROGRESS_INTERVAL: Duration = Duration::from_mins(1);
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -151,12 +154,30 @@ impl Require {
     }
 }
 
-/// Requests permission, and waits up to `wait` for a decision, over as many calls as that takes.
+/// Requests permission, and waits up to `wait` for a decision. Prints a line each minute, also
+/// during an outage.
+pub(super) async fn require(
+    authority: &Authority,
+    operation: &mut ValidOperation,
+    key: &str,
+    wait: Duration,
+) -> Result<RequireApprovalResponse, Error> {
+    let started = Instant::now();
+    let mut decision = pin!(call_until_decided(authority, operation, key, wait));
+    loop {
+        if let Ok(response) = timeout(PROGRESS_INTERVAL, &mut decision).await {
+            return response;
+        }
+        print_stderr(&format!("still waiting after {} min", started.elapsed().as_secs() / 60));
+    }
+}
+
+/// Repeats the call until the request is decided or `wait` is over.
 ///
 /// After the first response, no call can create a request. Otherwise one that was withdrawn, or
 /// that another job used, would return to the approvers. All calls share the key, so a lost
 /// permission is replayed.
-pub(super) async fn require(
+async fn call_until_decided(
     authority: &Authority,
     operation: &mut ValidOperation,
     key: &str,

@@ -1,6 +1,9 @@
 //! `require --wait`.
 
+use std::process::Stdio;
+
 use approval_client::proto::{ApprovalState, Outcome};
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tonic::Status;
 
 use crate::{
@@ -114,4 +117,26 @@ async fn long_wait_pauses_when_the_server_ignores_it() {
     assert_eq!(ran.code, Some(3), "{ran:?}");
     let calls = fake.keys().len();
     assert!(calls <= 4, "one creates the request, and then one a second, but there were {calls}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn long_wait_prints_a_line_each_minute() {
+    let Fixture { server, .. } = Fixture::new().await;
+    let mut jobs = Vec::new();
+    for address in [server.address, unused_address()] {
+        for (name, argv) in [("require", &[][..]), ("run", &["--", "true"])] {
+            let backend = Person::of("backend", address);
+            let mut command = backend.command(&[name, "w1", "delete_workspace", "--wait", "3m"]);
+            command.args(argv).stdin(Stdio::null()).stderr(Stdio::piped());
+            jobs.push((command.spawn().unwrap(), backend));
+        }
+    }
+    for (job, _) in &mut jobs {
+        let mut lines = BufReader::new(job.stderr.take().unwrap()).lines();
+        lines.next_line().await.unwrap().expect("the request or the outage");
+        for expected in ["still waiting after 1 min", "still waiting after 2 min"] {
+            assert_eq!(lines.next_line().await.unwrap().as_deref(), Some(expected));
+        }
+    }
 }
