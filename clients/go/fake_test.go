@@ -149,3 +149,26 @@ func TestFakeReportsAMissingApproverOnlyWhilePending(t *testing.T) {
 		equal(t, closed.DisplayHints.GetMissingApprovers(), 0)
 	}
 }
+
+func TestPermitHasTheContextThatWasSent(t *testing.T) {
+	fake := approvalstest.New(t)
+	tables := []string{"logs"}
+	deletion := operation("w1")
+	deletion.Context = approvals.Context{"tables": tables}
+	prepared, err := fake.Gate.PrepareApproval(ctx, deletion)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fake.Approve(prepared.GetApproval().GetId())
+
+	// An option runs after the request was built, like another goroutine during the wait.
+	permit, err := fake.Gate.Require(ctx, deletion, func(*pb.RequireApprovalRequest) error {
+		tables[0] = "users"
+		deletion.Context["force"] = true
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	equal(t, fmt.Sprint(permit.Operation.Context), "map[tables:[logs]]")
+}

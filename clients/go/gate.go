@@ -141,6 +141,10 @@ func (g *Gate) Require(ctx context.Context, operation Operation, options ...Requ
 	if err != nil {
 		return nil, err
 	}
+	if operation.Context != nil {
+		// The caller's values may have changed during the wait.
+		operation.Context = request.GetContext().AsMap()
+	}
 	return &Permit{gate: g, Operation: operation, Approval: approval, Replayed: response.GetReplayed()}, nil
 }
 
@@ -155,7 +159,8 @@ func (g *Gate) Call(ctx context.Context, request, response proto.Message) error 
 // Permit is the permission to execute one operation, once.
 type Permit struct {
 	gate *Gate
-	// Operation is the operation to execute.
+	// Operation is the operation to execute. Its Context is a copy of the JSON that was sent, so a
+	// number is a float64, a slice is a []any, and a struct is a map[string]any.
 	Operation Operation
 	// Approval is the approval that was used. It is nil if the policy requires none.
 	Approval *pb.Approval

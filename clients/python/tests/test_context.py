@@ -1,3 +1,5 @@
+import asyncio
+import inspect
 import json
 import math
 import struct
@@ -6,7 +8,9 @@ from decimal import Decimal
 
 import pytest
 
+from approval_client import NOBODY, Operation
 from approval_client.context import MAX_SAFE_INTEGER, canonical, request_hash
+from approval_client.testing import AsyncFakeGate, FakeGate
 from servers import cases
 
 
@@ -55,3 +59,18 @@ def test_limits(case):
 def test_non_json_value_is_rejected(value):
     with pytest.raises(ValueError):
         canonical({"list": [value]})
+
+
+def resolved(value):
+    return asyncio.run(value) if inspect.iscoroutine(value) else value
+
+
+@pytest.mark.parametrize("gate_type", [FakeGate, AsyncFakeGate])
+def test_permit_has_the_context_that_was_sent(gate_type):
+    gate, ids = gate_type(), [7, 0.5]
+    operation = Operation(workspace_id="w1", action="delete_rows", on_behalf_of=NOBODY, context={"ids": ids})
+    gate.approve(resolved(gate.prepare_approval(operation)).approval.id)
+    permit = resolved(gate.require(operation))
+    assert repr(permit.operation) == repr(operation), "integers and NOBODY keep their types"
+    ids.append(8)
+    assert permit.operation.context == {"ids": [7, 0.5]}

@@ -61,6 +61,7 @@ export class Permit {
   /** @internal */
   constructor(
     gate: Gate,
+    /** The operation to execute: a copy of the one that was sent, which may have changed since. */
     readonly operation: Operation,
     /** The approval that was used. Undefined if the policy requires none. */
     readonly approval: Approval | undefined,
@@ -174,7 +175,7 @@ export class Gate {
     if (options.approvalId === "") throw new InvalidOperation("approvalId is empty: pass an id, or omit it");
     if (idempotencyKey === "") throw new InvalidOperation("idempotencyKey is empty: pass a random key, or omit it");
     if (idempotencyKey && !approvalId) throw new InvalidOperation("idempotencyKey needs an approvalId");
-    const { request, hash } = requestFor(operation);
+    const { request, hash, sent } = requestFor(operation);
     Object.assign(request, { approvalId, idempotencyKey: idempotencyKey || randomUUID() });
     const pauseEnd = performance.now() + Math.min(this.#servers.wait, MIN_WAIT_MS);
     const response = await this.#servers.call(
@@ -190,7 +191,7 @@ export class Gate {
       // An abort only ends the pause, because the answer is known.
       await pause(delay, signal);
     }
-    return new Permit(this, operation, validateResponse({ request, hash }, response), response.replayed);
+    return new Permit(this, sent, validateResponse({ request, hash }, response), response.replayed);
   }
 
   /**

@@ -35,8 +35,11 @@ export interface ValidOperation {
   readonly hash: string;
 }
 
-/** The request for an operation. Throws `InvalidOperation` if it is invalid. */
-export function requestFor(operation: Operation): ValidOperation {
+/**
+ * The request for an operation, and a copy of the operation with the values that it sends. Throws
+ * `InvalidOperation` if it is invalid.
+ */
+export function requestFor(operation: Operation): ValidOperation & { readonly sent: Operation } {
   const {
     workspaceId = "",
     action = "",
@@ -58,5 +61,6 @@ export function requestFor(operation: Operation): ValidOperation {
   }
   if (problems.length > 0) throw new InvalidOperation(problems.join("; "));
   const request = create(RequireApprovalRequestSchema, { ...fields, context: checked });
-  return { request, hash: requestHash(workspaceId, action, checked) };
+  const sent: Operation = { ...operation, ...fields, onBehalfOf, context: checked };
+  return { request, hash: requestHash(workspaceId, action, checked), sent };
 }

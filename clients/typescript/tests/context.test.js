@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { canonical, requestHash } from "approval-client";
+import { canonical, NOBODY, requestHash } from "approval-client";
+import { FakeGate } from "approval-client/testing";
 import { cases } from "./run.js";
 
 test("request hashes", () => {
@@ -56,4 +57,15 @@ test("a non-JSON value is rejected", () => {
     assert.throws(() => canonical({ value }), TypeError);
   }
   for (const context of [[], "text", new Map([["a", 1]]), null]) assert.throws(() => canonical(context), TypeError);
+});
+
+test("a permit has the operation that was sent", async () => {
+  const gate = new FakeGate();
+  const operation = { workspaceId: "w1", action: "delete_rows", onBehalfOf: NOBODY, context: { ids: [7] } };
+  gate.approve((await gate.prepareApproval(operation)).approval.id);
+  const waiting = gate.require(operation);
+  operation.workspaceId = "w2";
+  operation.context.ids.push(8);
+  const { workspaceId, onBehalfOf, context } = (await waiting).operation;
+  assert.deepEqual([workspaceId, onBehalfOf, context], ["w1", NOBODY, { ids: [7] }]);
 });

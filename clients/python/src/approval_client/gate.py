@@ -23,7 +23,7 @@ from .channels import Channels
 from .errors import ApprovalError, Closed, InvalidOperation
 from .fields import build
 from .methods import Methods
-from .operation import Operation, approval_request_for, request_for
+from .operation import Operation, approval_request_for, as_sent, request_for
 from .requests import OperationResult, result_of
 from .servers import METHODS, Attempts, Servers
 from .subscription import AsyncSubscription, Subscription, close_channel
@@ -162,6 +162,7 @@ class _Permit:
         self.result_on_exit: OperationResult = "succeeded"
         """The result that a `with` block reports if it ends without an exception."""
         self.operation = operation
+        """The operation to execute. Its context is a copy of the JSON that was sent."""
         self.approval = approval
         """The approval that was used. None if the policy requires none."""
         self.replayed = replayed
@@ -270,11 +271,12 @@ class Gate(_Gate, Methods):
         recorded that the operation ran. A key must be random, and must never come from an agent.
         """
         request, request_hash = _require_request(operation, approval_id, idempotency_key)
+        sent = as_sent(operation, request)
         started = time.monotonic()
         response = self._call(request, self._servers.wait)
         if pause := _pause_seconds(response, self._servers.wait, started):
             self._servers.closed.wait(pause)
-        return Permit(self, operation, validate_response(request, request_hash, response), response.replayed)
+        return Permit(self, sent, validate_response(request, request_hash, response), response.replayed)
 
     def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:
         """Requests approval for an operation that you want to execute later.
@@ -342,11 +344,12 @@ class AsyncGate(_Gate, AsyncMethods):
         was executed.
         """
         request, request_hash = _require_request(operation, approval_id, idempotency_key)
+        sent = as_sent(operation, request)
         started = time.monotonic()
         response = await self._call(request, self._servers.wait)
         if pause := _pause_seconds(response, self._servers.wait, started):
             await asyncio.sleep(pause)
-        return AsyncPermit(self, operation, validate_response(request, request_hash, response), response.replayed)
+        return AsyncPermit(self, sent, validate_response(request, request_hash, response), response.replayed)
 
     async def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:
         """Like `Gate.prepare_approval`."""

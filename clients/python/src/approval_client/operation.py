@@ -1,8 +1,9 @@
 """An operation, and the request for its approval."""
 
 import enum
+import json
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from google.protobuf import json_format
@@ -80,4 +81,12 @@ def request_for(operation: Operation) -> tuple[proto.RequireApprovalRequest, str
         raise InvalidOperation(f"invalid operation: {'; '.join(problems)}")
     request = proto.RequireApprovalRequest(**fields)
     json_format.Parse(context_json, request.context)
-    return request, request_hash(operation.workspace_id, operation.action, context)
+    return request, request_hash(operation.workspace_id, operation.action, json.loads(context_json))
+
+
+def as_sent(operation: Operation, request: proto.RequireApprovalRequest) -> Operation:
+    """The operation with a copy of its request's context, because the caller's values may change."""
+    if operation.context is None:
+        return operation
+    # Protobuf has only floats. The canonical form turns whole numbers back into integers.
+    return replace(operation, context=json.loads(canonical(json_format.MessageToDict(request.context))))
