@@ -302,3 +302,42 @@ async fn summary_of_a_long_plan_has_deletions_imports_moves_and_outputs() {
     assert_eq!(field(&request, "changes"), expected.join("\n"));
     assert_eq!(approval_display::highlight_count(&request), 2);
 }
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
+async fn second_job_in_the_checkout_does_not_replace_the_approved_plan() {
+    for is_long in [false, true] {
+        let mut pipeline = Pipeline::new(CONFIGURATION).await;
+        if is_long {
+            pipeline.use_job_for_long_plans();
+        }
+        let mut job = Terminal::start(pipeline.job());
+        job.shows("waiting: ").await;
+        let seen = pipeline.newest().await;
+        pipeline.configure(&CONFIGURATION.replace("echo applied", "echo replaced"));
+        pipeline.exits_with(3).await;
+
+        pipeline.alice.approve(&seen.id).await;
+        let (code, screen) = job.ends().await;
+        assert_eq!(code, Some(0), "{screen}");
+        assert_eq!(fs::read_to_string(pipeline.dir.path().join("runs")).unwrap(), "applied\n");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
+async fn equal_plan_in_another_directory_has_its_own_approval_and_series() {
+    let pipeline = Pipeline::new(CONFIGURATION).await;
+    pipeline.exits_with(3).await;
+    let staging = pipeline.newest().await;
+    pipeline.alice.approve(&staging.id).await;
+
+    let script = "mkdir production && cd production && cp ../main.tf . && WAIT=0s bash ../job.sh";
+    let ran = run(pipeline.shell(script)).await;
+    assert_eq!(ran.code, Some(3), "{ran:?}");
+    let production = pipeline.newest().await;
+    assert_eq!(field(&production, "sha256"), field(&staging, "sha256"));
+
+    pipeline.exits_with(0).await;
+    assert_eq!(pipeline.alice.get(&production.id).await.unwrap().stale_time(), None);
+}
