@@ -30,7 +30,8 @@ if (!sdk.version.startsWith("7.") || sdk.version.localeCompare(MIN_SDK_VERSION, 
 
 /**
  * For each gated tool, a function that returns the operation for a call. If that has no context,
- * the entire input becomes the context.
+ * the entire input becomes the context. Your own context replaces the input, so the approval does
+ * not cover a field that it omits.
  */
 // biome-ignore lint/suspicious/noExplicitAny: Each function declares the input type of its own tool.
 export type Operations = Readonly<Record<string, (input: any) => Operation>>;

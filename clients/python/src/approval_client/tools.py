@@ -71,6 +71,7 @@ def gated(
 
     `operation` takes the tool's arguments by name and returns the operation. If it sets no
     context, all arguments that the model chose become the context, so that approvers see them.
+    Your own context replaces them, so the approval does not cover an argument that it omits.
     Decimals, dates and the like become strings, and models are serialised by Pydantic. The tool is
     held if two different values would look the same. It keeps its name, signature and description.
     With an AsyncGate it is async.
