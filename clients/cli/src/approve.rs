@@ -8,7 +8,7 @@ use approval_client::proto::{
     Approval, ApprovalState, DecideRequest, DecideResponse, Decision, Eligibility, ErrorReason,
 };
 use approval_display as display;
-use approval_display::{Line, notices::ineligible, state_word};
+use approval_display::{StatusLine, notices::ineligible, state_word};
 use clap::Args;
 use jiff::{Timestamp, tz::TimeZone};
 use tonic::Code;
@@ -295,7 +295,7 @@ fn is_void(decision: Decision, state: ApprovalState) -> bool {
 
 /// Reports a verdict. `is_repeated`: the same person had given it before.
 fn verdict_message(decision: Decision, approval: &Approval, is_repeated: bool) -> String {
-    let Line { word, note, .. } = display::state(approval, Timestamp::now());
+    let StatusLine { word, note, .. } = display::state(approval, Timestamp::now());
     let word = match (decision, approval.state()) {
         (Decision::Approve, ApprovalState::Pending) if is_repeated => "already approved by you",
         (Decision::Deny, ApprovalState::Denied) if is_repeated => "already denied by you",

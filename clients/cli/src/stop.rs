@@ -91,7 +91,7 @@ impl Stop {
         };
         let stopped = authority.begin_stop(request).await?;
         output.print(&stopped, || format!("stopped: {what}\n"))?;
-        print_stderr(&display::reached(stopped.cancelled_count, &stopped.warning));
+        print_stderr(&display::stop_impact(stopped.cancelled_count, &stopped.warning));
         Ok(())
     }
 }

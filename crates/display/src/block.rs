@@ -9,7 +9,7 @@ use super::{
     diff::Diff,
     outline::Outline,
     shorten::excerpt,
-    tree::{Change, Line},
+    tree::{Change, ValueLine},
 };
 
 /// More empty lines than this in a row are shown as a number.
@@ -18,13 +18,13 @@ const MAX_EMPTY_LINES: usize = 3;
 /// A value or a diff of several lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block {
-    pub lines: Vec<Line>,
+    pub lines: Vec<ValueLine>,
     /// Whether the diff timed out. If so, the block contains both values in full.
     timed_out: bool,
 }
 
 impl Block {
-    pub(super) fn of_value(lines: Vec<Line>) -> Self {
+    pub(super) fn of_value(lines: Vec<ValueLine>) -> Self {
         Self { lines: merge_bullets(lines), timed_out: false }
     }
 
@@ -43,7 +43,7 @@ impl Block {
 
     /// The highlighted lines, each with its place: `line 37`, or the field that identifies its
     /// object. The place is empty if there is neither.
-    pub(super) fn highlighted(&self) -> impl Iterator<Item = (String, &Line)> {
+    pub(super) fn highlighted(&self) -> impl Iterator<Item = (String, &ValueLine)> {
         let outline = Outline::new(&self.lines);
         let highlighted = self.lines.iter().enumerate().filter(|(_, line)| line.is_highlighted);
         highlighted.map(move |(at, line)| {
@@ -79,8 +79,8 @@ impl Block {
 }
 
 /// Starts each list item on the line of its bullet.
-fn merge_bullets(lines: Vec<Line>) -> Vec<Line> {
-    let mut merged: Vec<Line> = Vec::with_capacity(lines.len());
+fn merge_bullets(lines: Vec<ValueLine>) -> Vec<ValueLine> {
+    let mut merged: Vec<ValueLine> = Vec::with_capacity(lines.len());
     for line in count_empty_lines(lines) {
         match merged.last_mut() {
             Some(last)
@@ -89,7 +89,8 @@ fn merge_bullets(lines: Vec<Line>) -> Vec<Line> {
                     && last.change == line.change
                     && last.depth + last.bullets == line.depth =>
             {
-                *last = Line { depth: last.depth, bullets: last.bullets + line.bullets, ..line };
+                *last =
+                    ValueLine { depth: last.depth, bullets: last.bullets + line.bullets, ..line };
             }
             _ => merged.push(line),
         }
@@ -98,15 +99,15 @@ fn merge_bullets(lines: Vec<Line>) -> Vec<Line> {
 }
 
 /// Keeps a requester from pushing a line off the screen with empty ones.
-fn count_empty_lines(lines: Vec<Line>) -> Vec<Line> {
-    let key = |line: &Line| {
+fn count_empty_lines(lines: Vec<ValueLine>) -> Vec<ValueLine> {
+    let key = |line: &ValueLine| {
         (line.is_verbatim && line.text.is_empty()).then_some((line.change, line.depth))
     };
     let runs = lines.chunk_by(|one, next| key(one).is_some() && key(one) == key(next));
     let runs = runs.flat_map(|run| match run {
         // In a value, the bracket is escaped.
         [first, ..] if run.len() > MAX_EMPTY_LINES => {
-            vec![Line { text: format!("⟨{} empty lines⟩", run.len()), ..first.clone() }]
+            vec![ValueLine { text: format!("⟨{} empty lines⟩", run.len()), ..first.clone() }]
         }
         run => run.to_vec(),
     });

@@ -9,7 +9,7 @@ use std::{
 
 use similar::{Algorithm, DiffOp, DiffTag, capture_diff_slices_deadline};
 
-use super::tree::{Change, FINAL_NEWLINE_MARK, Label, Line, Node};
+use super::tree::{Change, FINAL_NEWLINE_MARK, Label, Node, ValueLine};
 
 /// The time for one diff. Requesters choose the values, and a page waits for the result.
 pub(super) const TIMEOUT: Duration = Duration::from_millis(250);
@@ -21,7 +21,7 @@ const MAX_UNTIMED_PAIRS: usize = 250_000;
 /// The lines of a diff. Those that are not added make up the old value, and those that are not
 /// removed the new one.
 pub(super) struct Diff {
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: Vec<ValueLine>,
     /// If so, all old lines are removed and all new lines added.
     pub(super) timed_out: bool,
 }
@@ -44,13 +44,13 @@ impl Diff {
 }
 
 struct Differ {
-    lines: Vec<Line>,
+    lines: Vec<ValueLine>,
     deadline: Instant,
 }
 
 impl Differ {
-    fn push(&mut self, change: Change, lines: impl IntoIterator<Item = Line>) {
-        self.lines.extend(lines.into_iter().map(|line| Line { change, ..line }));
+    fn push(&mut self, change: Change, lines: impl IntoIterator<Item = ValueLine>) {
+        self.lines.extend(lines.into_iter().map(|line| ValueLine { change, ..line }));
     }
 
     fn optional(
@@ -108,7 +108,7 @@ impl Differ {
 
     /// Aligns equal items first, so that removing the first item does not change all others.
     fn items(&mut self, depth: usize, old: &[Node], new: &[Node]) -> Result<(), TimedOut> {
-        let lines = |items: &[Node]| -> Vec<Line> {
+        let lines = |items: &[Node]| -> Vec<ValueLine> {
             items.iter().flat_map(|item| item.lines(Label::Item, depth)).collect()
         };
         for (tag, old_range, new_range) in self.align(old, new)? {
@@ -130,7 +130,7 @@ impl Differ {
         Ok(())
     }
 
-    fn by_line(&mut self, old: &[Line], new: &[Line]) -> Result<(), TimedOut> {
+    fn by_line(&mut self, old: &[ValueLine], new: &[ValueLine]) -> Result<(), TimedOut> {
         // If both strings have a final newline, appending a line does not change the previous one.
         let ignores_final_newline = has_final_newline(old) && has_final_newline(new);
         let old_keys: Vec<_> = old.iter().map(|line| key(line, ignores_final_newline)).collect();
@@ -163,12 +163,12 @@ impl Differ {
     }
 }
 
-fn has_final_newline(lines: &[Line]) -> bool {
+fn has_final_newline(lines: &[ValueLine]) -> bool {
     lines.last().is_some_and(|line| line.text.ends_with(FINAL_NEWLINE_MARK))
 }
 
 /// Two lines with the same key count as unchanged.
-fn key(line: &Line, ignores_final_newline: bool) -> impl Eq + Hash {
+fn key(line: &ValueLine, ignores_final_newline: bool) -> impl Eq + Hash {
     let text = if ignores_final_newline {
         line.text.trim_end_matches(FINAL_NEWLINE_MARK)
     } else {
@@ -181,7 +181,7 @@ fn key(line: &Line, ignores_final_newline: bool) -> impl Eq + Hash {
 type Edit = (DiffTag, Range<usize>, Range<usize>);
 
 /// Emphasises the words between the common start and the common end of two lines.
-fn emphasise(old: &mut Line, new: &mut Line) {
+fn emphasise(old: &mut ValueLine, new: &mut ValueLine) {
     fn common_words(pairs: impl Iterator<Item = (char, char)>) -> usize {
         let mut bytes = 0;
         let mut boundary = 0;

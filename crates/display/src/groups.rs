@@ -12,7 +12,7 @@ use approval_api::{
 
 use super::{
     RowRequester, join_names,
-    parameters::{Line, Parameters, Row},
+    parameters::{Parameters, Row, ValueLine},
 };
 
 /// Fewer requests are listed one by one.
@@ -47,7 +47,7 @@ pub fn fields(context: &Context, rule: &ActionPolicy) -> Fields {
     // Without the rule's `diff`, which would take its two fields out of the rows.
     let rule = ActionPolicy { money: rule.money.clone(), ..ActionPolicy::default() };
     // Equal texts count as equal values, so a block must keep its structure.
-    let text = |line: &Line| {
+    let text = |line: &ValueLine| {
         let mark = if line.is_verbatim { VERBATIM_MARK } else { "" };
         format!("{}{mark}{}\n", line.indent(), line.text)
     };

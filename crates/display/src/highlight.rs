@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use approval_api::escape::{is_invisible, is_mark};
 
-use super::tree::{Line, LineMatch};
+use super::tree::{LineMatch, ValueLine};
 
 /// The `highlight` strings of an action.
 pub(super) struct Highlighter<'a> {
@@ -34,7 +34,10 @@ impl<'a> Highlighter<'a> {
 
     /// Searches the lines of one value as one text, in linear time. Each line break counts as a
     /// space, so `DELETE FROM` matches across lines, and `rm -rf` across the items of a list.
-    pub(super) fn matches<'l>(&self, lines: impl IntoIterator<Item = &'l Line>) -> Vec<Match<'a>> {
+    pub(super) fn matches<'l>(
+        &self,
+        lines: impl IntoIterator<Item = &'l ValueLine>,
+    ) -> Vec<Match<'a>> {
         if self.patterns.is_empty() {
             return Vec::new();
         }
@@ -77,8 +80,8 @@ impl<'a> Highlighter<'a> {
     }
 
     /// Marks the matches in the lines of one value.
-    pub(super) fn mark<'l>(&self, lines: impl IntoIterator<Item = &'l mut Line>) {
-        let mut lines: Vec<&mut Line> = lines.into_iter().collect();
+    pub(super) fn mark<'l>(&self, lines: impl IntoIterator<Item = &'l mut ValueLine>) {
+        let mut lines: Vec<&mut ValueLine> = lines.into_iter().collect();
         for found in self.matches(lines.iter().map(|line| &**line)) {
             let line = &mut *lines[found.line];
             line.is_highlighted = true;
@@ -99,7 +102,7 @@ impl<'a> Highlighter<'a> {
 impl Match<'_> {
     /// Whether the escaped text has its words as often as the source does. Otherwise a similar word
     /// could stand in for a disguised match. An escape such as `\t` could start such a word.
-    fn is_shown_plainly(&self, line: &Line) -> bool {
+    fn is_shown_plainly(&self, line: &ValueLine) -> bool {
         let shown = line.text.to_ascii_lowercase().matches(&self.words).count();
         !line.text.contains('\\') && shown == normalise(&line.source).matches(&self.words).count()
     }

@@ -55,7 +55,7 @@ const SIGNED: &str = "signed with a passkey";
 
 /// One line about an approval: `denied by tokens:bob, today 14:05: still needed`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct StatusLine {
     /// What happened: `denied`.
     pub word: &'static str,
     /// Who acted. Empty if the authority acted, nobody has yet, or the name was erased.
@@ -70,7 +70,7 @@ pub struct Line {
 
 /// The state and the time left, without names, reasons and counts: `pending, 12 min left`.
 pub fn state_alone(approval: &Approval, now: Timestamp) -> String {
-    let Line { word, .. } = state(approval, now);
+    let StatusLine { word, .. } = state(approval, now);
     match approval.state() {
         ApprovalState::Pending | ApprovalState::Approved => {
             format!("{word}, {}", time_left(approval, now))
@@ -91,7 +91,7 @@ pub fn time_left(approval: &Approval, now: Timestamp) -> String {
     let seconds = end.map_or(0, |end| end.duration_since(now).as_secs());
     // Days are rounded up if less than an hour is missing, or three would start as "2 days left".
     let allowance = if seconds > 47 * 3_600 { 3_599 } else { 0 };
-    format!("{} left", length(seconds + allowance))
+    format!("{} left", format_duration(seconds + allowance))
 }
 
 /// When an approval expires, for a text that is read later: `expires 3 Dec 2026, 21:04 UTC`.
@@ -101,11 +101,11 @@ pub fn deadline(approval: &Approval) -> String {
 }
 
 /// The state: how it ended, or who must still approve and how much time is left.
-pub fn state(approval: &Approval, now: Timestamp) -> Line {
+pub fn state(approval: &Approval, now: Timestamp) -> StatusLine {
     if was_stopped(approval) {
         // The approval has only the principal, which tells nobody whom to call.
         let stop = approval.reader_view.as_ref().and_then(|view| view.stop.as_ref());
-        return Line {
+        return StatusLine {
             word: "stopped",
             by: stop.map(Actor::of_stop).unwrap_or_default(),
             time: approval.close_time,
@@ -117,7 +117,7 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
 }
 
 /// The [`state`], with `left` in place of the time left.
-pub fn state_with_expiry(approval: &Approval, left: String) -> Line {
+pub fn state_with_expiry(approval: &Approval, left: String) -> StatusLine {
     let note = match approval.state() {
         ApprovalState::Pending => match quorum::clauses(approval).as_str() {
             "" => left,
@@ -143,7 +143,7 @@ pub fn state_with_expiry(approval: &Approval, left: String) -> Line {
             String::new()
         }
     };
-    Line {
+    StatusLine {
         word: state_word(approval.state()),
         by: Actor::of(approval, &approval.closed_by),
         time: close_time(approval),
@@ -191,14 +191,14 @@ pub fn state_word(state: ApprovalState) -> &'static str {
 }
 
 /// The change after the final state: a lifted denial, or a result that was reported with a detail.
-pub fn follow_up(approval: &Approval) -> Option<Line> {
+pub fn follow_up(approval: &Approval) -> Option<StatusLine> {
     let FollowUp { actor: by, time, note } = approval.follow_up.as_ref()?;
     let word = match approval.state() {
         ApprovalState::Denied => "lifted",
         _ if note.is_empty() => return None,
         _ => "reported",
     };
-    Some(Line {
+    Some(StatusLine {
         word,
         by: Actor::of(approval, by),
         time: *time,
@@ -293,7 +293,7 @@ pub fn stopped_with(workspace: &str, requester: &str, name: fn(&str) -> String) 
 
 /// Describes the effect of a stop. `ended` is the number of requests and approvals that it cancels,
 /// or `None` if unknown.
-pub fn reached(ended: Option<u32>, warning: &str) -> String {
+pub fn stop_impact(ended: Option<u32>, warning: &str) -> String {
     let ended = match ended {
         None => "Open requests and approvals will be cancelled".to_owned(),
         Some(0) => "No requests or approvals are open".to_owned(),
@@ -307,9 +307,9 @@ pub fn reached(ended: Option<u32>, warning: &str) -> String {
 }
 
 /// The approving verdicts, oldest first. A denial closes the approval, so [`state`] reports it.
-pub fn approvals(approval: &Approval) -> impl Iterator<Item = Line> {
+pub fn approvals(approval: &Approval) -> impl Iterator<Item = StatusLine> {
     let given = approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
-    given.map(|verdict| Line {
+    given.map(|verdict| StatusLine {
         word: "approved",
         by: Actor::of(approval, &verdict.approver),
         time: verdict.time,
@@ -416,12 +416,12 @@ pub fn identifiers(approval: &Approval) -> Vec<(&'static str, String)> {
 
 /// The first characters of a terminal's challenge. The page and the terminal both show them so that
 /// the user can compare.
-pub fn letters(challenge: &str) -> String {
+pub fn confirmation_code(challenge: &str) -> String {
     challenge.chars().filter(char::is_ascii_alphanumeric).take(6).collect::<String>().to_uppercase()
 }
 
 /// A duration in one unit, rounded down: `12 min`.
-pub fn length(seconds: i64) -> String {
+pub fn format_duration(seconds: i64) -> String {
     match seconds / 60 {
         ..1 => "less than a minute".to_owned(),
         minutes @ 1..120 => format!("{minutes} min"),
@@ -441,7 +441,7 @@ mod tests {
     #[test]
     fn a_state_says_what_is_missing_or_how_it_ended() {
         let summary = |approval: &Approval| {
-            let Line { word, by, note, .. } = state(approval, Timestamp::UNIX_EPOCH);
+            let StatusLine { word, by, note, .. } = state(approval, Timestamp::UNIX_EPOCH);
             [word, by.name(), &note].join("|")
         };
         let mut approval = Approval { expire_time: at(720), ..Default::default() };
@@ -543,7 +543,7 @@ mod tests {
             (48 * 60 - 1, "47 h"),
             (48 * 60, "2 days"),
         ] {
-            assert_eq!(length(minutes * 60 + 59), text);
+            assert_eq!(format_duration(minutes * 60 + 59), text);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Finds the object that a line belongs to, from the indentation.
 
-use super::tree::Line;
+use super::tree::ValueLine;
 
 /// Fields that say which object a change belongs to, as in Terraform and Kubernetes.
 const IDENTIFYING_FIELDS: [&str; 4] = ["address: ", "id: ", "kind: ", "name: "];
@@ -8,7 +8,7 @@ const IDENTIFYING_FIELDS: [&str; 4] = ["address: ", "id: ", "kind: ", "name: "];
 /// A longer line is not used to identify an object.
 const MAX_IDENTITY_BYTES: usize = 200;
 
-pub(super) fn is_identity(line: &Line) -> bool {
+pub(super) fn is_identity(line: &ValueLine) -> bool {
     line.text.len() <= MAX_IDENTITY_BYTES
         && IDENTIFYING_FIELDS.iter().any(|field| line.text.trim_start().starts_with(field))
 }
@@ -22,7 +22,7 @@ pub(super) struct Outline {
 }
 
 impl Outline {
-    pub(super) fn new(lines: &[Line]) -> Self {
+    pub(super) fn new(lines: &[ValueLine]) -> Self {
         let mut parents = vec![None; lines.len()];
         let mut identities = vec![None; lines.len()];
         let mut open: Vec<((usize, usize), usize)> = Vec::new();

@@ -104,7 +104,7 @@ pub fn duration(duration: Option<Duration>) -> String {
     match duration.map(|duration| duration.seconds) {
         None => "–".to_owned(),
         Some(seconds @ ..120) => format!("{seconds} s"),
-        Some(seconds) => super::length(seconds),
+        Some(seconds) => super::format_duration(seconds),
     }
 }
 

@@ -57,7 +57,7 @@ pub enum Change {
 
 /// One line of a value. Show its marks apart from its text, so that no text can imitate them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Line {
+pub struct ValueLine {
     pub change: Change,
     /// Escaped, and without line breaks.
     pub text: String,
@@ -106,7 +106,7 @@ pub(super) fn merged_ranges(matches: &[LineMatch]) -> Vec<Range<usize>> {
     merged
 }
 
-impl Line {
+impl ValueLine {
     /// Roughly how many lines it takes on a phone.
     pub fn screen_lines(&self) -> usize {
         screen_lines(&self.text)
@@ -205,24 +205,26 @@ impl Node {
         if is_ambiguous || must_quote(text) { quote(text) } else { exact(text) }
     }
 
-    pub(super) fn lines(&self, label: Label<'_>, depth: usize) -> Vec<Line> {
+    pub(super) fn lines(&self, label: Label<'_>, depth: usize) -> Vec<ValueLine> {
         let mut lines = Vec::new();
         self.push_lines(label, depth, &mut lines);
         lines
     }
 
-    fn push_lines(&self, label: Label<'_>, depth: usize, lines: &mut Vec<Line>) {
+    fn push_lines(&self, label: Label<'_>, depth: usize, lines: &mut Vec<ValueLine>) {
         lines.extend(self.first_line(label, depth));
         let depth = label.inner_depth(depth);
         match self {
             Self::String(text) if text.contains('\n') => {
-                lines.extend(text.split_terminator('\n').zip(1..).map(|(line, number)| Line {
-                    text: exact_line(line),
-                    source: line.to_owned(),
-                    number: Some(number),
-                    is_verbatim: true,
-                    depth,
-                    ..Line::default()
+                lines.extend(text.split_terminator('\n').zip(1..).map(|(line, number)| {
+                    ValueLine {
+                        text: exact_line(line),
+                        source: line.to_owned(),
+                        number: Some(number),
+                        is_verbatim: true,
+                        depth,
+                        ..ValueLine::default()
+                    }
                 }));
                 if let Some(last) = lines.last_mut().filter(|_| text.ends_with('\n')) {
                     last.text.push(FINAL_NEWLINE_MARK);
@@ -241,7 +243,7 @@ impl Node {
     }
 
     /// The line with the label, and with the value if that is a scalar. `None`: there is neither.
-    pub(super) fn first_line(&self, label: Label<'_>, depth: usize) -> Option<Line> {
+    pub(super) fn first_line(&self, label: Label<'_>, depth: usize) -> Option<ValueLine> {
         let looks_structured =
             |text: &str| text.contains(": ") || text.ends_with(':') || text.starts_with(['•', '|']);
         let (text, source) = match (label, self.scalar()) {
@@ -261,7 +263,7 @@ impl Node {
             }
         };
         let bullets = usize::from(matches!(label, Label::Item));
-        Some(Line { text, source, depth, bullets, ..Line::default() })
+        Some(ValueLine { text, source, depth, bullets, ..ValueLine::default() })
     }
 }
 

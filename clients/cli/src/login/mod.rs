@@ -10,7 +10,7 @@ use std::{
 };
 
 use approval_api::escape::Sentence;
-use approval_display::letters;
+use approval_display::confirmation_code;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use clap::Args;
 use reqwest::header::{CONTENT_TYPE, HeaderValue};
@@ -61,7 +61,7 @@ impl Login {
         let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&verifier));
         let again = if self.again { "&again=1" } else { "" };
         let url = format!("{page}/terminal?port={port}&challenge={challenge}{again}");
-        let letters = letters(&challenge);
+        let letters = confirmation_code(&challenge);
         // Not wrapped, so that it can be copied.
         plain(&format!(
             "Log in at this address:\n\n{url}\n\nThe page must show these letters: {letters}\n\n\

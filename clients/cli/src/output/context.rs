@@ -4,7 +4,7 @@ use anstyle::{AnsiColor, Style};
 use approval_api::digest::Context;
 use approval_display::{
     comparison::Comparison,
-    parameters::{Change, FieldDiff, Line, Parameters, Row},
+    parameters::{Change, FieldDiff, Parameters, Row, ValueLine},
 };
 use serde_json::{Map, Value};
 
@@ -77,7 +77,7 @@ pub(super) fn comparison(comparison: &Comparison, detail: ComparisonDetail) -> S
     lines.join("\n")
 }
 
-fn block(lines: &[Line], is_numbered: bool) -> String {
+fn block(lines: &[ValueLine], is_numbered: bool) -> String {
     let width = lines.iter().filter_map(|line| line.number).max().unwrap_or(0).to_string().len();
     let mut printed = Vec::new();
     for line in lines {
@@ -106,7 +106,7 @@ fn sign(change: Change) -> char {
     }
 }
 
-fn style(line: &Line) -> Style {
+fn style(line: &ValueLine) -> Style {
     let style = match line.change {
         Change::Removed => AnsiColor::Red.on_default(),
         Change::Added => AnsiColor::Green.on_default(),

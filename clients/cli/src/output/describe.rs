@@ -12,7 +12,8 @@ use approval_client::proto::{
 };
 use approval_display as display;
 use approval_display::{
-    Line, comparison::Comparison, notices::ineligible, parameters::Parameters, requester, short_id,
+    StatusLine, comparison::Comparison, notices::ineligible, parameters::Parameters, requester,
+    short_id,
 };
 use approval_policy::unshown::Unshown;
 use jiff::{Timestamp, tz::TimeZone};
@@ -273,7 +274,7 @@ impl Lines {
             None => format!("until {}", times::moment(approval.expire_time)),
             time => times::moment(time),
         };
-        let format_line = |line: &Line, time: &str| {
+        let format_line = |line: &StatusLine, time: &str| {
             statement(
                 &name_with_groups(approval, &line.by),
                 time,

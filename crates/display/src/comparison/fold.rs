@@ -3,7 +3,7 @@
 
 use crate::{
     outline::{Outline, is_identity},
-    tree::{Change, Line},
+    tree::{Change, ValueLine},
 };
 
 /// Lines that stay visible before and after a changed line.
@@ -15,11 +15,11 @@ const MIN_FOLDED_LINES: usize = 4;
 /// Consecutive lines that are all visible or all folded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Section {
-    pub lines: Vec<Line>,
+    pub lines: Vec<ValueLine>,
     pub is_folded: bool,
 }
 
-pub(super) fn fold(lines: Vec<Line>) -> Vec<Section> {
+pub(super) fn fold(lines: Vec<ValueLine>) -> Vec<Section> {
     let visible = visible(&lines);
     let mut lines = lines.into_iter();
     let mut sections: Vec<Section> = Vec::new();
@@ -35,7 +35,7 @@ pub(super) fn fold(lines: Vec<Line>) -> Vec<Section> {
 }
 
 /// For each line, whether it must stay visible.
-fn visible(lines: &[Line]) -> Vec<bool> {
+fn visible(lines: &[ValueLine]) -> Vec<bool> {
     let count = lines.len();
     let mut visible = vec![false; count];
     let Outline { parents, identities } = Outline::new(lines);

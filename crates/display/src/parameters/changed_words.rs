@@ -1,6 +1,6 @@
 //! Marks the words in which a command differs from an earlier one, so that it is shown only once.
 
-use super::{Line, Parameters};
+use super::{Parameters, ValueLine};
 
 /// In a longer line, the old words could fill the page.
 const MAX_MARKED_LINE_BYTES: usize = 1_000;
@@ -30,7 +30,7 @@ impl Parameters {
 }
 
 /// Emphasises the words between the common start and the common end, and returns the old ones.
-fn mark(old: &Line, new: &mut Line) -> Option<String> {
+fn mark(old: &ValueLine, new: &mut ValueLine) -> Option<String> {
     // The policy's highlights look the same as these marks.
     if !new.matches.is_empty() || old.indent() != new.indent() || old.number != new.number {
         return None;
@@ -41,7 +41,9 @@ fn mark(old: &Line, new: &mut Line) -> Option<String> {
     let [old_words, new_words] = [&old.text, &new.text].map(|text| Vec::from_iter(text.split(' ')));
     let is_same = |(old, new): &(&&str, &&str)| old == new;
     let start = old_words.iter().zip(&new_words).take_while(is_same).count();
-    if new.is_command && start == 0 || old.text.len().max(new.text.len()) > MAX_MARKED_LINE_BYTES {
+    let runs_another_program = new.is_command && start == 0;
+    let is_too_long = old.text.len().max(new.text.len()) > MAX_MARKED_LINE_BYTES;
+    if runs_another_program || is_too_long {
         return None;
     }
     let from_the_end = old_words[start..].iter().rev().zip(new_words[start..].iter().rev());

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range, slice};
 
 use approval_api::escape::Visible;
 
-use super::{Change, FieldDiff, Line, Parameters};
+use super::{Change, FieldDiff, Parameters, ValueLine};
 use crate::tree::{LineMatch, merged_ranges};
 
 /// The maximum number of lines that a diff's summary quotes.
@@ -29,7 +29,7 @@ const TOO_LONG: &str = "⟨too long to quote here; read the whole line⟩";
 pub struct Excerpt {
     /// Where the line is: `sql, line 37`. Escaped.
     pub place: String,
-    /// The line's [anchor](Line::anchor).
+    /// The line's [anchor](ValueLine::anchor).
     pub anchor: usize,
     pub change: Change,
     /// Escaped, with an ellipsis at each cut.
@@ -88,7 +88,7 @@ impl Parameters {
     /// Every line that contains a `highlight` string. Many lines are grouped by string, the rarest
     /// first, so that harmless matches cannot crowd out a dangerous one.
     pub fn highlight_groups(&self) -> Vec<HighlightGroup> {
-        let lines: Vec<(String, &Line)> =
+        let lines: Vec<(String, &ValueLine)> =
             self.highlighted().filter(|(_, line)| !line.matches.is_empty()).collect();
         if (1..=MAX_UNGROUPED_HIGHLIGHTS).contains(&lines.len()) {
             let excerpts: Vec<Excerpt> = lines
@@ -116,7 +116,7 @@ impl Parameters {
 }
 
 impl Excerpt {
-    fn of_change(line: &Line) -> Self {
+    fn of_change(line: &ValueLine) -> Self {
         let place = format!("line {}", line.number.unwrap_or_default());
         let latest_start = line.text.len().saturating_sub(MAX_CHANGE_BYTES);
         let start = line.emphasis.start.saturating_sub(CHANGE_LEAD_BYTES).min(latest_start);
@@ -124,7 +124,7 @@ impl Excerpt {
     }
 
     /// Quotes all matches on a line or none, because the first one may be the harmless one.
-    fn of_matches(place: &str, line: &Line, matches: &[LineMatch]) -> Self {
+    fn of_matches(place: &str, line: &ValueLine, matches: &[LineMatch]) -> Self {
         let marks = merged_ranges(matches);
         let whole_line = || Self::new(place.to_owned(), line, 0..line.text.len(), &marks);
         let excerpt = if matches.iter().all(|found| found.is_complete) {
@@ -156,7 +156,7 @@ impl Excerpt {
     }
 
     /// `window` may end beyond the line, or within a character.
-    fn new(place: String, line: &Line, window: Range<usize>, marks: &[Range<usize>]) -> Self {
+    fn new(place: String, line: &ValueLine, window: Range<usize>, marks: &[Range<usize>]) -> Self {
         let end = line.text.ceil_char_boundary(window.end);
         let shown = line.text[line.text.floor_char_boundary(window.start)..end].trim_start();
         let start = end - shown.len();

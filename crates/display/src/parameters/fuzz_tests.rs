@@ -59,7 +59,7 @@ enum Token {
 /// Tokens with their depths.
 type Tokens = VecDeque<(usize, Token)>;
 
-fn tokens(line: &Line) -> Tokens {
+fn tokens(line: &ValueLine) -> Tokens {
     let indent = line.indent();
     let depth = indent.chars().count() / 2;
     let mut tokens: Tokens =

@@ -16,7 +16,7 @@ use approval_shell::field::{self, ShellLine};
 use serde_json::Value;
 
 pub use self::excerpts::{ChangeSummary, Excerpt, HighlightGroup};
-pub use super::tree::{Change, Line, screen_lines};
+pub use super::tree::{Change, ValueLine, screen_lines};
 use super::{
     block::Block,
     diff::{self, Diff},
@@ -56,7 +56,7 @@ pub struct Row {
     /// Its path, such as `spec.ports`.
     pub name: String,
     /// The value. Its text is empty if there is a block.
-    pub line: Line,
+    pub line: ValueLine,
     /// A value of several lines.
     pub block: Option<Block>,
 }
@@ -83,7 +83,7 @@ pub struct Highlights {
 }
 
 impl Row {
-    fn lines_mut(&mut self) -> impl Iterator<Item = &mut Line> {
+    fn lines_mut(&mut self) -> impl Iterator<Item = &mut ValueLine> {
         once(&mut self.line).chain(self.block.iter_mut().flat_map(|block| &mut block.lines))
     }
 }
@@ -149,7 +149,7 @@ impl Parameters {
     pub fn screen_lines(&self) -> usize {
         let rows =
             self.rows.iter().map(|row| screen_lines(&format!("{} {}", row.name, row.line.text)));
-        let blocks = self.blocks().flat_map(|(_, block)| &block.lines).map(Line::screen_lines);
+        let blocks = self.blocks().flat_map(|(_, block)| &block.lines).map(ValueLine::screen_lines);
         rows.chain(blocks).sum()
     }
 
@@ -165,7 +165,7 @@ impl Parameters {
     }
 
     /// The highlighted lines, each with its place: `sql, line 37`.
-    fn highlighted(&self) -> impl Iterator<Item = (String, &Line)> {
+    fn highlighted(&self) -> impl Iterator<Item = (String, &ValueLine)> {
         let rows = self.rows.iter().filter(|row| row.line.is_highlighted);
         let blocks = self.blocks().flat_map(|(name, block)| {
             // Every line repeats the name, whose length the requester chooses.
@@ -187,7 +187,7 @@ impl Highlights {
     pub fn new(context: &Context, rule: &ActionPolicy) -> Self {
         let highlighter = Highlighter::new(&rule.highlight);
         let mut found = BTreeSet::new();
-        let mut matching_lines = |lines: Vec<&Line>| -> BTreeSet<usize> {
+        let mut matching_lines = |lines: Vec<&ValueLine>| -> BTreeSet<usize> {
             let matches = highlighter.matches(lines);
             found.extend(matches.iter().map(|one| one.pattern));
             matches.iter().map(|one| one.line).collect()
@@ -197,7 +197,7 @@ impl Highlights {
         let in_rows: usize = rows.map(|lines| matching_lines(lines).len()).sum();
         let mut in_diff: HashMap<(usize, String), [usize; 2]> = HashMap::new();
         for (side, node) in sides.iter().enumerate() {
-            let lines: Vec<Line> =
+            let lines: Vec<ValueLine> =
                 node.iter().flat_map(|node| node.lines(Label::None, 0)).collect();
             for at in matching_lines(lines.iter().collect()) {
                 let text = lines[at].text.trim_end_matches(tree::FINAL_NEWLINE_MARK);
@@ -223,8 +223,8 @@ pub fn rule_for(approval: &Approval, rule: &ActionPolicy) -> ActionPolicy {
 /// A row before its layout.
 struct Leaf {
     name: String,
-    line: Line,
-    lines: Vec<Line>,
+    line: ValueLine,
+    lines: Vec<ValueLine>,
 }
 
 /// The values for rows, and the two for the action's diff.
@@ -238,7 +238,7 @@ fn split(context: &Context, rule: &ActionPolicy) -> (Vec<Leaf>, [Option<Node>; 2
     for (name, node) in &fields {
         match commands(context, rule, name) {
             Some(lines) => {
-                leaves.push(Leaf { name: field_name(name), line: Line::default(), lines })
+                leaves.push(Leaf { name: field_name(name), line: ValueLine::default(), lines })
             }
             None => flatten(field_name(name), name, node, &mut leaves),
         }
@@ -247,19 +247,19 @@ fn split(context: &Context, rule: &ActionPolicy) -> (Vec<Leaf>, [Option<Node>; 2
 }
 
 /// A line for each command of a shell field. `None` for other fields, and if it cannot be parsed.
-fn commands(context: &Context, rule: &ActionPolicy, field: &str) -> Option<Vec<Line>> {
+fn commands(context: &Context, rule: &ActionPolicy, field: &str) -> Option<Vec<ValueLine>> {
     rule.fields.get(field).filter(|kind| *kind == field::FIELD_TYPE)?;
     let values = serde_json::from_str(context.as_str()).ok()?;
     let line =
         ShellLine::parse(&values, field).filter(|line| !line.analysis.commands.is_empty())?;
-    let lines = line.pieces().into_iter().map(|(number, text, is_match)| Line {
+    let lines = line.pieces().into_iter().map(|(number, text, is_match)| ValueLine {
         text: exact_line(text),
         source: text.to_owned(),
         number: Some(number),
         is_highlighted: is_match,
         is_command: true,
         is_verbatim: true,
-        ..Line::default()
+        ..ValueLine::default()
     });
     Some(lines.collect())
 }
@@ -304,7 +304,7 @@ fn flatten(name: String, source: &str, node: &Node, leaves: &mut Vec<Leaf>) {
             None => (String::new(), String::new(), node.lines(Label::None, 0)),
         },
     };
-    let line = Line { text, source: format!("{source}: {value}"), ..Line::default() };
+    let line = ValueLine { text, source: format!("{source}: {value}"), ..ValueLine::default() };
     leaves.push(Leaf { name, line, lines });
 }
 

@@ -18,8 +18,8 @@ pub(crate) fn rule(highlight: &[&str]) -> ActionPolicy {
 }
 
 /// The lines, each after its two marks.
-pub(crate) fn printed(lines: &[Line]) -> Vec<String> {
-    let line = |line: &Line| {
+pub(crate) fn printed(lines: &[ValueLine]) -> Vec<String> {
+    let line = |line: &ValueLine| {
         let sign = match line.change {
             Change::Same => ' ',
             Change::Removed => '-',

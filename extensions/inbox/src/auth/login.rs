@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_display::letters;
+use approval_display::confirmation_code;
 use approval_service::extension::{
     auth::Identity,
     logins::{KeyHash, LIFETIME, Session},
@@ -274,7 +274,7 @@ pub(crate) async fn callback(
         let page = TerminalPage {
             layout: Layout::signed_out("Sign in a terminal"),
             link,
-            letters: letters(challenge),
+            letters: confirmation_code(challenge),
         };
         return Ok(render(StatusCode::OK, &page));
     }

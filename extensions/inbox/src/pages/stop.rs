@@ -206,7 +206,7 @@ async fn render_form(
         .service
         .active_stop_impact(&user.caller, &user.namespace, fields.get(STOPPED_FIELD))
         .await;
-    let impact = impact.map(|reach| display::reached(reach.cancelled, reach.warning));
+    let impact = impact.map(|reach| display::stop_impact(reach.cancelled, reach.warning));
     let resume_form = |at: usize| {
         let stop = &layout.stops[at];
         let others = layout.stops.iter().enumerate().filter(|(other, _)| *other != at);
@@ -272,7 +272,7 @@ async fn render_confirmation(
             // Approved requests come first, because closing them is more surprising.
             ending.sort_by_key(|card| card.is_pending);
             let unlisted = if impact.has_unlisted { " Only the newest are listed." } else { "" };
-            Ok(display::reached(impact.cancelled, impact.warning) + unlisted)
+            Ok(display::stop_impact(impact.cancelled, impact.warning) + unlisted)
         }
         Err(Error::NotAnApprover) => {
             let instead = describe_subtrees(&stoppable_subtrees(user));

@@ -10,7 +10,7 @@ use approval_core::approval::{
     Approval,
     people::{self, People},
 };
-use approval_display::{self as display, Actor, Line, quorum::any_of, subject};
+use approval_display::{self as display, Actor, StatusLine, quorum::any_of, subject};
 use approval_service::rpc::reader::Reader;
 
 use super::{
@@ -35,7 +35,7 @@ pub(crate) struct Approvers {
 pub(crate) struct VerdictRow {
     /// `You (dba)`.
     pub(crate) name: Html,
-    pub(crate) line: Line,
+    pub(crate) line: StatusLine,
     /// Whether it counts now, or counted when the approval was used.
     pub(crate) counts: bool,
 }

@@ -2,7 +2,7 @@
 
 use approval_api::{escape::Sentence, names::Namespace};
 use approval_core::{approval::budget::BudgetUseEvent, error::Error};
-use approval_display::{ERASED, Line, record};
+use approval_display::{ERASED, StatusLine, record};
 use approval_policy::Policy;
 use approval_service::proto::{convert, links::link};
 
@@ -13,7 +13,7 @@ pub(crate) struct BudgetUseRow {
     pub(crate) heading: Html,
     pub(crate) requester: Html,
     /// Which budget allowed it and when, and the requester's reason.
-    pub(crate) line: Line,
+    pub(crate) line: StatusLine,
     /// JSON with its invisible characters escaped.
     pub(crate) context: String,
     /// `None` without `[evidence]`.
@@ -38,7 +38,7 @@ impl BudgetUseRow {
                 Sentence(event.used.context.as_str()).to_string()
             },
             receipt_link: has_receipt.then(|| link(&receipt_path, namespace, &[])),
-            line: Line {
+            line: StatusLine {
                 word: "allowed",
                 by: Default::default(),
                 time: used.use_time,

@@ -8,7 +8,7 @@ use approval_api::{
 use approval_core::approval::{Approval, ApprovalView};
 use approval_display as display;
 use approval_display::{
-    Line, RowRequester,
+    RowRequester, StatusLine,
     notices::{
         Notice, already_ran, blocked_by_policy, has_raw_values, may_have_run, no_longer_gated,
         notices, revoked_before, stopped_before,
@@ -76,8 +76,8 @@ pub(crate) struct Card {
     /// The id of the run that the notices show. Empty if there is none.
     pub(crate) last_run_id: String,
     pub(crate) identifiers: Vec<(&'static str, String)>,
-    pub(crate) approvals: Vec<Line>,
-    pub(crate) state: Line,
+    pub(crate) approvals: Vec<StatusLine>,
+    pub(crate) state: StatusLine,
     /// The time that is left, while it is pending.
     pub(crate) time_left: String,
     /// The remaining time if it is short, otherwise empty.
@@ -170,7 +170,7 @@ impl Card {
             time_left,
             age: match now.duration_since(request.create_time).as_secs() {
                 ..60 => "just now".to_owned(),
-                seconds => format!("{} ago", display::length(seconds)),
+                seconds => format!("{} ago", display::format_duration(seconds)),
             },
             progress: sentence(&display::quorum::sentences(&summary, text::name)),
             is_severe: policy.severity(request) == Severity::High,
@@ -183,7 +183,7 @@ impl Card {
             context: request.operation.context.clone(),
             usable: match request.approved_ttl.as_secs() {
                 3_600 => "an hour".to_owned(),
-                seconds => display::length(seconds),
+                seconds => display::format_duration(seconds),
             },
             is_pending,
             colour: colour(&summary, is_unusable),

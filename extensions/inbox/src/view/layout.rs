@@ -43,12 +43,12 @@ pub(crate) struct ActiveStop {
     pub(crate) stop: proto::Stop,
     /// See [`stop_target`].
     pub(crate) target: String,
-    pub(crate) line: display::Line,
+    pub(crate) line: display::StatusLine,
 }
 
 impl ActiveStop {
     pub(crate) fn new(stop: &proto::Stop) -> Self {
-        let line = display::Line {
+        let line = display::StatusLine {
             word: "stopped",
             by: display::Actor::of_stop(stop),
             time: stop.stop_time,

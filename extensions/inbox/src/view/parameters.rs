@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use approval_display::parameters::{Change, Excerpt, Line};
+use approval_display::parameters::{Change, Excerpt, ValueLine};
 use askama::filters::HtmlSafeOutput;
 use reqwest::Url;
 
@@ -17,7 +17,7 @@ const EMPHASIS_START: char = '\u{1}';
 const EMPHASIS_END: char = '\u{2}';
 
 /// The text of a line. A URL on one of the policy's hosts is a link.
-pub(crate) fn render(line: &Line, link_hosts: &[String]) -> Html {
+pub(crate) fn render(line: &ValueLine, link_hosts: &[String]) -> Html {
     let mut html = emphasised(line);
     if is_link(&line.text, link_hosts) {
         html = format!("<a href=\"{}\" target=\"_blank\">{html}</a>", value(&line.text));
@@ -38,7 +38,7 @@ fn with_change(html: String, change: Change) -> Html {
 }
 
 /// Each line with the number for its gutter. Of the commands on one line, only the first has it.
-pub(crate) fn numbered_chunks(lines: &[Line]) -> Vec<Vec<(Option<usize>, &Line)>> {
+pub(crate) fn numbered_chunks(lines: &[ValueLine]) -> Vec<Vec<(Option<usize>, &ValueLine)>> {
     // A command of a single line needs no number.
     let mut previous = lines.iter().all(|line| line.number == Some(1)).then_some(1);
     let mut numbered = Vec::new();
@@ -51,7 +51,7 @@ pub(crate) fn numbered_chunks(lines: &[Line]) -> Vec<Vec<(Option<usize>, &Line)>
 }
 
 /// The number of digits in the highest line number.
-pub(crate) fn digits(lines: &[Line]) -> usize {
+pub(crate) fn digits(lines: &[ValueLine]) -> usize {
     lines.iter().filter_map(|line| line.number).max().map_or(0, |number| number.to_string().len())
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn change(change: &Change) -> (&'static str, &'static str) {
     }
 }
 
-fn emphasised(line: &Line) -> String {
+fn emphasised(line: &ValueLine) -> String {
     let marks = line.marks();
     // Browsers would break `-auto-approve` at a hyphen. Other scripts need the line's direction.
     if line.is_command && marks.is_empty() && line.text.is_ascii() {

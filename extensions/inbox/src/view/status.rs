@@ -1,7 +1,7 @@
 //! Where a request stands, as the first line below its title says it.
 
 use approval_api::proto::{ApprovalState, CancellationCause, OperationResult};
-use approval_display::{self as display, Line, capitalised};
+use approval_display::{self as display, StatusLine, capitalised};
 use prost_types::Timestamp;
 
 use super::{card::Card, colour::is_outdated};
@@ -17,7 +17,7 @@ pub(crate) struct Status {
     /// Whether the heading continues with whoever closed the request: `Denied by bob`.
     pub(crate) names_actor: bool,
     /// What happened after the decision: the use, the result's report or the end of a denial.
-    pub(crate) events: Vec<Line>,
+    pub(crate) events: Vec<StatusLine>,
 }
 
 impl Status {
@@ -46,7 +46,7 @@ impl Status {
                 status.heading = display::result_heading(summary);
                 status.time = None;
                 status.explanation = result_advice(summary.result()).to_owned();
-                status.events.insert(0, Line { word: "approval used", ..card.state.clone() });
+                status.events.insert(0, StatusLine { word: "approval used", ..card.state.clone() });
             }
             ApprovalState::Denied
             | ApprovalState::Expired
