@@ -3,16 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use approval_api::json;
+use approval_api::json::{self, Children, Tree};
 use approval_core::approval::Operation;
 use approval_routes::{
     HttpRequest, REQUEST_FIELD, field_names, is_secret_name, without_hidden_values,
 };
 use serde::Deserialize;
-use serde_json::{
-    Value,
-    value::{RawValue, to_raw_value},
-};
+use serde_json::{Value, value::to_raw_value};
 
 use super::{Detail, MAX_VALUE_CHARS, abbreviate};
 use crate::context_fields;
@@ -119,7 +116,7 @@ impl RequestLine {
         let mut arguments = Arguments::default();
         match json::written(if is_grpc { &self.body } else { &self.arguments }.as_bytes()) {
             Ok(value) if value.get() == "{}" => {}
-            Ok(value) => arguments.add_json(String::new(), value),
+            Ok(value) => arguments.add_json(String::new(), &Tree::new(value)),
             Err(_) => arguments.has_more = is_grpc || !self.arguments_sha256.is_empty(),
         }
         for (name, value) in form_urlencoded::parse(self.query.as_bytes()).into_owned() {
@@ -162,7 +159,7 @@ impl Arguments {
         let mut arguments = Self::default();
         for (name, value) in fields {
             match to_raw_value(value) {
-                Ok(value) => arguments.add_json(name.clone(), &value),
+                Ok(value) => arguments.add_json(name.clone(), &Tree::new(&value)),
                 Err(_) => arguments.has_more = true,
             }
         }
@@ -182,18 +179,23 @@ impl Arguments {
         }
     }
 
-    fn add_json(&mut self, path: String, value: &RawValue) {
-        let members = json::members(value).unwrap_or_default();
-        let items = json::items(value).unwrap_or_default();
-        if members.is_empty() && items.is_empty() || path.len() > MAX_VALUE_CHARS {
-            return self.add(path, json::text(value).unwrap_or_else(|| value.get().to_owned()));
-        }
-        let dot = if path.is_empty() { "" } else { "." };
-        for (name, member) in members {
-            self.add_json(format!("{path}{dot}{name}"), member);
-        }
-        for item in items {
-            self.add_json(path.clone(), item);
+    fn add_json(&mut self, path: String, value: &Tree<'_>) {
+        match &value.children {
+            _ if path.len() > MAX_VALUE_CHARS => self.has_more = true,
+            Children::Fields(fields) if !fields.is_empty() => {
+                let dot = if path.is_empty() { "" } else { "." };
+                for (name, field) in fields {
+                    self.add_json(format!("{path}{dot}{name}"), field);
+                }
+            }
+            Children::Items(items) if !items.is_empty() => {
+                for item in items {
+                    self.add_json(path.clone(), item);
+                }
+            }
+            Children::Fields(_) | Children::Items(_) | Children::None => {
+                self.add(path, value.string().unwrap_or(value.text.into()).into_owned());
+            }
         }
     }
 }

@@ -5,9 +5,8 @@
 
 use std::ops::Range;
 
-use approval_api::json;
+use approval_api::json::{Children, Tree};
 use approval_shell::secret_names::{Place, is_secret, is_switch, letters};
-use serde_json::value::RawValue;
 
 use crate::read::form_fields::pairs;
 
@@ -58,12 +57,12 @@ impl Secrets<'_> {
     pub(crate) fn find_in_json(&self, text: &str) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         if let Ok(root) = serde_json::from_str(text) {
-            self.collect(root, &mut Vec::new(), false, &mut found);
+            self.collect(&Tree::new(root), &mut Vec::new(), false, &mut found);
         }
         // Each value is a slice of the text.
-        let range = |value: &RawValue| {
-            let start = value.get().as_ptr().addr() - text.as_ptr().addr();
-            start..start + value.get().len()
+        let range = |value: &str| {
+            let start = value.as_ptr().addr() - text.as_ptr().addr();
+            start..start + value.len()
         };
         let mut ranges: Vec<_> = found.into_iter().map(range).collect();
         ranges.sort_by_key(|range| range.start);
@@ -73,10 +72,10 @@ impl Secrets<'_> {
     /// `is_secret`: the value belongs to a secret field, directly or as an item of a list.
     fn collect<'v>(
         &self,
-        value: &'v RawValue,
+        value: &Tree<'v>,
         path: &mut Vec<String>,
         is_secret: bool,
-        found: &mut Vec<&'v RawValue>,
+        found: &mut Vec<&'v str>,
     ) {
         if self.exempt.contains(path) {
             return;
@@ -86,33 +85,31 @@ impl Secrets<'_> {
             self.collect(value, path, is_secret, found);
             path.pop();
         };
-        match value.get().as_bytes().first() {
-            Some(b'{') => {
-                let members = json::members(value).unwrap_or_default();
+        match &value.children {
+            Children::Fields(members) => {
                 // As in GraphQL's `password: {set: "…"}`.
                 let wraps_secret = is_secret && members.len() == 1;
                 for (name, value) in members {
                     // In `password: {run: "rm -rf /"}`, the value may be a command. So a value with
                     // spaces inherits secrecy only under the names `set` and `value`.
-                    let is_data = ["set", "value"].contains(&&*name) || !value.get().contains(' ');
-                    let is_secret = wraps_secret && is_data || self.has_name(&name);
-                    descend(name, value, is_secret);
+                    let inherits_secrecy = wraps_secret
+                        && (["set", "value"].contains(&name.as_ref()) || !value.text.contains(' '));
+                    descend(name.to_string(), value, inherits_secrecy || self.has_name(name));
                 }
             }
-            Some(b'[') => {
-                for (index, item) in json::items(value).unwrap_or_default().into_iter().enumerate()
-                {
+            Children::Items(items) => {
+                for (index, item) in items.iter().enumerate() {
                     descend(index.to_string(), item, is_secret);
                 }
             }
-            Some(b'"') if is_secret => {
+            Children::None if is_secret && value.text.starts_with('"') => {
                 // A switch such as "true" or "off" is not a secret.
-                let stays_visible = json::text(value).is_some_and(|text| is_switch(&text));
+                let stays_visible = value.string().is_some_and(|text| is_switch(&text));
                 if !stays_visible {
-                    found.push(value);
+                    found.push(value.text);
                 }
             }
-            Some(_) | None => {}
+            Children::None => {}
         }
     }
 }

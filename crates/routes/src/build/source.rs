@@ -288,7 +288,7 @@ impl Source {
             SourceKind::Arguments(pointer) => match parts.arguments {
                 Some(arguments) => {
                     let value = at(arguments, pointer).map_err(|why| format!("the call {why}"))?;
-                    Ok(value.map(shown))
+                    Ok(value.map(|value| shown(&json::Tree::new(value))))
                 }
                 None => Ok(None),
             },
@@ -360,7 +360,9 @@ impl<'a> RequestParts<'a> {
     fn in_body(&self, pointer: &str) -> Result<Option<Value>, String> {
         match (self.body.kind, self.body.json) {
             (BodyKind::Empty, _) => Ok(None),
-            (BodyKind::Json, Some(json)) => Ok(at(json, pointer)?.map(shown)),
+            (BodyKind::Json, Some(json)) => {
+                Ok(at(json, pointer)?.map(|value| shown(&json::Tree::new(value))))
+            }
             (BodyKind::Form, _) => {
                 let value = named(&self.body.form, pointer.trim_start_matches('/'))?;
                 Ok(value.map(|value| Value::String(value.to_owned())))
@@ -382,17 +384,17 @@ fn named<'a>(fields: &'a [(String, String)], name: &str) -> Result<Option<&'a st
 
 /// Converts a value for a context. A number that a double cannot represent becomes a string, as
 /// written.
-fn shown(value: &RawValue) -> Value {
-    if let Some(members) = json::members(value) {
-        return members.into_iter().map(|(name, value)| (name, shown(value))).collect();
-    }
-    if let Some(items) = json::items(value) {
-        return items.into_iter().map(shown).collect();
-    }
-    match serde_json::from_str(value.get()) {
-        Ok(Value::Number(number)) if !is_exact(&number, value.get()) => value.get().into(),
-        Ok(value) => value,
-        Err(_) => value.get().into(),
+fn shown(value: &json::Tree<'_>) -> Value {
+    match &value.children {
+        json::Children::Fields(fields) => {
+            fields.iter().map(|(name, value)| (name.as_ref(), shown(value))).collect()
+        }
+        json::Children::Items(items) => items.iter().map(shown).collect(),
+        json::Children::None => match serde_json::from_str(value.text) {
+            Ok(Value::Number(number)) if !is_exact(&number, value.text) => value.text.into(),
+            Ok(value) => value,
+            Err(_) => value.text.into(),
+        },
     }
 }
 
@@ -497,7 +499,7 @@ mod tests {
             ("0.000", true),
         ] {
             let list = format!("[{written}]");
-            let value = shown(json::written(list.as_bytes()).expect("JSON"));
+            let value = shown(&json::Tree::new(json::written(list.as_bytes()).expect("JSON")));
             assert_eq!(value[0].is_number(), is_number, "{written}: {value}");
             assert!(is_number || value[0] == written, "{written}: {value}");
         }

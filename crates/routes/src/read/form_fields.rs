@@ -104,11 +104,18 @@ pub(crate) fn uncovered(value: &RawValue, pointers: &[Vec<String>]) -> Vec<Strin
 /// How many times a field occurs in a value, at any depth. Backends disagree about which one
 /// counts.
 pub(crate) fn count(value: &RawValue, name: &str) -> usize {
-    let items = json::items(value).unwrap_or_default();
-    let members = json::members(value).unwrap_or_default();
-    let below = items.into_iter().chain(members.values().copied());
-    members.keys().filter(|own| is_same_field(own, name)).count()
-        + below.map(|value| count(value, name)).sum::<usize>()
+    count_in_tree(&json::Tree::new(value), name)
+}
+
+fn count_in_tree(value: &json::Tree<'_>, name: &str) -> usize {
+    match &value.children {
+        json::Children::Fields(fields) => fields
+            .iter()
+            .map(|(own, value)| usize::from(is_same_field(own, name)) + count_in_tree(value, name))
+            .sum(),
+        json::Children::Items(items) => items.iter().map(|item| count_in_tree(item, name)).sum(),
+        json::Children::None => 0,
+    }
 }
 
 #[cfg(test)]

@@ -12,9 +12,14 @@ use serde::{
 };
 use serde_json::{Value, value::RawValue};
 
+pub use self::tree::{Children, Fields, Lists, Tree};
 use crate::digest::check_name;
 
-/// Maximum depth of a value that [`written`] returns. Its callers parse each level again.
+#[cfg(test)]
+mod fuzz_tests;
+mod tree;
+
+/// Maximum depth of a value that [`written`] returns. Its callers walk it recursively.
 const MAX_DEPTH: usize = 32;
 
 /// Parses JSON. A duplicate key is an error of category `Data`.
@@ -63,18 +68,7 @@ pub fn object(members: impl Iterator<Item = (String, String)>) -> String {
 /// A value that [`written`] returned, without white space and with its keys sorted. Numbers stay as
 /// they were written.
 pub fn compact(json: &RawValue) -> String {
-    let written = json.get();
-    let text = match written.as_bytes().first() {
-        Some(b'{') => members(json)
-            .map(|members| object(members.into_iter().map(|(name, value)| (name, compact(value))))),
-        Some(b'[') => items(json).map(|items| {
-            format!("[{}]", items.into_iter().map(compact).collect::<Vec<_>>().join(","))
-        }),
-        // The same string can be escaped in several ways.
-        Some(b'"') => text(json).map(|text| Value::String(text).to_string()),
-        Some(_) | None => None,
-    };
-    text.unwrap_or_else(|| written.to_owned())
+    Tree::new(json).compact()
 }
 
 fn check(json: &[u8], levels: usize) -> serde_json::Result<()> {
