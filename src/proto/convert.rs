@@ -17,7 +17,7 @@ use approval_core::{
     },
     error::Error,
 };
-use approval_display::{notices::balance, parameters::Highlights};
+use approval_display::{notices::balance, scan};
 use approval_policy::{
     Policy,
     severity::Severity,
@@ -64,10 +64,6 @@ pub fn described(
     description: &Description<'_>,
 ) -> proto::Approval {
     let operation = &approval.request.operation;
-    let highlights = match &*policy.display_rule(operation) {
-        rule if rule.highlight.is_empty() => Highlights::default(),
-        rule => Highlights::new(&operation.context, &presentation(rule)),
-    };
     let warnings = description.shell_warnings().cloned();
     let warnings = warnings.map(|warning| proto::ShellWarning {
         rule: warning.rule,
@@ -89,8 +85,10 @@ pub fn described(
     summary.display_hints = Some(proto::DisplayHints {
         policy_change: change.into(),
         shell_warnings: warnings.collect(),
-        highlighted_lines: highlights.lines.try_into().unwrap_or(i32::MAX),
-        highlights: highlights.found,
+        highlights: scan::highlights(
+            &operation.context,
+            &presentation(&policy.display_rule(operation)),
+        ),
         ..summary.display_hints.unwrap_or_default()
     });
     summary

@@ -5,10 +5,11 @@
 
 use std::iter::successors;
 
+use crate::shorten::excerpt;
+
 use super::{
     diff::Diff,
     outline::Outline,
-    shorten::excerpt,
     tree::{Change, ValueLine},
 };
 

@@ -4,79 +4,101 @@
 //! matters. The text therefore always says if there is more: an ellipsis marks each cut, and the
 //! other parameters that differ are counted. A redacted value appears as its hash.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use approval_api::{escape::exact, proto::Approval};
 
 use super::{
-    groups::{Fields, WORKSPACE_FIELD},
+    groups::{Column, WORKSPACE_FIELD, columns},
     shorten::excerpt,
+    summary::{Fields, OTHER_FIELDS, Summary, Value},
 };
 
-/// For each item, the first parameter that differs among those with its title, on one line:
+/// For each request, the first parameter that differs among those with its title, on one line:
 /// `role: admin (+2 more)`. Empty if the title is unique, if the operations are the same, or if the
 /// approval was erased. The workspace comes first, because a title can shorten its id.
 ///
-/// `fields` is called only for items that share a title. `isolate` wraps each piece of the
-/// requester's text, which is already escaped.
-pub fn differences<T>(
-    items: &[T],
-    approval: impl Fn(&T) -> &Approval,
-    fields: impl Fn(&T) -> Fields,
-    isolate: fn(&str) -> String,
-) -> Vec<String> {
+/// `isolate` wraps each piece of the requester's text, which is already escaped.
+pub fn differences(requests: &[(&Approval, &Summary)], isolate: fn(&str) -> String) -> Vec<String> {
     let mut by_title: HashMap<&str, Vec<usize>> = HashMap::new();
-    for (at, one) in items.iter().map(&approval).enumerate() {
-        if one.erase_time.is_none() {
-            by_title.entry(&one.title).or_default().push(at);
+    for (index, (approval, _)) in requests.iter().enumerate() {
+        if approval.erase_time.is_none() {
+            by_title.entry(&approval.title).or_default().push(index);
         }
     }
-    let mut texts = vec![String::new(); items.len()];
-    for same in by_title.into_values().filter(|same| same.len() > 1) {
-        let with_workspace = |item: &T| {
-            let mut fields = fields(item);
-            fields.insert(WORKSPACE_FIELD.to_owned(), exact(&approval(item).workspace_id));
-            fields
-        };
-        let all: Vec<Fields> = same.iter().map(|at| with_workspace(&items[*at])).collect();
-        for (at, text) in same.into_iter().zip(describe(&all, isolate)) {
-            texts[at] = text;
+    let mut texts = vec![String::new(); requests.len()];
+    for indexes in by_title.into_values().filter(|indexes| indexes.len() > 1) {
+        let all: Vec<Fields> =
+            indexes.iter().map(|index| with_workspace(requests[*index])).collect();
+        for (index, text) in indexes.into_iter().zip(describe(&all, isolate)) {
+            texts[index] = text;
         }
     }
     texts
 }
 
+fn with_workspace((approval, summary): (&Approval, &Summary)) -> Fields {
+    let mut fields = summary.fields().clone();
+    fields.insert(WORKSPACE_FIELD.to_owned(), Value::of_string(&approval.workspace_id));
+    fields
+}
+
 /// A text for each operation, or none if they are all the same.
 fn describe(all: &[Fields], isolate: fn(&str) -> String) -> Vec<String> {
-    let names: BTreeSet<&str> = all.iter().flat_map(Fields::keys).map(String::as_str).collect();
-    let differs = |name: &&str| all.windows(2).any(|two| two[0].get(*name) != two[1].get(*name));
-    let mut differing = names.into_iter().filter(differs);
-    let Some(name) = differing.next() else { return Vec::new() };
-    let more = match differing.count() {
+    let mut differing = columns(all);
+    differing.retain(|_, column| {
+        column.len() < all.len() || column.windows(2).any(|two| two[0].1 != two[1].1)
+    });
+    let other_fields = differing.remove_entry(OTHER_FIELDS);
+    let first = differing.pop_first();
+    let more = match differing.len() {
+        count if first.is_some() && other_fields.is_some() => format!(" (+{} or more)", count + 1),
         0 => String::new(),
         count => format!(" (+{count} more)"),
     };
-    let values: Vec<&str> =
-        all.iter().filter_map(|one| one.get(name)).map(String::as_str).collect();
-    let position = first_difference(&values);
+    let Some((name, column)) = first.or(other_fields) else { return Vec::new() };
     let label = match name {
         WORKSPACE_FIELD => "workspace id".to_owned(),
         name => isolate(&excerpt(name, 0)),
     };
-    let text = |one: &Fields| match one.get(name) {
-        Some(value) => format!("{label}: {}{more}", isolate(&excerpt(value, position))),
-        None => format!("no {label}{more}"),
+    let mut texts = Vec::new();
+    for fields in all {
+        // A field that seems to be missing may only be beyond the summary's limit.
+        texts.push(if fields.contains_key(OTHER_FIELDS) {
+            "too many fields to compare".to_owned()
+        } else {
+            format!("no {label}{more}")
+        });
+    }
+    for ((operation, _), value) in column.iter().zip(excerpts(&column)) {
+        texts[*operation] = format!("{label}: {}{more}", isolate(&value));
+    }
+    texts
+}
+
+/// The part of each value around the first difference, escaped. If any value is long, these are
+/// parts of their JSON.
+fn excerpts(column: &Column<'_>) -> Vec<String> {
+    let short: Option<Vec<String>> = column.iter().map(|(_, value)| value.text()).collect();
+    let values: Vec<&str> = match &short {
+        Some(texts) => texts.iter().map(String::as_str).collect(),
+        None => column.iter().map(|(_, value)| value.json()).collect(),
     };
-    all.iter().map(text).collect()
+    let position = first_difference(&values);
+    let parts = values.iter().map(|value| excerpt(value, position));
+    if short.is_some() { parts.collect() } else { parts.map(|part| exact(&part)).collect() }
 }
 
 /// The length in bytes of the prefix that all values share, or 0 if they are equal.
 fn first_difference(values: &[&str]) -> usize {
-    let shared = |two: &[&str]| -> usize {
-        let pairs = two[0].chars().zip(two[1].chars());
-        pairs.take_while(|(left, right)| left == right).map(|(c, _)| c.len_utf8()).sum()
-    };
-    values.windows(2).filter(|two| two[0] != two[1]).map(shared).min().unwrap_or(0)
+    // No two values differ earlier than the first and the last in sorted order.
+    match (values.iter().min(), values.iter().max()) {
+        (Some(first), Some(last)) if first != last => {
+            let pairs = first.chars().zip(last.chars());
+            pairs.take_while(|(left, right)| left == right).map(|(c, _)| c.len_utf8()).sum()
+        }
+        _ => 0,
+    }
 }
 
 #[cfg(test)]
@@ -86,15 +108,16 @@ mod tests {
 
     use super::*;
     use crate::{
-        groups,
         shorten::{LEAD_CHARS, MAX_CHARS},
+        summary::MAX_FIELDS,
     };
 
     fn of(items: &[(Approval, Value)]) -> Vec<String> {
-        let fields = |item: &(Approval, Value)| {
-            groups::fields(&Context::from_canonical(&item.1.to_string()), &ActionPolicy::default())
-        };
-        differences(items, |item| &item.0, fields, str::to_owned)
+        let contexts = items.iter().map(|(_, value)| Context::from_canonical(&value.to_string()));
+        let summaries: Vec<Summary> =
+            contexts.map(|context| Summary::new(&context, &ActionPolicy::default())).collect();
+        let requests: Vec<_> = items.iter().map(|(approval, _)| approval).zip(&summaries).collect();
+        differences(&requests, str::to_owned)
     }
 
     fn with_one_title<const N: usize>(contexts: [Value; N]) -> Vec<String> {
@@ -141,6 +164,23 @@ mod tests {
     }
 
     #[test]
+    fn difference_in_a_long_list_is_escaped() {
+        let contexts = ["a", "\u{202e}"].map(|last| json!({ "v": [vec![1; 1_000], last] }));
+        assert_eq!(with_one_title(contexts)[1], r#"v: …1,1,1,1,1,1,1,1,1],"\u{202e}"]"#);
+    }
+
+    #[test]
+    fn difference_beyond_the_limit_of_fields_is_shown_or_counted() {
+        let padding: Value = (0..MAX_FIELDS).map(|n| (format!("f{n}"), 0)).collect();
+        let contexts = ["reader", "admin"].map(|role| json!({ "b": padding, "role": role }));
+        assert_eq!(with_one_title(contexts)[1], r#"(other fields): {role:"admin"}"#);
+        let contexts = [1, 2].map(|n| json!({ "a": n, "b": padding, "c": n, "d": n }));
+        assert_eq!(with_one_title(contexts)[1], "a: 2 (+1 or more)");
+        let contexts = [json!({ "b": padding, "~force": true }), json!({ "~force": false })];
+        assert_eq!(with_one_title(contexts)[0], "too many fields to compare");
+    }
+
+    #[test]
     fn redacted_values_differ_by_their_hashes() {
         let hashes = ["a", "b"].map(|digit| format!("hidden {}", digit.repeat(32)));
         let contexts = hashes.clone().map(|hash| json!({ "pin": hash }));
@@ -150,7 +190,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn two_different_values_never_look_the_same(
-            shared in "[aé \n]{0,90}",
+            shared in "(a{950})?[aé \n]{0,90}",
             left in "[abé\n]{0,70}",
             right in "[abé\n]{0,70}",
         ) {

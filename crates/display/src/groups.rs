@@ -5,14 +5,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use approval_api::{
-    digest::Context,
-    proto::{ActionPolicy, Approval, ApprovalState},
-};
+use approval_api::proto::{ActionPolicy, Approval, ApprovalState};
 
 use super::{
     RowRequester, join_names,
-    parameters::{Parameters, Row, ValueLine},
+    summary::{Fields, Summary, VERBATIM_MARK, Value},
 };
 
 /// Fewer requests are listed one by one.
@@ -24,39 +21,14 @@ const OUTLIER_FACTOR: f64 = 10.0;
 /// A shorter run of hexadecimal letters is a word, unless it has a digit.
 const MIN_HEX_ID_CHARS: usize = 4;
 
-/// A longer value has no pattern, because a list would spend most of its time computing it.
-const MAX_PATTERN_BYTES: usize = 4_096;
-
 /// Stands for the workspace among the fields. No parameter is displayed with an empty name.
 pub(crate) const WORKSPACE_FIELD: &str = "";
 
 /// Stands for its display name. A line break in a parameter's name is escaped.
 const WORKSPACE_NAME_FIELD: &str = "\n";
 
-/// Precedes each line of a multi-line string, which could otherwise pass for a field.
-const VERBATIM_MARK: &str = "| ";
-
 /// The label of a request that [`unusual`] has found.
 pub const UNUSUAL: &str = "Unlike the rest";
-
-/// The parameters of an operation by their paths, escaped for display.
-pub type Fields = BTreeMap<String, String>;
-
-/// Flattens a context, with amounts formatted as money. A block's value ends with a newline.
-pub fn fields(context: &Context, rule: &ActionPolicy) -> Fields {
-    // Without the rule's `diff`, which would take its two fields out of the rows.
-    let rule = ActionPolicy { money: rule.money.clone(), ..ActionPolicy::default() };
-    // Equal texts count as equal values, so a block must keep its structure.
-    let text = |line: &ValueLine| {
-        let mark = if line.is_verbatim { VERBATIM_MARK } else { "" };
-        format!("{}{mark}{}\n", line.indent(), line.text)
-    };
-    let field = |row: Row| match row.block {
-        Some(block) => (row.name, block.lines.iter().map(text).collect()),
-        None => (row.name, row.line.text),
-    };
-    Parameters::new(context, &rule).rows.into_iter().map(field).collect()
-}
 
 /// Groups the pending requests of one requester for one action, at the position of the first one.
 /// Every other item is a group of one, and so is a request of high severity.
@@ -111,69 +83,111 @@ fn heading_with(
 }
 
 /// The fields that have the same value in more than half of the operations.
-pub fn common_fields(all: &[Fields]) -> Fields {
-    let counts = count(all.iter().flatten()).into_iter();
+pub fn common_fields(all: &[&Summary]) -> Fields {
+    let counts = count(all.iter().flat_map(|summary| summary.fields())).into_iter();
     let common = counts.filter(|(_, count)| count * 2 > all.len());
     common.map(|((name, value), _)| (name.clone(), value.clone())).collect()
 }
 
 /// Something that the operations of a group can have in common.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Trait<'a> {
     Value(&'a str),
     /// The value without its numbers and ids: `preview-#`.
     Pattern(String),
     /// The leading letters: `preview`.
-    Prefix(&'a str),
+    Prefix(String),
 }
 
-/// Finds the outliers among operations, each given as an approval and a context. An operation is an
+/// Finds the outliers among operations, each given as an approval and a summary. An operation is an
 /// outlier if it lacks a value, pattern or prefix that more than half share, has a field that most
 /// lack, or has a number far above the median. So `payments-prod` stands out among `preview-1001`,
 /// but ids don't. A workspace's id and its name both count, so a name cannot remove a mark.
-pub fn unusual<'a>(operations: impl Iterator<Item = (&'a Approval, &'a Context)>) -> Vec<bool> {
-    let with_workspace = |(approval, context): (&Approval, &Context)| {
-        let name = match approval.workspace_name() {
-            "" => &approval.workspace_id,
-            name => name,
-        };
-        let mut fields = fields(context, &ActionPolicy::default());
-        fields.insert(WORKSPACE_FIELD.to_owned(), approval.workspace_id.clone());
-        fields.insert(WORKSPACE_NAME_FIELD.to_owned(), name.to_owned());
-        fields
-    };
+pub fn unusual<'a>(operations: impl Iterator<Item = (&'a Approval, &'a Summary)>) -> Vec<bool> {
     let all: Vec<Fields> = operations.map(with_workspace).collect();
+    let mut marks = vec![false; all.len()];
     if all.len() < MIN_GROUP_SIZE {
-        return vec![false; all.len()];
+        return marks;
     }
-    let is_majority = |count: usize| count * 2 > all.len();
-    let traits: Vec<_> = all.iter().map(traits).collect();
-    let trait_counts = count(traits.iter().flatten());
-    let majority_traits = trait_counts.values().filter(|count| is_majority(**count)).count();
-    let field_counts = count(all.iter().flat_map(Fields::keys));
-    let medians = medians(&all);
-    let is_outlier = |(name, value): (&String, &String)| {
-        let compared = magnitude(value).zip(medians.get(name.as_str()));
-        compared.is_some_and(|(value, median)| value > OUTLIER_FACTOR * median)
-    };
-    let is_unusual = |(fields, traits): (&Fields, &Vec<_>)| {
-        traits.iter().filter(|one| is_majority(trait_counts[one])).count() < majority_traits
-            || fields.keys().any(|name| !is_majority(field_counts[name]))
-            || fields.iter().any(is_outlier)
-    };
-    all.iter().zip(&traits).map(is_unusual).collect()
+    let majority = all.len() / 2 + 1;
+    for column in columns(&all).values() {
+        if column.len() < majority {
+            for (operation, _) in column {
+                marks[*operation] = true;
+            }
+        } else {
+            mark_missing_traits(column, majority, &mut marks);
+            mark_large_numbers(column, &mut marks);
+        }
+    }
+    marks
 }
 
-fn traits(fields: &Fields) -> Vec<(&str, Trait<'_>)> {
-    let mut traits = Vec::new();
-    for (name, value) in fields {
-        let text = value.trim_start_matches(VERBATIM_MARK);
-        let prefix = text.split(|c: char| !c.is_alphabetic()).next().unwrap_or_default();
-        traits.push((name.as_str(), Trait::Value(value)));
-        if value.len() <= MAX_PATTERN_BYTES {
-            traits.push((name.as_str(), Trait::Pattern(pattern(value))));
+fn with_workspace((approval, summary): (&Approval, &Summary)) -> Fields {
+    let name = match approval.workspace_name() {
+        "" => &approval.workspace_id,
+        name => name,
+    };
+    let mut fields = summary.fields().clone();
+    fields.insert(WORKSPACE_FIELD.to_owned(), Value::of_string(&approval.workspace_id));
+    fields.insert(WORKSPACE_NAME_FIELD.to_owned(), Value::of_string(name));
+    fields
+}
+
+/// One field in the operations that have it: each operation's index, and its value.
+pub(crate) type Column<'a> = Vec<(usize, &'a Value)>;
+
+/// The columns of some operations, by the field's path.
+pub(crate) fn columns(operations: &[Fields]) -> BTreeMap<&str, Column<'_>> {
+    let mut columns: BTreeMap<&str, Column<'_>> = BTreeMap::new();
+    for (index, fields) in operations.iter().enumerate() {
+        for (path, value) in fields {
+            columns.entry(path).or_default().push((index, value));
         }
-        traits.extend((!prefix.is_empty()).then_some((name.as_str(), Trait::Prefix(prefix))));
+    }
+    columns
+}
+
+/// Marks the operations that lack a trait which at least `majority` of them share.
+fn mark_missing_traits(column: &Column<'_>, majority: usize, marks: &mut [bool]) {
+    let mut owners: BTreeMap<Trait<'_>, Vec<usize>> = BTreeMap::new();
+    for (operation, value) in column {
+        for value_trait in traits(value) {
+            owners.entry(value_trait).or_default().push(*operation);
+        }
+    }
+    for sharing in owners.values().filter(|sharing| sharing.len() >= majority) {
+        for (operation, mark) in marks.iter_mut().enumerate() {
+            *mark |= sharing.binary_search(&operation).is_err();
+        }
+    }
+}
+
+/// Marks the operations whose number is far above the median. A median of 0 counts as 1.
+fn mark_large_numbers(column: &Column<'_>, marks: &mut [bool]) {
+    let mut numbers: Vec<(usize, f64)> = column
+        .iter()
+        .filter_map(|(operation, value)| Some((*operation, magnitude(value)?)))
+        .collect();
+    numbers.sort_by(|(_, left), (_, right)| left.total_cmp(right));
+    let Some(&(_, median)) = numbers.get(numbers.len() / 2) else { return };
+    let threshold = OUTLIER_FACTOR * if median > 0.0 { median } else { 1.0 };
+    for (operation, number) in numbers {
+        marks[operation] |= number > threshold;
+    }
+}
+
+fn traits(value: &Value) -> Vec<Trait<'_>> {
+    let mut traits = vec![Trait::Value(value.json())];
+    let text = value.text_as_sent();
+    traits.extend(text.as_deref().map(pattern).map(Trait::Pattern));
+    let start = match &text {
+        Some(text) => text.trim_start_matches(VERBATIM_MARK),
+        None => value.json().trim_start_matches('"'),
+    };
+    let prefix: String = start.chars().take_while(|c| c.is_alphabetic()).collect();
+    if !prefix.is_empty() {
+        traits.push(Trait::Prefix(prefix));
     }
     traits
 }
@@ -200,11 +214,18 @@ fn pattern(value: &str) -> String {
 
 /// The size of the number in a value. Amounts are often strings, so it may have quotes, separators
 /// and a unit: `"$90,000.00"`. `None` if the digits are part of a name, such as `preview-1001`.
-/// A list on one line has the size of its largest item.
-fn magnitude(value: &str) -> Option<f64> {
-    match value.strip_prefix('[') {
-        Some(items) => items.split(", ").filter_map(scalar_magnitude).max_by(f64::total_cmp),
-        None => scalar_magnitude(value),
+/// A short list has the size of its largest item.
+fn magnitude(value: &Value) -> Option<f64> {
+    if let Some(items) = value.scalar_items() {
+        return items.into_iter().filter_map(scalar_magnitude).max_by(f64::total_cmp);
+    }
+    let text = value.text_as_sent()?;
+    // In a nested list, a comma separates items and not thousands.
+    let is_nested = !value.json().starts_with('"') && text.ends_with('\n');
+    if is_nested {
+        text.split([',', ':']).filter_map(scalar_magnitude).max_by(f64::total_cmp)
+    } else {
+        scalar_magnitude(&text)
     }
 }
 
@@ -220,47 +241,39 @@ fn scalar_magnitude(value: &str) -> Option<f64> {
     value[start..=last].replace([',', '_', '\'', ' '], "").parse().ok()
 }
 
-/// Whether a title cuts off the digits of one of its [`fields`]. Money is cut off, or quoted,
+/// Whether a title cuts off the digits of one of its fields. Money is cut off, or quoted,
 /// unless it is a plain number. The title must be without the workspace's name, beside which a UUID
 /// has an ellipsis too.
-pub fn is_cut_amount(title: &str, (name, value): (&str, &str), rule: &ActionPolicy) -> bool {
+pub fn is_cut_amount(title: &str, name: &str, value: &Value, rule: &ActionPolicy) -> bool {
+    let Some(text) = value.text() else { return true };
     if rule.money.contains_key(name) {
-        return value.starts_with('"');
+        return text.starts_with('"');
     }
-    title.contains('…') && magnitude(value).is_some() && !title.contains(value.trim_matches('"'))
+    title.contains('…') && magnitude(value).is_some() && !title.contains(text.trim_matches('"'))
 }
 
-/// The median magnitude of each numeric field, or 1 if that is 0.
-fn medians(all: &[Fields]) -> HashMap<&str, f64> {
-    let mut numbers: HashMap<&str, Vec<f64>> = HashMap::new();
-    for (name, value) in all.iter().flatten() {
-        if let Some(number) = magnitude(value) {
-            numbers.entry(name).or_default().push(number);
-        }
-    }
-    let medians = numbers.into_iter().map(|(name, mut numbers)| {
-        numbers.sort_by(f64::total_cmp);
-        let median = numbers[numbers.len() / 2];
-        (name, if median > 0.0 { median } else { 1.0 })
-    });
-    medians.collect()
-}
-
-fn count<T: Eq + std::hash::Hash>(items: impl Iterator<Item = T>) -> HashMap<T, usize> {
-    let mut counts = HashMap::new();
+fn count<T: Ord>(items: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
+    let mut counts = BTreeMap::new();
     items.for_each(|item| *counts.entry(item).or_default() += 1);
     counts
 }
 
 #[cfg(test)]
 mod tests {
-    use approval_api::proto::{DisplayHints, ReaderView, Severity};
+    use approval_api::{
+        digest::Context,
+        proto::{DisplayHints, ReaderView, Severity},
+    };
 
     use super::*;
+    use crate::summary::MAX_SHORT_VALUE_BYTES;
 
     fn unusual_contexts<'a>(contexts: impl IntoIterator<Item = &'a Context>) -> Vec<bool> {
         let approval = Approval::default();
-        unusual(contexts.into_iter().map(|context| (&approval, context)))
+        let rule = ActionPolicy::default();
+        let summaries: Vec<Summary> =
+            contexts.into_iter().map(|context| Summary::new(context, &rule)).collect();
+        unusual(summaries.iter().map(|summary| (&approval, summary)))
     }
 
     fn in_workspace(id: &str, name: &str) -> Approval {
@@ -274,7 +287,7 @@ mod tests {
 
     #[test]
     fn name_that_breaks_the_pattern_is_unusual() {
-        let context = Context::from_canonical("{}");
+        let summary = Summary::default();
         for (names, expected) in [
             (&["preview-9", "preview-1001", "payments-prod", "preview-77"][..], &[2][..]),
             (&["preview-1", "preview-2-prod", "preview-3"], &[1]),
@@ -288,7 +301,7 @@ mod tests {
             let as_name = names.iter().map(|name| in_workspace("0193b6f2", name));
             let renamed = names.iter().map(|name| in_workspace(name, "Preview"));
             for all in [Vec::from_iter(as_id), as_name.collect(), renamed.collect()] {
-                let marks = unusual(all.iter().map(|approval| (approval, &context)));
+                let marks = unusual(all.iter().map(|approval| (approval, &summary)));
                 assert_eq!(positions(marks), expected, "{names:?}");
             }
         }
@@ -319,8 +332,17 @@ mod tests {
 
     #[test]
     fn long_value_does_not_share_the_pattern_of_short_ones() {
-        let ids = ["1".to_owned(), "2".repeat(MAX_PATTERN_BYTES), "3".to_owned()];
+        let ids = ["1".to_owned(), "2".repeat(MAX_SHORT_VALUE_BYTES), "3".to_owned()];
         let contexts = ids.map(|id| Context::from_canonical(&format!(r#"{{"db":"tmp_{id}"}}"#)));
+        assert_eq!(positions(unusual_contexts(&contexts)), [1]);
+    }
+
+    #[test]
+    fn long_value_with_another_first_word_is_unusual() {
+        let padding = " a".repeat(MAX_SHORT_VALUE_BYTES);
+        let json =
+            ["SELECT 1", "DROP", "SELECT 2"].map(|sql| format!(r#"{{"a":"{sql}{padding}"}}"#));
+        let contexts = json.map(|json| Context::from_canonical(&json));
         assert_eq!(positions(unusual_contexts(&contexts)), [1]);
     }
 
@@ -351,6 +373,14 @@ mod tests {
     }
 
     #[test]
+    fn items_of_a_list_are_not_read_as_one_number() {
+        for json in [r#"{"a":[10,11]}"#, r#"{"a":[[10,11]]}"#, r#"{"a":[{"b":[10,11]}]}"#] {
+            let summary = Summary::new(&Context::from_canonical(json), &ActionPolicy::default());
+            assert_eq!(magnitude(&summary.fields()["a"]), Some(11.0), "{json}");
+        }
+    }
+
+    #[test]
     fn values_that_differ_only_in_structure_are_not_common() {
         for pair in [
             [r#"{"v":[{"a":{"b":1},"dry_run":true}]}"#, r#"{"v":[{"a":{"b":1,"dry_run":true}}]}"#],
@@ -359,7 +389,7 @@ mod tests {
         ] {
             let [usual, odd] = pair.map(Context::from_canonical);
             let rule = ActionPolicy::default();
-            assert_ne!(fields(&usual, &rule), fields(&odd, &rule), "{pair:?}");
+            assert_ne!(Summary::new(&usual, &rule), Summary::new(&odd, &rule), "{pair:?}");
             let marks = unusual_contexts([&usual, &odd, &usual]);
             assert_eq!(positions(marks), [1], "{pair:?}");
         }

@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use approval_api::escape::{is_invisible, is_mark};
+use crate::scan::{find_matches, normalise};
+use approval_api::escape::is_mark;
 
 use super::tree::{LineMatch, ValueLine};
 
@@ -13,11 +14,11 @@ pub(super) struct Highlighter<'a> {
 }
 
 /// A line that has one of the strings, or a part of it.
-pub(super) struct Match<'a> {
+struct Match<'a> {
     /// The line's index.
-    pub(super) line: usize,
+    line: usize,
     /// The string, as written.
-    pub(super) pattern: &'a str,
+    pattern: &'a str,
     /// The normalised words of the string that are on this line.
     words: String,
     /// Whether the string continues on a later line.
@@ -29,15 +30,12 @@ pub(super) struct Match<'a> {
 impl<'a> Highlighter<'a> {
     pub(super) fn new(patterns: &'a [String]) -> Self {
         let patterns = patterns.iter().map(|text| (text.as_str(), normalise(text)));
-        Self { patterns: patterns.filter(|(_, normal)| !normal.trim().is_empty()).collect() }
+        Self { patterns: patterns.collect() }
     }
 
     /// Searches the lines of one value as one text, in linear time. Each line break counts as a
     /// space, so `DELETE FROM` matches across lines, and `rm -rf` across the items of a list.
-    pub(super) fn matches<'l>(
-        &self,
-        lines: impl IntoIterator<Item = &'l ValueLine>,
-    ) -> Vec<Match<'a>> {
+    fn matches<'l>(&self, lines: impl IntoIterator<Item = &'l ValueLine>) -> Vec<Match<'a>> {
         if self.patterns.is_empty() {
             return Vec::new();
         }
@@ -53,11 +51,7 @@ impl<'a> Highlighter<'a> {
         }
         let mut matches: Vec<Match<'a>> = Vec::new();
         for &(pattern, ref normal) in &self.patterns {
-            let mut from = 0;
-            while let Some(at) = text[from..].find(normal.as_str()) {
-                // Without the spaces around the match, which the next one may share.
-                let start = from + at + usize::from(normal.starts_with(' '));
-                let end = start + normal.trim().len();
+            for Range { start, end } in find_matches(&text, normal) {
                 let later = &spans[spans.partition_point(|(_, span)| span.end <= start)..];
                 for (line, span) in later.iter().take_while(|(_, span)| span.start < end) {
                     match matches.last_mut() {
@@ -73,7 +67,6 @@ impl<'a> Highlighter<'a> {
                         }),
                     }
                 }
-                from = end;
             }
         }
         matches
@@ -127,21 +120,4 @@ impl Match<'_> {
             })
             .collect()
     }
-}
-
-/// Folds case, drops invisible characters, and turns each run of white space into one space.
-fn normalise(text: &str) -> String {
-    let mut normal = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_whitespace() {
-            if !normal.ends_with(' ') {
-                normal.push(' ');
-            }
-        } else if c.is_ascii_graphic() {
-            normal.push(c.to_ascii_lowercase());
-        } else if !c.is_control() && !is_invisible(c) {
-            normal.extend(c.to_uppercase().flat_map(char::to_lowercase));
-        }
-    }
-    normal
 }

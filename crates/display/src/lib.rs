@@ -6,7 +6,7 @@ use approval_api::{
     escape::{Visible, quoted},
     names::Namespace,
     proto::{
-        Approval, ApprovalState, CancellationCause, Decision, Eligibility, FollowUp,
+        Approval, ApprovalState, CancellationCause, Decision, Eligibility, FollowUp, Highlight,
         OperationResult, PolicyChange,
     },
 };
@@ -21,6 +21,7 @@ pub use self::actor::{
 mod actor;
 pub mod block;
 pub mod comparison;
+pub mod context;
 mod diff;
 pub mod difference;
 pub mod export;
@@ -31,8 +32,10 @@ mod outline;
 pub mod parameters;
 pub mod quorum;
 pub mod record;
-mod shorten;
+pub mod scan;
+pub mod shorten;
 pub mod stats;
+pub mod summary;
 mod tree;
 
 /// Maximum number of open approvals that are counted for a stop.
@@ -352,29 +355,21 @@ pub fn title_names_user(approval: &Approval) -> bool {
         && approval.title.ends_with(&format!(" for {}", quoted(user)))
 }
 
-/// How many lines of the context contain one of the action's `highlight` strings. The approval
-/// need not have its context.
-pub fn highlight_count(approval: &Approval) -> usize {
-    let lines = approval.display_hints.as_ref().map_or(0, |display| display.highlighted_lines);
-    usize::try_from(lines).unwrap_or_default()
-}
-
-/// The `highlight` strings that those lines contain.
-pub fn highlighted_strings(approval: &Approval) -> &[String] {
-    approval.display_hints.as_ref().map(|display| display.highlights.as_slice()).unwrap_or_default()
-}
-
-/// A warning about those lines: `2 highlighted lines contain "DROP"`. Empty if there are none. It
-/// quotes only the policy, so it is safe to show where the context is not.
+/// A warning about the `highlight` strings in the context: `Contains "delete": 3 before, 4 after`.
+/// Empty if there are none. It quotes only the policy, so it is safe to show without the context.
 pub fn highlights(approval: &Approval) -> String {
-    let found =
-        highlighted_strings(approval).iter().map(|text| format!("\"{}\"", Visible(text.trim())));
-    let found = found.collect::<Vec<_>>().join(" or ");
-    match highlight_count(approval) {
-        0 => String::new(),
-        1 => format!("1 highlighted line contains {found}"),
-        count => format!("{count} highlighted lines contain {found}"),
-    }
+    let found: Vec<String> = approval.highlights().iter().map(highlight_counts).collect();
+    if found.is_empty() { String::new() } else { format!("Contains {}", found.join("; ")) }
+}
+
+fn highlight_counts(highlight: &Highlight) -> String {
+    let counts = match (highlight.before_count, highlight.after_count, highlight.count) {
+        (0, 0, 1) => "1 match".to_owned(),
+        (0, 0, count) => format!("{count} matches"),
+        (before, after, 0) => format!("{before} before, {after} after"),
+        (before, after, count) => format!("{before} before, {after} after, {count} elsewhere"),
+    };
+    format!("\"{}\": {counts}", Visible(highlight.pattern.trim()))
 }
 
 /// The namespace. Empty if it is the default one, which needs no mention.

@@ -1,15 +1,19 @@
 //! Notices at the top of a request: dangerous commands, denials, earlier runs, budgets and erasure.
 
 use approval_api::{
+    digest::Context,
     escape::{Sentence, Visible, prose},
+    json::Lists,
     money::Unit,
     proto::{
-        self, Approval, ApprovalState, BudgetExcess, BudgetExcessCause, Eligibility, NoticeKind,
-        PolicyChange, Run, SeriesStatus,
+        self, ActionPolicy, Approval, ApprovalState, BudgetExcess, BudgetExcessCause, Eligibility,
+        NoticeKind, PolicyChange, Run, SeriesStatus,
     },
 };
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;
+
+use crate::context::{self, has_raw_values};
 
 /// Why a record is shown without its action's `title`, `money` and `diff`.
 pub const RAW_VALUES: &str =
@@ -225,9 +229,24 @@ pub fn already_ran(approval: &Approval) -> Option<Notice> {
     Some(Notice { kind: NoticeKind::AlreadyRan, before, time, after, is_warning: !is_command })
 }
 
-/// Whether the action's display settings have changed since the request.
-pub fn has_raw_values(approval: &Approval) -> bool {
-    approval.display_hints.as_ref().is_some_and(|hints| hints.raw_values)
+/// Warns if a request claims to start from another state than the one that was last approved.
+pub fn unconfirmed_claim([earlier, context]: [&Context; 2], rule: &ActionPolicy) -> Option<Notice> {
+    let [before, after] = rule.diff.as_slice() else { return None };
+    let claimed = json_at(context, before)?;
+    if Some(claimed) == json_at(earlier, after) {
+        return None;
+    }
+    let message = format!(
+        "\"{before}\" differs from the last approved \"{after}\", so lines that look unchanged may \
+         be new."
+    );
+    Some(Notice::warning(NoticeKind::UnconfirmedBase, message))
+}
+
+fn json_at(context: &Context, path: &str) -> Option<String> {
+    context::with_fields(context, Lists::Skip, |mut fields| {
+        context::take(&mut fields, path).map(|value| value.text.to_owned())
+    })
 }
 
 /// Warns that an earlier request for the operation was still open in a restored backup.

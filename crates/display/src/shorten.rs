@@ -7,7 +7,7 @@ pub(super) const MAX_CHARS: usize = 60;
 pub(super) const LEAD_CHARS: usize = 20;
 
 /// The part of a line that includes the byte `position`. An ellipsis marks omitted text.
-pub(super) fn excerpt(text: &str, position: usize) -> String {
+pub fn excerpt(text: &str, position: usize) -> String {
     let before = text.get(..position).unwrap_or_default();
     let line = before.rsplit('\n').next().unwrap_or_default();
     let lead = match line.chars().count() {

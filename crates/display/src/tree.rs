@@ -5,18 +5,16 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
+use crate::context::{self, field_name, quote, single_line_string};
 use approval_api::{
     digest::Context,
-    escape::{Sentence, exact, exact_line},
-    json,
+    escape::{Sentence, exact_line},
+    json::{Children, Lists, Tree},
+    proto::ActionPolicy,
 };
-use serde_json::{Value, value::RawValue};
 
 /// The width of a value on a phone.
 const SCREEN_LINE_BYTES: usize = 40;
-
-/// The fields of a proxied `request` that hold JSON in a string.
-const ENCODED_FIELDS: [&str; 3] = ["arguments", "body", "graphql"];
 
 /// Ends the last line of a string with a final newline. In a value, this character is escaped.
 pub(super) const FINAL_NEWLINE_MARK: char = '↵';
@@ -131,21 +129,16 @@ pub fn screen_lines(text: &str) -> usize {
     text.split('\n').map(|line| line.len().div_ceil(SCREEN_LINE_BYTES).max(1)).sum()
 }
 
-/// The fields of a context.
-pub(super) fn parse(context: &Context) -> Fields {
-    // The context was checked before it was stored.
-    let root = serde_json::from_str(context.as_str()).ok().map(Node::new);
-    let Some(Node::Object { mut fields, .. }) = root else { return Fields::new() };
-    if let Some(Node::Object { fields: request, .. }) = fields.get_mut("request") {
-        for (_, node) in
-            request.iter_mut().filter(|(name, _)| ENCODED_FIELDS.contains(&name.as_str()))
-        {
-            if let Some(fields) = node.decoded() {
-                *node = Node::Object { fields, is_encoded: true };
-            }
+/// The fields of a context, with amounts as money: `14.99 EUR (sent as 1499)`.
+pub(super) fn parse(context: &Context, rule: &ActionPolicy) -> Fields {
+    context::with_fields(context, Lists::Split, |fields| {
+        let mut nodes: Fields =
+            fields.iter().map(|(name, value)| (name.to_string(), Node::new(value))).collect();
+        for (name, amount) in context::amounts(&fields, rule) {
+            nodes.insert(name, Node::Literal(amount));
         }
-    }
-    fields
+        nodes
+    })
 }
 
 /// Removes the value at a path such as `plan.before`, and the objects that this leaves empty.
@@ -160,28 +153,20 @@ pub(super) fn take(fields: &mut Fields, path: &str) -> Option<Node> {
 }
 
 impl Node {
-    fn new(raw: &RawValue) -> Self {
-        let node = match raw.get().as_bytes().first() {
-            Some(b'{') => json::members(raw).map(|members| Self::Object {
-                fields: members.into_iter().map(|(name, raw)| (name, Self::new(raw))).collect(),
-                is_encoded: false,
-            }),
-            Some(b'[') => {
-                json::items(raw).map(|items| Self::List(items.into_iter().map(Self::new).collect()))
-            }
-            Some(b'"') => json::text(raw).map(Self::String),
-            Some(_) | None => None,
-        };
-        node.unwrap_or_else(|| Self::Literal(Sentence(raw.get()).to_string()))
-    }
-
-    /// The fields of the object in a string, if it is formatted as the proxy gate stores JSON.
-    fn decoded(&self) -> Option<Fields> {
-        let Self::String(text) = self else { return None };
-        let raw = json::written(text.as_bytes()).ok().filter(|raw| json::compact(raw) == *text)?;
-        match Self::new(raw) {
-            Self::Object { fields, .. } if !fields.is_empty() => Some(fields),
-            _ => None,
+    fn new(value: &Tree<'_>) -> Self {
+        match &value.children {
+            Children::Fields(fields) => Self::Object {
+                fields: fields
+                    .iter()
+                    .map(|(name, field)| (name.to_string(), Self::new(field)))
+                    .collect(),
+                is_encoded: value.text.starts_with('"'),
+            },
+            Children::Items(items) => Self::List(items.iter().map(Self::new).collect()),
+            Children::None => match value.string() {
+                Some(string) => Self::String(string.into_owned()),
+                None => Self::Literal(Sentence(value.text).to_string()),
+            },
         }
     }
 
@@ -199,10 +184,7 @@ impl Node {
     /// if it looks like another value.
     pub(super) fn scalar_text(&self, must_quote: impl Fn(&str) -> bool) -> String {
         let Self::String(text) = self else { return self.scalar().unwrap_or_default().to_owned() };
-        let is_ambiguous = text.is_empty()
-            || text.starts_with(['"', '[', '{'])
-            || serde_json::from_str::<&RawValue>(text).is_ok();
-        if is_ambiguous || must_quote(text) { quote(text) } else { exact(text) }
+        if must_quote(text) { quote(text) } else { single_line_string(text) }
     }
 
     pub(super) fn lines(&self, label: Label<'_>, depth: usize) -> Vec<ValueLine> {
@@ -275,19 +257,4 @@ impl Label<'_> {
             Self::Field(_) | Self::Item => depth + 1,
         }
     }
-}
-
-/// Whether a field's name is shown without quotes. A leading `-` would look like a diff mark.
-fn is_plain_name(name: &str) -> bool {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
-    !name.is_empty() && !name.starts_with('-') && name.chars().all(is_plain)
-}
-
-pub(super) fn field_name(name: &str) -> String {
-    if is_plain_name(name) { name.to_owned() } else { quote(name) }
-}
-
-/// A string as JSON, which escapes backslashes and control characters itself.
-fn quote(text: &str) -> String {
-    exact(&Value::from(text).to_string())
 }

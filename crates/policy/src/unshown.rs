@@ -1,10 +1,12 @@
 //! The parts of a proxied request that an approval covers, but that approvers cannot read.
 
-use approval_api::digest::Context;
+use approval_api::{
+    digest::Context,
+    json::{Children, Lists, Tree},
+};
 use approval_routes::{
     GRAPHQL_FIELD, REQUEST_FIELD, UNKNOWN_FIELD, UNKNOWN_MESSAGE, without_hidden_values,
 };
-use serde_json::Value;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unshown {
@@ -29,17 +31,21 @@ impl Unshown {
         {
             return None;
         }
-        let context: Value = serde_json::from_str(text).ok()?;
-        let request = context.get(REQUEST_FIELD)?;
+        let Children::Fields(fields) = Tree::of_context(context, Lists::Skip).children else {
+            return None;
+        };
+        let Children::Fields(request) = &fields.get(REQUEST_FIELD)?.children else { return None };
         let has_hash = request.get("body_sha256").or(request.get("arguments_sha256")).is_some();
-        let body = request.get("body").and_then(Value::as_str).unwrap_or_default();
-        let is_hidden = body.len() > 3 && without_hidden_values(body).trim_matches('"') == " ";
+        let body = request.get("body").and_then(Tree::string).unwrap_or_default();
+        let is_hidden = body.len() > 3 && without_hidden_values(&body).trim_matches('"') == " ";
         match request.get(UNKNOWN_FIELD) {
             _ if is_hidden => Some(Self::HiddenBody),
-            Some(unknown) if unknown[0] == UNKNOWN_MESSAGE => Some(Self::GrpcMessage),
+            Some(unknown) if unknown.text.starts_with(&format!("[\"{UNKNOWN_MESSAGE}\"")) => {
+                Some(Self::GrpcMessage)
+            }
             _ if has_hash => Some(Self::Body),
             Some(_) => Some(Self::GrpcFields),
-            None if request.get("graphql_sha256").is_some() => Some(Self::GraphqlDocument),
+            None if request.contains_key("graphql_sha256") => Some(Self::GraphqlDocument),
             None => request.get(GRAPHQL_FIELD).map(|_| Self::GraphqlDefaults),
         }
     }

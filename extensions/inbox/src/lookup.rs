@@ -131,7 +131,7 @@ impl Inbox {
                 card.other_approvers = quorum::other_approvers(approval, &reader, false);
             }
         }
-        distinguish(&mut cards, user.caller.policy());
+        distinguish(&mut cards);
         Ok(cards)
     }
 

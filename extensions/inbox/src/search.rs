@@ -2,12 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use approval_api::{escape::exact, names::Text};
+use approval_api::names::Text;
 use approval_core::{
     approval::{ApprovalView, Operation, OperationResult, budget::BudgetUseEvent},
     error::Error,
 };
-use approval_display::{groups::fields, short_id};
+use approval_display::{
+    scan::{normalise, searchable_text},
+    short_id,
+};
 use approval_policy::{Policy, title::Style};
 use approval_routes::without_hidden_values;
 use approval_service::{extension::Page, proto::policy::presentation, rpc::read::ApprovalQuery};
@@ -132,14 +135,15 @@ fn operation_matches<'a>(
     ];
     texts.extend(operation.on_behalf_of.iter().map(ToString::to_string));
     texts.extend(reasons.map(ToString::to_string));
-    texts.extend(fields(&operation.context, &rule).into_iter().flat_map(<[String; 2]>::from));
-    let text = without_hidden_values(&texts.join("\n")).to_lowercase();
-    // Parameters are escaped, and the other fields are not.
-    let occurs = |word: &str| text.contains(word) || text.contains(&exact(word));
+    let text = normalise(&texts.join(" ")) + &searchable_text(&operation.context, &rule);
+    let text = without_hidden_values(&text);
     // Parts of an id do not match, or a search for "42" would find random requests.
     let id = id.to_string();
     let has_failed = result == Some(OperationResult::Failed);
-    words.to_lowercase().split_whitespace().all(|word| {
-        word == id || word == short_id(&id) || (has_failed && word == "failed") || occurs(word)
+    normalise(words).split_whitespace().all(|word| {
+        word == id
+            || word == short_id(&id)
+            || (has_failed && word == "failed")
+            || text.contains(word)
     })
 }

@@ -8,7 +8,7 @@ use approval_core::{
     approval::{Approval, ApprovalView, State},
     error::Error,
 };
-use approval_display::{comparison::unconfirmed_claim, notices::Notice};
+use approval_display::notices::{Notice, unconfirmed_claim};
 use approval_engine::auth::{Caller, permissions::Rpc};
 use approval_store::approvals::runs::EarlierRuns;
 use uuid::Uuid;

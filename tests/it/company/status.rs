@@ -49,7 +49,7 @@ async fn first_of_three_approvers_sees_who_is_missing() {
     phone.press("button", "Approve once").await;
     phone.see("You approved").await;
     let screen = phone.text_on_screen().await;
-    assert_has(&screen, &["You approved. Waiting for 2 more · 3 days left", "1 highlighted line"]);
+    assert_has(&screen, &["You approved. Waiting for 2 more · 3 days left", ": 1 match"]);
     assert_has(&screen, &["You (dba)", "checked the locks", "someone in dba", "someone in leads"]);
     assert!(!screen.contains('?') && !screen.contains("maintainer"), "{screen}");
     phone.picture("status-waiting").await;

@@ -9,6 +9,7 @@ mod groups;
 mod history;
 mod http_requests;
 mod insights;
+mod large_contexts;
 mod long_requests;
 mod night;
 mod one_screen;

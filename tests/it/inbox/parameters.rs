@@ -107,11 +107,11 @@ async fn highlights_are_counted_on_the_page_in_the_terminal_and_in_messages() {
     let (site, mut chat, _endpoint) = with_chat(&recipe(DIFFS), "REQUESTED").await;
     let held = id(&site.ask(migration()).await);
     let message = chat.next().await.json();
-    let warning = "1 highlighted line contains \"DROP TABLE\" or \"DROP\"";
+    let warning = "Contains \"DROP TABLE\": 1 match; \"DROP\": 1 match";
     check(message["text"].as_str().expect("text"), &[warning, "Requested by"], &["customers"]);
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let count = "1 highlighted line contains";
+    let count = ": 1 match;";
     let line = "<mark>drop table</mark> customers;";
     let page = alice.read(&format!("/approvals/{held}")).await;
     check(
@@ -209,10 +209,25 @@ async fn terminal_compares_neither_with_a_later_request_nor_before_the_first_run
 async fn gate_response_omits_highlights() {
     let site = Site::with_policy(&recipe(DIFFS)).await;
     let held = site.ask(migration()).await.approval.expect("an approval");
-    let hints = held.display_hints.as_ref().expect("display hints");
-    assert_eq!((hints.highlighted_lines, hints.highlights.len()), (0, 0));
-    let hints = site.backend.get(&held.id).await.expect("held").display_hints;
-    assert_eq!(hints.expect("display hints").highlighted_lines, 1);
+    assert_eq!(held.highlights(), []);
+    assert_eq!(site.backend.get(&held.id).await.expect("held").highlights().len(), 2);
+}
+
+#[tokio::test]
+async fn highlight_in_a_diff_is_counted_on_each_side() {
+    let site =
+        Site::with_policy("\n[actions.role]\ndiff = ['before', 'after']\nhighlight = ['delete']\n")
+            .await;
+    for (after, note, warning) in [
+        (4, "", "\"delete\": 3 before, 4 after"),
+        (3, "", "\"delete\": 3 before, 3 after"),
+        (0, "delete", "\"delete\": 3 before, 0 after, 1 elsewhere"),
+    ] {
+        let role =
+            json!({ "before": vec!["delete"; 3], "after": vec!["delete"; after], "note": note });
+        let held = id(&site.ask(request_with("w1", "role", role)).await);
+        check(&show(&site, &[&held]).await, &["warning", warning], &[]);
+    }
 }
 
 #[tokio::test]
@@ -239,8 +254,7 @@ redact = ["body:/before/password", "body:/after/password"]
     let json = [("content-type", "application/json")];
     let held = envoy.send("PUT /configs/w1", &json, &body.to_string()).await.id();
 
-    let hints = site.backend.get(&held).await.expect("held").display_hints;
-    assert_eq!(hints.expect("display hints").highlighted_lines, 0);
+    assert_eq!(site.backend.get(&held).await.expect("held").highlights(), []);
     let page =
         Reader::new(&site, "alice", &["approvers"]).await.read(&format!("/approvals/{held}")).await;
     for view in [page, show(&site, &[&held]).await] {

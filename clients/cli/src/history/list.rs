@@ -300,7 +300,7 @@ fn grouped(approvals: &[Approval], is_abridged: bool, listing: &Listing) -> Stri
                     .concat(),
             )
         };
-        groups::marked(&group).into_iter().map(line).collect()
+        groups::marked(&group, listing).into_iter().map(line).collect()
     };
     all.into_iter().map(text).collect()
 }

@@ -65,8 +65,8 @@ pub(crate) fn full(
     detail: ComparisonDetail,
 ) -> Result<Description, CommandFailure> {
     // The approval's own list also covers an unlisted action, whose rule is unknown here.
-    let highlight = display::highlighted_strings(approval).to_vec();
-    let rule = &ActionPolicy { highlight, ..display::parameters::rule_for(approval, rule) };
+    let highlight = approval.highlights().iter().map(|found| found.pattern.clone()).collect();
+    let rule = &ActionPolicy { highlight, ..display::context::rule_for(approval, rule) };
     let context = canonical(approval)?;
     let parameters = Parameters::new(&context, rule);
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);

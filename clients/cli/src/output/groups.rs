@@ -1,9 +1,6 @@
 //! Groups in the output of `pending`.
 
-use approval_api::{
-    digest::Context,
-    escape::{Visible, quoted},
-};
+use approval_api::escape::{Visible, quoted};
 use approval_client::proto::Approval;
 use approval_display as display;
 use approval_display::{RowRequester, groups};
@@ -12,7 +9,7 @@ use jiff::Timestamp;
 use super::{
     TITLE,
     describe::{abbreviate, after, notices, operation, row_note, too_few_approvers},
-    listing::{Listing, context_of},
+    listing::Listing,
     wrap::INDENT,
 };
 
@@ -20,9 +17,11 @@ use super::{
 const MAX_ORDINARY_LINES: usize = 3;
 
 /// The requests of a group, each with a mark or an empty string. The marked ones come first.
-pub(crate) fn marked<'a>(group: &[&'a Approval]) -> Vec<(&'a Approval, &'static str)> {
-    let contexts: Vec<Context> = group.iter().copied().map(context_of).collect();
-    let unusual = groups::unusual(group.iter().copied().zip(&contexts));
+pub(crate) fn marked<'a>(
+    group: &[&'a Approval],
+    listing: &Listing,
+) -> Vec<(&'a Approval, &'static str)> {
+    let unusual = groups::unusual(group.iter().map(|one| (*one, listing.summary(one))));
     let marks = unusual.into_iter().map(|is_unusual| if is_unusual { groups::UNUSUAL } else { "" });
     let mut marked: Vec<_> = group.iter().copied().zip(marks).collect();
     marked.sort_by_key(|(_, mark)| mark.is_empty());
@@ -47,9 +46,9 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
         text += &format!("{INDENT}{}\n", abbreviate(&first.reason));
     }
     let mut ordinary = 0;
-    for (approval, mark) in marked(group) {
+    for (approval, mark) in marked(group, listing) {
         let has_warning = display::notices::notices(approval).iter().any(|one| one.is_warning)
-            || display::highlight_count(approval) > 0
+            || !approval.highlights().is_empty()
             || !too_few_approvers(approval).is_empty();
         if mark.is_empty() && !has_warning {
             ordinary += 1;

@@ -4,13 +4,14 @@ use std::collections::{HashMap, HashSet};
 
 use approval_api::digest::Context;
 use approval_client::proto::{ActionPolicy, Approval, context::context};
-use approval_display::{difference::differences, groups};
+use approval_display::{context::rule_for, difference::differences, summary::Summary};
 
 use super::describe::after;
 use crate::authority::Authority;
 
 pub(crate) struct Listing {
-    /// By the approvals' ids.
+    /// Both maps are by the approvals' ids.
+    summaries: HashMap<String, Summary>,
     differences: HashMap<String, String>,
 }
 
@@ -25,16 +26,21 @@ impl Listing {
             Vec::new()
         };
         let unlisted = ActionPolicy::default();
-        let fields = |one: &Approval| {
-            let rule = rules.iter().find(|rule| rule.action == one.action);
-            groups::fields(
-                &context_of(one),
-                &approval_display::parameters::rule_for(one, rule.unwrap_or(&unlisted)),
-            )
-        };
-        let texts = differences(approvals, |one| one, fields, str::to_owned);
+        let mut summaries = HashMap::new();
+        for approval in approvals {
+            let rule = rules.iter().find(|rule| rule.action == approval.action);
+            let rule = rule_for(approval, rule.unwrap_or(&unlisted));
+            summaries.insert(approval.id.clone(), Summary::new(&context_of(approval), &rule));
+        }
+        let requests: Vec<_> = approvals.iter().map(|one| (one, &summaries[&one.id])).collect();
+        let texts = differences(&requests, str::to_owned);
         let ids = approvals.iter().map(|one| one.id.clone());
-        Self { differences: ids.zip(texts).collect() }
+        Self { summaries, differences: ids.zip(texts).collect() }
+    }
+
+    /// The approval must be one of the listed ones.
+    pub(super) fn summary(&self, approval: &Approval) -> &Summary {
+        &self.summaries[&approval.id]
     }
 
     /// `differs by role: admin`, if another request has the same title. Otherwise empty. The value
@@ -45,7 +51,7 @@ impl Listing {
 }
 
 /// An approval's context, or an empty one if it has none that is valid.
-pub(super) fn context_of(approval: &Approval) -> Context {
+fn context_of(approval: &Approval) -> Context {
     let parsed = approval.context.as_ref().and_then(|object| context(object).ok());
     parsed.unwrap_or_else(|| Context::from_canonical("{}"))
 }

@@ -2,12 +2,17 @@
 
 use prost_types::Timestamp;
 
-use super::{Approval, Event, PolicyChange, Repetition, Run, Severity, event::Subject};
+use super::{Approval, Event, Highlight, PolicyChange, Repetition, Run, Severity, event::Subject};
 
 impl Approval {
     /// Why a decision no longer has its usual effect. `Unspecified` if no reason is known.
     pub fn policy_change(&self) -> PolicyChange {
         self.display_hints.as_ref().map_or(PolicyChange::Unspecified, |hints| hints.policy_change())
+    }
+
+    /// The policy's `highlight` strings that its context contains.
+    pub fn highlights(&self) -> &[Highlight] {
+        self.display_hints.as_ref().map_or(&[], |hints| &hints.highlights)
     }
 
     /// When it became stale. `None` if it is not stale.

@@ -1,11 +1,16 @@
 //! Compares a request with an earlier one: the last run of its series, or else the last approved
 //! request for the same workspace and action.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::{
+    context::{field_name, rule_for},
+    notices::{Notice, already_ran, unconfirmed_claim},
+    shorten::excerpt,
+};
 use approval_api::{
     digest::Context,
-    proto::{ActionPolicy, Approval, ApprovalState, NoticeKind},
+    proto::{ActionPolicy, Approval, ApprovalState},
 };
 use approval_shell::field;
 use prost_types::Timestamp;
@@ -14,11 +19,8 @@ pub use self::fold::Section;
 use super::{
     block::Block,
     diff::{self, Diff},
-    groups,
-    notices::{Notice, already_ran},
-    parameters::{is_within, rule_for, with_money},
-    shorten::excerpt,
-    tree::{self, Change, Node, field_name},
+    parameters::{Parameters, Row, is_within},
+    tree::{self, Change, Node},
 };
 
 mod fold;
@@ -128,8 +130,8 @@ impl Comparison {
 /// `Differs in destination, rows`. The fields that the policy declares come first, so that a
 /// requester cannot push them out with others. `None` if only a body's encoding differs.
 fn differing_fields([earlier, context]: [&Context; 2], rule: &ActionPolicy) -> Option<String> {
-    let old = groups::fields(earlier, &ActionPolicy::default());
-    let new = groups::fields(context, &ActionPolicy::default());
+    let old = rows_by_name(earlier);
+    let new = rows_by_name(context);
     let all: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let mut names: Vec<&String> =
         all.into_iter().filter(|name| old.get(*name) != new.get(*name)).collect();
@@ -148,10 +150,16 @@ fn differing_fields([earlier, context]: [&Context; 2], rule: &ActionPolicy) -> O
     }
 }
 
+/// Unlike a summary, this has every field, so padding cannot keep a declared one from being named.
+fn rows_by_name(context: &Context) -> BTreeMap<String, Row> {
+    let rows = Parameters::new(context, &ActionPolicy::default()).rows;
+    rows.into_iter().map(|row| (row.name.clone(), row)).collect()
+}
+
 fn changes(contexts: [&Context; 2], rule: &ActionPolicy) -> Block {
     let values = |left_out: Option<&String>| {
         contexts.map(|context| {
-            let mut fields = with_money(context, rule);
+            let mut fields = tree::parse(context, rule);
             if let Some(path) = left_out {
                 tree::take(&mut fields, path);
             }
@@ -163,19 +171,6 @@ fn changes(contexts: [&Context; 2], rule: &ActionPolicy) -> Block {
     let [old, new] =
         if without_claims[0] == without_claims[1] { values(None) } else { without_claims };
     Block::of_diff(Diff::new(Some(&old), Some(&new), diff::TIMEOUT))
-}
-
-/// Warns if a request claims to start from another state than the one that was last approved.
-pub fn unconfirmed_claim([earlier, context]: [&Context; 2], rule: &ActionPolicy) -> Option<Notice> {
-    let [before, after] = rule.diff.as_slice() else { return None };
-    let claimed = tree::take(&mut tree::parse(context), before)?;
-    (Some(claimed) != tree::take(&mut tree::parse(earlier), after)).then(|| {
-        let message = format!(
-            "\"{before}\" differs from the last approved \"{after}\", so lines that look unchanged \
-             may be new."
-        );
-        Notice::warning(NoticeKind::UnconfirmedBase, message)
-    })
 }
 
 #[cfg(test)]

@@ -1,9 +1,15 @@
-//! Reads a displayed diff back into values, using only what an approver sees.
+//! Reads a displayed diff back into values, using only what an approver sees, and compares the
+//! page's marks with the scan for highlights.
 
-use std::{collections::VecDeque, iter::repeat_n};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    iter::repeat_n,
+};
 
+use crate::scan::highlights;
+use approval_api::proto::MoneyField;
 use proptest::prelude::*;
-use serde_json::{Map, json};
+use serde_json::{Map, Value, json};
 
 use super::{
     tests::{context, rule},
@@ -121,7 +127,51 @@ fn read(tokens: &mut Tokens, depth: usize) -> Option<Value> {
     }
 }
 
+/// Strings whose words a pattern can match across lines, items, fields and commands.
+const WORDS: &str = "(a|B|ß|1|\\.|;| |\n|\u{200b}|\u{a0}){0,5}";
+
+fn value_of_words() -> impl Strategy<Value = Value> {
+    let leaf = prop_oneof![Just(json!(1)), WORDS.prop_map(Value::from)];
+    leaf.prop_recursive(3, 20, 3, |inner| {
+        let name = prop_oneof![4 => WORDS, 1 => "a{90,100}"];
+        prop_oneof![
+            prop::collection::vec(inner.clone(), 0..4).prop_map(Value::Array),
+            prop::collection::btree_map(name, inner, 0..4).prop_map(|fields| json!(fields)),
+        ]
+    })
+}
+
 proptest! {
+    #[test]
+    fn scan_finds_exactly_the_patterns_that_the_page_marks(
+        values in prop::array::uniform6(value_of_words()),
+        name in WORDS,
+        patterns in prop::collection::vec(r"(a|b|ss|1|\.|;|: | | |\[\]|\{\}|eur){1,4}", 100),
+    ) {
+        let [before, after, amount, command, in_body, other] = values;
+        let body = json!({ "a": in_body, "after": after }).to_string();
+        let context = context(&json!({
+            "amount": amount,
+            "before": before,
+            "command": command,
+            "request": { "body": body },
+            "unit": "eur",
+            name: other,
+        }));
+        let euros = MoneyField { currency: "unit".into(), decimals: [("EUR".into(), 2)].into() };
+        let rule = ActionPolicy {
+            diff: vec!["before".into(), "request.body.after".into()],
+            fields: [("command".into(), "shell".into())].into(),
+            highlight: patterns,
+            money: [("amount".into(), euros)].into(),
+            ..ActionPolicy::default()
+        };
+        let page = Parameters::new(&context, &rule);
+        let marks = page.highlighted().flat_map(|(_, line)| &line.matches);
+        let marked: BTreeSet<String> = marks.map(|mark| mark.pattern.clone()).collect();
+        let scanned = highlights(&context, &rule).into_iter().map(|found| found.pattern);
+        prop_assert_eq!(scanned.collect::<BTreeSet<_>>(), marked);
+    }
     #[test]
     fn displayed_changes_turn_before_into_after(
         before in value(),

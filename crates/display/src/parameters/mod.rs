@@ -1,19 +1,12 @@
 //! An operation's parameters as approvers read them, with the action's `diff`, `highlight` and
 //! `money` applied. This is only a view: the request hash covers the context as it was sent.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    iter::once,
-};
+use std::iter::once;
 
-use approval_api::{
-    digest::Context,
-    escape::exact_line,
-    money::Money,
-    proto::{ActionPolicy, Approval},
-};
-use approval_shell::field::{self, ShellLine};
-use serde_json::Value;
+use crate::context::{self, CommandLine, MAX_INLINE_LIST_BYTES, MAX_PATH_BYTES, field_name};
+use crate::shorten::excerpt;
+use approval_api::{digest::Context, escape::exact_line, proto::ActionPolicy};
+use approval_shell::field;
 
 pub use self::excerpts::{ChangeSummary, Excerpt, HighlightGroup};
 pub use super::tree::{Change, ValueLine, screen_lines};
@@ -21,19 +14,11 @@ use super::{
     block::Block,
     diff::{self, Diff},
     highlight::Highlighter,
-    notices::has_raw_values,
-    shorten::excerpt,
-    tree::{self, Fields, Label, Node, field_name},
+    tree::{self, Label, Node},
 };
 
 mod changed_words;
 mod excerpts;
-
-/// A longer list is a block, with a line for each item.
-const MAX_INLINE_LIST_BYTES: usize = 80;
-
-/// An object below a longer path is a block, because each of its rows would repeat the path.
-const MAX_PATH_BYTES: usize = 100;
 
 /// Longer values come after all others.
 const MAX_SHORT_VALUE_BYTES: usize = 200;
@@ -71,15 +56,6 @@ pub struct FieldDiff {
     pub block: Block,
     /// Whether it has line numbers and a summary, because it or the other values are long.
     pub is_numbered: bool,
-}
-
-/// The lines of a context that contain `highlight` strings.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Highlights {
-    /// A line that both fields of a `diff` have counts once.
-    pub lines: usize,
-    /// The strings that were found, in the policy's order.
-    pub found: Vec<String>,
 }
 
 impl Row {
@@ -182,44 +158,6 @@ impl Parameters {
     }
 }
 
-impl Highlights {
-    /// Takes linear time, because it computes no diff.
-    pub fn new(context: &Context, rule: &ActionPolicy) -> Self {
-        let highlighter = Highlighter::new(&rule.highlight);
-        let mut found = BTreeSet::new();
-        let mut matching_lines = |lines: Vec<&ValueLine>| -> BTreeSet<usize> {
-            let matches = highlighter.matches(lines);
-            found.extend(matches.iter().map(|one| one.pattern));
-            matches.iter().map(|one| one.line).collect()
-        };
-        let (values, sides) = split(context, rule);
-        let rows = values.iter().map(|leaf| once(&leaf.line).chain(&leaf.lines).collect());
-        let in_rows: usize = rows.map(|lines| matching_lines(lines).len()).sum();
-        let mut in_diff: HashMap<(usize, String), [usize; 2]> = HashMap::new();
-        for (side, node) in sides.iter().enumerate() {
-            let lines: Vec<ValueLine> =
-                node.iter().flat_map(|node| node.lines(Label::None, 0)).collect();
-            for at in matching_lines(lines.iter().collect()) {
-                let text = lines[at].text.trim_end_matches(tree::FINAL_NEWLINE_MARK);
-                in_diff.entry((lines[at].depth, text.to_owned())).or_default()[side] += 1;
-            }
-        }
-        let in_diff: usize = in_diff.values().map(|[old, new]| old.max(new)).sum();
-        let found = rule.highlight.iter().filter(|text| found.contains(text.as_str()));
-        Self { lines: in_rows + in_diff, found: found.cloned().collect() }
-    }
-}
-
-/// The action's current rule, without the display settings if they are newer than the approval.
-pub fn rule_for(approval: &Approval, rule: &ActionPolicy) -> ActionPolicy {
-    let mut rule = rule.clone();
-    if has_raw_values(approval) {
-        rule.money.clear();
-        rule.diff.clear();
-    }
-    rule
-}
-
 /// A row before its layout.
 struct Leaf {
     name: String,
@@ -229,15 +167,16 @@ struct Leaf {
 
 /// The values for rows, and the two for the action's diff.
 fn split(context: &Context, rule: &ActionPolicy) -> (Vec<Leaf>, [Option<Node>; 2]) {
-    let mut fields = with_money(context, rule);
+    let mut fields = tree::parse(context, rule);
     let sides = match rule.diff.as_slice() {
         [before, after] => [before, after].map(|path| tree::take(&mut fields, path)),
         _ => [None, None],
     };
     let mut leaves = Vec::new();
     for (name, node) in &fields {
-        match commands(context, rule, name) {
-            Some(lines) => {
+        match context::commands(context, rule, name) {
+            Some(commands) => {
+                let lines = commands.into_iter().map(command_line).collect();
                 leaves.push(Leaf { name: field_name(name), line: ValueLine::default(), lines })
             }
             None => flatten(field_name(name), name, node, &mut leaves),
@@ -246,46 +185,16 @@ fn split(context: &Context, rule: &ActionPolicy) -> (Vec<Leaf>, [Option<Node>; 2
     (leaves, sides)
 }
 
-/// A line for each command of a shell field. `None` for other fields, and if it cannot be parsed.
-fn commands(context: &Context, rule: &ActionPolicy, field: &str) -> Option<Vec<ValueLine>> {
-    rule.fields.get(field).filter(|kind| *kind == field::FIELD_TYPE)?;
-    let values = serde_json::from_str(context.as_str()).ok()?;
-    let line =
-        ShellLine::parse(&values, field).filter(|line| !line.analysis.commands.is_empty())?;
-    let lines = line.pieces().into_iter().map(|(number, text, is_match)| ValueLine {
-        text: exact_line(text),
-        source: text.to_owned(),
-        number: Some(number),
-        is_highlighted: is_match,
+fn command_line(command: CommandLine) -> ValueLine {
+    ValueLine {
+        text: exact_line(&command.source),
+        source: command.source,
+        number: Some(command.number),
+        is_highlighted: command.is_dangerous,
         is_command: true,
         is_verbatim: true,
         ..ValueLine::default()
-    });
-    Some(lines.collect())
-}
-
-/// The fields of a context, with amounts as money: `14.99 EUR (sent as 1499)`.
-pub(super) fn with_money(context: &Context, rule: &ActionPolicy) -> Fields {
-    let mut fields = tree::parse(context);
-    if rule.money.is_empty() {
-        return fields;
     }
-    let values: serde_json::Map<String, Value> =
-        serde_json::from_str(context.as_str()).unwrap_or_default();
-    for (name, declared) in &rule.money {
-        let decimals = declared.decimals.clone().into_iter().collect();
-        let money = Money { currency: declared.currency.clone(), decimals };
-        let Some((shown, node)) = money.format(name, &values).zip(fields.get_mut(name)) else {
-            continue;
-        };
-        let Some(sent) = node.scalar() else { continue };
-        *node = Node::Literal(if shown.split(' ').next() == Some(sent) {
-            shown
-        } else {
-            format!("{shown} (sent as {})", node.scalar_text(|_| false))
-        });
-    }
-    fields
 }
 
 /// `name` is the escaped path, and `source` the same without escapes.

@@ -7,8 +7,8 @@ use std::collections::{HashMap, HashSet};
 
 use approval_api::{escape::exact, proto::ActionPolicy};
 use approval_display::{
-    groups::{self, Fields},
-    parameters::rule_for,
+    groups,
+    summary::{Fields, Summary, Value},
 };
 use approval_service::proto::policy::presentation;
 use askama::Template;
@@ -59,7 +59,7 @@ struct GroupPage {
     links: Links,
     heading: Html,
     /// The parameters that most requests share.
-    common: Fields,
+    common: Vec<(String, String)>,
     /// The reason of all requests. Empty if they differ.
     reason: String,
     /// The flagged ones come first.
@@ -108,19 +108,15 @@ pub(super) fn render_page(
         action.iter().flat_map(|(_, rule)| &rule.title).flat_map(|title| title.fields()).collect();
 
     let rule = action.map(|(_, rule)| presentation(rule)).unwrap_or_default();
-    let all: Vec<Fields> = cards
-        .iter()
-        .map(|card| groups::fields(&card.context, &rule_for(&card.summary, &rule)))
-        .collect();
+    let all: Vec<&Summary> = cards.iter().map(|card| &card.parameters).collect();
     let mut common = groups::common_fields(&all);
-    if length(&common) > MAX_COMMON_CHARS {
+    let shown_common = texts_within(MAX_COMMON_CHARS, common.iter());
+    if shown_common.is_none() {
         common.clear();
     }
     mark_ambiguous_titles(&mut cards);
-    let lines = cards
-        .into_iter()
-        .zip(all)
-        .map(|(card, fields)| RequestLine::new(card, fields, &common, &reason, &in_title, &rule));
+    let lines =
+        cards.into_iter().map(|card| RequestLine::new(card, &common, &reason, &in_title, &rule));
     let mut lines: Vec<RequestLine> = lines.collect();
     lines.sort_by_key(|line| (!line.card.buttons.is_mine(), !line.card.is_flagged()));
 
@@ -143,7 +139,7 @@ pub(super) fn render_page(
         },
         links,
         heading,
-        common,
+        common: shown_common.unwrap_or_default(),
         reason,
         lines,
         omitted,
@@ -165,18 +161,19 @@ fn mark_ambiguous_titles(cards: &mut [Card]) {
 impl RequestLine {
     fn new(
         mut card: Card,
-        mut fields: Fields,
         common: &Fields,
         common_reason: &str,
         in_title: &[&str],
         rule: &ActionPolicy,
     ) -> Self {
-        let missing = common.keys().filter(|name| !fields.contains_key(*name));
+        let fields = card.parameters.fields();
+        // A field that seems to be missing may only be beyond the summary's limit.
+        let has_all_fields = !card.parameters.has_other_fields();
+        let missing = common.keys().filter(|name| has_all_fields && !fields.contains_key(*name));
         let missing: Vec<_> = missing.map(|name| (format!("no {name}"), String::new())).collect();
         let title = &card.title_without_name;
         let has_cut_amount = in_title.iter().any(|name| {
-            let is_cut = |value: &String| groups::is_cut_amount(title, (name, value), rule);
-            fields.get(*name).is_some_and(is_cut)
+            fields.get(*name).is_some_and(|value| groups::is_cut_amount(title, name, value, rule))
         });
         // A title abbreviates long values.
         let is_complete = !has_cut_amount && !title.contains('…');
@@ -186,12 +183,13 @@ impl RequestLine {
         let is_in_title = |name: &str| {
             is_complete && (!is_shell(name) || is_whole(name)) && in_title.contains(&name)
         };
-        fields.retain(|name, value| common.get(name) != Some(value) && !is_in_title(name));
-        let is_long =
-            length(&fields) > MAX_LINE_CHARS || fields.values().any(|value| value.contains('\n'));
-        if is_long {
-            fields.clear();
-        }
+        let own = fields
+            .iter()
+            .filter(|&(name, value)| common.get(name) != Some(value) && !is_in_title(name));
+        let shown = texts_within(MAX_LINE_CHARS, own)
+            .filter(|fields| fields.iter().all(|(_, text)| !text.contains('\n')));
+        let is_long = shown.is_none() || !has_all_fields;
+        let fields = shown.unwrap_or_default();
         let mut reasons = own_reasons(&card, common_reason);
         let cut = reasons.char_indices().nth(MAX_REASON_CHARS);
         if let Some((end, _)) = cut {
@@ -217,6 +215,17 @@ fn own_reasons(card: &Card, common_reason: &str) -> String {
     reasons.join(" · ")
 }
 
-fn length(fields: &Fields) -> usize {
-    fields.iter().map(|(name, value)| name.chars().count() + value.chars().count()).sum()
+/// The names and texts of some fields. `None` if they have more than `max_chars` together.
+fn texts_within<'a>(
+    max_chars: usize,
+    fields: impl Iterator<Item = (&'a String, &'a Value)>,
+) -> Option<Vec<(String, String)>> {
+    let mut chars_left = max_chars;
+    let mut texts = Vec::new();
+    for (name, value) in fields {
+        let text = value.text()?;
+        chars_left = chars_left.checked_sub(name.chars().count() + text.chars().count())?;
+        texts.push((name.clone(), text));
+    }
+    Some(texts)
 }

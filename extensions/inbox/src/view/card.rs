@@ -9,11 +9,13 @@ use approval_core::approval::{Approval, ApprovalView};
 use approval_display as display;
 use approval_display::{
     RowRequester, StatusLine,
+    context::has_raw_values,
     notices::{
-        Notice, already_ran, blocked_by_policy, has_raw_values, may_have_run, no_longer_gated,
-        notices, revoked_before, stopped_before,
+        Notice, already_ran, blocked_by_policy, may_have_run, no_longer_gated, notices,
+        revoked_before, stopped_before,
     },
     subject,
+    summary::Summary,
 };
 use approval_policy::{
     Rule,
@@ -23,7 +25,10 @@ use approval_policy::{
 };
 use approval_service::{
     extension::auth::Rpc,
-    proto::links::{group_page, page_of},
+    proto::{
+        links::{group_page, page_of},
+        policy::presentation,
+    },
     rpc::reader::Reader,
 };
 use askama::filters::HtmlSafeOutput;
@@ -94,7 +99,8 @@ pub(crate) struct Card {
     /// The list of its requester's pending requests for this action.
     pub(crate) group_link: String,
     pub(crate) summary: proto::Approval,
-    pub(crate) context: Context,
+    pub(crate) parameters: Summary,
+    unshown: Option<Unshown>,
     /// How long the approval can be used.
     pub(crate) usable: String,
     /// Why nobody can approve it. Empty if it can be approved, or if that is unknown.
@@ -180,7 +186,11 @@ impl Card {
                 Vec::new()
             },
             group_link: group_page(&summary, &request.namespace),
-            context: request.operation.context.clone(),
+            parameters: Summary::new(
+                &request.operation.context,
+                &presentation(&policy.display_rule(&request.operation)),
+            ),
+            unshown: Unshown::of(&request.operation.context),
             usable: match request.approved_ttl.as_secs() {
                 3_600 => "an hour".to_owned(),
                 seconds => display::format_duration(seconds),
@@ -264,7 +274,7 @@ impl Card {
             let message = format!("This cannot be approved: {}.", self.blocked_reason);
             warnings.push(Notice::warning(NoticeKind::TooFewApprovers, message));
         }
-        if let Some(unshown) = Unshown::of(&self.context) {
+        if let Some(unshown) = self.unshown {
             warnings.push(Notice::warning(NoticeKind::NotShown, unshown.warning().to_owned()));
         }
         warnings
@@ -302,8 +312,7 @@ fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
         no_longer_gated(summary).map(|_| "Policy changed".to_owned()),
         has_raw_values(summary).then(|| "Raw values".to_owned()),
         summary.restore_time().map(|_| "Backup restored".to_owned()),
-        (display::highlight_count(summary) > 0)
-            .then(|| format!("{} highlighted", display::highlight_count(summary))),
+        (!summary.highlights().is_empty()).then(|| "Highlighted".to_owned()),
         (summary.recent_denials > 0).then(|| "Action denied recently".to_owned()),
         (cause == Some(BudgetExcessCause::Blocked)).then(|| "Refused before".to_owned()),
         Unshown::of(context).and_then(|unshown| unshown.flag()).map(str::to_owned),

@@ -41,7 +41,7 @@ impl Group {
         let age = first.age.clone();
         let expiry_warning = first.expiry_warning.clone();
         let has_different_reasons = cards.iter().any(|card| card.reason != first.reason);
-        let operations = cards.iter().map(|card| (&card.summary, &card.context));
+        let operations = cards.iter().map(|card| (&card.summary, &card.parameters));
         let unusual = groups::unusual(operations);
         for (card, _) in cards.iter_mut().zip(unusual).filter(|(_, is_unusual)| *is_unusual) {
             card.flags.push(groups::UNUSUAL.to_owned());

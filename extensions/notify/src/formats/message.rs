@@ -1,17 +1,16 @@
 //! The content of notifications: who wants what, where and why, how much time is left, and where to
 //! decide. Neither a message nor opening its link decides anything.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::Arc};
 
 use approval_api::{
-    digest::Context,
     escape::quoted,
     names::{Alias, Namespace, Principal, Text, WorkspaceId},
-    proto::{Approval, ApprovalState},
+    proto::{ActionPolicy, Approval, ApprovalState},
 };
 use approval_core::approval::{self, Annotations, CancelCause, Event, EventKind, stop::StopEvent};
 use approval_display as display;
-use approval_display::{capitalised, groups};
+use approval_display::{capitalised, groups, summary::Summary};
 use approval_policy::Policy;
 use approval_service::{
     extension::{deliveries::EarlierRuns, logins::PasskeyRecord},
@@ -69,7 +68,8 @@ pub(crate) struct Notice {
     pub(crate) is_severe: bool,
     /// Without its context.
     approval: Approval,
-    context: Context,
+    /// For finding the outliers in a group. Empty unless the request is pending.
+    parameters: Arc<Summary>,
     /// How many requests it stands for.
     size: usize,
     /// Its page.
@@ -209,12 +209,18 @@ impl Notice {
         let is_blocked =
             !blocked_reason.is_empty() || display::notices::blocked_by_policy(&approval).is_some();
         let heading = if is_blocked { BLOCKED_LABEL.to_owned() } else { heading(event, &approval) };
+        let parameters = match approval.state() {
+            ApprovalState::Pending => {
+                Summary::new(&request.operation.context, &ActionPolicy::default())
+            }
+            _ => Summary::default(),
+        };
         Self {
             heading: format!("{heading}{severity}: {}", escape(&approval.title)),
             details: details.into(),
             is_severe,
             approval,
-            context: request.operation.context.clone(),
+            parameters: Arc::new(parameters),
             size: 1,
             link,
             namespace: request.namespace.clone(),
@@ -235,7 +241,7 @@ impl Notice {
             details: vec![("By", escape(&by)), ("Request", display::short_id(&approval.id).into())],
             is_severe: false,
             approval,
-            context: event.approval.request.operation.context.clone(),
+            parameters: Arc::default(),
             size: 1,
             link: None,
             namespace: event.approval.request.namespace.clone(),
@@ -246,21 +252,20 @@ impl Notice {
     /// Requests with a warning keep their own notices, which follow it.
     fn of_group(notices: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
         let [first, _, ..] = &notices[..] else { return notices };
-        let unusual = groups::unusual(notices.iter().map(|one| (&one.approval, &one.context)));
+        let unusual = groups::unusual(notices.iter().map(|one| (&one.approval, &*one.parameters)));
         let titles = |wanted: bool| {
             let chosen =
                 notices.iter().zip(&unusual).filter(|(_, is_unusual)| **is_unusual == wanted);
             abridged(chosen.map(|(one, _)| escape(&one.approval.title)).collect())
         };
-        let is_common = |detail: &&(&'static str, String)| {
-            notices.iter().all(|one| one.details.contains(detail))
-        };
+        let mut common = first.details.clone();
+        common.retain(|detail| notices.iter().all(|one| one.details.contains(detail)));
         let mut details = vec![(groups::UNUSUAL, titles(true)), ("Requests", titles(false))];
         if notices.iter().any(|one| one.approval.requester_alias != first.approval.requester_alias)
         {
             details.push(("Requested by", escape(&quoted(&first.approval.requested_by))));
         }
-        details.extend(first.details.iter().filter(is_common).cloned());
+        details.extend(common.iter().cloned());
         if public_url.is_none() {
             let Approval { namespace, action, .. } = &first.approval;
             let command =
@@ -268,7 +273,7 @@ impl Notice {
             details.push(("More", command));
         }
         let has_own_warning = |one: &&Self| {
-            let mut own = one.details.iter().filter(|detail| !is_common(detail));
+            let mut own = one.details.iter().filter(|detail| !common.contains(detail));
             own.any(|(label, text)| {
                 [WARNING_LABEL, BLOCKED_LABEL].contains(label) && !text.is_empty()
             })

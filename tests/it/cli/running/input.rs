@@ -138,7 +138,7 @@ async fn approval_covers_the_exact_input() {
     assert_eq!(run_with(migrate(), closed(pipe(migration))).await.code, Some(3));
     let request = alice.newest().await;
     assert_eq!(sent_context(&request)["stdin"], migration);
-    assert_eq!(approval_display::highlight_count(&request), 1);
+    assert_eq!(request.highlights().len(), 1);
 
     alice.approve(&request.id).await;
     assert_eq!(run_with(migrate(), file(migration.trim_end())).await.code, Some(3));

@@ -300,7 +300,7 @@ async fn summary_of_a_long_plan_has_deletions_imports_moves_and_outputs() {
         "output.id: create",
     ];
     assert_eq!(field(&request, "changes"), expected.join("\n"));
-    assert_eq!(approval_display::highlight_count(&request), 2);
+    assert_eq!(request.highlights().iter().map(|found| found.count).sum::<i32>(), 2);
 }
 
 #[tokio::test]
