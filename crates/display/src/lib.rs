@@ -1,6 +1,7 @@
 //! The display strings for an approval, shared by the inbox page, the terminal and notifications.
 //!
 //! Each of these adds its own layout and time format, so every sentence is defined only once.
+//! Nothing here lays out a context: that is the job of `approval-layout`.
 
 use approval_api::{
     escape::{Visible, quoted},
@@ -19,24 +20,17 @@ pub use self::actor::{
 };
 
 mod actor;
-pub mod block;
-pub mod comparison;
 pub mod context;
-mod diff;
 pub mod difference;
 pub mod export;
 pub mod groups;
-mod highlight;
 pub mod notices;
-mod outline;
-pub mod parameters;
 pub mod quorum;
 pub mod record;
 pub mod scan;
 pub mod shorten;
 pub mod stats;
 pub mod summary;
-mod tree;
 
 /// Maximum number of open approvals that are counted for a stop.
 pub const MAX_COUNTED_APPROVALS: u32 = 1_000;

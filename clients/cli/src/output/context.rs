@@ -2,7 +2,7 @@
 
 use anstyle::{AnsiColor, Style};
 use approval_api::digest::Context;
-use approval_display::{
+use approval_layout::{
     comparison::Comparison,
     parameters::{Change, FieldDiff, Parameters, Row, ValueLine},
 };

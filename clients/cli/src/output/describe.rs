@@ -11,10 +11,8 @@ use approval_client::proto::{
     self, ActionPolicy, Approval, ApprovalState, Eligibility, NoticeKind,
 };
 use approval_display as display;
-use approval_display::{
-    StatusLine, comparison::Comparison, notices::ineligible, parameters::Parameters, requester,
-    short_id,
-};
+use approval_display::{StatusLine, notices::ineligible, requester, short_id};
+use approval_layout::{comparison::Comparison, parameters::Parameters};
 use approval_policy::unshown::Unshown;
 use jiff::{Timestamp, tz::TimeZone};
 

@@ -3,7 +3,7 @@
 use approval_api::{escape::exact, proto};
 use approval_core::approval::{Approval, ApprovalView};
 use approval_display as display;
-use approval_display::{
+use approval_layout::{
     comparison::Comparison,
     parameters::{HighlightGroup, Parameters, screen_lines},
 };

@@ -2,7 +2,7 @@
 
 use approval_api::{escape::exact, proto};
 use approval_core::approval::Operation;
-use approval_display::parameters::{Parameters, Row};
+use approval_layout::parameters::{Parameters, Row};
 use approval_routes::GIVEN_REASON_LABEL;
 use serde_json::Value;
 

@@ -1,8 +1,8 @@
-//! The HTML for an operation's parameters. `approval_display` decides what to mark.
+//! The HTML for an operation's parameters. `approval_layout` decides what to mark.
 
 use std::ops::Range;
 
-use approval_display::parameters::{Change, Excerpt, ValueLine};
+use approval_layout::parameters::{Change, Excerpt, ValueLine};
 use askama::filters::HtmlSafeOutput;
 use reqwest::Url;
 
@@ -104,7 +104,7 @@ fn is_link(text: &str, link_hosts: &[String]) -> bool {
 #[cfg(test)]
 mod tests {
     use approval_api::{digest::Context, proto::ActionPolicy};
-    use approval_display::parameters::Parameters;
+    use approval_layout::parameters::Parameters;
 
     use super::*;
 

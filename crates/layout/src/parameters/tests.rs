@@ -1,7 +1,7 @@
 use std::time::Duration;
 
-use crate::scan::highlights;
 use approval_api::proto::MoneyField;
+use approval_display::scan::highlights;
 use serde_json::{Value, json};
 
 use super::*;

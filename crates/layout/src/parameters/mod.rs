@@ -3,9 +3,11 @@
 
 use std::iter::once;
 
-use crate::context::{self, CommandLine, MAX_INLINE_LIST_BYTES, MAX_PATH_BYTES, field_name};
-use crate::shorten::excerpt;
 use approval_api::{digest::Context, escape::exact_line, proto::ActionPolicy};
+use approval_display::{
+    context::{self, CommandLine, MAX_INLINE_LIST_BYTES, MAX_PATH_BYTES, field_name},
+    shorten::excerpt,
+};
 use approval_shell::field;
 
 pub use self::excerpts::{ChangeSummary, Excerpt, HighlightGroup};

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use crate::scan::{find_matches, normalise};
 use approval_api::escape::is_mark;
+use approval_display::scan::{find_matches, normalise};
 
 use super::tree::{LineMatch, ValueLine};
 

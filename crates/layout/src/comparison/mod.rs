@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{
-    context::{field_name, rule_for},
-    notices::{Notice, already_ran, unconfirmed_claim},
-    shorten::excerpt,
-};
 use approval_api::{
     digest::Context,
     proto::{ActionPolicy, Approval, ApprovalState},
+};
+use approval_display::{
+    context::{field_name, rule_for},
+    notices::{Notice, already_ran, unconfirmed_claim},
+    shorten::excerpt,
 };
 use approval_shell::field;
 use prost_types::Timestamp;

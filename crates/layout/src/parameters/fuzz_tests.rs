@@ -6,8 +6,8 @@ use std::{
     iter::repeat_n,
 };
 
-use crate::scan::highlights;
 use approval_api::proto::MoneyField;
+use approval_display::scan::highlights;
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 

@@ -5,13 +5,13 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use crate::context::{self, field_name, quote, single_line_string};
 use approval_api::{
     digest::Context,
     escape::{Sentence, exact_line},
     json::{Children, Lists, Tree},
     proto::ActionPolicy,
 };
+use approval_display::context::{self, field_name, quote, single_line_string};
 
 /// The width of a value on a phone.
 const SCREEN_LINE_BYTES: usize = 40;

@@ -5,7 +5,7 @@
 
 use std::iter::successors;
 
-use crate::shorten::excerpt;
+use approval_display::shorten::excerpt;
 
 use super::{
     diff::Diff,

@@ -1,0 +1,14 @@
+//! Lays out one request in full: its parameters as lines, its diff, and its comparison with an
+//! earlier request.
+//!
+//! A requester can make that take megabytes of memory and a large part of a second. So only a
+//! request's own page, `/review`, `show` and the prompt of `approve` use this crate, which
+//! `scripts/check-architecture` checks. Lists and messages use [`approval_display::summary`].
+
+pub mod block;
+pub mod comparison;
+mod diff;
+mod highlight;
+mod outline;
+pub mod parameters;
+mod tree;
