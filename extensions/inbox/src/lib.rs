@@ -12,6 +12,7 @@
 //! | `view` | the parts that several pages show |
 //! | `lookup` | reads approvals with the permissions of the current user |
 //! | `search` | matches approvals against search words |
+//! | `render_limits` | how many pages are built at once, and on which threads |
 //! | `assets` | styles, scripts and icons |
 //! | `form` | parses forms and query strings |
 
@@ -25,6 +26,7 @@ use approval_service::{
 };
 use axum::{
     Router,
+    middleware::from_fn_with_state,
     routing::{get, post},
 };
 use tokio::{net::TcpListener, sync::Semaphore};
@@ -32,6 +34,7 @@ use tokio::{net::TcpListener, sync::Semaphore};
 use self::{
     auth::{login::LoginMethod, passkeys::Passkeys},
     person_limit::PersonLimit,
+    render_limits::{RenderLimits, hold_permit},
 };
 
 mod assets;
@@ -42,6 +45,7 @@ mod lookup;
 mod pages;
 mod pending;
 mod person_limit;
+mod render_limits;
 mod search;
 mod view;
 
@@ -56,10 +60,7 @@ const LIMITS: HttpLimits = HttpLimits {
     keep_alive: true,
 };
 
-/// Each page being rendered can hold a megabyte of contexts.
-const MAX_CONCURRENT_RENDERS: usize = 8;
-
-/// How many of those pages may be searches that read more than one batch of the history.
+/// How many lists may be searches that read more than one batch of the history.
 const MAX_LONG_SEARCHES: usize = 2;
 
 /// The settings of the page, and its listener.
@@ -82,8 +83,7 @@ struct Inbox {
     sign_in: SignIn,
     public_url: PublicUrl,
     login: LoginMethod,
-    /// Limits how many pages render concurrently.
-    pages: Semaphore,
+    render_limits: RenderLimits,
     long_searches: Semaphore,
     /// The open pages of each person that listen for changes.
     refresh_streams: PersonLimit,
@@ -110,7 +110,6 @@ pub async fn serve(
     logins: Logins,
 ) {
     let Settings { listener, public_url, login } = settings;
-    let pages = Semaphore::new(MAX_CONCURRENT_RENDERS);
     let refresh_streams = PersonLimit::new(pages::refresh::MAX_STREAMS_PER_PERSON);
     let exports = PersonLimit::new(pages::export::MAX_EXPORTS_PER_PERSON);
     let inbox = Arc::new(Inbox {
@@ -118,7 +117,7 @@ pub async fn serve(
         sign_in,
         public_url,
         login,
-        pages,
+        render_limits: RenderLimits::new(),
         long_searches: Semaphore::new(MAX_LONG_SEARCHES),
         refresh_streams,
         exports,
@@ -128,17 +127,24 @@ pub async fn serve(
 }
 
 fn router(inbox: Arc<Inbox>) -> Router {
-    let pages = Router::new()
+    let limits = &inbox.render_limits;
+    let lists = Router::new()
         .route("/", get(pages::pending_list::page))
-        .route("/approvals/{id}", get(pages::approval::page))
         .route("/approvals/{id}/receipt", get(pages::receipt_download::download))
-        .route("/review", get(pages::review::page))
         .route("/history", get(pages::history::page))
         .route("/history.csv", get(pages::export::download))
         .route("/insights", get(pages::insights::page))
         .route("/passkeys", get(pages::passkeys::list))
+        .layer(from_fn_with_state(limits.lists.clone(), hold_permit));
+    let requests = Router::new()
+        .route("/approvals/{id}", get(pages::approval::page))
+        .route("/review", get(pages::review::page))
+        .layer(from_fn_with_state(limits.requests.clone(), hold_permit));
+    let stops = Router::new()
         .route("/stop", get(pages::stop::page))
-        .route(pages::stop::CONFIRM_PATH, get(pages::stop::check_link));
+        .route(pages::stop::CONFIRM_PATH, get(pages::stop::check_link))
+        .layer(from_fn_with_state(limits.stops.clone(), hold_permit));
+    // Forms arrive slowly and logins wait for the provider, so these hold no permit.
     let others = Router::new()
         .route("/login", get(auth::login::start_login))
         .route("/callback", get(auth::login::callback))
@@ -158,7 +164,7 @@ fn router(inbox: Arc<Inbox>) -> Router {
         .route("/resume", post(pages::stop::resume))
         .route("/logout", post(auth::login::logout))
         .route("/token", post(auth::login::issue_terminal_token));
-    let app = auth::request_checks::with_limits(pages, others, &inbox)
+    let app = auth::request_checks::with_limits(lists.merge(requests).merge(stops).merge(others))
         .route("/changes", get(pages::refresh::stream))
         .route("/static/{hash}/{name}", get(assets::serve));
     auth::request_checks::with_security_checks(app, &inbox.public_url).with_state(inbox)

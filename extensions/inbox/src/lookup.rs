@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use approval_api::{escape::quoted, names::WorkspaceId, proto::NoticeKind};
+use approval_api::{escape::quoted, names::WorkspaceId};
 use approval_core::{
     approval::{Approval, ApprovalView, State},
     error::Error,
@@ -27,7 +27,7 @@ use super::{
     view::{
         approvers::Approvers,
         card::{Card, as_of},
-        details::OperationDetails,
+        details::FullRequest,
         difference::distinguish,
         queue::{self, Queue},
         quorum, text,
@@ -148,11 +148,7 @@ impl Inbox {
     }
 
     /// An approval in full, and what the person can do with it.
-    pub(super) async fn read(
-        &self,
-        user: &CurrentUser,
-        id: Uuid,
-    ) -> Result<(Card, OperationDetails), Error> {
+    pub(super) async fn read(&self, user: &CurrentUser, id: Uuid) -> Result<FullRequest, Error> {
         let namespace = &user.namespace;
         let caller = user.deciding_on(&[id]);
         let approval = self.service.visible(&caller, namespace, id).await?;
@@ -169,37 +165,21 @@ impl Inbox {
         }
         let denied = self.service.previous_denial(&caller, &approval).await?;
         card.previous_denial = denied.map(|denied| reader.summary(&denied));
-        let summary = card.summary.clone();
-        let shown = approval.clone();
-        let policy = caller.policy().clone();
-        // A requester can make each diff run until its timeout, and the gate shares these threads.
-        let details = tokio::task::spawn_blocking(move || {
-            OperationDetails::new(
-                &shown,
-                &summary,
-                earlier.as_ref(),
-                breadcrumbs,
-                has_receipt,
-                &policy,
-            )
-        });
-        let mut details = details.await.map_err(Error::internal)?;
-        // That heading has the warnings' messages. But only the built-in rules mark lines, so a
-        // warning of a team's rule must still name its command among several.
-        let lines = details.parameters.blocks().flat_map(|(_, block)| &block.lines);
-        let marks: Vec<bool> =
-            lines.filter(|line| line.is_command).map(|line| line.is_highlighted).collect();
-        let is_marked = marks.iter().filter(|mark| **mark).count() >= card.dangerous_lines;
-        if details.introduction.is_some() && !marks.is_empty() && (is_marked || marks.len() == 1) {
-            card.notices.retain(|notice| notice.kind != NoticeKind::DangerousCommand);
-        }
-        card.notices.extend(details.comparison.as_ref().and_then(|one| one.warning.clone()));
-        if approval.erase_time.is_none() {
-            details.stops = stop_links(&caller, &approval, path);
-        }
-        details.approvers = Approvers::new(&approval, &card, &reader, can_list);
-        details.needs_passkey = needs_passkey;
-        Ok((card, details))
+        let stops = match approval.erase_time {
+            None => stop_links(&caller, &approval, path),
+            Some(_) => Vec::new(),
+        };
+        Ok(FullRequest {
+            approvers: Approvers::new(&approval, &card, &reader, can_list),
+            policy: caller.policy().clone(),
+            card,
+            approval,
+            earlier,
+            breadcrumbs,
+            has_receipt,
+            stops,
+            needs_passkey,
+        })
     }
 
     /// The action and the state of an approval, if `on_behalf_of` is exactly the person's name.

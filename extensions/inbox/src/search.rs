@@ -27,7 +27,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 impl Inbox {
     /// Searches the history below `before` until it has at least `wanted` rows, or
     /// [`SEARCH_TIMEOUT`] has passed. It reads only one batch if too many other searches are
-    /// running, because they share their permits with all pages, including the one for a stop.
+    /// running, because they share their permits with all lists.
     pub(super) async fn search_history(
         &self,
         user: &CurrentUser,

@@ -40,28 +40,11 @@ const SECURITY_HEADERS: [(HeaderName, HeaderValue); 5] = [
     ),
 ];
 
-/// Applies a timeout to all requests, and limits how many pages render concurrently. Forms arrive
-/// slowly and logins wait for the provider, so they don't count towards that limit.
-pub(crate) fn with_limits(
-    pages: Router<Arc<Inbox>>,
-    others: Router<Arc<Inbox>>,
-    inbox: &Arc<Inbox>,
-) -> Router<Arc<Inbox>> {
-    pages
-        .layer(middleware::from_fn_with_state(inbox.clone(), limit_concurrency))
-        .merge(others.layer(DefaultBodyLimit::max(MAX_FORM_BYTES)))
+/// Limits the size of forms and the duration of requests.
+pub(crate) fn with_limits(app: Router<Arc<Inbox>>) -> Router<Arc<Inbox>> {
+    app.layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
         .layer(middleware::from_fn(limit_time))
         .layer(middleware::from_fn(preserve_form))
-}
-
-async fn limit_concurrency(
-    State(inbox): State<Arc<Inbox>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    // The semaphore is never closed.
-    let _permit = inbox.pages.acquire().await;
-    next.run(request).await
 }
 
 async fn limit_time(request: Request, next: Next) -> Response {

@@ -86,30 +86,39 @@ pub(crate) async fn render_page(
 ) -> Result<Response, Problem> {
     let namespace = &user.namespace;
     let this = page_of(namespace, &[id]);
-    let read = inbox.read(user, id).await;
-    let (card, details) = read.map_err(|error| user.problem(&error))?;
+    let request = inbox.read(user, id).await.map_err(|error| user.problem(&error))?;
+    let card = &request.card;
     let status = if notice.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
-    let receipt = if details.has_receipt && !card.is_pending {
+    let receipt = if request.has_receipt && !card.is_pending {
         link(&format!("/approvals/{id}/receipt"), namespace, &[])
     } else {
         String::new()
     };
-    let page = ApprovalPage {
-        layout: user.layout(card.title.clone(), if card.is_pending { "/" } else { "" }),
-        controls: DecisionControls {
-            can_only_deny: card.buttons != Buttons::Decide,
-            usable: card.is_gated().then(|| card.usable.clone()),
-            typed: reason.clone(),
-            ..DecisionControls::default()
-        },
-        card,
-        details,
-        notice,
-        reason,
-        login: login_again_path(&this),
-        changes: link("/changes", namespace, &[]),
-        receipt,
-        queue: if user.is_refresh { Queue::default() } else { inbox.queue(user).await },
+    let layout = user.layout(card.title.clone(), if card.is_pending { "/" } else { "" });
+    let controls = DecisionControls {
+        can_only_deny: card.buttons != Buttons::Decide,
+        usable: card.is_gated().then(|| card.usable.clone()),
+        typed: reason.clone(),
+        ..DecisionControls::default()
     };
-    Ok(render(status, &page))
+    let login = login_again_path(&this);
+    let changes = link("/changes", namespace, &[]);
+    let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user).await };
+    let rendering = inbox.render_limits.lay_out(move || {
+        let (card, details) = request.lay_out();
+        let page = ApprovalPage {
+            layout,
+            card,
+            details,
+            notice,
+            reason,
+            controls,
+            login,
+            changes,
+            receipt,
+            queue,
+        };
+        render(status, &page)
+    });
+    rendering.await.map_err(|error| user.problem(&error))
 }

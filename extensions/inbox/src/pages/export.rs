@@ -108,7 +108,7 @@ impl Export {
             return Err(Error::Unauthenticated);
         }
         let inbox = self.inbox.clone();
-        let _permit = inbox.pages.acquire().await;
+        let _permit = inbox.render_limits.lists.acquire().await;
         Ok(Some((self.page().await?, self)))
     }
 }

@@ -15,7 +15,7 @@ use crate::{
         buttons::Buttons,
         card::{Card, MAX_REVIEW_REQUESTS},
         decision::DecisionControls,
-        details::OperationDetails,
+        details::{FullRequest, OperationDetails},
         layout::{Layout, Problem, redirect, render},
     },
 };
@@ -24,7 +24,7 @@ use crate::{
 /// would have over 600,000, which is too much for a phone's browser.
 const MAX_SCREEN_LINES: usize = 20_000;
 
-#[derive(Template)]
+#[derive(Default, Template)]
 #[template(path = "review.html")]
 struct ReviewPage {
     layout: Layout,
@@ -74,41 +74,51 @@ pub(crate) async fn render_page(
     if ids.len() < 2 {
         return Ok(redirect(&if ids.is_empty() { link("/", namespace, &[]) } else { this }));
     }
-    let mut open = Vec::new();
-    let mut left_out = Vec::new();
-    let mut screen_lines = 0;
-    let mut rest = None;
+    let mut requests = Vec::new();
     for (index, id) in ids.iter().enumerate() {
-        if screen_lines > MAX_SCREEN_LINES {
-            rest = Some((ids.len() - index, page_of(namespace, &ids[index..])));
-            break;
-        }
-        if ids[..index].contains(id) {
-            continue;
-        }
-        let read = inbox.read(user, *id).await;
-        let (card, details) = read.map_err(|error| user.problem(&error))?;
-        screen_lines += details.total_screen_lines();
-        if card.buttons.is_mine() && (open.is_empty() || screen_lines <= MAX_SCREEN_LINES) {
-            open.push((card, details));
-        } else {
-            left_out.push(card);
+        if !ids[..index].contains(id) {
+            requests.push(inbox.read(user, *id).await.map_err(|error| user.problem(&error))?);
         }
     }
     let page = ReviewPage {
-        layout: user.layout(format!("Review {} requests", open.len()), ""),
-        must_log_in: open.iter().any(|(card, _)| card.buttons == Buttons::Login),
-        needs_passkey: open.iter().any(|(_, details)| details.needs_passkey),
-        controls: DecisionControls {
-            total: Some(open.len()),
-            typed: reason,
-            ..DecisionControls::default()
-        },
-        open,
-        left_out,
-        rest,
+        layout: user.layout("", ""),
+        controls: DecisionControls { typed: reason, ..DecisionControls::default() },
         notice,
         login: login_again_path(&this),
+        ..ReviewPage::default()
     };
-    Ok(render(StatusCode::OK, &page))
+    let rendering =
+        inbox.render_limits.lay_out(move || render(StatusCode::OK, &page.with_requests(requests)));
+    rendering.await.map_err(|error| user.problem(&error))
+}
+
+impl ReviewPage {
+    /// Lays out requests until the page is full.
+    fn with_requests(mut self, requests: Vec<FullRequest>) -> Self {
+        let ids: Vec<Uuid> = requests.iter().map(|request| request.approval.id()).collect();
+        let mut screen_lines = 0;
+        for (index, request) in requests.into_iter().enumerate() {
+            if screen_lines > MAX_SCREEN_LINES {
+                let link = page_of(&request.approval.request.namespace, &ids[index..]);
+                self.rest = Some((ids.len() - index, link));
+                break;
+            }
+            if !request.card.buttons.is_mine() {
+                self.left_out.push(request.card);
+                continue;
+            }
+            let (card, details) = request.lay_out();
+            screen_lines += details.total_screen_lines();
+            if self.open.is_empty() || screen_lines <= MAX_SCREEN_LINES {
+                self.must_log_in |= card.buttons == Buttons::Login;
+                self.needs_passkey |= details.needs_passkey;
+                self.open.push((card, details));
+            } else {
+                self.left_out.push(card);
+            }
+        }
+        self.layout.title = format!("Review {} requests", self.open.len());
+        self.controls.total = Some(self.open.len());
+        self
+    }
 }

@@ -1,7 +1,12 @@
 //! The parts of an approval that only its own page and the review page show.
 
-use approval_api::{escape::exact, proto};
-use approval_core::approval::{Approval, ApprovalView};
+use std::sync::Arc;
+
+use approval_api::{
+    escape::exact,
+    proto::{self, NoticeKind},
+};
+use approval_core::approval::ApprovalView;
 use approval_display as display;
 use approval_layout::{
     comparison::Comparison,
@@ -45,9 +50,6 @@ pub(crate) struct OperationDetails {
     pub(crate) comparison: Option<Comparison>,
     /// The hosts whose addresses are links.
     pub(crate) link_hosts: Vec<String>,
-    /// Whether there are receipts, and the person may see all workspaces that this approval's
-    /// receipt names.
-    pub(crate) has_receipt: bool,
     /// The requesters that the person can stop from here, each with the link to its stop page.
     pub(crate) stops: Vec<(Html, String)>,
     pub(crate) approvers: Approvers,
@@ -94,15 +96,39 @@ impl OperationDetails {
         http_request::sections(&self.parameters.rows, self.http_request.is_some())
     }
 
-    /// Compares an approval with an earlier one.
-    pub(crate) fn new(
-        approval: &Approval,
-        summary: &proto::Approval,
-        earlier: Option<&ApprovalView>,
-        breadcrumbs: Vec<String>,
-        has_receipt: bool,
-        policy: &Policy,
-    ) -> Self {
+    /// Whether the heading and the marked lines already say all that the shell warnings do. Only
+    /// the built-in rules mark lines, so a team's warning must still name its command.
+    fn shows_command_warnings(&self, card: &Card) -> bool {
+        let lines = self.parameters.blocks().flat_map(|(_, block)| &block.lines);
+        let marks: Vec<bool> =
+            lines.filter(|line| line.is_command).map(|line| line.is_highlighted).collect();
+        let is_marked = marks.iter().filter(|mark| **mark).count() >= card.dangerous_lines;
+        self.introduction.is_some() && !marks.is_empty() && (is_marked || marks.len() == 1)
+    }
+}
+
+/// Everything that was read for a request's page. See [`OperationDetails`] for the fields.
+pub(crate) struct FullRequest {
+    pub(crate) card: Card,
+    pub(crate) approval: ApprovalView,
+    /// The request to compare it with.
+    pub(crate) earlier: Option<ApprovalView>,
+    pub(crate) policy: Arc<Policy>,
+    pub(crate) breadcrumbs: Vec<String>,
+    /// Whether there are receipts, and the person may see all workspaces that this approval's
+    /// receipt names.
+    pub(crate) has_receipt: bool,
+    pub(crate) stops: Vec<(Html, String)>,
+    pub(crate) approvers: Approvers,
+    pub(crate) needs_passkey: bool,
+}
+
+impl FullRequest {
+    /// This is slow for a large context, so call it only within
+    /// [`RenderLimits::lay_out`](crate::render_limits::RenderLimits::lay_out).
+    pub(crate) fn lay_out(self) -> (Card, OperationDetails) {
+        let Self { mut card, ref approval, ref earlier, ref policy, .. } = self;
+        let summary = &card.summary;
         let operation = &approval.request.operation;
         let rule = presentation(&policy.display_rule(operation));
         let parameters = Parameters::new(&operation.context, &rule);
@@ -110,7 +136,7 @@ impl OperationDetails {
             parameters.blocks().any(|(_, block)| block.lines.iter().any(|it| it.is_command));
         let mut marked = None;
         let mut comparison = None;
-        let earlier = earlier.map(|one| (one, &one.request.operation.context));
+        let earlier = earlier.as_ref().map(|one| (one, &one.request.operation.context));
         if is_command && rule.diff.is_empty() && approval.request.series.is_none() {
             marked = earlier.filter(|(_, context)| **context != operation.context).and_then(
                 |(_, context)| parameters.with_changes_marked(Parameters::new(context, &rule)),
@@ -134,8 +160,8 @@ impl OperationDetails {
             }
             Some(_) | None => None,
         };
-        Self {
-            breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
+        let details = OperationDetails {
+            breadcrumbs: self.breadcrumbs.iter().map(|name| exact(name)).collect(),
             replaced_words,
             highlight_groups: parameters.highlight_groups(),
             parameters,
@@ -145,11 +171,15 @@ impl OperationDetails {
             highlights: display::highlights(summary),
             comparison,
             link_hosts: policy.link_hosts().to_vec(),
-            has_receipt,
-            stops: Vec::new(),
-            approvers: Approvers::default(),
-            needs_passkey: false,
+            stops: self.stops,
+            approvers: self.approvers,
+            needs_passkey: self.needs_passkey,
+        };
+        if details.shows_command_warnings(&card) {
+            card.notices.retain(|notice| notice.kind != NoticeKind::DangerousCommand);
         }
+        card.notices.extend(details.comparison.as_ref().and_then(|one| one.warning.clone()));
+        (card, details)
     }
 }
 
