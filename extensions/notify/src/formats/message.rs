@@ -293,6 +293,10 @@ impl Notice {
         &self.approval.id
     }
 
+    pub(crate) fn parameter_bytes(&self) -> usize {
+        self.parameters.bytes()
+    }
+
     /// Whether it asks for a decision.
     pub(crate) fn is_pending(&self) -> bool {
         self.approval.state() == ApprovalState::Pending

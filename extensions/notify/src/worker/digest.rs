@@ -37,6 +37,9 @@ use crate::{
 /// The maximum number of approvals in one message. The others are in the next one.
 const MAX_NOTICES_PER_MESSAGE: usize = 1_000;
 
+/// The same for the size of their parameters. One read of the logs can exceed it.
+const MAX_PARAMETER_BYTES_PER_MESSAGE: usize = 2 * 1024 * 1024;
+
 /// The events since the last message.
 #[derive(Default)]
 struct Digest {
@@ -63,10 +66,15 @@ impl Digest {
         requests.any(|request| request.is_severe || self.undecided.is_empty())
     }
 
+    fn is_full(&self) -> bool {
+        let bytes: usize = self.notices.values().map(Notice::parameter_bytes).sum();
+        self.notices.len() >= MAX_NOTICES_PER_MESSAGE || bytes >= MAX_PARAMETER_BYTES_PER_MESSAGE
+    }
+
     fn is_due(&self, last_message: Option<Instant>, delays: Delays) -> bool {
         let interval_start = last_message.filter(|_| !self.skips_interval());
         // A full digest must not wait: further events would not be read, and one may be a stop.
-        self.notices.len() >= MAX_NOTICES_PER_MESSAGE
+        self.is_full()
             || self
                 .since
                 .is_some_and(|(_, since)| Instant::now() >= due(since, interval_start, delays))
@@ -250,10 +258,7 @@ impl EndpointWorker {
         for (namespace, cursor) in &mut unread {
             *cursor = digest.positions.get(&*namespace).copied().unwrap_or(*cursor);
         }
-        while !unread.is_empty()
-            && digest.notices.len() < MAX_NOTICES_PER_MESSAGE
-            && !self.draining.is_cancelled()
-        {
+        while !unread.is_empty() && !digest.is_full() && !self.draining.is_cancelled() {
             let count = unread.len().min(usize::from(MAX_READ_SIZE));
             let batch: Vec<(Namespace, Position)> = unread.drain(..count).collect();
             let logs: Vec<_> = batch.iter().map(|(log, after)| (log, Some(*after))).collect();

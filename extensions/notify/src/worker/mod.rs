@@ -135,8 +135,8 @@ impl EndpointWorker {
         let done = tokio::select! {
             done = deliver => done,
             never = self.announce_passkeys(), if self.has_passkeys => match never {},
-            () = self.renew_lease(&lease) => {
-                tracing::info!(endpoint = endpoint.name, "another server is delivering to this endpoint");
+            cause = self.renew_lease(&lease) => {
+                tracing::warn!(endpoint = endpoint.name, cause, "lost the endpoint's lease");
                 return Ok(());
             }
         };
@@ -144,8 +144,8 @@ impl EndpointWorker {
         done
     }
 
-    /// Extends the lease. Returns when it is lost, or when this server can no longer confirm it.
-    async fn renew_lease(&self, lease: &EndpointLease) {
+    /// Extends the lease until it is lost or can no longer be confirmed, and returns the cause.
+    async fn renew_lease(&self, lease: &EndpointLease) -> &'static str {
         let mut end = Instant::now() + LEASE;
         loop {
             sleep(LEASE / 4).await;
@@ -153,7 +153,11 @@ impl EndpointWorker {
             match timeout_at(end, self.store.extend_lease(lease, LEASE)).await {
                 Ok(Ok(true)) => end = asked + LEASE,
                 Ok(Err(_)) if Instant::now() < end => {}
-                Ok(Ok(false) | Err(_)) | Err(_) => return,
+                Ok(Ok(false)) => return "another server or a command has taken it",
+                Ok(Err(_)) | Err(_) if asked >= end => {
+                    return "this server was paused or overloaded";
+                }
+                Ok(Err(_)) | Err(_) => return "the database did not renew it in time",
             }
         }
     }
