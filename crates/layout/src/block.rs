@@ -3,13 +3,8 @@
 //! None of them is folded. A line's position says nothing about how dangerous it is, no list of
 //! highlights is complete, and an unchanged line can reverse the meaning of a change.
 
-use std::iter::successors;
-
-use approval_display::shorten::excerpt;
-
 use super::{
     diff::Diff,
-    outline::Outline,
     tree::{Change, ValueLine},
 };
 
@@ -40,24 +35,6 @@ impl Block {
                 line.number = Some(number);
             }
         }
-    }
-
-    /// The highlighted lines, each with its place: `line 37`, or the field that identifies its
-    /// object. The place is empty if there is neither.
-    pub(super) fn highlighted(&self) -> impl Iterator<Item = (String, &ValueLine)> {
-        let outline = Outline::new(&self.lines);
-        let highlighted = self.lines.iter().enumerate().filter(|(_, line)| line.is_highlighted);
-        highlighted.map(move |(at, line)| {
-            let mut objects = successors(Some(at), |at| outline.parents[*at]);
-            let place = match line.number {
-                Some(number) => format!("line {number}"),
-                None => match objects.find_map(|object| outline.identities[object]) {
-                    Some(identity) => excerpt(&self.lines[identity].text, 0),
-                    None => String::new(),
-                },
-            };
-            (place, line)
-        })
     }
 
     pub(super) fn count(&self, change: Change) -> usize {

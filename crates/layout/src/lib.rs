@@ -9,6 +9,7 @@ pub mod block;
 pub mod comparison;
 mod diff;
 mod highlight;
+mod key_paths;
 mod outline;
 pub mod parameters;
 mod tree;

@@ -3,7 +3,7 @@
 use super::tree::ValueLine;
 
 /// Fields that say which object a change belongs to, as in Terraform and Kubernetes.
-const IDENTIFYING_FIELDS: [&str; 4] = ["address: ", "id: ", "kind: ", "name: "];
+pub(super) const IDENTIFYING_FIELDS: [&str; 4] = ["address: ", "id: ", "kind: ", "name: "];
 
 /// A longer line is not used to identify an object.
 const MAX_IDENTITY_BYTES: usize = 200;

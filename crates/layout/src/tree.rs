@@ -79,6 +79,10 @@ pub struct ValueLine {
     pub(super) bullets: usize,
     /// The text before escaping and quoting.
     pub(super) source: String,
+    /// The name of the field that starts on this line, not escaped.
+    pub(super) key: Option<String>,
+    /// For a changed or highlighted line: its [path](crate::key_paths) within its block. Escaped.
+    pub(super) path: String,
 }
 
 /// Where one of the strings is in a line's escaped text.
@@ -116,6 +120,20 @@ impl ValueLine {
             return vec![self.emphasis.clone()];
         }
         merged_ranges(&self.matches)
+    }
+
+    /// Whether it is changed or highlighted, so that a summary may quote it.
+    pub(super) fn is_marked(&self) -> bool {
+        self.is_highlighted || self.change != Change::Same
+    }
+
+    /// Where it is in its block: `payments.value, line 37`. Empty if neither part is known.
+    pub(super) fn place(&self) -> String {
+        match (self.path.as_str(), self.number) {
+            (path, None) => path.to_owned(),
+            ("", Some(number)) => format!("line {number}"),
+            (path, Some(number)) => format!("{path}, line {number}"),
+        }
     }
 
     /// The indentation and the bullets that precede the text.
@@ -245,7 +263,11 @@ impl Node {
             }
         };
         let bullets = usize::from(matches!(label, Label::Item));
-        Some(ValueLine { text, source, depth, bullets, ..ValueLine::default() })
+        let key = match label {
+            Label::Field(name) => Some(name.to_owned()),
+            Label::None | Label::Item => None,
+        };
+        Some(ValueLine { text, source, key, depth, bullets, ..ValueLine::default() })
     }
 }
 

@@ -147,7 +147,7 @@ async fn migration_of_300_lines_can_be_read_on_a_phone() {
     let counts = ["\"DELETE FROM\" in 1 line", "\"DROP TABLE\" in 1 line", "\"DROP\" in 25 lines"];
     check(&phone.text_on_screen().await, &counts, &[]);
 
-    phone.run("await page.getByText('\"DROP TABLE\" in').click()").await;
+    check(&phone.text_on_screen().await, &["DROP TABLE consents;"], &[]);
     phone.press("link", "sql, line 170").await;
     check(&phone.text_on_screen().await, &["c169", "DROP TABLE consents;", "c171"], &[]);
     phone.run("await page.locator('button.yes').scrollIntoViewIfNeeded()").await;

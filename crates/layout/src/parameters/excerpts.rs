@@ -117,7 +117,7 @@ impl Parameters {
 
 impl Excerpt {
     fn of_change(line: &ValueLine) -> Self {
-        let place = format!("line {}", line.number.unwrap_or_default());
+        let place = line.place();
         let latest_start = line.text.len().saturating_sub(MAX_CHANGE_BYTES);
         let start = line.emphasis.start.saturating_sub(CHANGE_LEAD_BYTES).min(latest_start);
         Self::new(place, line, start..start + MAX_CHANGE_BYTES, slice::from_ref(&line.emphasis))
@@ -203,7 +203,7 @@ mod tests {
         assert_eq!(text.rest, "");
 
         let list = summary(Value::from_iter(1..=100), Value::from_iter(1..=123)).unwrap();
-        assert_eq!(quotes(&list.excerpts)[19..], ["line 120: 120"]);
+        assert_eq!(quotes(&list.excerpts)[19..], ["[119], line 120: 120"]);
         assert_eq!(list.rest, "and 3 more changed lines");
     }
 

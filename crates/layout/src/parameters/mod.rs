@@ -16,6 +16,7 @@ use super::{
     block::Block,
     diff::{self, Diff},
     highlight::Highlighter,
+    key_paths::set_paths,
     tree::{self, Label, Node},
 };
 
@@ -72,6 +73,7 @@ impl Parameters {
         let (values, [old, new]) = split(context, rule);
         let rows = values.into_iter().map(|Leaf { name, mut line, mut lines }| {
             highlighter.mark(once(&mut line).chain(&mut lines));
+            set_paths(&mut lines);
             Row { name, line, block: (!lines.is_empty()).then(|| Block::of_value(lines)) }
         });
         let mut rows: Vec<Row> = rows.collect();
@@ -87,6 +89,7 @@ impl Parameters {
                     highlighter
                         .mark(diff.lines.iter_mut().filter(|line| line.change != other_side));
                 }
+                set_paths(&mut diff.lines);
                 let claim = format!("\"{before}\" is the requester's claim, and is not verified");
                 let note = match (&old, &new) {
                     (None, _) => format!("The requester sent no \"{before}\""),
@@ -117,7 +120,7 @@ impl Parameters {
     fn set_anchors(&mut self) {
         let in_diff = self.diff.iter_mut().flat_map(|diff| &mut diff.block.lines);
         let lines = self.rows.iter_mut().flat_map(Row::lines_mut).chain(in_diff);
-        let marked = lines.filter(|line| line.is_highlighted || line.change != Change::Same);
+        let marked = lines.filter(|line| line.is_marked());
         for (anchor, line) in marked.enumerate() {
             line.anchor = Some(anchor);
         }
@@ -148,7 +151,8 @@ impl Parameters {
         let blocks = self.blocks().flat_map(|(name, block)| {
             // Every line repeats the name, whose length the requester chooses.
             let name = excerpt(name, 0);
-            block.highlighted().map(move |(place, line)| {
+            block.lines.iter().filter(|line| line.is_highlighted).map(move |line| {
+                let place = line.place();
                 if place.is_empty() {
                     (name.clone(), line)
                 } else {

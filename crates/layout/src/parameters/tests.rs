@@ -180,7 +180,7 @@ fn highlight_names_its_object() {
     let plan = json!({"plan": [change("a", "keep"), change("b", "drop")], "sql": "a\ndrop b"});
     let parameters = Parameters::new(&context(&plan), &rule(&["DROP "]));
     let places: Vec<String> = parameters.highlighted().map(|(place, _)| place).collect();
-    assert_eq!(places, ["plan, address: b", "sql, line 2"]);
+    assert_eq!(places, ["plan, [address: b].change.actions[0]", "sql, line 2"]);
 }
 
 #[test]
