@@ -10,7 +10,6 @@
 //! a search for the oldest, and a repeated view of its page. `BASELINE` adds another build.
 
 use std::{
-    net::TcpListener,
     path::Path,
     process::Stdio,
     time::{Duration, Instant},
@@ -26,7 +25,8 @@ use tokio::{io::AsyncReadExt, process::Command};
 mod bench;
 
 use bench::{
-    Bench, CURRENT_BINARY, Deployment, is_selected, percentile, place::Place, resources::peak_kib,
+    Bench, CURRENT_BINARY, Deployment, inbox::Inbox, is_selected, percentile, place::Place,
+    resources::peak_kib,
 };
 
 const CLOSED_APPROVALS: usize = 1_000_000;
@@ -42,22 +42,10 @@ const ROUNDS: usize = 5;
 
 const REVIEWED_APPROVALS: usize = 30_000;
 
-const VIEWER_BINDING: &str =
-    "[[bindings]]\nrole = 'viewer'\nprincipals = ['passkeys:viewer']\nworkspaces = ['*']\n";
-
-/// Signs the viewer in, as if with a passkey.
-const INSERT_SESSION: &str = "WITH passkey AS (
-        INSERT INTO approval_authority.passkeys (id, principal, user_handle, invitation_hash, invite_time, expire_time, credential_id,
-            credential, register_time)
-        VALUES (gen_random_uuid(), 'passkeys:viewer', gen_random_uuid(), sha256(''), now(), now(), 'bench', '{}', now())
-        RETURNING id, principal)
-    INSERT INTO approval_authority.sessions (key_hash, principal, groups, may_approve, passkey, use_time)
-    SELECT sha256('bench'), p.principal, '[]', true, p.id, now() FROM passkey AS p";
-
 /// A server with its database and its inbox page.
 struct Site {
     bench: Bench,
-    inbox_url: String,
+    inbox: Inbox,
 }
 
 /// The output size and resource usage of a command.
@@ -97,19 +85,21 @@ async fn review(name: &str, program: &Path) {
         site.bench.connect().await.query_one(oldest, &[]).await.expect("a row").get(0);
     let link = format!("/approvals/{oldest}");
     let mut clicks = 0;
-    let mut page = site.text(&format!("/history?words={oldest}")).await;
+    let mut page = site.inbox.text(&format!("/history?words={oldest}")).await;
     while !page.contains(&link) {
         let before = page.split("before=").nth(1).and_then(|rest| rest.get(..oldest.len()));
-        page =
-            site.text(&format!("/history?words={oldest}&before={}", before.expect("a link"))).await;
+        page = site
+            .inbox
+            .text(&format!("/history?words={oldest}&before={}", before.expect("a link")))
+            .await;
         clicks += 1;
     }
     println!("{name}: finding the oldest approval takes {clicks} more clicks");
 
-    let html = site.text(&link).await;
+    let html = site.inbox.text(&link).await;
     let mut uncached = 0;
     for path in html.split('"').filter(|text| text.ends_with(".css") || text.ends_with(".js")) {
-        let file = site.get(path).await;
+        let file = site.inbox.get(path).await;
         if file.headers()["cache-control"] == "no-store" {
             uncached += file.bytes().await.expect("a file").len();
         }
@@ -184,14 +174,8 @@ async fn export_and_count(program: &Path) {
 impl Site {
     /// Each part has its start, its end and its number of approvals.
     async fn filled(program: &Path, parts: &[(Timestamp, Timestamp, usize)]) -> Self {
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
-        let address = free.expect("a free port");
-        let inbox_url = format!("http://localhost:{}", address.port());
         let mut deployment = Deployment::default();
-        deployment.policy += VIEWER_BINDING;
-        deployment.config += &format!(
-            "[inbox]\nlisten = \"{address}\"\npublic_url = \"{inbox_url}\"\nlogin = \"passkeys\"\n"
-        );
+        let inbox = Inbox::add_to(&mut deployment);
         let bench = Bench::deploy(program, &deployment).await;
         Place::begin(&bench, &["default".to_owned()], WORKSPACES).await;
         let owner = bench.connect().await;
@@ -207,10 +191,11 @@ impl Site {
             owner.batch_execute(&fill).await.expect("filled");
             revision += rows * 10 / 9;
         }
-        for statement in ["VACUUM ANALYZE", "CHECKPOINT", INSERT_SESSION] {
+        for statement in ["VACUUM ANALYZE", "CHECKPOINT"] {
             owner.batch_execute(statement).await.expect("done");
         }
-        Self { bench, inbox_url }
+        inbox.sign_in(&bench).await;
+        Self { bench, inbox }
     }
 
     async fn run(&self, arguments: &[&str]) -> Run {
@@ -240,18 +225,8 @@ impl Site {
         Run { cpu: cpu().saturating_sub(before), ..run }
     }
 
-    async fn get(&self, path: &str) -> reqwest::Response {
-        let browser = reqwest::Client::builder().no_proxy().build().expect("a client");
-        let request = browser.get(format!("{}{path}", self.inbox_url));
-        request.header("cookie", "session=bench").send().await.expect("a response")
-    }
-
-    async fn text(&self, path: &str) -> String {
-        self.get(path).await.text().await.expect("a page")
-    }
-
     async fn download(&self) -> Run {
-        let mut response = self.get("/history.csv").await;
+        let mut response = self.inbox.get("/history.csv").await;
         let mut run = Run::default();
         while let Some(chunk) = response.chunk().await.expect("a complete file") {
             run.lines += count_lines(&chunk);

@@ -119,6 +119,7 @@ impl Default for Deployment {
 }
 
 pub mod calls;
+pub mod inbox;
 pub mod measure;
 pub mod place;
 pub mod relay;
