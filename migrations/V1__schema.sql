@@ -151,7 +151,6 @@ CREATE TABLE approval_authority.approvals (
     escalate_after_ms  jsonb       NOT NULL DEFAULT '[]',
     policy_digest      text        NOT NULL,
     display_digest     text,
-    recent_denials     integer     NOT NULL,
     create_time        timestamptz NOT NULL,
     approvers_from     jsonb       NOT NULL DEFAULT '[]',
     tags               jsonb,
@@ -251,8 +250,6 @@ COMMENT ON COLUMN approval_authority.approvals.policy_digest IS
 COMMENT ON COLUMN approval_authority.approvals.display_digest IS
     'Identifies the action''s display settings (title, money and diff) at the request. '
     'If the policy has changed them since, the request is shown with raw values';
-COMMENT ON COLUMN approval_authority.approvals.recent_denials IS
-    'Denials of the same workspace and action in the 24 hours before the request';
 COMMENT ON COLUMN approval_authority.approvals.create_time IS 'Time of the request';
 COMMENT ON COLUMN approval_authority.approvals.approvers_from IS
     'Required groups. Each entry needs a different approver, so a group can occur twice';
@@ -317,23 +314,30 @@ CREATE INDEX approvals_runs_idx
     WHERE consume_time IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_runs_idx IS 'Finds the earlier runs of an operation';
 CREATE INDEX approvals_action_runs_idx
-    ON approval_authority.approvals (workspace_id, action, namespace, id)
+    ON approval_authority.approvals (workspace_id, action, namespace, consume_time)
     WHERE consumed_by IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_action_runs_idx IS
-    'Finds the earlier run that a request is compared with';
-CREATE INDEX approvals_restored_idx ON approval_authority.approvals (request_hash, namespace)
+    'Finds the last run of an action in a workspace';
+CREATE INDEX approvals_restored_idx
+    ON approval_authority.approvals (request_hash, namespace, close_time)
     WHERE cancellation = '{"cause": "RESTORE"}';
 COMMENT ON INDEX approval_authority.approvals_restored_idx IS
     'Finds the approvals of an operation that may have run after a backup';
 -- The predicate cannot read the state, or no decision would be a HOT update. So it recognises a
 -- revocation by its actor: the requester withdraws, and an expiry has no actor.
-CREATE INDEX approvals_revoked_or_stopped_idx
-    ON approval_authority.approvals (coalesce(denial_hash, request_hash), namespace)
-    WHERE cancellation IS NULL AND closed_by <> requested_by OR cancellation ->> 'cause' = 'STOP';
+CREATE INDEX approvals_revoked_idx
+    ON approval_authority.approvals (coalesce(denial_hash, request_hash), namespace, close_time)
+    WHERE cancellation IS NULL AND closed_by <> requested_by;
+COMMENT ON INDEX approval_authority.approvals_revoked_idx IS
+    'Finds the last approval of an operation that a person revoked';
+CREATE INDEX approvals_stopped_idx
+    ON approval_authority.approvals (coalesce(denial_hash, request_hash), namespace, close_time)
+    WHERE cancellation ->> 'cause' = 'STOP';
+COMMENT ON INDEX approval_authority.approvals_stopped_idx IS
+    'Finds the last approval of an operation that a stop cancelled';
 -- Statistics would keep unsalted hashes after an erasure.
-ALTER INDEX approval_authority.approvals_revoked_or_stopped_idx ALTER COLUMN 1 SET STATISTICS 0;
-COMMENT ON INDEX approval_authority.approvals_revoked_or_stopped_idx IS
-    'Finds the approvals of an operation that a person revoked, or a stop cancelled';
+ALTER INDEX approval_authority.approvals_revoked_idx ALTER COLUMN 1 SET STATISTICS 0;
+ALTER INDEX approval_authority.approvals_stopped_idx ALTER COLUMN 1 SET STATISTICS 0;
 CREATE INDEX approvals_proxied_runs_idx
     ON approval_authority.approvals (denial_hash, namespace, consume_time)
     WHERE denial_hash IS NOT NULL AND consume_time IS NOT NULL;
@@ -407,7 +411,9 @@ CREATE TABLE approval_authority.denials (
     action       text COLLATE "C" NOT NULL,
     deny_time    timestamptz NOT NULL,
     cooldown_end timestamptz NOT NULL,
-    CONSTRAINT denials_pkey PRIMARY KEY (namespace, approval_id)
+    kind         text COLLATE "C" NOT NULL DEFAULT 'DENIED',
+    CONSTRAINT denials_pkey PRIMARY KEY (namespace, approval_id),
+    CONSTRAINT denials_kind_check CHECK (kind IN ('DENIED', 'LIFTED', 'CHANGE_REQUESTED'))
 );
 COMMENT ON TABLE approval_authority.denials IS
     'One row for each denied approval. A trigger on approvals writes them, so the service can '
@@ -421,12 +427,18 @@ COMMENT ON COLUMN approval_authority.denials.action IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.denials.deny_time IS 'When it was denied';
 COMMENT ON COLUMN approval_authority.denials.cooldown_end IS
     'Until then, requests with this hash are refused to everybody';
+COMMENT ON COLUMN approval_authority.denials.kind IS
+    'Whether it stands, was lifted, or only asked for a change. The gate does not read this';
 CREATE INDEX denials_denial_hash_idx
     ON approval_authority.denials (namespace, denial_hash, cooldown_end);
 COMMENT ON INDEX approval_authority.denials_denial_hash_idx IS 'Finds the denial of a request';
+CREATE INDEX denials_operation_idx
+    ON approval_authority.denials (kind, denial_hash, namespace, deny_time);
+COMMENT ON INDEX approval_authority.denials_operation_idx IS
+    'Finds an operation''s last denial of each kind';
 CREATE INDEX denials_action_idx
-    ON approval_authority.denials (namespace, workspace_id, action, deny_time);
-COMMENT ON INDEX approval_authority.denials_action_idx IS 'Counts recent denials';
+    ON approval_authority.denials (namespace, workspace_id, action, kind, deny_time);
+COMMENT ON INDEX approval_authority.denials_action_idx IS 'Finds an action''s recent denials';
 
 CREATE TABLE approval_authority.lifted_denials (
     namespace   text COLLATE "C" NOT NULL,
@@ -1602,10 +1614,12 @@ CREATE FUNCTION approval_authority.record_denial() RETURNS trigger
 AS $$
 BEGIN
     INSERT INTO approval_authority.denials (
-        namespace, denial_hash, approval_id, workspace_id, action, deny_time, cooldown_end)
+        namespace, denial_hash, approval_id, workspace_id, action, deny_time, cooldown_end, kind)
     VALUES (
         NEW.namespace, coalesce(NEW.denial_hash, NEW.request_hash), NEW.id, NEW.workspace_id,
-        NEW.action, NEW.decide_time, NEW.cooldown_end);
+        NEW.action, NEW.decide_time, NEW.cooldown_end,
+        CASE WHEN NEW.cooldown_end = NEW.decide_time AND NEW.deny_cooldown_ms > 0
+            THEN 'CHANGE_REQUESTED' ELSE 'DENIED' END);
     RETURN NULL;
 END
 $$;
@@ -1619,7 +1633,7 @@ CREATE FUNCTION approval_authority.lift_denial() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    UPDATE approval_authority.denials AS d SET cooldown_end = NEW.cooldown_end
+    UPDATE approval_authority.denials AS d SET cooldown_end = NEW.cooldown_end, kind = 'LIFTED'
     WHERE d.namespace = NEW.namespace AND d.approval_id = NEW.id;
     RETURN NULL;
 END
@@ -1850,12 +1864,12 @@ INSERT INTO approval_authority.logs (namespace, epoch) VALUES ('sample', gen_ran
 INSERT INTO approval_authority.approvals (
     namespace, id, workspace_id, action, context,
     request_hash, requested_by, on_behalf_of, reason,
-    approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+    approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
     create_time, state, version, expire_time,
     decide_time, consume_time, consumed_by, consumed_key, cooldown_end, close_time)
 SELECT 'sample', gen_random_uuid(), 'workspace-' || n % 500, 'action-' || n % 4, '{}',
     sha256(convert_to(n::text, 'UTF8')), 'tokens:backend-' || n % 3, '', '',
-    1, 3600000, 1, '', 0,
+    1, 3600000, 1, '',
     t.time, s.state, 3, t.time + interval '1 hour',
     CASE WHEN s.state IN ('PENDING', 'EXPIRED') THEN NULL ELSE t.time END,
     CASE WHEN s.state = 'CONSUMED' THEN t.time END,

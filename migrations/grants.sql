@@ -27,7 +27,7 @@ GRANT SELECT, INSERT ON approval_authority.events TO approval_authority_service;
 GRANT SELECT,
     INSERT (namespace, id, workspace_id, action, context, request_hash, requested_by,
         requester_alias, on_behalf_of, reason, approvals_required, self_approval, approved_ttl_ms,
-        deny_cooldown_ms, escalate_after_ms, policy_digest, recent_denials, create_time,
+        deny_cooldown_ms, escalate_after_ms, policy_digest, create_time,
         approvers_from, tags, condition, state, version, expire_time, escalated_to, escalate_time,
         denial_hash, series_hash, first_request_time, budget_excess, stale_time, display_digest),
     UPDATE (state, version, verdicts, additional_reasons, expire_time, decide_time, consume_time,

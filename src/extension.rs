@@ -32,7 +32,6 @@ pub mod auth {
 /// The notifier's view of the database.
 pub mod deliveries {
     pub use approval_store::{
-        approvals::runs::EarlierRuns,
         endpoints::{Backlog, EndpointLease, LEASE, MAX_RETRY_WAIT, Retry},
         log::{Position, changed::ChangedLogs, events::LoggedEvent, tails::TailPage},
         views::Deliveries,

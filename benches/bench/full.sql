@@ -13,10 +13,10 @@ WITH request AS MATERIALIZED (
     ) AS t
 ), written AS (
     INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
-        on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+        on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
         create_time, state, version, verdicts, expire_time, decide_time, consume_time, consumed_by, cooldown_end, result)
     SELECT 'default', r.id, r.workspace_id, 'delete_workspace', r.context, sha256(convert_to(r.context, 'UTF8')),
-        'tokens:backend', '', 'nobody has used it since May', 1, 3600000, 900000, repeat('0f', 32), 0, r.time, r.state, 5,
+        'tokens:backend', '', 'nobody has used it since May', 1, 3600000, 900000, repeat('0f', 32), r.time, r.state, 5,
         CASE WHEN r.state = 'EXPIRED' THEN '[]' ELSE jsonb_build_array(jsonb_build_object('approver', 'tokens:alice',
             'decision', CASE r.state WHEN 'DENIED' THEN 'DENY' ELSE 'APPROVE' END, 'reason', 'as agreed', 'time', r.time)) END,
         r.time + interval '1 hour', CASE WHEN r.state <> 'EXPIRED' THEN r.time END,
@@ -25,11 +25,11 @@ WITH request AS MATERIALIZED (
     FROM request AS r
 ), open AS (
     INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
-        on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+        on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
         create_time, state, version, expire_time, escalated_to, escalate_time)
     SELECT 'default', r.open_id, 'w' || (r.n / 10) % {workspaces}, 'delete_workspace',
         '{{"open":' || r.n || '}}', sha256(convert_to('open' || r.n, 'UTF8')), 'tokens:backend', '',
-        'nobody has used it since May', 1, 3600000, 900000, repeat('0f', 32), 0, r.opened, 'PENDING', 2,
+        'nobody has used it since May', 1, 3600000, 900000, repeat('0f', 32), r.opened, 'PENDING', 2,
         now() + interval '30 days', 'root', now() + interval '20 days'
     FROM request AS r WHERE r.n % 10 = 0
     RETURNING namespace, id, workspace_id, request_hash, requested_by, on_behalf_of, action, escalate_time

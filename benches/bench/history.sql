@@ -11,10 +11,10 @@ CROSS JOIN LATERAL (
     SELECT timestamptz '{start}' + (timestamptz '{end}' - timestamptz '{start}') * ((n - 0.5) / ({rows} * 10 / 9)) AS time
 ) AS t;
 INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by, on_behalf_of, reason,
-    approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials, create_time, state, version, verdicts, expire_time,
+    approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, create_time, state, version, verdicts, expire_time,
     decide_time, consume_time, consumed_by, cooldown_end)
 SELECT 'default', r.id, r.workspace_id, 'refund', r.context, sha256(convert_to(r.context, 'UTF8')), 'tokens:backend', 'sam',
-    'the parcel arrived broken', 1, 3600000, 900000, repeat('0f', 32), 0, r.time, r.state, 3,
+    'the parcel arrived broken', 1, 3600000, 900000, repeat('0f', 32), r.time, r.state, 3,
     jsonb_build_array(jsonb_build_object('approver', 'tokens:alice', 'decision', CASE r.state WHEN 'DENIED' THEN 'DENY' ELSE 'APPROVE' END,
         'reason', 'saw the photo', 'time', r.time + interval '5 minutes')),
     r.time + interval '1 hour', r.time + interval '5 minutes', CASE r.state WHEN 'CONSUMED' THEN r.time + interval '30 minutes' END,

@@ -288,7 +288,7 @@ impl Bench {
             "COPY (SELECT e.revision, e.type, e.workspace_id, e.actor, e.note, e.event_time, e.batch_id, e.state,
                 e.version, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
                 a.id, a.workspace_id, a.action, a.context, a.request_hash, a.requested_by, a.on_behalf_of, a.reason,
-                a.approvals_required, a.policy_digest, a.recent_denials, a.create_time
+                a.approvals_required, a.policy_digest, a.create_time
             FROM approval_authority.events AS e
             JOIN approval_authority.approvals AS a ON a.namespace = e.namespace AND a.id = e.approval_id
             WHERE e.namespace = '{namespace}' ORDER BY e.revision) TO STDOUT"

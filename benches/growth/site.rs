@@ -242,10 +242,10 @@ fn fill(work: Work, size: usize) -> Option<String> {
     let approvals = |count: usize, state: &str| {
         format!(
             "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
-                on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+                on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
                 create_time, state, version, expire_time)
             SELECT l.namespace, lpad(to_hex(n), 32, '0')::uuid, 'w1', 'delete_workspace', '{{}}', sha256(n::text::bytea),
-                'tokens:backend', '', '', 1, 1, 1, '', 0, now(), '{state}', 1, now() + interval '1 day'
+                'tokens:backend', '', '', 1, 1, 1, '', now(), '{state}', 1, now() + interval '1 day'
             FROM approval_authority.logs AS l CROSS JOIN generate_series(1, {count}) AS n;"
         )
     };

@@ -23,7 +23,7 @@ use approval_policy::{
     severity::Severity,
     title::{Description, Style},
 };
-use approval_store::{approvals::runs::EarlierRuns, workspaces::Workspace};
+use approval_store::workspaces::Workspace;
 use jiff::{SignedDuration, Timestamp};
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 
@@ -130,7 +130,6 @@ fn without_highlights(
         consumed_by: name(status.consumption.as_ref().map(|c| &c.by)),
         result: status.result.map_or(proto::OperationResult::Unspecified, result).into(),
         policy_digest: request.policy_digest.to_string(),
-        recent_denials: request.recent_denials.cast_signed(),
         version: status.version.cast_signed(),
         self_approval: request.self_approval,
         title,
@@ -203,17 +202,6 @@ fn run(run: &Run, shown_with: &Operation) -> proto::Run {
         approval_id: name(run.approval_id.as_ref()),
         result: run.result.map_or(proto::OperationResult::Unspecified, result).into(),
         same_operation: run.operation == shown_with.request_hash,
-    }
-}
-
-pub fn repetition(runs: &EarlierRuns) -> proto::Repetition {
-    proto::Repetition {
-        last_run_time: runs.last_time.map(timestamp),
-        restore_time: runs.restore_time.map(timestamp),
-        revoke_time: runs.revoked.map(|request| timestamp(request.close_time)),
-        stop_time: runs.stopped.map(|request| timestamp(request.close_time)),
-        result: runs.last_result.map_or(proto::OperationResult::Unspecified, result).into(),
-        recent_count: runs.recent_count.cast_signed(),
     }
 }
 

@@ -27,6 +27,7 @@ pub mod convert;
 pub mod fields;
 pub mod grpc_status;
 pub mod links;
+pub mod notices;
 pub mod page_token;
 pub mod policy;
 

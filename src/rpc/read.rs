@@ -66,9 +66,8 @@ impl ApprovalService {
         })?;
         let _turn = self.page_turn(&caller).await?;
         let approval = self.visible(&caller, &namespace, id).await?;
-        let notices = self.notices_from_history(&caller, &approval).await?;
         let reader = self.detailed_reader(&caller, &approval, Timestamp::now()).await?;
-        Ok(proto::GetApprovalResponse { approval: Some(reader.message(&approval, &notices)?) })
+        Ok(proto::GetApprovalResponse { approval: Some(reader.message(&approval)?) })
     }
 
     /// Waits for the caller's turn to read a page with several statements: see
@@ -242,7 +241,7 @@ pub fn list_response(
         };
         let next_use = uses.peek().map(|event| event.used.id);
         if let Some(approval) = approvals.next_if(|approval| Some(approval.id()) > next_use) {
-            let message = reader.message(approval, &[])?;
+            let message = reader.message(approval)?;
             if !has_room_for(message.encoded_len()) {
                 break last;
             }

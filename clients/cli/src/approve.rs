@@ -8,9 +8,9 @@ use approval_client::proto::{
     Approval, ApprovalState, DecideRequest, DecideResponse, Decision, Eligibility, ErrorReason,
 };
 use approval_display as display;
-use approval_display::{StatusLine, notices::ineligible, state_word};
+use approval_display::{StatusLine, ineligible, state_word};
 use clap::Args;
-use jiff::{Timestamp, tz::TimeZone};
+use jiff::Timestamp;
 use tonic::Code;
 
 use super::{
@@ -143,7 +143,7 @@ async fn decide(
         let state = approval.state();
         let mut text = verdict_message(decision, &approval, approval.version == found.version);
         if let Some(notice) = display::notices::no_longer_gated(&found) {
-            text.push_str(&notice.text(TimeZone::system()));
+            text.push_str(&notice.message);
             text.push('\n');
         }
         output.print(&DecideResponse { approval: Some(approval) }, || text)?;
@@ -189,7 +189,7 @@ impl Verdict {
     /// Shows the approval and asks. Returns the hash of the shown request if the answer is yes.
     async fn confirm(&self, approval: &Approval) -> Result<String, CommandFailure> {
         let rule = self.authority.rule_of(&approval.action).await?;
-        let earlier = self.authority.to_compare_with(approval, &rule).await?;
+        let earlier = self.authority.to_compare_with(approval).await;
         let comparison = describe::compare(approval, earlier.as_ref(), &rule)?;
         describe::full(approval, &rule, comparison.as_ref(), ComparisonDetail::Folded)?
             .print(io::stderr(), anstream::stderr().lock())?;
@@ -203,13 +203,8 @@ impl Verdict {
             _ => ("Deny", "not denied"),
         };
         // Repeat the notices, because the text above may have scrolled away.
-        let warning = comparison.and_then(|comparison| comparison.warning);
-        let warning = warning.map(|warning| warning.text(TimeZone::system()));
-        let notices: String = describe::notices(approval)
-            .into_iter()
-            .chain(warning)
-            .map(|line| line + "\n")
-            .collect();
+        let notices: String =
+            describe::notices(approval).into_iter().map(|line| line + "\n").collect();
         let question =
             format!("\n{notices}{verb}: {}? [y/N] ", describe::question(approval, &rule)?);
         match ask::ask(&question)?.to_ascii_lowercase().as_str() {

@@ -385,38 +385,16 @@ impl Authority {
     }
 
     /// For a pending request, the approval that the last run of its series consumed. Outside a
-    /// series, the newest earlier request for the same workspace and action that was approved.
+    /// series, the request for the same workspace and action that was last approved or used.
     ///
     /// `None` also if the caller may not see it, or retention has deleted it.
-    pub(super) async fn to_compare_with(
-        &self,
-        approval: &Approval,
-        rule: &ActionPolicy,
-    ) -> Result<Option<Approval>, CommandFailure> {
-        if approval.state() != ApprovalState::Pending {
-            return Ok(None);
+    pub(super) async fn to_compare_with(&self, approval: &Approval) -> Option<Approval> {
+        let id = approval.reader_view.as_ref().map_or("", |view| &view.compared_approval_id);
+        if id.is_empty() || approval.state() != ApprovalState::Pending {
+            return None;
         }
-        let found = match approval.last_run() {
-            Some(run) if !run.approval_id.is_empty() => self.get(&run.approval_id).await.map(Some),
-            // A requester can name its workspace `*`, but a list cannot filter by that.
-            None if rule.series.is_empty() && approval.workspace_id != "*" => {
-                let request = ListApprovalsRequest {
-                    workspace_ids: vec![approval.workspace_id.clone()],
-                    actions: vec![approval.action.clone()],
-                    states: vec![ApprovalState::Approved.into(), ApprovalState::Consumed.into()],
-                    before_id: approval.id.clone(),
-                    ..Default::default()
-                };
-                self.page(&request, 1).await.map(|mut page| page.approvals.pop())
-            }
-            Some(_) | None => Ok(None),
-        };
-        match found {
-            Err(failure) if failure.exit == Exit::Refused => Ok(None),
-            // The comparison says that the last run is not available.
-            Err(_) if approval.last_run().is_some() => Ok(None),
-            found => found,
-        }
+        // The server has sent the warnings, so a failure here must not prevent a decision.
+        self.get(id).await.ok()
     }
 
     /// Returns the newest approvals in these states, or in any state if there are none.

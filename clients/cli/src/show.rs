@@ -39,7 +39,7 @@ impl Show {
         match output {
             Output::Text => {
                 let rule = authority.rule_of(&approval.action).await?;
-                let earlier = authority.to_compare_with(&approval, &rule).await?;
+                let earlier = authority.to_compare_with(&approval).await;
                 let detail =
                     if self.full { ComparisonDetail::Full } else { ComparisonDetail::Folded };
                 let comparison = describe::compare(&approval, earlier.as_ref(), &rule)?;

@@ -67,7 +67,6 @@ impl Approval {
                     .into(),
                 self_approval: false,
                 policy_digest: "0f".repeat(32).into(),
-                recent_denials: 0,
                 series: None,
                 first_request_time: None,
                 excess: None,

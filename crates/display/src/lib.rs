@@ -19,9 +19,12 @@ pub use self::actor::{
     verdict_groups,
 };
 
+pub use self::eligibility::ineligible;
+
 mod actor;
 pub mod context;
 pub mod difference;
+mod eligibility;
 pub mod export;
 pub mod groups;
 pub mod notices;
@@ -350,10 +353,10 @@ pub fn title_names_user(approval: &Approval) -> bool {
 }
 
 /// A warning about the `highlight` strings in the context: `Contains "delete": 3 before, 4 after`.
-/// Empty if there are none. It quotes only the policy, so it is safe to show without the context.
-pub fn highlights(approval: &Approval) -> String {
+/// It quotes only the policy, so it is safe to show without the context.
+fn highlights(approval: &Approval) -> String {
     let found: Vec<String> = approval.highlights().iter().map(highlight_counts).collect();
-    if found.is_empty() { String::new() } else { format!("Contains {}", found.join("; ")) }
+    format!("Contains {}", found.join("; "))
 }
 
 fn highlight_counts(highlight: &Highlight) -> String {

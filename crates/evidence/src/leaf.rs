@@ -124,7 +124,6 @@ pub struct LeafTerms<'a> {
     pub policy_digest: Cow<'a, str>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub display_digest: Option<Cow<'a, str>>,
-    pub recent_denials: u32,
     pub create_time: i64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approvers_from: Vec<Cow<'a, str>>,
@@ -444,7 +443,6 @@ impl<'a> From<&'a Request> for LeafTerms<'a> {
             escalate_after_ms: request.escalate_after.iter().copied().map(milliseconds).collect(),
             policy_digest: (&*request.policy_digest).into(),
             display_digest: request.operation.display_digest.as_deref().map(Cow::Borrowed),
-            recent_denials: request.recent_denials,
             create_time: request.create_time.as_microsecond(),
             approvers_from: request.approvers_from.iter().map(|one| one.as_str().into()).collect(),
             condition: request.condition.as_deref().map(Cow::Borrowed),

@@ -255,7 +255,6 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
         policy_digest,
         // A receipt always shows the raw values.
         display_digest: _,
-        recent_denials,
         approvers_from,
         condition,
         tags,
@@ -271,9 +270,6 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
     let tags: Vec<&str> = tags.iter().map(|tag| tag.as_str()).collect();
     let lines = [
         first_request_time.map(|first| format!("first requested at {}", time(first))),
-        (*recent_denials > 0).then(|| {
-            format!("denials of this action and workspace in the 24 hours before: {recent_denials}")
-        }),
         Some(format!("approvers needed: {}", describe_quorum(approvals_required, approvers_from))),
         self_approval.then(|| "self-approval is allowed".to_owned()),
         condition.as_ref().map(|condition| format!("under the case {}", Sentence(condition))),
@@ -334,7 +330,7 @@ mod tests {
         let leaf = json!({"type": "REQUESTED", "stale_time": 2 * HOUR, "request": {
             "workspace_id": "w1", "action": "refund", "approvals_required": 2, "self_approval": true,
             "approved_ttl_ms": 900_000, "deny_cooldown_ms": 3_600_000, "escalate_after_ms": [60_000],
-            "policy_digest": "00ff", "recent_denials": 3, "create_time": 0, "approvers_from": ["corp:finance"],
+            "policy_digest": "00ff", "create_time": 0, "approvers_from": ["corp:finance"],
             "condition": "context.amount > 20", "tags": ["eu", "sandbox"], "first_request_time": 3 * HOUR}});
         let private = json!({"salt": null, "actor": "corp:7", "request": {
             "requested_by": "corp:7", "requester_alias": "bot", "on_behalf_of": "sam", "reason": "late",
@@ -352,7 +348,6 @@ denial hash: {denial}
 series: {series}
 stale: another operation of its series ran at 1970-01-01 02:00:00 UTC
 first requested at 1970-01-01 03:00:00 UTC
-denials of this action and workspace in the 24 hours before: 3
 approvers needed: 2, including 1 from corp:finance
 self-approval is allowed
 under the case context.amount > 20

@@ -74,7 +74,6 @@ fn events() -> Vec<Event> {
         escalate_after: [SignedDuration::from_hours(4)].into(),
         self_approval: false,
         policy_digest: "00ff".into(),
-        recent_denials: 0,
         series: None,
         first_request_time: None,
         excess: None,

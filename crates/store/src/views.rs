@@ -35,11 +35,13 @@ use approval_api::{
     names::{Namespace, WorkspaceId},
     selector::Selector,
 };
-use approval_core::{approval::Request, error::Error};
+use approval_core::{
+    approval::{Request, history::Ending},
+    error::Error,
+};
 
 use crate::{
     Store, StoreError,
-    approvals::runs::EarlierRuns,
     log::{Log, Position, changed::ChangedLogs, events::LoggedEvent, tails::TailPage},
 };
 
@@ -139,9 +141,11 @@ impl Deliveries {
         Ok(placements.remove(id).unwrap_or_default().path)
     }
 
-    /// See [`Store::earlier_runs`].
-    pub async fn earlier_runs(&self, request: &Request) -> Result<Option<EarlierRuns>, StoreError> {
-        let mut runs = self.store.earlier_runs(&request.namespace, &[request]).await?;
-        Ok(runs.remove(&request.id))
+    /// See [`Store::history`]. The endings neither name nor quote their requests, because the
+    /// readers of a message need no role.
+    pub async fn history(&self, request: &Request) -> Result<Vec<Ending>, StoreError> {
+        let history = self.store.history(&request.namespace, &[request], 1).await?;
+        let endings = history.into_values().flatten();
+        Ok(endings.map(|ending| Ending { request: None, ..ending }).collect())
     }
 }

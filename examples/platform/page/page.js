@@ -57,7 +57,9 @@ function card(approval, members) {
   if (approvers.length) $(".requester", card).append(` Approved by ${approvers.join(", ")}.`);
   $("blockquote", card).textContent = reasons.map((reason) => `The agent says: ${visible(reason)}`).join("\n");
   $("pre", card).textContent = Object.keys(context).length ? visible(JSON.stringify(context, null, 2)) : "";
-  $(".notices", card).textContent = (readerView.notices ?? []).map((notice) => notice.message).join("\n");
+  $(".notices", card).textContent = (readerView.notices ?? [])
+    .map(({ message, quote }) => (quote ? `${message} “${visible(quote)}”` : message))
+    .join("\n");
   $(".obstacle", card).textContent =
     OBSTACLES[readerView.approve] ?? `You cannot approve: ${words(readerView.approve)}.`;
   for (const button of card.querySelectorAll("button")) {

@@ -157,14 +157,12 @@ impl Inbox {
         let can_list = caller.scope_for(Rpc::ListApprovals, namespace).is_some();
         let has_receipt = self.service.may_read_receipt(&reader, &approval).await?;
         let breadcrumbs = self.service.breadcrumbs(&reader, &approval).await?;
-        let earlier = self.service.to_compare_with(&caller, &approval).await?;
+        let earlier = reader.compared().cloned();
         let mut card = Card::new(&approval, &reader);
         let needs_passkey = user.has_passkey() && card.buttons != card.buttons.after_login();
         if needs_passkey {
             card.buttons = card.buttons.after_login();
         }
-        let denied = self.service.previous_denial(&caller, &approval).await?;
-        card.previous_denial = denied.map(|denied| reader.summary(&denied));
         let stops = match approval.erase_time {
             None => stop_links(&caller, &approval, path),
             Some(_) => Vec::new(),

@@ -3,28 +3,33 @@
 use std::collections::{BTreeSet, HashMap};
 
 use approval_api::{
-    names::{Namespace, WorkspaceId},
-    proto::{self, NoticeKind},
+    names::{Namespace, Text, WorkspaceId},
+    proto,
 };
 use approval_core::{
-    approval::{Approval, ApprovalView, State, workspace::Placement},
+    approval::{
+        Approval, ApprovalView, State,
+        history::{Ending, EndingKind},
+        workspace::Placement,
+    },
     error::Error,
 };
-use approval_display::{self as display, notices::Notice};
 use approval_engine::auth::{Caller, Scope, permissions::Rpc};
-use approval_policy::{
-    title::{Description, Style},
-    unshown::Unshown,
-};
-use approval_store::approvals::runs::EarlierRuns;
+use approval_policy::title::{Description, Style};
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::ApprovalService;
-use crate::proto::{convert, policy::policy_change};
+use crate::proto::{
+    convert,
+    notices::{Background, add_notices},
+    policy::policy_change,
+};
 
-mod earlier;
 mod eligibility;
+
+/// Every request of a list can quote several reasons.
+const MAX_LISTED_QUOTE_CHARS: usize = 200;
 
 /// A caller, and the facts about a page of approvals that they may see.
 pub struct Reader<'a> {
@@ -35,10 +40,10 @@ pub struct Reader<'a> {
     placements: HashMap<WorkspaceId, Placement>,
     names: HashMap<WorkspaceId, String>,
     /// By the id of the pending request.
-    runs: HashMap<Uuid, EarlierRuns>,
-    /// Only [`ApprovalService::detailed_reader`] sets this and `earlier_requests`.
+    history: HashMap<Uuid, Vec<Ending>>,
+    /// Only [`ApprovalService::detailed_reader`] sets this and `compared`.
     stop: Option<proto::Stop>,
-    earlier_requests: Vec<proto::EarlierRequest>,
+    compared: Option<ApprovalView>,
 }
 
 impl ApprovalService {
@@ -50,20 +55,40 @@ impl ApprovalService {
         approvals: &[ApprovalView],
         now: Timestamp,
     ) -> Result<Reader<'a>, Error> {
-        let workspaces = approvals.iter().map(|one| one.request.operation.workspace_id.clone());
-        let workspaces = Vec::from_iter(workspaces.collect::<BTreeSet<_>>());
-        let pending = approvals.iter().filter(|one| one.state() == State::Pending);
-        let pending: Vec<_> = pending.map(|one| &*one.request).collect();
+        self.read_facts(caller, namespace, approvals, now, MAX_LISTED_QUOTE_CHARS).await
+    }
+
+    async fn read_facts<'a>(
+        &self,
+        caller: &'a Caller,
+        namespace: &Namespace,
+        approvals: &[ApprovalView],
+        now: Timestamp,
+        max_quote_chars: usize,
+    ) -> Result<Reader<'a>, Error> {
         let store = self.store.for_reader(caller.principal());
+        let scope = caller.scope_for(Rpc::ListApprovals, namespace);
+        let mut history = HashMap::new();
+        if scope.is_some() {
+            let pending = approvals.iter().filter(|one| one.state() == State::Pending);
+            let pending: Vec<_> = pending.map(|one| &*one.request).collect();
+            history = store.history(namespace, &pending, max_quote_chars).await?;
+        }
+        let mut workspaces: BTreeSet<&WorkspaceId> =
+            approvals.iter().map(|one| &one.request.operation.workspace_id).collect();
+        // A variant of a proxied request can be in another workspace.
+        let earlier = history.values().flatten().flat_map(|ending| &ending.request);
+        workspaces.extend(earlier.map(|request| &request.workspace_id));
+        let workspaces: Vec<WorkspaceId> = workspaces.into_iter().cloned().collect();
         let reader = Reader {
             caller,
             now,
-            scope: caller.scope_for(Rpc::ListApprovals, namespace),
+            scope,
             placements: store.placements(namespace, &workspaces).await?,
             names: store.registered_names(namespace, &workspaces).await?,
-            runs: store.earlier_runs(namespace, &pending).await?,
+            history,
             stop: None,
-            earlier_requests: Vec::new(),
+            compared: None,
         };
         caller.check_again()?;
         Ok(reader)
@@ -78,16 +103,45 @@ impl ApprovalService {
         now: Timestamp,
     ) -> Result<Reader<'a>, Error> {
         let namespace = &approval.request.namespace;
+        let approvals = std::slice::from_ref(approval);
         let mut reader =
-            self.reader(caller, namespace, std::slice::from_ref(approval), now).await?;
-        if reader.may_list(approval) && approval.erase_time.is_none() {
-            reader.stop = self.cancelling_stop(caller, approval).await?;
-            if let Some(runs) = reader.runs.get(&approval.id()) {
-                reader.earlier_requests = self.earlier_requests(caller, approval, runs).await?;
-            }
-            caller.check_again()?;
+            self.read_facts(caller, namespace, approvals, now, Text::MAX_CHARS).await?;
+        if !reader.may_list(approval) || approval.erase_time.is_some() {
+            return Ok(reader);
         }
+        reader.stop = self.cancelling_stop(caller, approval).await?;
+        for ending in reader.history.values_mut().flatten() {
+            if ending.kind == EndingKind::Stopped
+                && let Some(request) = &mut ending.request
+                && let Some(stopped) = self.if_visible(caller, namespace, request.id).await?
+                && let Some(stop) = self.cancelling_stop(caller, &stopped).await?
+            {
+                request.quote = stop.reason;
+            }
+        }
+        let compared_id = match approval.request.series {
+            Some(_) => approval.annotations.last_run.as_ref().and_then(|run| run.approval_id),
+            None => self.store.for_reader(caller.principal()).last_approved(approval).await?,
+        };
+        if let Some(id) = compared_id {
+            reader.compared = self.if_visible(caller, namespace, id).await?;
+        }
+        caller.check_again()?;
         Ok(reader)
+    }
+
+    /// `None` if retention has deleted the approval, or the caller may not see it.
+    async fn if_visible(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        id: Uuid,
+    ) -> Result<Option<ApprovalView>, Error> {
+        match self.visible(caller, namespace, id).await {
+            Ok(approval) => Ok(Some(approval)),
+            Err(Error::ApprovalNotFound) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// The display names of the [visible path](Reader::visible_path) of an approval, from the top.
@@ -116,7 +170,11 @@ impl<'a> Reader<'a> {
 
     /// An approval's workspace and its ancestors.
     pub fn path(&self, approval: &Approval) -> &[WorkspaceId] {
-        match self.placements.get_key_value(&approval.request.operation.workspace_id) {
+        self.path_of(&approval.request.operation.workspace_id)
+    }
+
+    fn path_of(&self, workspace: &WorkspaceId) -> &[WorkspaceId] {
+        match self.placements.get_key_value(workspace) {
             // An unregistered workspace is a root.
             Some((id, placement)) if placement.path.is_empty() => std::slice::from_ref(id),
             Some((_, placement)) => &placement.path,
@@ -138,15 +196,31 @@ impl<'a> Reader<'a> {
         &path[..length.min(path.len())]
     }
 
-    /// Why a pending request cannot be approved, if the policy names too few approvers.
-    pub fn blocked_reason(&self, approval: &Approval) -> Option<String> {
-        let placement = self.placements.get(&approval.request.operation.workspace_id)?;
-        self.caller.policy().blocked_reason(approval, &placement.path)
+    /// See [`proto::ReaderView::compared_approval_id`].
+    pub fn compared(&self) -> Option<&ApprovalView> {
+        self.compared.as_ref()
     }
 
     /// False for a requester that sees only its own approvals there.
     pub(super) fn may_list(&self, approval: &Approval) -> bool {
-        self.scope.as_ref().is_some_and(|scope| scope.covers(self.path(approval)))
+        self.may_list_workspace(&approval.request.operation.workspace_id)
+    }
+
+    fn may_list_workspace(&self, workspace: &WorkspaceId) -> bool {
+        self.scope.as_ref().is_some_and(|scope| scope.covers(self.path_of(workspace)))
+    }
+
+    /// Empty unless the caller may list the approval. It links and quotes only the requests that
+    /// the caller may read.
+    fn visible_history(&self, approval: &Approval) -> Vec<Ending> {
+        if !self.may_list(approval) {
+            return Vec::new();
+        }
+        let mut history = self.history.get(&approval.id()).cloned().unwrap_or_default();
+        for ending in &mut history {
+            ending.request.take_if(|request| !self.may_list_workspace(&request.workspace_id));
+        }
+        history
     }
 
     /// Empty if the workspace has no name, or the caller may not know it.
@@ -177,9 +251,8 @@ impl<'a> Reader<'a> {
         if !name.is_empty() {
             summary.title = description.title(name, Style::PLAIN);
         }
-        let runs = self.runs.get(&approval.id()).filter(|_| self.may_list(approval));
+        let placement = self.placements.get(&operation.workspace_id);
         if policy.reads_placement(&operation.action) {
-            let placement = self.placements.get(&operation.workspace_id);
             let change = policy_change(approval, policy, placement);
             summary.display_hints.get_or_insert_default().set_policy_change(change);
         }
@@ -188,43 +261,23 @@ impl<'a> Reader<'a> {
             deny: self.may_deny(approval).into(),
             workspace_display_name: name.to_owned(),
             notices: Vec::new(),
-            repetition: runs.map(convert::repetition),
             stop: self.stop.clone(),
-            earlier_requests: self.earlier_requests.clone(),
+            compared_approval_id: self
+                .compared()
+                .map(|one| one.id().to_string())
+                .unwrap_or_default(),
         });
+        let background = Background {
+            path: placement.map_or(&[], |placement| &placement.path),
+            history: &self.visible_history(approval),
+            compared: self.compared.as_deref(),
+        };
+        add_notices(&mut summary, approval, &background, policy);
         summary
     }
 
-    /// An approval as the API returns it. `more` follows the notices that need no other approval.
-    pub fn message(
-        &self,
-        approval: &ApprovalView,
-        more: &[Notice],
-    ) -> Result<proto::Approval, Error> {
-        let mut summary = self.summary(approval);
-        let notices = self.notices(approval, &summary);
-        summary.reader_view.get_or_insert_default().notices =
-            notices.iter().chain(more).map(Notice::to_message).collect();
-        convert::with_context(summary, approval)
-    }
-
-    fn notices(&self, approval: &Approval, summary: &proto::Approval) -> Vec<Notice> {
-        let mut notices = display::notices::notices(summary);
-        if approval.state() != State::Pending {
-            return notices;
-        }
-        let mut warn = |kind, text: &str| {
-            if !text.is_empty() {
-                notices.push(Notice::warning(kind, format!("{}.", text.trim_end_matches('.'))));
-            }
-        };
-        warn(NoticeKind::Highlights, &display::highlights(summary));
-        if let Some(why) = self.blocked_reason(approval) {
-            warn(NoticeKind::TooFewApprovers, &format!("This cannot be approved: {why}"));
-        }
-        if let Some(unshown) = Unshown::of(&approval.request.operation.context) {
-            warn(NoticeKind::NotShown, unshown.warning());
-        }
-        notices
+    /// An approval as the API returns it.
+    pub fn message(&self, approval: &ApprovalView) -> Result<proto::Approval, Error> {
+        convert::with_context(self.summary(approval), approval)
     }
 }

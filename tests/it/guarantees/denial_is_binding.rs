@@ -104,15 +104,10 @@ async fn a_denial_holds_for_all_requesters_during_the_cooldown() {
     otherwise.context = Some(context(&[("force", 1.0)]));
     let otherwise = backend.ask(otherwise).await.expect("held");
     assert_eq!(otherwise.outcome(), Outcome::Pending, "another context");
-    assert_eq!(otherwise.approval.unwrap().recent_denials, 1, "and those who decide are told");
 
     database.move_clock("16 minutes").await;
     let anew = backend.require("w1", "delete_workspace").await;
     assert_eq!(outcome_and_state(&anew), (Outcome::Pending, ApprovalState::Pending));
-    assert_eq!(anew.approval.unwrap().recent_denials, 1);
-    database.move_clock("25 hours").await;
-    let next_day = other.require("w1", "delete_workspace").await;
-    assert_eq!(next_day.approval.unwrap().recent_denials, 0);
 }
 
 #[tokio::test]
@@ -229,7 +224,7 @@ async fn requester_reads_the_reason_of_a_denial_that_allows_a_retry() {
     for _ in 0..2 {
         let retry = backend.require("w1", "delete_workspace").await.approval.expect("held");
         assert_ne!(retry.id, first);
-        assert_eq!((retry.state(), retry.recent_denials), (ApprovalState::Pending, 1));
+        assert_eq!(retry.state(), ApprovalState::Pending);
         assert_eq!(retry.previous_denial_reason, "take a backup first");
     }
     let other = backend.ask(on_behalf_of("sam")).await.expect("held").approval.expect("held");

@@ -126,10 +126,10 @@ async fn related_requests_count_towards_the_limit_unless_a_command_is_alone() {
     let duplicates = format!(
         "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context,
             request_hash, requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms,
-            deny_cooldown_ms, policy_digest, recent_denials, create_time, state, version,
+            deny_cooldown_ms, policy_digest, create_time, state, version,
             expire_time, verdicts)
         SELECT namespace, gen_random_uuid(), workspace_id, action, '{{}}', request_hash,
-            requested_by, 'person ' || n, '', 2, approved_ttl_ms, deny_cooldown_ms, policy_digest, 0,
+            requested_by, 'person ' || n, '', 2, approved_ttl_ms, deny_cooldown_ms, policy_digest,
             create_time, state, version, expire_time, jsonb_build_array(jsonb_build_object(
                 'approver', 'tokens:bob', 'decision', 'APPROVE', 'reason', reason,
                 'time', create_time))

@@ -85,7 +85,7 @@ async fn insights_count_commands_by_rule() {
 
 /// All commands are one action, so the previous request can be another command.
 #[tokio::test]
-async fn earlier_denial_names_its_command_if_that_was_another_one() {
+async fn question_about_another_command_says_so() {
     let site = Site::with_policy(POLICY).await;
     let denied = site.ask(run("dropdb shop")).await.approval.expect("held");
     let deny = ["deny", &denied.id, "--request-hash", &denied.request_hash];
@@ -93,7 +93,7 @@ async fn earlier_denial_names_its_command_if_that_was_another_one() {
     assert_eq!(Person::of("bob", site.process.address).runs(&deny).await.code, Some(0));
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = format!("/approvals/{}", id(&site.ask(run("dropdb test")).await));
-    check(&alice.read(&page).await, &["previous request (<bdi>dropdb shop", "back it up"], &[]);
+    check(&alice.read(&page).await, &["another operation", &denied.id, "back it up"], &[]);
 }
 
 #[tokio::test]

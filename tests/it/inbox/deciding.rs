@@ -116,14 +116,18 @@ async fn approver_asks_for_a_change_to_their_own_request() {
     let again = site.ask(asked).await;
     assert_eq!(again.outcome(), Outcome::Pending);
     phone.open(&site.url(&format!("/approvals/{}", id(&again)))).await;
-    phone.see("An approver denied the previous request").await;
+    phone.see("An approver asked for a change to this operation").await;
     let bob = Person::of("bob", site.process.address);
     let shown = bob.runs(&["show", &id(&again)]).await;
     assert!(shown.out.contains("Too risky"), "{shown:?}");
     let mut terminal = bob.types(&["approve", &id(&again)]);
     terminal.shows("[y/N]").await;
     terminal.types("n\n");
-    check(&terminal.ends().await.1, &["denied the previous request", "Too risky", "[y/N]"], &[]);
+    check(
+        &terminal.ends().await.1,
+        &["asked for a change to this operation", "Too risky", "[y/N]"],
+        &[],
+    );
     assert_eq!(again.approval.expect("held").previous_denial_reason, "Too risky");
 }
 

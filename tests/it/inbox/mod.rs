@@ -12,6 +12,7 @@ mod insights;
 mod large_contexts;
 mod long_requests;
 mod night;
+mod notices;
 mod one_screen;
 mod openid;
 mod pages;
@@ -32,11 +33,10 @@ use approval_client::proto::{RequireApprovalRequest, RequireApprovalResponse};
 use crate::{
     browser::Browser,
     database::Database,
-    fixture::Fixture,
     harness::{Caller, id},
     port::unused_host,
     provider::{Provider, SECRET},
-    server::{Process, policy_text},
+    server::{Process, ServerBuilder, policy_text},
 };
 
 /// Makes the approvers of the provider approvers of the service.
@@ -63,13 +63,18 @@ impl Site {
 
     /// With more in its policy, and in its configuration.
     async fn with(more: &str, config: &str) -> Self {
-        let address = unused_host();
-        let provider = Provider::start().await;
         let hosts = "link_hosts = [\"git.example.com\"]";
         let policy = format!("{hosts}\n{}{APPROVERS}{more}", policy_text());
+        Self::on(Database::new().await, &policy, config).await
+    }
+
+    async fn on(database: Database, policy: &str, config: &str) -> Self {
+        let address = unused_host();
+        let provider = Provider::start().await;
         let config = provider.config(address) + config;
-        let Fixture { database, server: process, backend, .. } =
-            Fixture::spawn_with(|server| server.policy(&policy).config(&config)).await;
+        let process =
+            ServerBuilder::new(&database.url).policy(policy).config(&config).spawn().await;
+        let backend = process.caller("backend").await;
         process.write("client-secret", &format!("{SECRET}\n"));
         Self { address, process, provider, backend, database }
     }

@@ -189,10 +189,10 @@ async fn request_is_compared_with_its_last_run_or_the_last_approved_request() {
 }
 
 #[tokio::test]
-async fn terminal_compares_neither_with_a_later_request_nor_before_the_first_run() {
+async fn terminal_compares_with_the_last_approved_request_but_in_a_series_only_with_a_run() {
     let site = Site::with_policy("\n[actions.run]\n[actions.resize]\nseries_key = []\n").await;
     let bob = site.process.caller("bob").await;
-    for (action, expected) in [("run", [false, true]), ("resize", [false, false])] {
+    for (action, expected) in [("run", [true, true]), ("resize", [false, false])] {
         let hold = async |size: u32| {
             id(&site.ask(request_with("w1", action, json!({ "size": size }))).await)
         };

@@ -399,7 +399,7 @@ actions = ["*"]
     assert_eq!((answer.outcome(), answer.blocked_reason.as_str()), (Outcome::Pending, why));
     let message = phone.next().await.json();
     let text = message["text"].as_str().expect("a text");
-    assert!(text.contains(&format!("\nCannot be approved: `{why}`\n")), "{text}");
+    assert!(text.contains(&format!("`This cannot be approved: {why}.`\n")), "{text}");
     let page = format!("/approvals/{}", id(&answer));
     let alice = Reader::new(&site, "alice", &[]).await;
     check(&alice.read(&page).await, &[&format!("This cannot be approved: {why}.")], &[]);

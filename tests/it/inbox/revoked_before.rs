@@ -2,7 +2,7 @@
 
 use approval_api::{digest::RequestHash, names::Namespace};
 use approval_client::proto::{ApprovalState, NoticeKind, Outcome};
-use approval_core::approval::Decision;
+use approval_core::approval::{Decision, history::EndingKind};
 use approval_display::short_id;
 use serde_json::json;
 
@@ -51,8 +51,7 @@ async fn page_and_show_have_the_links_and_the_reason_but_the_list_does_not() {
     check(&list.out, &["An approver revoked"], &[REASON]);
 
     let own = site.backend.get(&again).await.unwrap().reader_view.unwrap();
-    assert!(own.notices.is_empty() && own.earlier_requests.is_empty(), "{own:?}");
-    assert_eq!(own.repetition, None);
+    assert!(own.notices.is_empty() && own.compared_approval_id.is_empty(), "{own:?}");
 }
 
 #[tokio::test]
@@ -108,8 +107,8 @@ async fn subtrees_approver_is_warned_of_a_stop_above_without_its_reason() {
     let lead = server.caller("tree-approver").await;
     for (reader, stop_reason) in [(alice, "an agent runs wild"), (lead, "")] {
         assert!(is_warned(&reader, &again, NoticeKind::StoppedBefore).await);
-        let earlier = reader.get(&again).await.unwrap().reader_view.unwrap().earlier_requests;
-        let reasons: Vec<&str> = earlier.iter().map(|request| request.reason.as_str()).collect();
+        let earlier = reader.get(&again).await.unwrap().reader_view.unwrap().notices;
+        let reasons: Vec<&str> = earlier.iter().map(|notice| notice.quote.as_str()).collect();
         assert_eq!(reasons, [REASON, stop_reason]);
         let view = reader.get(&stopped).await.unwrap().reader_view.unwrap();
         assert_eq!(view.stop.unwrap().reason, stop_reason);
@@ -130,8 +129,8 @@ async fn variants_of_a_proxied_request_share_the_warning() {
     let namespace = Namespace::default_namespace();
     let id = service.hold(variant(2)).await;
     let again = service.store.approval(&namespace, id).await.unwrap().unwrap();
-    let history = async || service.store.earlier_runs(&namespace, &[&again.request]).await.unwrap();
-    assert!(history().await[&id].revoked.is_some());
+    let history = async || service.store.history(&namespace, &[&again.request], 200).await.unwrap();
+    assert_eq!(history().await[&id][0].kind, EndingKind::Revoked);
 
     service.decide(service.hold(variant(3)).await, Decision::Approve).await.unwrap();
     service.require(variant(3)).await.unwrap();

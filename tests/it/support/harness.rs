@@ -207,6 +207,19 @@ impl Caller {
         self.decide(id, Decision::Deny).await.expect("denied")
     }
 
+    /// Denies without a cooldown.
+    pub async fn ask_for_change(&self, id: &str, question: &str) -> proto::Approval {
+        let request = proto::DecideRequest {
+            namespace: self.namespace.clone(),
+            approval_id: id.to_owned(),
+            decision: Decision::Deny.into(),
+            reason: question.to_owned(),
+            allow_retry: true,
+            ..Default::default()
+        };
+        self.approvals.clone().decide(request).await.unwrap().into_inner().approval.unwrap()
+    }
+
     pub async fn lift(&self, id: &str) -> Result<(), Status> {
         let request = proto::LiftDenialRequest {
             namespace: self.namespace.clone(),

@@ -12,13 +12,12 @@ use approval_client::proto::{
 };
 use approval_display as display;
 use approval_display::{
-    notices::{Notice, blocked_by_policy, revoked_before, stopped_before},
     quorum::any_of,
     record::{self, HistoryRecord},
     short_id,
 };
 use clap::{Args, ValueEnum};
-use jiff::{Timestamp, tz::TimeZone};
+use jiff::Timestamp;
 
 use crate::{
     authority::{Authority, CALL_TIMEOUT, CommonArgs, ConnectionArgs},
@@ -26,7 +25,7 @@ use crate::{
     history::export::Export,
     output::{
         TITLE, colour,
-        describe::{abbreviate, after, heading, notices, row_note, shorten, statement},
+        describe::{abbreviate, after, heading, notices, row_note, sentence, shorten, statement},
         groups,
         listing::Listing,
         paged, print_stderr, times,
@@ -335,20 +334,17 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
     let ended =
         statement(line.by.name(), &times::date(line.time), &line.note, &abbreviate(&line.reason));
     let ended = line.time.map(|_| format!("{state} {ended}")).unwrap_or_default();
-    let warning =
-        |notice: Option<Notice>| notice.map(|it| it.text(TimeZone::system())).unwrap_or_default();
-    vec![
+    let mut parts = vec![
         operation,
         listing.difference(approval),
         requested,
         abbreviate(&approval.reason),
         after("approved by ", &display::approvers(approval)),
         ended,
-        warning(revoked_before(approval)),
-        warning(stopped_before(approval)),
-        warning(blocked_by_policy(approval)),
-        row_note(approval).to_owned(),
-    ]
+    ];
+    parts.extend(approval.notices().iter().filter(|notice| notice.warning).map(sentence));
+    parts.push(row_note(approval).to_owned());
+    parts
 }
 
 /// The same for a budget use. `show` takes approvals only, so the context is here too.

@@ -7,13 +7,10 @@ use approval_api::{
     escape::{Sentence, Visible, prose, quoted},
     names::{Action, WorkspaceId},
 };
-use approval_client::proto::{
-    self, ActionPolicy, Approval, ApprovalState, Eligibility, NoticeKind,
-};
+use approval_client::proto::{self, ActionPolicy, Approval, ApprovalState, Eligibility, Notice};
 use approval_display as display;
-use approval_display::{StatusLine, notices::ineligible, requester, short_id};
+use approval_display::{StatusLine, ineligible, requester, short_id};
 use approval_layout::{comparison::Comparison, parameters::Parameters};
-use approval_policy::unshown::Unshown;
 use jiff::{Timestamp, tz::TimeZone};
 
 use super::{
@@ -69,16 +66,11 @@ pub(crate) fn full(
     let parameters = Parameters::new(&context, rule);
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
-    let warning = comparison.and_then(|comparison| comparison.warning.clone());
-    for notice in display::notices::notices(approval).into_iter().chain(warning) {
-        let label = if notice.is_warning { "warning" } else { "note" };
-        lines.add(label, &notice.text(TimeZone::system()));
-        if let Some(earlier) = notice.earlier_request(approval) {
-            let reason = after(": ", &Visible(&earlier.reason).to_string());
-            lines.add("earlier", &format!("{}{reason}", Visible(&earlier.approval_id)));
-        }
+    for notice in approval.notices() {
+        lines.add(if notice.warning { "warning" } else { "note" }, &sentence(notice));
+        let quote = after(": ", &Visible(&notice.quote).to_string());
+        lines.add("earlier", &format!("{}{quote}", Visible(&notice.approval_id)));
     }
-    lines.add("warning", &display::highlights(approval));
     if !is_open {
         lines.add_state(approval);
     }
@@ -91,16 +83,11 @@ pub(crate) fn full(
     for reason in display::reasons(approval) {
         lines.add("reason", &prose(reason));
     }
-    lines.add("note", &display::notices::sent(approval, NoticeKind::PreviousDenial));
-    lines.add("warning", &too_few_approvers(approval));
     lines.add("note", reader_note(approval));
     if approval.erase_time.is_some() {
         lines.add("context", display::ERASED);
     } else {
         lines.add("context", &context::full(&parameters));
-    }
-    if let Some(unshown) = Unshown::of(&context) {
-        lines.add("warning", unshown.warning());
     }
     if let Some(comparison) = comparison {
         lines.add("history", &context::comparison(comparison, detail));
@@ -140,22 +127,12 @@ pub(crate) fn row_note(approval: &Approval) -> &'static str {
 
 /// The sentences that an approver must read first.
 pub(crate) fn notices(approval: &Approval) -> Vec<String> {
-    let mut sentences: Vec<String> = display::notices::notices(approval)
-        .iter()
-        .map(|notice| notice.text(TimeZone::system()))
-        .collect();
-    let highlights = display::highlights(approval);
-    if !highlights.is_empty() {
-        sentences.push(highlights + ".");
-    }
-    sentences.push(too_few_approvers(approval));
-    sentences.retain(|sentence| !sentence.is_empty());
-    sentences
+    approval.notices().iter().map(sentence).collect()
 }
 
-/// The server's warning that the policy names too few approvers. Empty if it has enough.
-pub(crate) fn too_few_approvers(approval: &Approval) -> String {
-    display::notices::sent(approval, NoticeKind::TooFewApprovers)
+/// A notice's message, in the reader's time zone.
+pub(crate) fn sentence(notice: &Notice) -> String {
+    display::notices::local_message(notice, TimeZone::system())
 }
 
 /// The part of a line after its first word: `by tokens:alice, today 14:05: as discussed`. The
@@ -316,14 +293,19 @@ mod tests {
     }
 
     #[test]
-    fn an_approver_is_told_what_cannot_be_shown() {
-        let context = Context::from_canonical(r#"{"request":{"graphql":"{}"}}"#);
-        let context = Some(proto::context::object(&context).expect("an object"));
-        let approval = Approval { context, ..Default::default() };
+    fn notice_of_an_unknown_kind_is_shown_and_escaped() {
+        let notice = Notice {
+            kind: 999,
+            message: "New\u{1b}".into(),
+            quote: "no\u{1b}".into(),
+            ..Notice::default()
+        };
+        let view = proto::ReaderView { notices: vec![notice], ..Default::default() };
+        let approval = Approval { reader_view: Some(view), ..Default::default() };
         let shown = full(&approval, &ActionPolicy::default(), None, ComparisonDetail::Folded)
             .expect("readable")
             .body;
-        assert!(shown.contains("defaults are not shown"), "{shown}");
+        assert!(shown.contains(r"New\u{1b}") && shown.contains(r"no\u{1b}"), "{shown}");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use super::{
     TITLE,
-    describe::{abbreviate, after, notices, operation, row_note, too_few_approvers},
+    describe::{abbreviate, after, notices, operation, row_note},
     listing::Listing,
     wrap::INDENT,
 };
@@ -47,9 +47,8 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
     }
     let mut ordinary = 0;
     for (approval, mark) in marked(group, listing) {
-        let has_warning = display::notices::notices(approval).iter().any(|one| one.is_warning)
-            || !approval.highlights().is_empty()
-            || !too_few_approvers(approval).is_empty();
+        let has_warning =
+            approval.notices().iter().any(|notice| notice.warning || !notice.label.is_empty());
         if mark.is_empty() && !has_warning {
             ordinary += 1;
             if is_abridged && ordinary > MAX_ORDINARY_LINES {

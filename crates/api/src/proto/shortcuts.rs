@@ -2,7 +2,7 @@
 
 use prost_types::Timestamp;
 
-use super::{Approval, Event, Highlight, PolicyChange, Repetition, Run, Severity, event::Subject};
+use super::{Approval, Event, Highlight, Notice, PolicyChange, Run, Severity, event::Subject};
 
 impl Approval {
     /// Why a decision no longer has its usual effect. `Unspecified` if no reason is known.
@@ -25,9 +25,9 @@ impl Approval {
         self.series.as_ref()?.last_run.as_ref()
     }
 
-    /// The earlier runs of exactly this operation, if the caller may see any.
-    pub fn repetition(&self) -> Option<&Repetition> {
-        self.reader_view.as_ref()?.repetition.as_ref()
+    /// What an approver should read first. Only `GetApproval` and `ListApprovals` return these.
+    pub fn notices(&self) -> &[Notice] {
+        self.reader_view.as_ref().map_or(&[], |view| &view.notices)
     }
 
     /// When a backup was restored, if no operation of its series has run since.

@@ -27,6 +27,7 @@ pub use crate::model::{
     },
     cancellation::CancelCause,
     event::{Entry, EntryKind, Event, EventKind},
+    history,
     operation::{Operation, OperationKey, Proxied},
     partial::{NewEntry, PartialApproval, RequestSummary},
     required_groups::{describe_quorum, has_more_places, places_by_group},

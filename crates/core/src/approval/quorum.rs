@@ -182,6 +182,14 @@ impl Approval {
         eligible.len()
     }
 
+    /// One principal for each person whose approving verdict counts under the current policy.
+    pub fn counted_approvers(&self, people: &People) -> Vec<Principal> {
+        let approvers: Vec<Actor> =
+            counted(&self.request, &self.status.verdicts, people).map(Verdict::actor).collect();
+        let firsts = people.persons(&approvers).into_iter().filter_map(|all| all.into_iter().min());
+        firsts.map(|index| approvers[index].principal.clone()).collect()
+    }
+
     /// The approving verdicts that the request still needs under the current policy.
     pub fn missing(&self, people: &People) -> Missing {
         missing(&self.request, &self.status.verdicts, people)

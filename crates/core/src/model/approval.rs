@@ -96,8 +96,6 @@ pub struct Request {
     pub self_approval: bool,
     /// SHA-256 (hex) of the policy under which it was requested.
     pub policy_digest: Arc<str>,
-    /// Denials of the same workspace and action in the 24 hours before.
-    pub recent_denials: u32,
     /// `None` if the action has no `series_key`.
     pub series: Option<SeriesHash>,
     /// In a series: when the operation was first requested, if this request continues an earlier

@@ -6,6 +6,7 @@ pub(crate) mod approval;
 pub(crate) mod budget;
 pub(crate) mod cancellation;
 pub(crate) mod event;
+pub mod history;
 pub(crate) mod operation;
 pub(crate) mod partial;
 pub(crate) mod required_groups;

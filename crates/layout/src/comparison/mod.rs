@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::{
     digest::Context,
-    proto::{ActionPolicy, Approval, ApprovalState},
+    proto::{ActionPolicy, Approval, ApprovalState, NoticeKind},
 };
 use approval_display::{
     context::{field_name, rule_for},
-    notices::{Notice, already_ran, unconfirmed_claim},
     shorten::excerpt,
 };
 use approval_shell::field;
@@ -47,8 +46,6 @@ pub struct Comparison {
     /// Whether to show the diff only on demand, because the requests seem unrelated. The earlier
     /// request's lines would look as if this one removed them.
     pub is_collapsed: bool,
-    /// A warning about a pending request, based on the earlier one. Show it with the notices.
-    pub warning: Option<Notice>,
 }
 
 impl Comparison {
@@ -101,7 +98,8 @@ impl Comparison {
         // In a series or with a `diff`, each request replaces the state that the earlier one left.
         let replaces_earlier = run.is_some() || !rule.diff.is_empty();
         // Differences from another operation would suggest that this one is new.
-        if !replaces_earlier && already_ran(approval).is_some() {
+        let has_run = approval.notices().iter().any(|one| one.kind() == NoticeKind::AlreadyRan);
+        if !replaces_earlier && has_run {
             return None;
         }
         let has_other_title = approval.title != earlier.title;
@@ -122,7 +120,6 @@ impl Comparison {
             summary: fields.unwrap_or_else(|| changes.summary()),
             changes: fold::fold(changes.lines),
             is_collapsed,
-            warning: unconfirmed_claim(contexts, rule).filter(|_| is_pending),
         })
     }
 }

@@ -67,7 +67,6 @@ static COLUMNS: &[Column] = &[
     ),
     request("self_approval", "boolean", each!(|a| a.request.self_approval)),
     request("policy_digest", "text", each!(|a| &*a.request.policy_digest)),
-    request("recent_denials", "integer", each!(|a| a.request.recent_denials.cast_signed())),
     request("create_time", "timestamptz", each!(|a| a.request.create_time)).in_partial(),
     request("approvers_from", "jsonb", each!(|a| Json(&*a.request.approvers_from))),
     request(
@@ -423,7 +422,7 @@ mod tests {
     #[test]
     fn each_column_is_erased_or_kept_on_purpose() {
         let kept = "id namespace workspace_id action approvals_required self_approval policy_digest \
-            recent_denials approvers_from condition state version verdicts cooldown_end result escalated_to \
+            approvers_from condition state version verdicts cooldown_end result escalated_to \
             cancellation display_digest tags";
         for column in super::COLUMNS.iter().map(|column| column.name) {
             let is_time = column.ends_with("_time") || column.ends_with("_ms");

@@ -36,7 +36,6 @@ fn read_request(columns: &Columns<'_>) -> Result<Request, StoreError> {
             .collect(),
         self_approval: columns.get("self_approval")?,
         policy_digest: columns.get::<&str>("policy_digest")?.into(),
-        recent_denials: columns.count("recent_denials")?,
         create_time: columns.get("create_time")?,
         approvers_from: columns.get::<Json<Vec<Principal>>>("approvers_from")?.0.into(),
         tags: columns.optional_json("tags")?.unwrap_or_default(),

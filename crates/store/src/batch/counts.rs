@@ -14,7 +14,6 @@ use crate::{
 
 /// The counts that a new request depends on, with one row for each workspace and action. While an
 /// old snapshot is open, a count also reads dead rows, so calls for the same pair share one count.
-/// Denials are counted up to a thousand.
 ///
 /// With fewer than `safe_count` open approvals, the batch cannot reach `max_pending`. The statement
 /// then counts all of them as pending, instead of reading their states.
@@ -52,15 +51,7 @@ SELECT /* request_counts() */ q.ordinal,
                 LIMIT q.safe_count
             ) AS counted
         ) AS open
-    ) AS pending,
-    (
-        SELECT count(*) FROM (
-            SELECT d.approval_id FROM approval_authority.denials AS d
-            WHERE d.namespace = q.namespace AND d.workspace_id = q.workspace_id
-                AND d.action = q.action AND d.deny_time > i.now - interval '24 hours'
-            LIMIT 1000
-        ) AS counted
-    ) AS recent_denials
+    ) AS pending
 FROM (SELECT approval_authority.clock() AS now) AS i
 CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[], $6::text[])
     WITH ORDINALITY
@@ -146,7 +137,6 @@ pub(super) async fn request_counts(
         let counts = RequestCounts {
             parent: columns.parse_optional("parent_id", WorkspaceId::parse)?,
             pending: count(columns.get("pending")?)?,
-            recent_denials: count(columns.get("recent_denials")?)?,
         };
         counts_by_target.insert(target, counts);
     }
@@ -165,7 +155,6 @@ pub(super) async fn request_counts(
 pub(super) struct RequestCounts {
     pub(super) parent: Option<WorkspaceId>,
     pub(super) pending: u32,
-    pub(super) recent_denials: u32,
 }
 
 fn count(count: i64) -> Result<u32, StoreError> {

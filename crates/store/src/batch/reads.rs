@@ -297,7 +297,6 @@ async fn inputs_of_calls(tx: &Lease, calls: &Calls<'_>) -> Result<CallInputs, St
         let inputs = inputs_of(&mut inputs, job)?;
         inputs.parent = counts.parent;
         inputs.pending = counts.pending;
-        inputs.recent_denials = counts.recent_denials;
     }
     for (job, placement) in placements? {
         inputs_of(&mut inputs, job)?.placement = placement;

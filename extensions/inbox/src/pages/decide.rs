@@ -59,7 +59,7 @@ struct DecisionOutcome {
     state: &'static str,
     /// Why it was not recorded. Empty if it was.
     refusal: String,
-    warning: Option<display::notices::Notice>,
+    warning: Option<proto::Notice>,
 }
 
 #[derive(Template)]

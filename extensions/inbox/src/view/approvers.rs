@@ -1,15 +1,10 @@
 //! The list of who has approved a request, and who still must.
 
-use std::iter::once;
-
 use approval_api::{
     escape::quoted,
     proto::{self, ApprovalState, Decision},
 };
-use approval_core::approval::{
-    Approval,
-    people::{self, People},
-};
+use approval_core::approval::Approval;
 use approval_display::{self as display, Actor, StatusLine, quorum::any_of, subject};
 use approval_service::rpc::reader::Reader;
 
@@ -72,7 +67,8 @@ fn verdict_rows(
     summary: &proto::Approval,
     reader: &Reader<'_>,
 ) -> Vec<VerdictRow> {
-    let counted = counted_principals(approval, reader.caller().policy().people());
+    let counted = approval.counted_approvers(reader.caller().policy().people());
+    let counted: Vec<String> = counted.iter().map(ToString::to_string).collect();
     let approving = summary.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
     let mut rows = Vec::new();
     for (verdict, line) in approving.zip(display::approvals(summary)) {
@@ -102,18 +98,6 @@ fn verdict_rows(
         rows.push(VerdictRow { name, line, counts });
     }
     rows
-}
-
-/// One principal for each person whose verdict counts under the current policy.
-fn counted_principals(approval: &Approval, people: &People) -> Vec<String> {
-    let mut undecided = approval.clone();
-    let eligible: Vec<people::Actor> = std::mem::take(&mut undecided.status.verdicts)
-        .iter()
-        .map(|one| people::Actor { principal: one.approver.clone(), alias: one.alias.clone() })
-        .filter(|actor| undecided.count_eligible(once(actor.clone()), people) > 0)
-        .collect();
-    let firsts = people.persons(&eligible).into_iter().filter_map(|all| all.into_iter().min());
-    firsts.map(|index| eligible[index].principal.to_string()).collect()
 }
 
 /// The name of somebody who has acted on a request, with the groups in their verdict. The principal

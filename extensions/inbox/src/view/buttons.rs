@@ -2,7 +2,7 @@
 
 use approval_api::proto::{self, Eligibility};
 use approval_core::approval::{Approval, State};
-use approval_display::notices::ineligible;
+use approval_display::ineligible;
 use approval_service::rpc::reader::Reader;
 
 use super::change::ApprovalChange;

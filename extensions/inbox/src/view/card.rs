@@ -1,19 +1,14 @@
 //! One approval as a page shows it.
 
 use approval_api::{
-    digest::Context,
     escape::{exact, prose},
-    proto::{self, ApprovalState, BudgetExcessCause, NoticeKind},
+    proto::{self, ApprovalState, Notice, NoticeKind},
 };
 use approval_core::approval::{Approval, ApprovalView};
 use approval_display as display;
 use approval_display::{
     RowRequester, StatusLine,
-    context::has_raw_values,
-    notices::{
-        Notice, already_ran, blocked_by_policy, may_have_run, no_longer_gated, notices,
-        revoked_before, stopped_before,
-    },
+    notices::{is_blocked, no_longer_gated},
     subject,
     summary::Summary,
 };
@@ -21,7 +16,6 @@ use approval_policy::{
     Rule,
     severity::Severity,
     title::{Style, Title},
-    unshown::Unshown,
 };
 use approval_service::{
     extension::auth::Rpc,
@@ -75,9 +69,6 @@ pub(crate) struct Card {
     pub(crate) reason: String,
     pub(crate) reasons: Vec<String>,
     pub(crate) request_time: ProtoTimestamp,
-    /// The requester's previous request, if it was denied without a cooldown.
-    pub(crate) previous_denial: Option<proto::Approval>,
-    pub(crate) notices: Vec<Notice>,
     /// The id of the run that the notices show. Empty if there is none.
     pub(crate) last_run_id: String,
     pub(crate) identifiers: Vec<(&'static str, String)>,
@@ -100,11 +91,8 @@ pub(crate) struct Card {
     pub(crate) group_link: String,
     pub(crate) summary: proto::Approval,
     pub(crate) parameters: Summary,
-    unshown: Option<Unshown>,
     /// How long the approval can be used.
     pub(crate) usable: String,
-    /// Why nobody can approve it. Empty if it can be approved, or if that is unknown.
-    pub(crate) blocked_reason: String,
     pub(crate) is_pending: bool,
     /// Whether it is approved, but the gate would not use it under the current policy.
     pub(crate) is_unusable: bool,
@@ -161,17 +149,11 @@ impl Card {
             },
             reasons,
             request_time: summary.create_time.unwrap_or_default(),
-            previous_denial: None,
             other_approvers: Vec::new(),
-            notices: notices(&summary),
             last_run_id: summary.last_run().map(|run| run.id.clone()).unwrap_or_default(),
             identifiers,
             approvals: display::approvals(&summary).collect(),
             state: display::state(&summary, now),
-            blocked_reason: (summary.state() == ApprovalState::Pending)
-                .then(|| reader.blocked_reason(approval))
-                .flatten()
-                .unwrap_or_default(),
             expiry_warning: if expires_soon { time_left.clone() } else { String::new() },
             time_left,
             age: match now.duration_since(request.create_time).as_secs() {
@@ -180,17 +162,12 @@ impl Card {
             },
             progress: sentence(&display::quorum::sentences(&summary, text::name)),
             is_severe: policy.severity(request) == Severity::High,
-            flags: if is_pending {
-                flags(&summary, &request.operation.context)
-            } else {
-                Vec::new()
-            },
+            flags: if is_pending { labels(&summary) } else { Vec::new() },
             group_link: group_page(&summary, &request.namespace),
             parameters: Summary::new(
                 &request.operation.context,
                 &presentation(&policy.display_rule(&request.operation)),
             ),
-            unshown: Unshown::of(&request.operation.context),
             usable: match request.approved_ttl.as_secs() {
                 3_600 => "an hour".to_owned(),
                 seconds => display::format_duration(seconds),
@@ -231,9 +208,9 @@ impl Card {
         HtmlSafeOutput(html)
     }
 
-    /// The link to the page of an earlier request in the same namespace.
-    pub(crate) fn link_to(&self, earlier: &proto::EarlierRequest) -> String {
-        self.link.replacen(&self.id, &earlier.approval_id, 1)
+    /// The link to the earlier request that a notice is about.
+    pub(crate) fn link_to(&self, notice: &Notice) -> String {
+        self.link.replacen(&self.id, &notice.approval_id, 1)
     }
 
     pub(crate) fn has_workspace_name(&self) -> bool {
@@ -242,7 +219,7 @@ impl Card {
 
     /// Whether nobody can approve it under the current policy.
     pub(crate) fn is_blocked(&self) -> bool {
-        blocked_by_policy(&self.summary).is_some() || !self.blocked_reason.is_empty()
+        is_blocked(&self.summary)
     }
 
     /// Who must still approve a pending request, for a [`sentence`] in a row's badge. Empty if the
@@ -265,19 +242,11 @@ impl Card {
         no_longer_gated(&self.summary).is_none()
     }
 
-    /// The request's warnings, for a row of a group and above the buttons. Highlights and
-    /// `command_warnings` are shown separately.
-    pub(crate) fn row_warnings(&self) -> Vec<Notice> {
-        let mut warnings = self.notices.clone();
-        warnings.retain(|notice| notice.is_warning && notice.kind != NoticeKind::DangerousCommand);
-        if !self.blocked_reason.is_empty() {
-            let message = format!("This cannot be approved: {}.", self.blocked_reason);
-            warnings.push(Notice::warning(NoticeKind::TooFewApprovers, message));
-        }
-        if let Some(unshown) = self.unshown {
-            warnings.push(Notice::warning(NoticeKind::NotShown, unshown.warning().to_owned()));
-        }
-        warnings
+    /// The request's warnings, for a row of a group and above the buttons. Those about commands
+    /// are in `command_warnings`, because the title already has the command.
+    pub(crate) fn row_warnings(&self) -> impl Iterator<Item = &Notice> {
+        let notices = self.summary.notices().iter();
+        notices.filter(|notice| notice.warning && notice.kind() != NoticeKind::DangerousCommand)
     }
 
     /// Whether "Select all" skips it.
@@ -299,25 +268,12 @@ fn principals(summary: &proto::Approval) -> Vec<(&'static str, String)> {
     principals
 }
 
-/// The warnings of a request's own page, for lists. Merely exceeding a budget is routine.
-fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
-    let cause = summary.budget_excess.as_ref().map(proto::BudgetExcess::cause);
-    let is_repeated = already_ran(summary).is_some_and(|notice| notice.is_warning);
-    let flags = [
-        revoked_before(summary).map(|_| "Revoked before".to_owned()),
-        stopped_before(summary).map(|_| "Stopped before".to_owned()),
-        summary.stale_time().map(|_| "Stale".to_owned()),
-        is_repeated.then(|| "Ran before".to_owned()),
-        may_have_run(summary).map(|_| "May have run".to_owned()),
-        no_longer_gated(summary).map(|_| "Policy changed".to_owned()),
-        has_raw_values(summary).then(|| "Raw values".to_owned()),
-        summary.restore_time().map(|_| "Backup restored".to_owned()),
-        (!summary.highlights().is_empty()).then(|| "Highlighted".to_owned()),
-        (summary.recent_denials > 0).then(|| "Action denied recently".to_owned()),
-        (cause == Some(BudgetExcessCause::Blocked)).then(|| "Refused before".to_owned()),
-        Unshown::of(context).and_then(|unshown| unshown.flag()).map(str::to_owned),
-    ];
-    flags.into_iter().flatten().collect()
+fn labels(summary: &proto::Approval) -> Vec<String> {
+    let mut labels: Vec<String> =
+        summary.notices().iter().map(|notice| notice.label.clone()).collect();
+    labels.retain(|label| !label.is_empty());
+    labels.dedup();
+    labels
 }
 
 /// An approval's summary as it stands at a time.
@@ -330,6 +286,7 @@ pub(crate) fn as_of(
         // The server records the expiry slightly later.
         summary.set_state(ApprovalState::Expired);
         summary.close_time = summary.expire_time;
+        summary.reader_view.get_or_insert_default().notices.retain(|notice| !notice.warning);
     }
     summary
 }
@@ -346,48 +303,4 @@ pub(super) fn command_warnings(summary: &proto::Approval) -> String {
     let warnings = summary.display_hints.iter().flat_map(|hints| &hints.shell_warnings);
     let messages: Vec<String> = warnings.map(|warning| format!("{}.", warning.message)).collect();
     messages.join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn earlier_refusal_is_flagged_but_an_exceeded_budget_is_not() {
-        for (cause, expected) in [
-            (BudgetExcessCause::Blocked, "Refused before"),
-            (BudgetExcessCause::Sum, ""),
-            (BudgetExcessCause::Calls, ""),
-        ] {
-            let excess = proto::BudgetExcess { cause: cause.into(), ..Default::default() };
-            let summary = proto::Approval { budget_excess: Some(excess), ..Default::default() };
-            assert_eq!(flags(&summary, &Context::from_canonical("{}")).concat(), expected);
-        }
-    }
-
-    #[test]
-    fn warnings_about_the_last_run_are_flagged() {
-        for (same_operation, restore_time, expected) in [
-            (false, None, ""),
-            (true, None, "Ran before"),
-            (false, Some(Default::default()), "Backup restored"),
-        ] {
-            let last_run = Some(proto::Run { same_operation, ..Default::default() });
-            let series = proto::SeriesStatus { last_run, restore_time, ..Default::default() };
-            let summary = proto::Approval { series: Some(series), ..Default::default() };
-            assert_eq!(flags(&summary, &Context::from_canonical("{}")).concat(), expected);
-        }
-    }
-
-    #[test]
-    fn request_with_only_the_hash_of_its_body_is_flagged() {
-        for (context, expected) in [
-            (r#"{"request":{"body_sha256":"ab"}}"#, "Body not shown"),
-            (r#"{"request":{"not_in_descriptors":["field 7 of A"]}}"#, "Unknown fields"),
-            (r#"{"image_sha256":"ab","request":{"body":"body_sha256"}}"#, ""),
-        ] {
-            let context = Context::from_canonical(context);
-            assert_eq!(flags(&proto::Approval::default(), &context).concat(), expected);
-        }
-    }
 }

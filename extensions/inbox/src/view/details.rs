@@ -7,7 +7,6 @@ use approval_api::{
     proto::{self, NoticeKind},
 };
 use approval_core::approval::ApprovalView;
-use approval_display as display;
 use approval_layout::{
     comparison::Comparison,
     parameters::{HighlightGroup, Parameters, screen_lines},
@@ -15,7 +14,6 @@ use approval_layout::{
 use approval_policy::{
     Policy, Rule,
     title::{Title, words},
-    unshown::Unshown,
 };
 use approval_service::proto::{convert, policy::presentation};
 
@@ -37,15 +35,12 @@ pub(crate) struct OperationDetails {
     /// The names of the workspace and its ancestors, from the root.
     pub(crate) breadcrumbs: Vec<String>,
     pub(crate) parameters: Parameters,
-    pub(crate) unshown: Option<Unshown>,
     pub(crate) http_request: Option<HttpRequest>,
     /// The action's name, and the heading that replaces a title which would only repeat the shell
     /// command or the request line.
     pub(crate) introduction: Option<(String, String)>,
     /// If the parameters mark their differences from the last approved command: its old words.
     pub(crate) replaced_words: Option<Vec<String>>,
-    /// The warning about highlighted lines. Empty if there are none.
-    pub(crate) highlights: String,
     pub(crate) highlight_groups: Vec<HighlightGroup>,
     pub(crate) comparison: Option<Comparison>,
     /// The hosts whose addresses are links.
@@ -167,8 +162,6 @@ impl FullRequest {
             parameters,
             http_request,
             introduction: heading.map(|heading| (words(&operation.action), heading)),
-            unshown: Unshown::of(&operation.context),
-            highlights: display::highlights(summary),
             comparison,
             link_hosts: policy.link_hosts().to_vec(),
             stops: self.stops,
@@ -176,9 +169,9 @@ impl FullRequest {
             needs_passkey: self.needs_passkey,
         };
         if details.shows_command_warnings(&card) {
-            card.notices.retain(|notice| notice.kind != NoticeKind::DangerousCommand);
+            let notices = &mut card.summary.reader_view.get_or_insert_default().notices;
+            notices.retain(|notice| notice.kind() != NoticeKind::DangerousCommand);
         }
-        card.notices.extend(details.comparison.as_ref().and_then(|one| one.warning.clone()));
         (card, details)
     }
 }

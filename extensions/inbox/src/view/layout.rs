@@ -116,6 +116,14 @@ pub(crate) fn time_element(time: &ProtoTimestamp) -> HtmlSafeOutput<String> {
     HtmlSafeOutput(format!("<time datetime=\"{iso}\">{text}</time>"))
 }
 
+/// A notice's sentence, with a [`time_element`] for its time.
+pub(crate) fn notice_html(notice: &proto::Notice) -> HtmlSafeOutput<String> {
+    let Some((before, time, after)) = display::notices::split_at_time(notice) else {
+        return text::with_options(&notice.message);
+    };
+    HtmlSafeOutput(text::with_options(before).0 + &time_element(&time).0 + &text::sentence(after).0)
+}
+
 pub(crate) fn render(status: StatusCode, page: &impl Template) -> Response {
     match page.render() {
         Ok(html) => (status, Html(html)).into_response(),

@@ -5,22 +5,27 @@ use std::{collections::HashSet, sync::Arc};
 
 use approval_api::{
     escape::quoted,
-    names::{Alias, Namespace, Principal, Text, WorkspaceId},
+    names::{Alias, Namespace, Principal, Text},
     proto::{ActionPolicy, Approval, ApprovalState},
 };
 use approval_core::approval::{self, Annotations, CancelCause, Event, EventKind, stop::StopEvent};
 use approval_display as display;
-use approval_display::{capitalised, groups, summary::Summary};
+use approval_display::{
+    capitalised, groups,
+    notices::{BLOCKED_LABEL, is_blocked},
+    summary::Summary,
+};
 use approval_policy::Policy;
 use approval_service::{
-    extension::{deliveries::EarlierRuns, logins::PasskeyRecord},
+    extension::logins::PasskeyRecord,
     proto::{
         convert,
         links::{group_page, link, page_of},
+        notices::{Background, add_notices},
     },
     urls::PublicUrl,
 };
-use jiff::{SignedDuration, Timestamp, tz::TimeZone};
+use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use super::escape::{escape, escape_lines};
@@ -32,9 +37,6 @@ const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
 const MAX_LIST_ITEMS: usize = 3;
 
 const WARNING_LABEL: &str = "Warning";
-
-/// The heading of a request that nobody can approve, and the label of the cause.
-const BLOCKED_LABEL: &str = "Cannot be approved";
 
 /// One message to a channel of people.
 #[derive(Clone, Debug)]
@@ -106,6 +108,7 @@ impl Style {
 fn summary(
     approval: &approval::Approval,
     annotations: &Annotations,
+    background: &Background<'_>,
     workspace_name: &str,
     policy: &Policy,
 ) -> Approval {
@@ -118,7 +121,17 @@ fn summary(
     for (shown, warning) in shown.zip(description.shell_warnings()) {
         shown.command.clone_from(&warning.words);
     }
+    add_notices(&mut summary, approval, background, policy);
     summary
+}
+
+/// A line for each of the approval's warnings and notes.
+fn warnings_and_notes(approval: &Approval) -> LabeledFields {
+    let mut lines = Vec::new();
+    for notice in approval.notices() {
+        lines.push((if notice.warning { WARNING_LABEL } else { "Note" }, escape(&notice.message)));
+    }
+    lines
 }
 
 /// A long line is truncated. So after an alias, which the requester may have chosen, the person
@@ -145,22 +158,19 @@ fn actors(event: &Event, approval: &Approval) -> String {
 }
 
 impl Notice {
-    /// The notice for an event. `path` is for [`Policy::blocked_reason`]. `breadcrumbs` has the
-    /// names of the workspace and its ancestors, from the root.
+    /// The notice for an event. `breadcrumbs` has the names of the workspace and its ancestors,
+    /// from the root.
     pub(crate) fn new(
         event: &Event,
         annotations: &Annotations,
-        earlier_runs: Option<&EarlierRuns>,
-        path: &[WorkspaceId],
+        background: &Background<'_>,
         breadcrumbs: &[String],
         policy: &Policy,
         public_url: Option<&PublicUrl>,
     ) -> Self {
         let request = &event.approval.request;
         let workspace_name = breadcrumbs.last().map_or("", String::as_str);
-        let mut approval = summary(&event.approval, annotations, workspace_name, policy);
-        approval.reader_view.get_or_insert_default().repetition =
-            earlier_runs.map(convert::repetition);
+        let approval = summary(&event.approval, annotations, background, workspace_name, policy);
         let link = public_url.map(|url| url.join(&page_of(&request.namespace, &[request.id])));
         // Until it is decided, the requester's reason matters.
         let (by, why) = match approval.state() {
@@ -173,27 +183,9 @@ impl Notice {
                 display::suggested_command(&approval.namespace, &format!("show {}", request.id))
             }
         };
-        let blocked_reason = match approval.state() {
-            ApprovalState::Pending => {
-                policy.blocked_reason(&event.approval, path).unwrap_or_default()
-            }
-            _ => String::new(),
-        };
-        let highlights = match approval.state() {
-            ApprovalState::Pending => display::highlights(&approval),
-            _ => String::new(),
-        };
-        let notices = display::notices::notices(&approval);
-        let notices = |is_warning| {
-            let kind = notices.iter().filter(|notice| notice.is_warning == is_warning);
-            // One on each line, because a command has no final period.
-            kind.map(|notice| escape(&notice.text(TimeZone::UTC))).collect::<Vec<_>>().join("\n")
-        };
         let (requester, person) = requester_and_person(&approval);
-        let details = [
-            (WARNING_LABEL, notices(true)),
-            (WARNING_LABEL, escape(&highlights)),
-            ("Note", notices(false)),
+        let mut details = warnings_and_notes(&approval);
+        details.extend([
             ("Requested by", escape(&requester)),
             ("For", escape(&person)),
             ("Where", escape(&breadcrumbs.join(" / "))),
@@ -201,14 +193,15 @@ impl Notice {
             ("By", escape(&by)),
             ("Why", escape_lines(why.map_or("", Text::as_str))),
             ("Progress", escape(&display::quorum::sentences(&approval, quoted))),
-            (BLOCKED_LABEL, escape(&blocked_reason)),
             ("More", more),
-        ];
+        ]);
         let is_severe = approval.state() == ApprovalState::Pending && approval.has_high_severity();
         let severity = if is_severe { " (high severity)" } else { "" };
-        let is_blocked =
-            !blocked_reason.is_empty() || display::notices::blocked_by_policy(&approval).is_some();
-        let heading = if is_blocked { BLOCKED_LABEL.to_owned() } else { heading(event, &approval) };
+        let heading = if is_blocked(&approval) {
+            BLOCKED_LABEL.to_owned()
+        } else {
+            heading(event, &approval)
+        };
         let parameters = match approval.state() {
             ApprovalState::Pending => {
                 Summary::new(&request.operation.context, &ActionPolicy::default())
@@ -217,7 +210,7 @@ impl Notice {
         };
         Self {
             heading: format!("{heading}{severity}: {}", escape(&approval.title)),
-            details: details.into(),
+            details,
             is_severe,
             approval,
             parameters: Arc::new(parameters),
@@ -234,11 +227,15 @@ impl Notice {
         workspace_name: &str,
         policy: &Policy,
     ) -> Self {
-        let approval = summary(&event.approval, annotations, workspace_name, policy);
-        let by = actors(event, &approval);
+        let approval =
+            summary(&event.approval, annotations, &Background::default(), workspace_name, policy);
+        let mut details = warnings_and_notes(&approval);
+        details.retain(|(label, _)| *label == WARNING_LABEL);
+        details.push(("By", escape(&actors(event, &approval))));
+        details.push(("Request", display::short_id(&approval.id).into()));
         Self {
             heading: format!("{}: {}", heading(event, &approval), escape(&approval.title)),
-            details: vec![("By", escape(&by)), ("Request", display::short_id(&approval.id).into())],
+            details,
             is_severe: false,
             approval,
             parameters: Arc::default(),
@@ -273,9 +270,10 @@ impl Notice {
             details.push(("More", command));
         }
         let has_own_warning = |one: &&Self| {
-            let mut own = one.details.iter().filter(|detail| !common.contains(detail));
-            own.any(|(label, text)| {
-                [WARNING_LABEL, BLOCKED_LABEL].contains(label) && !text.is_empty()
+            // The details start with a line for each of the approval's notices.
+            let mut lines = one.approval.notices().iter().zip(&one.details);
+            lines.any(|(notice, line)| {
+                (notice.warning || !notice.label.is_empty()) && !common.contains(line)
             })
         };
         let warned: Vec<Self> = notices.iter().filter(has_own_warning).cloned().collect();

@@ -12,9 +12,12 @@ use approval_core::{
     approval::{CancelCause, Entry, Event, EventKind, State},
     error::Error,
 };
-use approval_service::extension::{
-    deliveries::{EndpointLease, LoggedEvent, Position},
-    log_retry,
+use approval_service::{
+    extension::{
+        deliveries::{EndpointLease, LoggedEvent, Position},
+        log_retry,
+    },
+    proto::notices::Background,
 };
 use jiff::Timestamp;
 use tokio::time::Instant;
@@ -359,7 +362,10 @@ impl EndpointWorker {
         let mut breadcrumbs =
             self.store.display_names(&approval.request.namespace, &logged.origin).await?;
         breadcrumbs.reverse();
-        let runs = self.store.earlier_runs(&approval.request).await?;
+        let history = match approval.state() {
+            State::Pending => self.store.history(&approval.request).await?,
+            _ => Vec::new(),
+        };
         let policy = self.policy.get();
         // The event's path does not say whether the workspace is registered. That matters only for
         // a request that cannot be approved, so other requests are spared this read.
@@ -374,8 +380,7 @@ impl EndpointWorker {
         Ok(Notice::new(
             event,
             &logged.annotations,
-            runs.as_ref(),
-            &path,
+            &Background { path: &path, history: &history, compared: None },
             &breadcrumbs,
             &policy,
             self.public_url.as_ref(),

@@ -53,7 +53,7 @@ impl Site {
         let id = Uuid::new_v4();
         let columns = "namespace, id, workspace_id, action, context, request_hash, requested_by,
             on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms,
-            escalate_after_ms, policy_digest, recent_denials, create_time, state, version, expire_time";
+            escalate_after_ms, policy_digest, create_time, state, version, expire_time";
         self.forge(&format!(
             "INSERT INTO approval_authority.approvals ({columns})
             SELECT {columns} FROM (
@@ -179,7 +179,6 @@ async fn new_history_cancels_approvals_that_the_rules_cannot_read_or_change() {
         "'version', 2147483647",
         "'requested_by', 'no principal'",
         "'escalate_after_ms', '{}'::jsonb",
-        "'recent_denials', -1",
         "'expire_time', 'infinity'",
         "'create_time', '-infinity'",
         "'namespace', 'without-a-log'",
@@ -211,9 +210,9 @@ async fn new_history_cancels_the_other_approvals_normally_on_every_page() {
     site.forge(
         "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context,
             request_hash, requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms,
-            deny_cooldown_ms, policy_digest, recent_denials, create_time, state, version, expire_time)
+            deny_cooldown_ms, policy_digest, create_time, state, version, expire_time)
         SELECT 'default', lpad(to_hex(n), 32, '0')::uuid, 'f' || n, 'a', '{}', sha256(''),
-            CASE n WHEN 500 THEN 'no principal' ELSE 'tokens:backend' END, '', '', 1, 1, 1, '', 0,
+            CASE n WHEN 500 THEN 'no principal' ELSE 'tokens:backend' END, '', '', 1, 1, 1, '',
             now(), 'PENDING', 1, now()
         FROM generate_series(1, 500) AS n",
     )

@@ -103,7 +103,6 @@ const GRANTED: &str = "
     approvals.escalated_to INSERT; approvals.escalated_to UPDATE; approvals.expire_time INSERT;
     approvals.expire_time UPDATE; approvals.first_request_time INSERT; approvals.id INSERT; approvals.namespace INSERT;
     approvals.on_behalf_of INSERT; approvals.policy_digest INSERT; approvals.reason INSERT;
-    approvals.recent_denials INSERT;
     approvals.request_hash INSERT; approvals.requested_by INSERT;
     approvals.requester_alias INSERT; approvals.result UPDATE; approvals.self_approval INSERT; approvals.series_hash INSERT;
     approvals.stale_time INSERT; approvals.stale_time UPDATE;

@@ -88,13 +88,13 @@ async fn names_and_notices_need_permission_to_list_the_workspace() {
 
     let (title, own) = view(&requester, &held).await;
     assert_eq!((&*title, &*own.workspace_display_name), ("Refund in w1", ""));
-    assert_eq!((own.notices, own.repetition), (Vec::new(), None));
+    assert_eq!(own.notices, []);
 
     let (title, full) = view(&lead, &held).await;
     assert_eq!((&*title, &*full.workspace_display_name), ("Refund in w1 (Payments)", "Payments"));
     assert!(full.notices[0].message.starts_with("This operation already ran at "));
     let listed =
         lead.list(ListApprovalsRequest { namespace: ACME.into(), ..Default::default() }).await;
-    let without_links = ReaderView { earlier_requests: Vec::new(), ..full };
+    let without_links = ReaderView { compared_approval_id: String::new(), ..full };
     assert_eq!(listed.unwrap().approvals[0].reader_view, Some(without_links));
 }

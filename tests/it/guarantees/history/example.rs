@@ -98,8 +98,6 @@ impl HistoryBuilder {
     /// Adds an approval without a response that shows it.
     fn appear(&mut self, operation: &Operation) -> Uuid {
         let id = Uuid::from_u128(self.history.rows.len() as u128 + 1);
-        let is_denial = |row: &&Row| row.state == State::Denied && row.operation.is_like(operation);
-        let recent_denials = self.history.rows.iter().filter(is_denial).count();
         self.history.rows.push(Row {
             id,
             operation: operation.clone(),
@@ -108,7 +106,6 @@ impl HistoryBuilder {
             result: None,
             consumed_key: None,
             is_over_budget: true,
-            recent_denials,
             approvals_required: self.history.terms.quorums[&operation.action],
             self_approval: false,
         });

@@ -168,12 +168,6 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
     ("only_the_requester_withdraws_or_reports_first", "an approver reports", |history| {
         history.event("minted", EventKind::ResultReported).actor = Some(BOB.to_owned());
     }),
-    ("requests_count_earlier_denials", "a denial is not counted", |history| {
-        history.rows.iter_mut().for_each(|row| row.recent_denials = 0);
-    }),
-    ("requests_count_earlier_denials", "a denial elsewhere is counted", |history| {
-        history.row("own").recent_denials = 1;
-    }),
     ("rows_match_the_log", "a row is at another state", |history| {
         history.row("own").state = State::Approved;
     }),

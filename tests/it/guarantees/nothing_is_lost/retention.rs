@@ -193,9 +193,9 @@ async fn long_log_does_not_keep_others_from_being_pruned() {
             SELECT unnest('{large,small}'::text[]), gen_random_uuid();
         INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash,
             requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
-            recent_denials, create_time, state, version, expire_time)
+            create_time, state, version, expire_time)
         SELECT l.namespace, gen_random_uuid(), 'w1', 'delete_workspace', '{}', sha256(''), 'tokens:backend', '', '', 1, 1, 1,
-            '', 0, t.time, 'EXPIRED', CASE l.namespace WHEN 'large' THEN 50001 ELSE 1 END, t.time
+            '', t.time, 'EXPIRED', CASE l.namespace WHEN 'large' THEN 50001 ELSE 1 END, t.time
         FROM approval_authority.logs AS l CROSS JOIN (SELECT clock_timestamp() - interval '121 days') AS t (time);
         INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state,
             verdicts, expire_time, event_time, batch_id)

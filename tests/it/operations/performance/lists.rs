@@ -103,10 +103,10 @@ impl StoredApprovals {
         let states: Vec<&str> = self.rows.iter().map(|row| row.state.as_str()).collect();
         let approvals = "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context,
                 request_hash, requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms,
-                policy_digest, recent_denials, create_time, state, version, expire_time, decide_time, consume_time,
+                policy_digest, create_time, state, version, expire_time, decide_time, consume_time,
                 consumed_by, cooldown_end)
             SELECT 'default', r.id, r.workspace, r.action, '{}', sha256(r.id::text::bytea), 'tokens:backend', '', '', 1,
-                86400000, 1, '', 0, t.time, r.state, 1, t.time + interval '1 day',
+                86400000, 1, '', t.time, r.state, 1, t.time + interval '1 day',
                 CASE WHEN r.state IN ('DENIED', 'CONSUMED') THEN t.time END, CASE WHEN r.state = 'CONSUMED' THEN t.time END,
                 CASE WHEN r.state = 'CONSUMED' THEN 'tokens:backend' END, CASE WHEN r.state = 'DENIED' THEN t.time END
             FROM unnest($1::uuid[], $2::text[], $3::text[], $4::text[]) AS r (id, workspace, action, state)
@@ -289,11 +289,11 @@ async fn sparse_lists_read_a_bounded_number_of_rows() {
         SELECT 'default', 'tree', NULL, '' UNION ALL
         SELECT 'default', 't' || n, 'tree', '' FROM generate_series(1, {WORKSPACES}) AS n;
         INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
-            on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+            on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
             create_time, state, version, expire_time)
         SELECT 'default', (lpad(to_hex(1790000000000 + n), 12, '0') || '7000800000000000' || lpad(to_hex(n), 4, '0'))::uuid,
             CASE WHEN n <= {IN_TREE} THEN 't' || n ELSE 'apart' END, 'delete_workspace', '{{}}',
-            sha256(n::text::bytea), 'tokens:backend', '', '', 1, 1, 1, '', 0, t.time, 'PENDING', 1,
+            sha256(n::text::bytea), 'tokens:backend', '', '', 1, 1, 1, '', t.time, 'PENDING', 1,
             t.time + interval '1 day'
         FROM generate_series(1, {IN_TREE} + {OUTSIDE_TREE}) AS n CROSS JOIN (SELECT clock_timestamp() AS time) AS t"
     );
@@ -366,9 +366,9 @@ async fn pending_request_is_listed_behind_11000_newer_closed_ones() {
     let pending = crate::harness::id(&backend.require("w1", "delete_workspace").await);
     let close = "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash,
             requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
-            recent_denials, create_time, state, version, expire_time)
+            create_time, state, version, expire_time)
         SELECT 'default', ('0f' || md5(n::text)::varchar(30))::uuid, 'w1', 'delete_workspace', '{}', sha256(''),
-            'tokens:backend', '', '', 1, 1, 1, '', 0, clock_timestamp(), 'EXPIRED', 1, clock_timestamp()
+            'tokens:backend', '', '', 1, 1, 1, '', clock_timestamp(), 'EXPIRED', 1, clock_timestamp()
         FROM generate_series(1, 11000) AS n";
     database.execute(close).await;
     let list = ListApprovalsRequest {

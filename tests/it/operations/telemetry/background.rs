@@ -19,12 +19,12 @@ async fn fill(database: &Database, which: &str) {
         "INSERT INTO approval_authority.logs (namespace, epoch)
             SELECT w.namespace, gen_random_uuid() FROM ({which}) AS w (namespace, n, time) GROUP BY w.namespace;
         INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
-            on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+            on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
             create_time, state, version, expire_time)
         SELECT w.namespace, (lpad(to_hex((extract(epoch FROM w.time) * 1000)::bigint), 12, '0') || '7000'
                 || '8' || substr(md5(w.namespace || w.n), 1, 15))::uuid,
             'w1', 'delete_workspace', '{{}}', sha256(convert_to(w.namespace || w.n, 'UTF8')), 'tokens:backend', '', '', 1, 1, 1,
-            '', 0, w.time, 'PENDING', 1, w.time + interval '50 days'
+            '', w.time, 'PENDING', 1, w.time + interval '50 days'
         FROM ({which}) AS w (namespace, n, time)"
     );
     database.execute(&fill).await;

@@ -21,7 +21,7 @@ const EVENTS: &str = "SELECT revision - others, type, approval_id, version, stat
 
 const ROWS: &str =
     "SELECT id, workspace_id, action, context, requested_by, on_behalf_of, state, version, result,
-    consumed_key, budget_excess IS NOT NULL, recent_denials::bigint, approvals_required, self_approval
+    consumed_key, budget_excess IS NOT NULL, approvals_required, self_approval
     FROM approval_authority.approvals";
 
 /// Reads the log and the approvals, once nobody else is connected to the database.
@@ -116,9 +116,8 @@ fn row(row: &Row) -> record::Row {
         result: row.get::<_, Option<&str>>(8).map(result),
         consumed_key: row.get(9),
         is_over_budget: row.get(10),
-        approvals_required: row.get::<_, i32>(12).try_into().expect("a count"),
-        self_approval: row.get(13),
-        recent_denials: row.get::<_, i64>(11).try_into().expect("a count"),
+        approvals_required: row.get::<_, i32>(11).try_into().expect("a count"),
+        self_approval: row.get(12),
     }
 }
 

@@ -161,7 +161,6 @@ pub struct Row {
     pub result: Option<OperationResult>,
     pub consumed_key: Option<String>,
     pub is_over_budget: bool,
-    pub recent_denials: usize,
     pub approvals_required: usize,
     pub self_approval: bool,
 }
@@ -177,11 +176,6 @@ impl Operation {
     /// The part that a denial applies to, whoever asks.
     pub fn request(&self) -> [&str; 3] {
         [&self.workspace, &self.action, &self.context]
-    }
-
-    /// Whether both are the same action in the same workspace.
-    pub fn is_like(&self, other: &Self) -> bool {
-        (&self.workspace, &self.action) == (&other.workspace, &other.action)
     }
 
     /// Whether the principal requested it, or somebody acted for the principal.

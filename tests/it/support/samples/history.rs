@@ -7,10 +7,10 @@ use crate::database::Database;
 pub async fn fill(database: &Database, others: usize) {
     let fill = format!(
         "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
-            on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+            on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
             create_time, state, version, expire_time, decide_time, consume_time, consumed_by, cooldown_end, result)
         SELECT 'default', (lpad(to_hex(floor(extract(epoch FROM time) * 1000)::bigint), 12, '0') || left(md5(action || n), 20))::uuid,
-            workspace, action, '{{}}', sha256(''), 'tokens:backend', '', '', 1, 172800000, 1, '', 0, time, state, 1, time + interval '2 days',
+            workspace, action, '{{}}', sha256(''), 'tokens:backend', '', '', 1, 172800000, 1, '', time, state, 1, time + interval '2 days',
             CASE WHEN state <> 'EXPIRED' THEN decided END, CASE state WHEN 'CONSUMED' THEN decided END,
             CASE state WHEN 'CONSUMED' THEN 'tokens:backend' END, CASE state WHEN 'DENIED' THEN decided END,
             CASE WHEN state = 'CONSUMED' AND n % 29 = 0 THEN 'FAILED' END

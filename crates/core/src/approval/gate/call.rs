@@ -156,8 +156,6 @@ pub struct RequireInputs {
     /// limit](Require::shares_limit_with). If there are too few open approvals to reach the limit,
     /// the store skips the exact count and returns the number of all open ones.
     pub pending: u32,
-    /// Denials of the same workspace and action in the last 24 hours.
-    pub recent_denials: u32,
     /// The usage of each budget, in the order of [`Terms::charges`]. A budget whose usage is
     /// missing allows nothing.
     pub usages: Vec<Usage>,

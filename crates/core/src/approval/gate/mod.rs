@@ -382,7 +382,6 @@ fn create_request(
         escalate_after: terms.escalate_after.clone(),
         self_approval: terms.self_approval,
         policy_digest: terms.policy_digest.clone(),
-        recent_denials: inputs.recent_denials,
         series: terms.series.as_ref().map(|membership| membership.series),
         first_request_time: inputs.continuation.map(|earlier| earlier.first_request_time),
         excess: allowance::explain_excess(call, inputs, &events, now).map(Box::new),

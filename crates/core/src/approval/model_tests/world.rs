@@ -7,7 +7,7 @@ use std::{
 };
 
 use approval_api::names::{Namespace, WorkspaceId};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use uuid::Uuid;
 
 use crate::{
@@ -251,7 +251,6 @@ impl World {
         let operation = &call.operation;
         let of = |approval: &Approval| approval.request.operation.clone();
         let denials = || self.approvals.iter().filter(|a| a.state() == State::Denied);
-        let since = self.now - SignedDuration::from_hours(24);
         let used_in_this_attempt = |approval: &&Approval| {
             approval.status.consumption.as_ref().is_some_and(|consumption| {
                 consumption.by == operation.requested_by
@@ -259,7 +258,6 @@ impl World {
                     && consumption.key == call.key
             })
         };
-        let here = |approval: &Approval| of(approval).workspace_id == operation.workspace_id;
         let uses = || self.uses.iter().filter(|event| event.actor == operation.requested_by);
         let usage = |Charge { budget, .. }: &Charge| {
             let mut usage = Usage::default();
@@ -301,10 +299,6 @@ impl World {
             is_workspace_deleted: node.is_some_and(|node| node.is_deleted),
             replay_cutoff: node.and_then(|node| node.replay_cutoff),
             pending: self.pending_with(call),
-            recent_denials: denials()
-                .filter(|a| here(a) && of(a).action == operation.action)
-                .filter(|a| a.status.decide_time > Some(since))
-                .count() as u32,
             ..RequireInputs::default()
         }
     }

@@ -85,10 +85,10 @@ pub(super) fn fill(
         SELECT '{namespace}', 'r' || n, 'rare', '' FROM generate_series(1, {RARE_WORKSPACES}) AS n;
         INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash,
             requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms,
-            policy_digest, recent_denials, create_time, state, version, verdicts, expire_time, decide_time, consume_time,
+            policy_digest, create_time, state, version, verdicts, expire_time, decide_time, consume_time,
             consumed_by, consumed_key, cooldown_end, close_time)
         SELECT '{namespace}', f.id, f.workspace_id, 'delete_workspace', '{{}}', sha256(convert_to(f.n::text, 'UTF8')),
-            'tokens:backend', '', '', 1, 4320000000, 1, '', 0, f.time, f.state, 2,
+            'tokens:backend', '', '', 1, 4320000000, 1, '', f.time, f.state, 2,
             CASE WHEN f.state IN ('PENDING', 'EXPIRED') THEN '[]' ELSE jsonb_build_array(jsonb_build_object('approver', 'tokens:alice',
                 'decision', CASE f.state WHEN 'DENIED' THEN 'DENY' ELSE 'APPROVE' END, 'reason', '', 'time', f.time)) END,
             f.time + CASE WHEN f.n % 400 = 93 THEN interval '1 second' ELSE interval '50 days' END,
@@ -116,10 +116,10 @@ const INSERT_SMALL_NAMESPACES: &str = "
     INSERT INTO approval_authority.workspaces (namespace, id, display_name)
     SELECT 'small-' || n, 'w1', '' FROM generate_series(1, 1000) AS n;
     INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
-        on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+        on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
         create_time, state, version, expire_time, close_time)
     SELECT 'small-' || n, gen_random_uuid(), 'w1', 'delete_workspace', '{}', sha256(''), 'tokens:backend', '', '', 1, 1, 1,
-        '', 0, clock_timestamp(), 'EXPIRED', 1, clock_timestamp(), clock_timestamp() FROM generate_series(1, 1000) AS n;
+        '', clock_timestamp(), 'EXPIRED', 1, clock_timestamp(), clock_timestamp() FROM generate_series(1, 1000) AS n;
     INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state, verdicts,
         expire_time, event_time, batch_id)
     SELECT a.namespace, 1, 'EXPIRED', 'w1', a.id, 1, 'EXPIRED', '[]', a.create_time, a.create_time, gen_random_uuid()
@@ -288,16 +288,13 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
     service.pending().await;
     let more = format!(
         "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
-            on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+            on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
             create_time, state, version, expire_time, decide_time, cooldown_end)
         SELECT a.namespace, gen_random_uuid(), a.workspace_id, a.action, '{{}}', sha256(convert_to(n::text, 'UTF8')),
-            a.requested_by, '', '', 1, 1, 1, '', 0, a.create_time, s.state, 1, a.expire_time,
+            a.requested_by, '', '', 1, 1, 1, '', a.create_time, s.state, 1, a.expire_time,
             CASE s.state WHEN 'DENIED' THEN a.create_time END, CASE s.state WHEN 'DENIED' THEN a.create_time END
         FROM approval_authority.approvals AS a CROSS JOIN generate_series(2, {PENDING}) AS n
-        CROSS JOIN (VALUES ('PENDING'), ('DENIED')) AS s (state);
-        INSERT INTO approval_authority.denials (namespace, denial_hash, approval_id, workspace_id, action, deny_time, cooldown_end)
-        SELECT a.namespace, a.request_hash, a.id, a.workspace_id, a.action, a.decide_time, a.cooldown_end
-        FROM approval_authority.approvals AS a WHERE a.state = 'DENIED'"
+        CROSS JOIN (VALUES ('PENDING'), ('DENIED')) AS s (state)"
     );
     service.database.execute(&more).await;
     let plan_log = explain(&service.database).await;
@@ -312,8 +309,7 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
     tx.rollback().await.expect("ended");
     assert_eq!(found.inputs.len(), subjects.calls.len());
     for inputs in found.inputs.values() {
-        let counted = (inputs.pending, inputs.recent_denials);
-        assert_eq!(counted, (PENDING, PENDING - 1));
+        assert_eq!(inputs.pending, PENDING);
     }
     let plans = plan_log.plans(&service.database).await;
     let (_, counts) =

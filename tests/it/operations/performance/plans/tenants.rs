@@ -15,7 +15,7 @@ use super::{
     INSERT_SMALL_NAMESPACES, NO_AUTOVACUUM,
     auto_explain::{blocks, explain},
 };
-use crate::{database::Database, service::principal};
+use crate::database::Database;
 
 /// `large` has 5,000 children. `small` has three, and 210 that are deleted.
 const INSERT_TREE: &str = "
@@ -29,10 +29,10 @@ const INSERT_TREE: &str = "
 /// have expired in `l1`.
 const INSERT_APPROVALS: &str = "
     INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
-        on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+        on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
         create_time, state, version, expire_time, decide_time, consume_time, consumed_by)
     SELECT 'default', lpad(to_hex(n), 32, '0')::uuid, CASE n WHEN 3 THEN 's1' WHEN 4 THEN 's200' ELSE 'l1' END, 'deploy', '{}',
-        sha256(n::text::bytea), 'tokens:backend', '', '', 1, 86400000, 1, '', 0, now(),
+        sha256(n::text::bytea), 'tokens:backend', '', '', 1, 86400000, 1, '', now(),
         CASE WHEN n = 1 THEN 'CONSUMED' WHEN n <= 3 THEN 'PENDING' ELSE 'EXPIRED' END, 1, now() + interval '1 day',
         CASE n WHEN 1 THEN now() END, CASE n WHEN 1 THEN now() END, CASE n WHEN 1 THEN 'tokens:backend' END
     FROM generate_series(1, 12000) AS n";
@@ -98,20 +98,55 @@ async fn history_of_a_team_with_many_tombstones_begins_on_the_first_page() {
 #[ignore = "slow"]
 async fn earlier_requests_are_found_without_a_scan() {
     let database = large_tenant().await;
-    for (action, approved, previous) in [("deploy", Some(1), Some(12_000)), ("scale", None, None)] {
+    for (action, approved) in [("deploy", Some(1)), ("scale", None)] {
         let newest = Approval::example().with_request(|request| {
             request.namespace = Namespace::default_namespace();
             request.id = Uuid::max();
             request.operation.workspace_id = WorkspaceId::parse("l1").unwrap();
             request.operation.action = Action::parse(action).unwrap();
-            request.operation.requested_by = principal("backend");
-            request.operation.on_behalf_of = None;
         });
-        let read = async |store: Store| store.last_approved_before(&newest.request).await;
+        let read = async |store: Store| store.last_approved(&newest).await;
         assert_eq!(cheaply(&database, read).await.unwrap(), approved.map(Uuid::from_u128));
-        let read = async |store: Store| store.previous_request(&newest.request).await;
-        assert_eq!(cheaply(&database, read).await.unwrap(), previous.map(Uuid::from_u128));
         database.execute("ANALYZE").await;
+    }
+}
+
+/// 2,000 endings of each kind for one operation, whose hash is all ones. The runs are the oldest.
+const INSERT_LONG_HISTORY: &str = r#"
+    INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
+        on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, create_time, state,
+        version, expire_time, decide_time, consume_time, consumed_by, cooldown_end, close_time, closed_by, cancellation)
+    SELECT 'default', gen_random_uuid(), 'l2', 'deploy', '{}', decode(repeat('11', 32), 'hex'), 'tokens:backend',
+        '', '', 1, 86400000, 1, '', time, state, 1, time + interval '1 day', time,
+        CASE state WHEN 'CONSUMED' THEN time END, CASE state WHEN 'CONSUMED' THEN 'tokens:backend' END,
+        CASE state WHEN 'DENIED' THEN time END, CASE WHEN state IN ('REVOKED', 'CANCELLED') THEN time END,
+        CASE state WHEN 'REVOKED' THEN 'tokens:alice' END, cancellation::jsonb
+    FROM (VALUES ('CONSUMED', NULL, 9), ('REVOKED', NULL, 8), ('DENIED', NULL, 7),
+        ('CANCELLED', '{"cause": "RESTORE"}', 6), ('CANCELLED', '{"cause": "STOP"}', 5)) AS s (state, cancellation, hours)
+    CROSS JOIN LATERAL (SELECT now() - hours * interval '1 hour' + n * interval '1 second' AS time
+        FROM generate_series(1, 2000) AS n) AS t;
+    INSERT INTO approval_authority.denials (namespace, denial_hash, approval_id, workspace_id, action, deny_time, cooldown_end)
+    SELECT namespace, request_hash, id, workspace_id, action, decide_time, cooldown_end
+    FROM approval_authority.approvals WHERE state = 'DENIED'"#;
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn latest_endings_are_found_without_reading_a_long_history() {
+    let database = large_tenant().await;
+    database.execute(INSERT_LONG_HISTORY).await;
+    let pending = Approval::example().with_request(|request| {
+        request.create_time = jiff::Timestamp::now();
+        request.operation.workspace_id = WorkspaceId::parse("l2").unwrap();
+        request.operation.action = Action::parse("deploy").unwrap();
+        request.operation.request_hash =
+            approval_api::digest::RequestHash::parse(&"11".repeat(32)).unwrap();
+        request.operation.denial_hash = request.operation.request_hash;
+    });
+    let namespace = Namespace::default_namespace();
+    for maintenance in ["", "ANALYZE"] {
+        database.execute(maintenance).await;
+        let read = async |store: Store| store.history(&namespace, &[&pending.request], 200).await;
+        assert_eq!(cheaply(&database, read).await.unwrap()[&pending.id()].len(), 6);
     }
 }
 

@@ -84,8 +84,8 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     database.store().budget_use(&default, unknown).await.expect("looked up");
     let approval =
         database.store().approval(&default, held.parse().unwrap()).await.unwrap().unwrap();
-    database.store().last_approved_before(&approval.request).await.expect("looked up");
-    database.store().previous_request(&approval.request).await.expect("looked up");
+    database.store().last_approved(&approval).await.expect("looked up");
+    database.store().history(&default, &[&approval.request], 200).await.expect("looked up");
     for mut caller in [viewer.clone(), server.caller("tree-approver").await] {
         let request = approval_api::proto::v1alpha::GetStatsRequest::default();
         caller.reports.get_stats(request).await.expect("counted");

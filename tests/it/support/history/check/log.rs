@@ -244,27 +244,6 @@ pub fn only_the_requester_withdraws_or_reports_first(indexed: &IndexedHistory) -
     broken
 }
 
-/// Approvers are told how often the action was denied in the workspace. The count covers a day,
-/// which is longer than any run. It may miss the denials of the request's own batch.
-pub fn requests_count_earlier_denials(indexed: &IndexedHistory) -> Vec<String> {
-    let mut broken = Vec::new();
-    let mut denials: Vec<(&Operation, Timestamp)> = Vec::new();
-    for event in &indexed.history.events {
-        let row = indexed.row(event);
-        if event.kind == EventKind::Denied {
-            denials.push((&row.operation, event.time));
-        } else if event.kind == EventKind::Requested {
-            let earlier = denials.iter().filter(|(denied, _)| denied.is_like(&row.operation));
-            let committed = earlier.clone().filter(|(_, time)| *time < event.time);
-            let expected = committed.count()..=earlier.count();
-            if !expected.contains(&row.recent_denials) {
-                broken.push(format!("{row:?} should count {expected:?} denials"));
-            }
-        }
-    }
-    broken
-}
-
 pub fn rows_match_the_log(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
     for row in &indexed.history.rows {

@@ -35,7 +35,6 @@ pub const RULES: &[(&str, Rule)] = rules![
     log::deadlines_hold,
     log::a_key_consumes_once,
     log::only_the_requester_withdraws_or_reports_first,
-    log::requests_count_earlier_denials,
     log::rows_match_the_log,
     answers::an_approval_allows_one_attempt,
     answers::allowed_attempts_consumed_their_approval,

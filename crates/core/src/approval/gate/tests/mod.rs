@@ -213,7 +213,7 @@ fn asking_consumes_nothing() {
 
 #[test]
 fn a_request_is_recorded_on_the_terms_of_the_policy() {
-    let inputs = RequireInputs { recent_denials: 4, ..no_inputs() };
+    let inputs = no_inputs();
     let outcome = call(&inputs);
     let event = outcome.only_event();
     let command = Require::example();
@@ -232,7 +232,6 @@ fn a_request_is_recorded_on_the_terms_of_the_policy() {
         escalate_after: command.terms.escalate_after,
         self_approval: false,
         policy_digest: "ab".repeat(32).into(),
-        recent_denials: 4,
         series: None,
         first_request_time: None,
         excess: None,

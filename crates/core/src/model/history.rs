@@ -1,0 +1,59 @@
+//! What became of the requests before a pending one. Approvers read this, and the gate does not.
+
+use approval_api::names::WorkspaceId;
+use jiff::Timestamp;
+use strum::EnumString;
+use uuid::Uuid;
+
+use super::state::OperationResult;
+
+/// Runs and denials are counted up to this number.
+pub const MAX_COUNT: u32 = 100;
+
+/// How an earlier request ended, in the order in which approvers should read about it.
+///
+/// The `Action` kinds are about any operation with the pending request's action and workspace. The
+/// others are about its own operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, EnumString)]
+#[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
+pub enum EndingKind {
+    /// A run of the action failed, or its result is unknown.
+    ActionFailed,
+    Denied,
+    /// By a principal other than its requester.
+    Revoked,
+    Stopped,
+    ChangeRequested,
+    /// A restore cancelled it, so it may have run after the backup.
+    Restored,
+    ActionDenied,
+    Ran,
+    ActionChangeRequested,
+    /// It was denied, and the denial was lifted.
+    Lifted,
+    ActionLifted,
+}
+
+/// The latest ending of one kind.
+#[derive(Clone, Debug)]
+pub struct Ending {
+    pub kind: EndingKind,
+    pub time: Timestamp,
+    /// For `Ran`, the approvals that the operation consumed in the last 24 hours. For
+    /// `ActionDenied` and `ActionLifted`, the action's recent denials, lifted or not.
+    pub count: u32,
+    /// The reported result of a run.
+    pub result: Option<OperationResult>,
+    /// Whether the earlier request is known to have another request hash.
+    pub is_other_operation: bool,
+    /// `None` if a budget allowed the run, or if the reader may not see the request.
+    pub request: Option<EndedRequest>,
+}
+
+#[derive(Clone, Debug)]
+pub struct EndedRequest {
+    pub id: Uuid,
+    pub workspace_id: WorkspaceId,
+    /// The words of the person who ended it, not escaped. May be empty.
+    pub quote: String,
+}

@@ -1,0 +1,127 @@
+//! How several endings combine.
+
+use approval_api::names::WorkspaceId;
+use approval_client::proto::{NoticeKind, OperationResult, RequireApprovalRequest};
+use approval_core::approval::Operation;
+use serde_json::json;
+
+use crate::{
+    fixture::Fixture,
+    harness::{Caller, request_with},
+    samples::series::{execute, held},
+    server::{ServerBuilder, policy_text},
+    service::{self, Service},
+};
+
+fn call(number: u32) -> RequireApprovalRequest {
+    request_with("w1", "delete_workspace", json!({ "n": number }))
+}
+
+/// Each notice's kind, whether it is a warning, and the request that it links to.
+async fn notices(reader: &Caller, id: &str) -> Vec<(NoticeKind, bool, String)> {
+    let approval = reader.get(id).await.unwrap();
+    approval
+        .notices()
+        .iter()
+        .map(|one| (one.kind(), one.warning, one.approval_id.clone()))
+        .collect()
+}
+
+#[tokio::test]
+async fn denial_outlasts_a_lifted_one_and_still_counts_for_the_action_after_a_run() {
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let denied = alice.deny(&held(&backend, call(1)).await).await.id;
+    database.move_clock("1 hour").await;
+    let lifted = alice.deny(&held(&backend, call(1)).await).await.id;
+    alice.lift(&lifted).await.unwrap();
+    assert_eq!(
+        notices(&alice, &held(&backend, call(1)).await).await,
+        [
+            (NoticeKind::DeniedBefore, true, denied.clone()),
+            (NoticeKind::DenialLifted, false, lifted)
+        ]
+    );
+
+    let ran = execute(&backend, &alice, call(1)).await;
+    let again = held(&backend, call(1)).await;
+    assert_eq!(
+        notices(&alice, &again).await,
+        [(NoticeKind::RecentDenials, true, denied), (NoticeKind::AlreadyRan, true, ran)]
+    );
+    let message = alice.get(&again).await.unwrap().notices()[0].message.clone();
+    assert!(message.contains("2 times") && !message.contains("another operation"), "{message}");
+}
+
+#[tokio::test]
+async fn actions_notice_stays_if_it_counts_a_denial_that_no_other_notice_names() {
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let sibling = alice.deny(&held(&backend, call(2)).await).await.id;
+    let own = alice.deny(&held(&backend, call(1)).await).await.id;
+    database.move_clock("1 hour").await;
+    assert_eq!(
+        notices(&alice, &held(&backend, call(1)).await).await,
+        [(NoticeKind::DeniedBefore, true, own), (NoticeKind::RecentDenials, true, sibling)]
+    );
+}
+
+#[tokio::test]
+async fn unknown_result_is_a_warning_but_only_a_note_for_a_command() {
+    let policy = policy_text() + "[actions.shell]\nfields.command = 'shell'\n";
+    let Fixture { backend, alice, .. } = Fixture::with_policy(&policy).await;
+    for (action, is_warning) in [("delete_workspace", true), ("shell", false)] {
+        let call =
+            |n: u32| request_with("w1", action, json!({ "command": "terraform destroy", "n": n }));
+        let ran = execute(&backend, &alice, call(1)).await;
+        let retry = held(&backend, call(2)).await;
+        let failed = (NoticeKind::LastRunFailed, is_warning, ran.clone());
+        assert!(!notices(&alice, &retry).await.contains(&failed));
+        backend.report(&ran, OperationResult::Unknown, "").await.unwrap();
+        assert!(notices(&alice, &retry).await.contains(&failed));
+    }
+}
+
+#[tokio::test]
+async fn failure_outlasts_the_use_of_an_older_approval() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    alice.approve(&held(&backend, call(0)).await).await;
+    let failed = execute(&backend, &alice, call(1)).await;
+    backend.report(&failed, OperationResult::Failed, "").await.unwrap();
+    backend.ask(call(0)).await.unwrap();
+    let retry = held(&backend, call(2)).await;
+    assert_eq!(notices(&alice, &retry).await, [(NoticeKind::LastRunFailed, true, failed)]);
+    execute(&backend, &alice, call(3)).await;
+    assert_eq!(notices(&alice, &retry).await, []);
+}
+
+#[tokio::test]
+async fn list_cuts_a_quotation_to_200_characters() {
+    let Fixture { backend, alice, .. } = Fixture::new().await;
+    let question = "é".repeat(2_000);
+    alice.ask_for_change(&held(&backend, call(1)).await, &question).await;
+    let again = held(&backend, call(1)).await;
+    assert_eq!(alice.get(&again).await.unwrap().notices()[0].quote, question);
+    assert_eq!(alice.newest().await.notices()[0].quote, "é".repeat(199) + "…");
+}
+
+#[tokio::test]
+async fn variant_in_another_workspace_is_neither_linked_nor_quoted() {
+    let service = Service::new().await;
+    let mut call = service::call();
+    let server = ServerBuilder::new(&service.database.url).start().await;
+    let revoked = service.hold(call.clone()).await.to_string();
+    server.caller("alice").await.revoke(&revoked, "confidential").await.unwrap();
+    let Operation { action, context, requested_by, denial_hash, .. } = call.operation;
+    let workspace = WorkspaceId::parse("tree").unwrap();
+    call.operation =
+        Operation { denial_hash, ..Operation::new(workspace, action, context, requested_by, None) };
+    let id = service.hold(call).await.to_string();
+
+    for (subject, may_read) in [("alice", true), ("tree-approver", false)] {
+        let reader = server.caller(subject).await;
+        for approval in [reader.get(&id).await.unwrap(), reader.newest().await] {
+            let notice = &approval.notices()[0];
+            assert!(notice.message.contains("a variant of this operation"), "{notice:?}");
+            assert_eq!([notice.approval_id.is_empty(), notice.quote.is_empty()], [!may_read; 2]);
+        }
+    }
+}
