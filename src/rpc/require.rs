@@ -357,18 +357,22 @@ impl ApprovalService {
         disconnected: &CancellationToken,
     ) -> Result<Attempt<GateOutcome>, Error> {
         // Applies the policy and asks the gate. `None` means that no approval is needed any more.
-        let try_gate = |caller: Caller, _| async move {
+        let try_gate = |caller: Caller, consumes: Consumes| async move {
             let terms = match self.apply_policy(&caller, parsed).await? {
                 Requirement::Gated(terms) => terms,
                 Requirement::Unlisted | Requirement::Exempt => return Ok(Attempt::Done(None)),
             };
-            let call = parsed.to_require(&caller, terms);
+            let call = Require { consumes, ..parsed.to_require(&caller, terms) };
             let permissions = caller.commit_permissions();
             Ok(self.executor.submit_call(call, permissions, disconnected).await?.map(Some))
         };
         // Starts over if the policy is reloaded or the workspace moves during an attempt.
-        let ask_until_done =
-            || async move { self.repeat_until_done(self.renewed(caller)?, try_gate).await };
+        let ask_until_done = |consumes| async move {
+            self.repeat_until_done(self.renewed(caller)?, move |caller, _| {
+                try_gate(caller, consumes)
+            })
+            .await
+        };
         let stop_waiting = async {
             tokio::select! {
                 () = self.draining.cancelled() => {}

@@ -41,7 +41,7 @@ impl WaitingCall<'_> {
     pub async fn ask<F: Future<Output = Result<Option<GateOutcome>, Error>>>(
         self,
         feed: &Feed,
-        ask_gate: impl Fn() -> F,
+        ask_gate: impl Fn(Consumes) -> F,
         stop_waiting: impl Future<Output = ()>,
     ) -> Result<Attempt<GateOutcome>, Error> {
         // Subscribe before asking the gate, so that no decision is missed.
@@ -49,7 +49,7 @@ impl WaitingCall<'_> {
         // Ignore a timeout: if the database is down, `ask_gate` reports that.
         let _ = timeout(TAIL_READY_TIMEOUT, waiter.ready()).await;
         tokio::pin!(stop_waiting);
-        let Some(mut outcome) = ask_gate().await? else {
+        let Some(mut outcome) = ask_gate(self.consumes).await? else {
             return Ok(Attempt::Again(RetryCause::NoLongerGated));
         };
         while let GateOutcome::Pending { approval: joined, .. } = &outcome {
@@ -59,18 +59,20 @@ impl WaitingCall<'_> {
                 () = waiter.wake() => {}
                 () = sleep_until(self.until) => break,
             }
-            // Asking again would recreate the request that was just withdrawn, unless the call
-            // names the approval.
-            if self.consumes.named().is_none() && waiter.was_withdrawn(joined.id()) {
-                break;
-            }
+            // Asking again would recreate a request that was just withdrawn or revoked. If the call
+            // names that request, the gate reports its true state instead.
+            let consumes = match self.consumes {
+                unchanged if !waiter.was_withdrawn(joined.id()) => unchanged,
+                Consumes::Any | Consumes::Only(_) => Consumes::Only(joined.id()),
+                Consumes::Nothing | Consumes::PollOnly(_) => Consumes::PollOnly(joined.id()),
+            };
             // After a denial without a cooldown, asking again would create a new request, and the
             // requester would never see the denial. So return the denial that the feed delivered.
             if let Some(approval) = waiter.denied_without_cooldown(joined.id()) {
                 outcome = GateOutcome::Denied { approval, retry_after: SignedDuration::ZERO };
                 break;
             }
-            let Some(next) = ask_gate().await? else { break };
+            let Some(next) = ask_gate(consumes).await? else { break };
             outcome = next;
         }
         Ok(Attempt::Done(outcome))

@@ -64,7 +64,7 @@ async fn revocation_ends_a_waiting_call_without_a_new_request() {
         alice.revoke(&held.id, "a mistake").await.unwrap()
     };
     let (answer, revoked) = tokio::join!(backend.ask(call.clone()), revoke);
-    assert_eq!(id(&answer.unwrap()), revoked.id);
+    assert_eq!(refusal(&answer.unwrap_err()).1, "NOT_APPROVED");
     let resumed = backend.ask(naming(&revoked.id, call)).await.unwrap_err();
     assert_eq!(refusal(&resumed).1, "NOT_APPROVED");
     assert_eq!(alice.newest().await.state(), ApprovalState::Revoked);

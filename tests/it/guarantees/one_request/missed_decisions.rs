@@ -22,7 +22,7 @@ const LONG_WAIT: Duration = Duration::from_secs(60);
 /// receives it.
 async fn wait(service: &Service, feed: &Feed, meanwhile: impl Future<Output = ()>) -> GateOutcome {
     let meanwhile = Cell::new(Some(meanwhile));
-    let ask = || async {
+    let ask = |_| async {
         let outcome = service.require(call()).await;
         if let Some(meanwhile) = meanwhile.take() {
             meanwhile.await;

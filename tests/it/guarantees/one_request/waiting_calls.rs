@@ -9,6 +9,7 @@ use approval_service::server::Drained;
 use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 use tonic::{Code, Request, Status};
+use tonic_types::StatusExt;
 
 use crate::{
     fixture::Fixture,
@@ -134,9 +135,15 @@ async fn a_withdrawal_ends_the_wait_and_creates_no_new_request() {
     // own withdrawal.
     server.caller("backend-2").await.withdraw(&others).await.expect("withdrawn");
     backend.withdraw(&held).await.expect("withdrawn");
-    let answer = answer(call).await;
-    assert_eq!((answer.outcome(), id(&answer)), (Outcome::Pending, held));
+    assert_eq!(closed_state(call).await, "WITHDRAWN");
     assert_eq!(database.count(asked).await, 2);
+}
+
+/// The state in a call's `NOT_APPROVED` error, which makes clients raise `Closed`.
+async fn closed_state(call: Call) -> String {
+    let info = call.await.unwrap().unwrap_err().get_details_error_info().unwrap();
+    assert_eq!(info.reason, "NOT_APPROVED");
+    info.metadata["state"].clone()
 }
 
 #[tokio::test]
