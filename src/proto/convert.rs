@@ -143,7 +143,7 @@ fn without_highlights(
         condition: name(request.condition.as_ref()),
         series: series_status(approval, annotations, policy),
         display_hints: Some(proto::DisplayHints {
-            severity: severity(policy.severity(request)).into(),
+            severity: severity(approval, policy).into(),
             raw_values: policy.display_has_changed(operation),
             proxied: operation.own_denial_hash().is_some(),
             missing_approvers: missing.people.try_into().unwrap_or(i32::MAX),
@@ -187,8 +187,12 @@ fn series_status(
     (request.series.is_some() || series != proto::SeriesStatus::default()).then_some(series)
 }
 
-fn severity(severity: Severity) -> proto::Severity {
-    match severity {
+/// A closed approval has none, because its approvers may have seen another policy's severity.
+fn severity(approval: &Approval, policy: &Policy) -> proto::Severity {
+    if !approval.state().is_open() {
+        return proto::Severity::Unspecified;
+    }
+    match policy.severity(&approval.request) {
         Severity::Normal => proto::Severity::Normal,
         Severity::High => proto::Severity::High,
     }

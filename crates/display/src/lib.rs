@@ -207,6 +207,11 @@ pub fn follow_up(approval: &Approval) -> Option<StatusLine> {
     })
 }
 
+/// The [`follow_up`] of a denial that was lifted.
+pub fn lifting(approval: &Approval) -> Option<StatusLine> {
+    if approval.state() == ApprovalState::Denied { follow_up(approval) } else { None }
+}
+
 /// Whether an approval was denied without a cooldown.
 pub fn allows_retry(approval: &Approval) -> bool {
     approval.cooldown_end_time.is_some_and(|end| Some(end) == approval.decide_time)

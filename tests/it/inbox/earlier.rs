@@ -24,6 +24,34 @@ pub(super) async fn views(site: &Site, id: &str) -> [String; 2] {
 }
 
 #[tokio::test]
+async fn lists_tell_a_lifted_denial_from_one_that_stands() {
+    let site = Site::new().await;
+    let bob = site.process.caller("bob").await;
+    let denied = bob.deny(&site.request("w1", "delete_workspace").await).await;
+    let browser = Reader::new(&site, "alice", &["approvers"]).await;
+    let terminal = Person::of("alice", site.process.address);
+    for is_lifted in [false, true] {
+        let list = terminal.runs(&["list", "--state", "denied"]).await.out;
+        assert_eq!(list.contains("lifted by tokens:bob"), is_lifted, "{list}");
+        assert_eq!(browser.read("/history").await.contains("lifted"), is_lifted);
+        bob.lift(&denied.id).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn only_open_requests_have_a_severity() {
+    let site = Site::with_policy("\n[actions.wipe]\nseverity = 'high'\n").await;
+    let call = request_with("w1", "wipe", json!({}));
+    let used = execute(&site.backend, &site.process.caller("bob").await, call.clone()).await;
+    for view in views(&site, &used).await {
+        check(&view.to_lowercase(), &[], &["high severity"]);
+    }
+    for view in views(&site, &id(&site.ask(call).await)).await {
+        check(&view.to_lowercase(), &["high severity"], &[]);
+    }
+}
+
+#[tokio::test]
 async fn line_that_the_requester_calls_unchanged_is_shown_with_a_warning() {
     let site = Site::with_policy("\n[actions.edit]\ndiff = ['before', 'after']\n").await;
     let edit = |before: &str, after: &str| {

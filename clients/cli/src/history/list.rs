@@ -342,6 +342,11 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
         after("approved by ", &display::approvers(approval)),
         ended,
     ];
+    if let Some(lift) = display::lifting(approval) {
+        let time = times::date(lift.time);
+        let details = statement(lift.by.name(), &time, "", &abbreviate(&lift.reason));
+        parts.push(format!("{} {details}", lift.word));
+    }
     parts.extend(approval.notices().iter().filter(|notice| notice.warning).map(sentence));
     parts.push(row_note(approval).to_owned());
     parts

@@ -14,7 +14,6 @@ use approval_display::{
 };
 use approval_policy::{
     Rule,
-    severity::Severity,
     title::{Style, Title},
 };
 use approval_service::{
@@ -161,7 +160,7 @@ impl Card {
                 seconds => format!("{} ago", display::format_duration(seconds)),
             },
             progress: sentence(&display::quorum::sentences(&summary, text::name)),
-            is_severe: policy.severity(request) == Severity::High,
+            is_severe: summary.has_high_severity(),
             flags: if is_pending { labels(&summary) } else { Vec::new() },
             group_link: group_page(&summary, &request.namespace),
             parameters: Summary::new(
