@@ -6,7 +6,7 @@ use std::{collections::HashSet, sync::Arc};
 use approval_api::{
     escape::quoted,
     names::{Alias, Namespace, Principal, Text},
-    proto::{ActionPolicy, Approval, ApprovalState},
+    proto::{ActionPolicy, Approval, ApprovalState, OperationResult},
 };
 use approval_core::approval::{self, Annotations, CancelCause, Event, EventKind, stop::StopEvent};
 use approval_display as display;
@@ -47,7 +47,7 @@ pub struct Message {
     fixed_subject: String,
     /// Details that do not belong to an approval.
     details: LabeledFields,
-    /// One for each approval or group, the oldest first.
+    /// One for each approval or group, by [`Priority`] and then by age.
     pub(crate) notices: Vec<Notice>,
     /// What became of the requests of earlier messages. Empty if there is no news.
     decisions: String,
@@ -77,6 +77,16 @@ pub(crate) struct Notice {
     /// Its page.
     link: Option<String>,
     namespace: Namespace,
+}
+
+/// The order of a message's notices. A message that is too long loses the last ones.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Priority {
+    HighSeverity,
+    Pending,
+    Failure,
+    Other,
+    Success,
 }
 
 type LabeledFields = Vec<(&'static str, String)>;
@@ -295,6 +305,16 @@ impl Notice {
         self.parameters.bytes()
     }
 
+    fn priority(&self) -> Priority {
+        match self.approval.result() {
+            _ if self.is_severe => Priority::HighSeverity,
+            _ if self.is_pending() => Priority::Pending,
+            OperationResult::Failed | OperationResult::Unknown => Priority::Failure,
+            OperationResult::Unspecified => Priority::Other,
+            OperationResult::Succeeded => Priority::Success,
+        }
+    }
+
     /// Whether it asks for a decision.
     pub(crate) fn is_pending(&self) -> bool {
         self.approval.state() == ApprovalState::Pending
@@ -360,9 +380,9 @@ fn heading(event: &Event, approval: &Approval) -> String {
 }
 
 impl Message {
-    /// A message about some approvals, at least one. Those of high severity come first.
+    /// A message about some approvals, at least one. The most important come first.
     pub(crate) fn about(mut notices: Vec<Notice>, public_url: Option<&PublicUrl>) -> Self {
-        notices.sort_by_key(|notice| !notice.is_severe);
+        notices.sort_by_key(Notice::priority);
         let waiting = notices.iter().filter(|notice| notice.is_pending()).count();
         let fixed_subject = match (waiting, notices.len()) {
             (0, 1) => "1 approval has changed".to_owned(),
@@ -486,7 +506,8 @@ impl Message {
         let stop = convert::stop_of_event(&Namespace::default_namespace(), event);
         let what = display::stopped(&stop.workspace_id, &stop.requester);
         let (word, fixed_subject) = if event.resumes {
-            ("Resumed", "Operations resumed")
+            // Another stop may still cover the same operations.
+            ("One stop ended", "One stop ended")
         } else {
             ("Stopped", "Operations are stopped")
         };

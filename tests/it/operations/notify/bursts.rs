@@ -1,10 +1,16 @@
-//! A burst of large requests cannot silence the notifications.
+//! A burst can neither silence the notifications, nor crowd out what matters.
 
+use approval_client::proto::OperationResult;
 use axum::http::StatusCode;
 use serde_json::json;
 
 use super::Receiver;
-use crate::{fixture::Fixture, harness::request_with, notify::Endpoint};
+use crate::{
+    fixture::Fixture,
+    harness::{request, request_with},
+    notify::{Endpoint, until_followed},
+    samples::series::execute,
+};
 
 const REQUESTS: usize = 150;
 
@@ -37,6 +43,30 @@ async fn burst_of_nested_lists_is_announced_in_bounded_digests_with_the_lease_in
     assert_eq!(announced, REQUESTS);
     let log = server.stop().await;
     assert!(!log.concat().contains(LOST_LEASE), "{log:#?}");
+}
+
+#[tokio::test]
+async fn message_that_is_cut_keeps_the_request_and_the_failure() {
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let mut receiver = Receiver::new().await;
+    let url = format!("http://{}/x", receiver.address);
+    let endpoint =
+        Endpoint::new("chat", "slack", &url, "events = ['REQUESTED', 'RESULT_REPORTED']");
+    let notifier = endpoint.quick_server(&database.url).await;
+    until_followed(&database, "chat").await;
+    notifier.drain().await;
+    for number in 1..=30 {
+        let call = request(&format!("w{number}"), "delete_workspace");
+        let result =
+            if number == 30 { OperationResult::Failed } else { OperationResult::Succeeded };
+        backend.report(&execute(&backend, &alice, call).await, result, "").await.unwrap();
+    }
+    backend.require("last", "delete_workspace").await;
+
+    let _notifier = endpoint.quick_server(&database.url).await;
+    let text = receiver.next().await.json().to_string();
+    let positions = ["workspace last", "Failed", "Succeeded", " more"].map(|word| text.find(word));
+    assert!(positions[0].is_some() && positions.is_sorted(), "{text}");
 }
 
 fn requests_in(message: &str) -> usize {

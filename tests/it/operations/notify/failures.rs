@@ -88,7 +88,7 @@ async fn refused_message_does_not_block_the_next() {
     assert_eq!(message["click"], "https://approvals.example.com/stop");
     server.logs("a message was rejected, so it was resent without user-supplied text").await;
     alice.resume(&stopped.stop.expect("the stop").id).await.expect("resumed");
-    assert_eq!(phone.next_taken().await.json()["title"], "Resumed: everything");
+    assert_eq!(phone.next_taken().await.json()["title"], "One stop ended: everything");
 
     phone.refuses_messages_of(10);
     stop.reason = "again".to_owned();
