@@ -214,6 +214,9 @@ func WriteError(w http.ResponseWriter, err error) {
 		if pending.BlockedReason != "" {
 			body["blocked_reason"] = pending.BlockedReason
 		}
+		if question := pending.Approval.GetPreviousDenialReason(); question != "" {
+			body["previous_denial_reason"] = question
+		}
 	case errors.As(err, &denied):
 		code, body = http.StatusForbidden, approvalFields("denied", denied.Approval, denied.Reason())
 		// Rounded up, because a client that returns too early is refused again.

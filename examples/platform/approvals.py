@@ -62,9 +62,10 @@ class Verdict(BaseModel):
     decision: Literal["approve", "deny"]
     request_hash: str = Field(min_length=1)
     reason: str = ""
+    allow_retry: bool = False
 
 
 @router.post("/{approval_id}")
 async def decide(user: SignedIn, approval_id: str, verdict: Verdict) -> None:
     shown = ShownApproval(namespace=user.tenant, id=approval_id, request_hash=verdict.request_hash)
-    await as_user(user).decide(shown, verdict.decision, reason=verdict.reason)
+    await as_user(user).decide(shown, verdict.decision, reason=verdict.reason, allow_retry=verdict.allow_retry)

@@ -152,6 +152,7 @@ fn without_highlights(
             ..Default::default()
         }),
         reader_view: None,
+        change_requested: approval.is_change_requested(),
         previous_denial_reason: String::new(),
         budget_excess: request
             .excess

@@ -60,7 +60,7 @@ pub struct Deny {
     /// The reason, shown to the requester. Prompts if omitted
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
-    /// Skip the cooldown, so that the requester can ask again immediately
+    /// Ask for a change: the requester can ask again at once, and the approvals start again
     #[arg(long)]
     allow_retry: bool,
     #[command(flatten)]
@@ -199,7 +199,7 @@ impl Verdict {
         }
         let (verb, no) = match self.decision {
             Decision::Approve => ("Approve", "not approved"),
-            _ if self.allow_retry => ("Deny, and allow asking again", "not denied"),
+            _ if self.allow_retry => ("Ask for a change", "no change requested"),
             _ => ("Deny", "not denied"),
         };
         // Repeat the notices, because the text above may have scrolled away.

@@ -127,6 +127,7 @@ func (s *service) Decide(_ context.Context, request *pb.DecideRequest) (*pb.Deci
 		setState(approval, state)
 		approval.Verdicts = []*pb.Verdict{{Decision: request.Decision, Reason: request.Reason}}
 		if state == denied {
+			approval.ChangeRequested = request.AllowRetry
 			s.applyDenial(approval, !request.AllowRetry)
 		}
 	} else if approval.State != state {

@@ -5,7 +5,7 @@
 //!
 //! | status | body | when |
 //! |---|---|---|
-//! | 202 | `{"status":"pending_approval","approval_id","action","reason"}`, with `url` and `blocked_reason` unless they are empty | the approval is pending; the reason is the requester's |
+//! | 202 | `{"status":"pending_approval","approval_id","action","reason"}`, with `url`, `blocked_reason` and `previous_denial_reason` unless they are empty | the approval is pending; the reason is the requester's |
 //! | 403 | `{"status":"denied","approval_id","action","reason"}` and `Retry-After` | an approver denied it; the reason is theirs |
 //! | 403 | `{"status":"refused","code","message"}` | the authority refused the call; the code is its `ErrorReason`, such as `STOPPED` |
 //! | 400 | `{"status":"invalid","code","message"}` | the operation is invalid; the message says why |
@@ -243,9 +243,11 @@ pub fn response<Body: From<String>>(held: &ApprovalError) -> Response<Body> {
         ApprovalError::Pending(pending) => {
             let approval = &*pending.approval;
             let mut body = with_approval("pending_approval", approval, &approval.reason);
-            for (name, value) in
-                [("url", &pending.url), ("blocked_reason", &pending.blocked_reason)]
-            {
+            for (name, value) in [
+                ("url", &pending.url),
+                ("blocked_reason", &pending.blocked_reason),
+                ("previous_denial_reason", &pending.approval.previous_denial_reason),
+            ] {
                 if !value.is_empty() {
                     body[name] = value.as_str().into();
                 }

@@ -137,5 +137,9 @@ export function messageForModel(held: ApprovalError): string {
   }
   const advice =
     " It needs a person's approval. Do not repeat the call now. After their approval, repeat it with the same arguments.";
+  if (held instanceof Pending && held.approval.previousDenialReason) {
+    const question = held.approval.previousDenialReason;
+    return `Not executed: ${held.message}. An approver denied the previous request: "${question}".${advice}`;
+  }
   return `Not executed: ${held.message}.${held instanceof Pending ? advice : ""}`;
 }

@@ -84,6 +84,7 @@ export class FakeAuthority {
       return { approval };
     }
     setState(approval, ApprovalState.DENIED);
+    approval.changeRequested = allowRetry;
     if (!allowRetry) this.#denials.push(approval);
     for (const other of this.#approvalsIn(approval.namespace).filter(isOpen)) {
       if (other.requestHash !== approval.requestHash) continue;

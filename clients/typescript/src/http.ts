@@ -77,9 +77,13 @@ function resultFor(status: number): "succeeded" | "failed" | "unknown" {
 /** The response to a request whose operation is held. */
 export function responseFor(held: ApprovalError): { status: number; headers: Record<string, string>; body: object } {
   if (held instanceof Pending) {
-    const { id, action, reason } = held.approval;
+    const { id, action, reason, previousDenialReason } = held.approval;
     const { url, blockedReason } = held;
-    const details = { ...(url && { url }), ...(blockedReason && { blocked_reason: blockedReason }) };
+    const details = {
+      ...(url && { url }),
+      ...(blockedReason && { blocked_reason: blockedReason }),
+      ...(previousDenialReason && { previous_denial_reason: previousDenialReason }),
+    };
     const body = { status: "pending_approval", approval_id: id, action, reason, ...details };
     return { status: 202, headers: {}, body };
   }

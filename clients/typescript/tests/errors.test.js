@@ -71,3 +71,8 @@ test("the model reads why a request cannot be approved", () => {
   const pending = new Pending(create(ApprovalSchema, { id: "a1" }), "", "too few approvers");
   assert.match(client.messageForModel(pending), /cannot be approved: too few approvers/);
 });
+
+test("a model reads the approver's question", () => {
+  const pending = new Pending(create(ApprovalSchema, { previousDenialReason: "Is there a backup?" }));
+  assert.match(client.messageForModel(pending), /Is there a backup\?/);
+});

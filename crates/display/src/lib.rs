@@ -144,7 +144,7 @@ pub fn state_with_expiry(approval: &Approval, left: String) -> StatusLine {
         }
     };
     StatusLine {
-        word: state_word(approval.state()),
+        word: outcome_word(approval),
         by: Actor::of(approval, &approval.closed_by),
         time: close_time(approval),
         note,
@@ -173,6 +173,11 @@ pub fn progress(approval: &Approval) -> String {
         (ApprovalState::Pending, (given @ 1.., needed)) => format!("{given} of {needed} approvals"),
         _ => String::new(),
     }
+}
+
+/// The approval's [`state_word`], unless its denial only asked for a change.
+pub fn outcome_word(approval: &Approval) -> &'static str {
+    if approval.change_requested { "change requested" } else { state_word(approval.state()) }
 }
 
 /// A state as people read it.

@@ -63,6 +63,7 @@ pub struct DenialRow {
     pub action: String,
     pub deny_time: Timestamp,
     pub cooldown_end: Timestamp,
+    pub kind: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -143,6 +144,13 @@ impl ReplayedTables {
         let status = &approval.status;
         let id = approval.id();
         if let (Some(deny_time), Some(cooldown_end)) = (status.decide_time, status.cooldown_end) {
+            let kind = if approval.is_change_requested() {
+                "CHANGE_REQUESTED"
+            } else if cooldown_end.duration_since(deny_time) < approval.request.deny_cooldown {
+                "LIFTED"
+            } else {
+                "DENIED"
+            };
             let row = DenialRow {
                 approval_id: id,
                 denial_hash: hex::encode(operation.denial_hash.as_bytes()),
@@ -150,6 +158,7 @@ impl ReplayedTables {
                 action: operation.action.to_string(),
                 deny_time,
                 cooldown_end,
+                kind: kind.to_owned(),
             };
             self.denials.insert(id, (row, *operation.request_hash.as_bytes() == [0; 32]));
         }

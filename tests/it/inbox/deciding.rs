@@ -110,7 +110,14 @@ async fn approver_asks_for_a_change_to_their_own_request() {
         const [buttons, stop] = [await box('.decide .buttons'), await box('.stop-links')];
         return stop.y - buttons.y - buttons.height >= 2 * 44";
     assert_eq!(phone.run(gap).await, true, "two fingertips lie between a decision and the stop");
-    phone.press("button", "Deny, and allow asking again").await;
+    assert_eq!(phone.run("return await page.inputValue('#reason')").await, "Too risky");
+    phone.run("await page.getByText('Ask for a change…').click()").await;
+    phone.see("the approvals start again").await;
+    phone.run("await page.fill('#question', 'Too risky')").await;
+    phone.picture("change-request").await;
+    phone.press("button", "Send to the requester").await;
+    phone.see("Change requested").await;
+    assert_eq!(phone.run("return await page.locator('.status.unsure').count()").await, 1);
     phone.see("it can be requested again").await;
     phone.see("Back to inbox").await;
     let again = site.ask(asked).await;

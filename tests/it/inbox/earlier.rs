@@ -39,6 +39,19 @@ async fn lists_tell_a_lifted_denial_from_one_that_stands() {
 }
 
 #[tokio::test]
+async fn only_a_waived_cooldown_reads_as_a_request_for_a_change() {
+    let site = Site::with_policy("\n[actions.run]\ndeny_cooldown = '0s'\n").await;
+    let bob = site.process.caller("bob").await;
+    let denied = bob.deny(&site.request("w1", "run").await).await;
+    let asked = bob.ask_for_change(&site.request("w1", "delete_workspace").await, "why?").await;
+    for (approval, expected) in [(denied, false), (asked, true)] {
+        for view in views(&site, &approval.id).await {
+            assert_eq!(view.to_lowercase().contains("change requested"), expected, "{view}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn only_open_requests_have_a_severity() {
     let site = Site::with_policy("\n[actions.wipe]\nseverity = 'high'\n").await;
     let call = request_with("w1", "wipe", json!({}));

@@ -28,7 +28,7 @@ use crate::{
         describe::{abbreviate, after, heading, notices, row_note, sentence, shorten, statement},
         groups,
         listing::Listing,
-        paged, print_stderr, times,
+        paged, print_stderr, state_colour, times,
         wrap::INDENT,
     },
 };
@@ -327,7 +327,7 @@ fn pending(approval: &Approval, listing: &Listing) -> Vec<String> {
 fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
     let line = display::state(approval, Timestamp::now());
     let state = line.word;
-    let style = colour(approval.state());
+    let style = colour(approval);
     let operation = format!("{style}{state:9}{style:#}  {}", heading(approval));
     let time = times::date(approval.create_time);
     let requested = format!("requested {time} by {}", requester(approval));
@@ -355,7 +355,7 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
 /// The same for a budget use. `show` takes approvals only, so the context is here too.
 fn budget_use(used: &BudgetUse) -> Vec<String> {
     let state = "allowed";
-    let style = colour(ApprovalState::Consumed);
+    let style = state_colour(ApprovalState::Consumed);
     let context = if record::is_erased(used) {
         display::ERASED.to_owned()
     } else {

@@ -197,7 +197,7 @@ fn approval_line(event: &Event, approval: &Approval) -> String {
         _ => with_note(by, &event.note),
     };
     let kind = match event.r#type() {
-        EventType::Consumed => display::state_word(approval.state()).to_owned(),
+        EventType::Consumed | EventType::Denied => display::outcome_word(approval).to_owned(),
         EventType::MarkedStale => "now stale".to_owned(),
         kind => {
             kind.as_str_name().trim_start_matches("EVENT_TYPE_").replace('_', " ").to_lowercase()
@@ -228,7 +228,7 @@ fn line(
     details: &str,
 ) -> String {
     let time = times::date(time);
-    let style = colour(approval.state());
+    let style = colour(approval);
     let line = format!(
         "{LABEL}{time:>12}{LABEL:#}  {style}{kind:15}{style:#}  {}  {details}",
         operation(approval)

@@ -244,7 +244,7 @@ impl Lines {
     /// Adds the state and the approvals.
     fn add_state(&mut self, approval: &Approval) {
         let state = display::state(approval, Timestamp::now());
-        let style = colour(approval.state());
+        let style = colour(approval);
         let time = match state.time {
             None => format!("until {}", times::moment(approval.expire_time)),
             time => times::moment(time),

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use anstyle::{AnsiColor, Style};
-use approval_client::proto::ApprovalState;
+use approval_client::proto::{Approval, ApprovalState};
 use clap::ValueEnum;
 use prost::{Message, Name};
 
@@ -69,7 +69,15 @@ pub(super) fn print_stderr(line: &str) {
 }
 
 /// Highlights open states, and the states in which somebody has stopped an operation.
-pub(super) fn colour(state: ApprovalState) -> Style {
+pub(super) fn colour(approval: &Approval) -> Style {
+    if approval.change_requested {
+        AnsiColor::Yellow.on_default()
+    } else {
+        state_colour(approval.state())
+    }
+}
+
+pub(super) fn state_colour(state: ApprovalState) -> Style {
     let colour = match state {
         ApprovalState::Pending => AnsiColor::Yellow,
         ApprovalState::Approved => AnsiColor::Green,

@@ -60,7 +60,11 @@ def _status_and_fields(held: ApprovalError) -> tuple[int, dict[str, str]]:
     match held:
         case Pending():
             fields = _approval_fields("pending_approval", held.approval, held.approval.reason)
-            details = {"url": held.url, "blocked_reason": held.blocked_reason}
+            details = {
+                "url": held.url,
+                "blocked_reason": held.blocked_reason,
+                "previous_denial_reason": held.approval.previous_denial_reason,
+            }
             return 202, fields | {name: value for name, value in details.items() if value}
         case Denied():
             return 403, _approval_fields("denied", held.approval, held.reason)

@@ -178,6 +178,7 @@ class _Namespace:
 
     def _deny(self, approval: proto.Approval, allow_retry: bool) -> None:
         _set_state(approval, proto.APPROVAL_STATE_DENIED)
+        approval.change_requested = allow_retry
         if not allow_retry:
             self._denials_by_hash[approval.request_hash] = approval
         for other in self._open_approvals():

@@ -33,6 +33,8 @@ def message_for_model(held: ApprovalError) -> str:
         return f"Not executed: {held}, but it cannot be approved: {held.blocked_reason}. Tell the user."
     # A model that reads "call again later" calls again at once.
     advice = " It needs a person's approval. Do not repeat the call now. After their approval, repeat it with the same arguments."
+    if isinstance(held, Pending) and held.approval.previous_denial_reason:
+        advice = f' An approver denied the previous request: "{held.approval.previous_denial_reason}".{advice}'
     return f"Not executed: {held}.{advice if isinstance(held, Pending) else ''}"
 
 

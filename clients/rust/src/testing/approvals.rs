@@ -125,6 +125,7 @@ impl State {
                 ..Default::default()
             });
             if state == ApprovalState::Denied {
+                self.approvals[index].change_requested = request.allow_retry;
                 self.apply_denial(index, !request.allow_retry);
             }
         } else if approval.state() != state {

@@ -264,6 +264,12 @@ impl Approval {
         self.state() == State::Denied && self.status.cooldown_end == self.status.decide_time
     }
 
+    /// Whether its approver waived the cooldown, to ask for a change. If the action has no cooldown
+    /// to waive, every denial counts as a plain one.
+    pub fn is_change_requested(&self) -> bool {
+        self.allows_retry() && !self.request.deny_cooldown.is_zero()
+    }
+
     /// The total length of its context, reasons, signatures and verdicts' groups, in bytes.
     pub fn text_bytes(&self) -> usize {
         let request = &self.request;

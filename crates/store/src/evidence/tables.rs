@@ -18,7 +18,7 @@ FROM approval_authority.stops AS s WHERE s.namespace = $1";
 
 const DENIALS: &str = "\
 SELECT /* denials_to_check() */ d.approval_id, encode(d.denial_hash, 'hex') AS denial_hash,
-    d.workspace_id, d.action, d.deny_time, d.cooldown_end
+    d.workspace_id, d.action, d.deny_time, d.cooldown_end, d.kind
 FROM approval_authority.denials AS d WHERE d.namespace = $1";
 
 /// In the order of their running totals.
@@ -83,6 +83,7 @@ fn denial(columns: Columns<'_>) -> Result<TableRow, StoreError> {
         action: columns.get("action")?,
         deny_time: columns.get("deny_time")?,
         cooldown_end: columns.get("cooldown_end")?,
+        kind: columns.get("kind")?,
     }))
 }
 

@@ -86,7 +86,7 @@ impl Decisions {
         let (decision, allow_retry, text_field) = match form.get("decision") {
             "approve" => (Decision::Approve, false, "note"),
             "deny" => (Decision::Deny, false, "reason"),
-            "retry" => (Decision::Deny, true, "reason"),
+            "retry" => (Decision::Deny, true, "question"),
             _ => return None,
         };
         // Without a selection, a group's button reads "Deny all". Approving always needs one.
@@ -143,8 +143,11 @@ pub(crate) async fn decide(
     let Decisions { decision, reason, ids, verdicts } = decisions;
     let reason = reason.as_str();
     if decision == Decision::Deny && reason.is_empty() {
-        return not_decided(&inbox, &user, &ids, "Enter a reason to deny.".to_owned(), reason)
-            .await;
+        let notice = match form.get("decision") {
+            "retry" => "Enter what should change.",
+            _ => "Enter a reason to deny.",
+        };
+        return not_decided(&inbox, &user, &ids, notice.to_owned(), reason).await;
     }
     let page = page_of(&user.namespace, &ids);
     let caller = user.deciding_on(&ids);

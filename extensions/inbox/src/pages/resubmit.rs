@@ -35,7 +35,7 @@ struct ResubmitPage {
     path: String,
     /// All fields but the reason.
     fields: Vec<(String, String)>,
-    /// An approval has a note in place of a reason.
+    /// An approval has a note in place of a reason, and a request for a change has a question.
     reason_field: &'static str,
     reason: Option<String>,
 }
@@ -62,7 +62,11 @@ pub(crate) async fn preserve_form(request: Request, next: Next) -> Response {
         StatusCode::UNAUTHORIZED => ("Sign in", login_path(&page_of_form(&form))),
         _ => next,
     };
-    let reason_field = if form.get("decision") == "approve" { "note" } else { "reason" };
+    let reason_field = match form.get("decision") {
+        "approve" => "note",
+        "retry" => "question",
+        _ => "reason",
+    };
     let (reasons, fields): (Vec<_>, Vec<_>) =
         form.into_pairs().partition(|(name, _)| name == reason_field);
     let reason = reasons.into_iter().next().map(|(_, reason)| reason);

@@ -14,6 +14,7 @@ pub(super) fn colour(summary: &proto::Approval, is_unusable: bool) -> &'static s
             OperationResult::Unknown => "unsure",
             OperationResult::Unspecified => "",
         },
+        ApprovalState::Denied if summary.change_requested => "unsure",
         ApprovalState::Denied | ApprovalState::Revoked => "no",
         ApprovalState::Expired
         | ApprovalState::Withdrawn

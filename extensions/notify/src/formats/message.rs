@@ -369,6 +369,7 @@ fn heading(event: &Event, approval: &Approval) -> String {
         EventKind::Escalated if age > STILL_WAITING_THRESHOLD => {
             "Still waiting for approval".to_owned()
         }
+        EventKind::Denied => capitalised(display::outcome_word(approval)),
         EventKind::ResultReported => display::result_heading(approval),
         EventKind::Cancelled
             if matches!(event.approval.cancellation(), Some(CancelCause::Stop(_))) =>

@@ -130,7 +130,11 @@ impl Site {
         let hash = self.backend.get(id).await.expect("an approval").request_hash;
         let approval = format!("{id} {hash}");
         let reason = "checked".to_owned();
-        let field = if decision == "approve" { "note" } else { "reason" };
+        let field = match decision {
+            "approve" => "note",
+            "retry" => "question",
+            _ => "reason",
+        };
         vec![("approval", approval), ("decision", decision.to_owned()), (field, reason)]
     }
 
