@@ -34,6 +34,7 @@ pub type Fields = BTreeMap<String, Value>;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     fields: Fields,
+    bytes: usize,
 }
 
 /// One parameter.
@@ -55,6 +56,8 @@ impl Summary {
                     value.money = Some(amount);
                 }
             }
+            summary.bytes =
+                summary.fields.iter().map(|(path, value)| path.len() + value.json.len()).sum();
             summary
         })
     }
@@ -95,7 +98,7 @@ impl Summary {
 
     /// The size of its paths and values.
     pub fn bytes(&self) -> usize {
-        self.fields.iter().map(|(path, value)| path.len() + value.json.len()).sum()
+        self.bytes
     }
 }
 

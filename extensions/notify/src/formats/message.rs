@@ -70,8 +70,8 @@ pub(crate) struct Notice {
     pub(crate) is_severe: bool,
     /// Without its context.
     approval: Approval,
-    /// For finding the outliers in a group. Empty unless the request is pending.
-    parameters: Arc<Summary>,
+    /// For finding the outliers in a group. `None` if it is not pending, or the digest had no room.
+    parameters: Option<Arc<Summary>>,
     /// How many requests it stands for.
     size: usize,
     /// Its page.
@@ -214,16 +214,16 @@ impl Notice {
         };
         let parameters = match approval.state() {
             ApprovalState::Pending => {
-                Summary::new(&request.operation.context, &ActionPolicy::default())
+                Some(Summary::new(&request.operation.context, &ActionPolicy::default()))
             }
-            _ => Summary::default(),
+            _ => None,
         };
         Self {
             heading: format!("{heading}{severity}: {}", escape(&approval.title)),
             details,
             is_severe,
             approval,
-            parameters: Arc::new(parameters),
+            parameters: parameters.map(Arc::new),
             size: 1,
             link,
             namespace: request.namespace.clone(),
@@ -248,7 +248,7 @@ impl Notice {
             details,
             is_severe: false,
             approval,
-            parameters: Arc::default(),
+            parameters: None,
             size: 1,
             link: None,
             namespace: event.approval.request.namespace.clone(),
@@ -259,15 +259,9 @@ impl Notice {
     /// Requests with a warning keep their own notices, which follow it.
     fn of_group(notices: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
         let [first, _, ..] = &notices[..] else { return notices };
-        let unusual = groups::unusual(notices.iter().map(|one| (&one.approval, &*one.parameters)));
-        let titles = |wanted: bool| {
-            let chosen =
-                notices.iter().zip(&unusual).filter(|(_, is_unusual)| **is_unusual == wanted);
-            abridged(chosen.map(|(one, _)| escape(&one.approval.title)).collect())
-        };
         let mut common = first.details.clone();
         common.retain(|detail| notices.iter().all(|one| one.details.contains(detail)));
-        let mut details = vec![(groups::UNUSUAL, titles(true)), ("Requests", titles(false))];
+        let mut details = group_titles(&notices);
         if notices.iter().any(|one| one.approval.requester_alias != first.approval.requester_alias)
         {
             details.push(("Requested by", escape(&quoted(&first.approval.requested_by))));
@@ -302,7 +296,11 @@ impl Notice {
     }
 
     pub(crate) fn parameter_bytes(&self) -> usize {
-        self.parameters.bytes()
+        self.parameters.as_deref().map_or(0, Summary::bytes)
+    }
+
+    pub(crate) fn forget_parameters(&mut self) {
+        self.parameters = None;
     }
 
     fn priority(&self) -> Priority {
@@ -337,6 +335,30 @@ impl Notice {
         lines.extend(self.link.as_deref().and_then(style.link));
         lines.join("\n")
     }
+}
+
+/// The titles of a group's requests, with the outliers first.
+fn group_titles(notices: &[Notice]) -> LabeledFields {
+    let mut compared = Vec::new();
+    let mut too_large = Vec::new();
+    for Notice { approval, parameters, .. } in notices {
+        match parameters.as_deref() {
+            Some(parameters) => compared.push((approval, parameters)),
+            None => too_large.push(escape(&approval.title)),
+        }
+    }
+    let marks = groups::unusual(compared.iter().copied());
+    let mut unusual = Vec::new();
+    let mut ordinary = Vec::new();
+    for ((approval, _), is_unusual) in compared.into_iter().zip(marks) {
+        let titles = if is_unusual { &mut unusual } else { &mut ordinary };
+        titles.push(escape(&approval.title));
+    }
+    vec![
+        (groups::UNUSUAL, abridged(unusual)),
+        ("Too large to compare", abridged(too_large)),
+        ("Requests", abridged(ordinary)),
+    ]
 }
 
 /// The first items, one on each line, and the number of the others.

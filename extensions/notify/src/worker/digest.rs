@@ -40,7 +40,7 @@ use crate::{
 /// The maximum number of approvals in one message. The others are in the next one.
 const MAX_NOTICES_PER_MESSAGE: usize = 1_000;
 
-/// The same for the size of their parameters. One read of the logs can exceed it.
+/// The maximum total size of their parameters, which are kept only to find outliers.
 const MAX_PARAMETER_BYTES_PER_MESSAGE: usize = 2 * 1024 * 1024;
 
 /// The events since the last message.
@@ -69,15 +69,22 @@ impl Digest {
         requests.any(|request| request.is_severe || self.undecided.is_empty())
     }
 
-    fn is_full(&self) -> bool {
+    /// Beyond the size limit, the largest requests are announced without being compared. Sending
+    /// early instead would let a few large requests skip the message interval.
+    fn insert(&mut self, id: Uuid, notice: Notice) {
+        self.notices.insert(id, notice);
         let bytes: usize = self.notices.values().map(Notice::parameter_bytes).sum();
-        self.notices.len() >= MAX_NOTICES_PER_MESSAGE || bytes >= MAX_PARAMETER_BYTES_PER_MESSAGE
+        if bytes > MAX_PARAMETER_BYTES_PER_MESSAGE
+            && let Some(largest) = self.notices.values_mut().max_by_key(|one| one.parameter_bytes())
+        {
+            largest.forget_parameters();
+        }
     }
 
     fn is_due(&self, last_message: Option<Instant>, delays: Delays) -> bool {
         let interval_start = last_message.filter(|_| !self.skips_interval());
         // A full digest must not wait: further events would not be read, and one may be a stop.
-        self.is_full()
+        self.notices.len() >= MAX_NOTICES_PER_MESSAGE
             || self
                 .since
                 .is_some_and(|(_, since)| Instant::now() >= due(since, interval_start, delays))
@@ -210,7 +217,7 @@ impl EndpointWorker {
         let events = reread_erased(&self.store, digest.sources.values_mut().collect()).await?;
         for logged in events.into_iter().flatten() {
             let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
-            digest.notices.insert(event.approval.id(), self.notice(event, &logged).await?);
+            digest.insert(event.approval.id(), self.notice(event, &logged).await?);
         }
         Ok(())
     }
@@ -261,7 +268,10 @@ impl EndpointWorker {
         for (namespace, cursor) in &mut unread {
             *cursor = digest.positions.get(&*namespace).copied().unwrap_or(*cursor);
         }
-        while !unread.is_empty() && !digest.is_full() && !self.draining.is_cancelled() {
+        while !unread.is_empty()
+            && digest.notices.len() < MAX_NOTICES_PER_MESSAGE
+            && !self.draining.is_cancelled()
+        {
             let count = unread.len().min(usize::from(MAX_READ_SIZE));
             let batch: Vec<(Namespace, Position)> = unread.drain(..count).collect();
             let logs: Vec<_> = batch.iter().map(|(log, after)| (log, Some(*after))).collect();
@@ -351,7 +361,7 @@ impl EndpointWorker {
             }
             return Ok(());
         }
-        digest.notices.insert(approval.id(), self.notice(event, logged).await?);
+        digest.insert(approval.id(), self.notice(event, logged).await?);
         digest.sources.insert(approval.id(), source);
         digest.since.get_or_insert((event.time, Instant::now()));
         Ok(())

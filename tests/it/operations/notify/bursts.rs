@@ -1,7 +1,6 @@
 //! A burst can neither silence the notifications, nor crowd out what matters.
 
 use approval_client::proto::OperationResult;
-use axum::http::StatusCode;
 use serde_json::json;
 
 use super::Receiver;
@@ -12,35 +11,31 @@ use crate::{
     samples::series::execute,
 };
 
-const REQUESTS: usize = 150;
+const REQUESTS: usize = 60;
 
 const LOST_LEASE: &str = "lost the endpoint's lease";
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn burst_of_nested_lists_is_announced_in_bounded_digests_with_the_lease_intact() {
+async fn burst_of_nested_lists_is_announced_in_one_message_with_the_lease_intact() {
     let mut receiver = Receiver::new().await;
     let url = format!("http://{}/x", receiver.address);
     let endpoint = Endpoint::new("chat", "slack", &url, "events = ['REQUESTED']");
-    let Fixture { server, backend, .. } = endpoint.spawn().await;
-    // Meanwhile the whole burst accumulates, however slowly it is sent.
-    receiver.answers(StatusCode::TOO_MANY_REQUESTS, Some((http::header::RETRY_AFTER, "1")));
+    let Fixture { database, backend, .. } = Fixture::new().await;
+    // The notifier is down during the burst, so it finds all requests at once.
+    let notifier = endpoint.quick_server(&database.url).await;
+    until_followed(&database, "chat").await;
+    notifier.drain().await;
     let nested = (1..26).fold(json!(vec![7; 30_000]), |inner, _| json!([inner]));
     let mut call = request_with("", "delete_workspace", json!({ "ids": nested }));
     for number in 0..REQUESTS {
         call.workspace_id = format!("w{number}");
         backend.ask(call.clone()).await.unwrap();
     }
-    receiver.answers(StatusCode::OK, None);
-
-    let mut announced = 0;
-    while announced < REQUESTS {
-        let message = receiver.next_taken().await.json();
-        let size = requests_in(message["text"].as_str().unwrap());
-        assert!(size < 100, "{message}");
-        announced += size;
-    }
-    assert_eq!(announced, REQUESTS);
+    let server = endpoint.server(&database.url).await;
+    let text = receiver.next().await.json().to_string();
+    assert!(text.contains(&format!("{REQUESTS} requests are waiting")), "{text}");
+    assert!(text.contains("Too large to compare"), "{text}");
     let log = server.stop().await;
     assert!(!log.concat().contains(LOST_LEASE), "{log:#?}");
 }
@@ -67,11 +62,6 @@ async fn message_that_is_cut_keeps_the_request_and_the_failure() {
     let text = receiver.next().await.json().to_string();
     let positions = ["workspace last", "Failed", "Succeeded", " more"].map(|word| text.find(word));
     assert!(positions[0].is_some() && positions.is_sorted(), "{text}");
-}
-
-fn requests_in(message: &str) -> usize {
-    let Some((start, _)) = message.split_once(" requests are waiting") else { return 1 };
-    start.trim_start_matches(|c: char| !c.is_ascii_digit()).parse().unwrap()
 }
 
 #[tokio::test]
