@@ -454,7 +454,8 @@ func (Eligibility) EnumDescriptor() ([]byte, []int) {
 	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{5}
 }
 
-// The subject of a notice.
+// The subject of a notice. A denial, a request for a change, a revocation or a stop of
+// an operation is reported until a run that was approved after it.
 type NoticeKind int32
 
 const (
@@ -474,7 +475,7 @@ const (
 	NoticeKind_NOTICE_KIND_DANGEROUS_COMMAND NoticeKind = 6
 	// Its context contains strings that the policy highlights.
 	NoticeKind_NOTICE_KIND_HIGHLIGHTS NoticeKind = 7
-	// The same action was recently denied in this workspace.
+	// The same action was denied in this workspace, since 24 hours before the request.
 	NoticeKind_NOTICE_KIND_RECENT_DENIALS NoticeKind = 8
 	// The policy names too few people for its quorum.
 	NoticeKind_NOTICE_KIND_TOO_FEW_APPROVERS NoticeKind = 9
@@ -482,9 +483,8 @@ const (
 	NoticeKind_NOTICE_KIND_NOT_SHOWN NoticeKind = 10
 	// Its names, reasons and context were erased.
 	NoticeKind_NOTICE_KIND_ERASED NoticeKind = 11
-	// Only from GetApproval: the requester's previous request was denied, and the
-	// approver allowed asking again.
-	NoticeKind_NOTICE_KIND_PREVIOUS_DENIAL NoticeKind = 12
+	// An approver asked for a change to this operation.
+	NoticeKind_NOTICE_KIND_CHANGE_REQUESTED NoticeKind = 12
 	// Only from GetApproval: its diff starts from another value than the one that
 	// was last approved.
 	NoticeKind_NOTICE_KIND_UNCONFIRMED_BASE NoticeKind = 13
@@ -498,6 +498,17 @@ const (
 	NoticeKind_NOTICE_KIND_REVOKED_BEFORE NoticeKind = 17
 	// A stop cancelled an earlier request for this operation.
 	NoticeKind_NOTICE_KIND_STOPPED_BEFORE NoticeKind = 18
+	// An approver denied this operation.
+	NoticeKind_NOTICE_KIND_DENIED_BEFORE NoticeKind = 19
+	// An approver denied this operation, but the denial was lifted.
+	NoticeKind_NOTICE_KIND_DENIAL_LIFTED NoticeKind = 20
+	// An approver asked for a change to the same action in this workspace.
+	NoticeKind_NOTICE_KIND_ACTION_CHANGE_REQUESTED NoticeKind = 21
+	// A run of the action in this workspace was reported as failed or unknown, and no
+	// run was approved after it.
+	NoticeKind_NOTICE_KIND_LAST_RUN_FAILED NoticeKind = 22
+	// It is open, and some of its verdicts don't count under the current policy.
+	NoticeKind_NOTICE_KIND_UNCOUNTED_VERDICTS NoticeKind = 23
 )
 
 // Enum value maps for NoticeKind.
@@ -515,34 +526,44 @@ var (
 		9:  "NOTICE_KIND_TOO_FEW_APPROVERS",
 		10: "NOTICE_KIND_NOT_SHOWN",
 		11: "NOTICE_KIND_ERASED",
-		12: "NOTICE_KIND_PREVIOUS_DENIAL",
+		12: "NOTICE_KIND_CHANGE_REQUESTED",
 		13: "NOTICE_KIND_UNCONFIRMED_BASE",
 		14: "NOTICE_KIND_RAW_VALUES",
 		15: "NOTICE_KIND_NO_LONGER_GATED",
 		16: "NOTICE_KIND_BLOCKED_BY_POLICY",
 		17: "NOTICE_KIND_REVOKED_BEFORE",
 		18: "NOTICE_KIND_STOPPED_BEFORE",
+		19: "NOTICE_KIND_DENIED_BEFORE",
+		20: "NOTICE_KIND_DENIAL_LIFTED",
+		21: "NOTICE_KIND_ACTION_CHANGE_REQUESTED",
+		22: "NOTICE_KIND_LAST_RUN_FAILED",
+		23: "NOTICE_KIND_UNCOUNTED_VERDICTS",
 	}
 	NoticeKind_value = map[string]int32{
-		"NOTICE_KIND_UNSPECIFIED":       0,
-		"NOTICE_KIND_ALREADY_RAN":       1,
-		"NOTICE_KIND_STALE":             2,
-		"NOTICE_KIND_LAST_RUN":          3,
-		"NOTICE_KIND_RESTORED":          4,
-		"NOTICE_KIND_OVER_BUDGET":       5,
-		"NOTICE_KIND_DANGEROUS_COMMAND": 6,
-		"NOTICE_KIND_HIGHLIGHTS":        7,
-		"NOTICE_KIND_RECENT_DENIALS":    8,
-		"NOTICE_KIND_TOO_FEW_APPROVERS": 9,
-		"NOTICE_KIND_NOT_SHOWN":         10,
-		"NOTICE_KIND_ERASED":            11,
-		"NOTICE_KIND_PREVIOUS_DENIAL":   12,
-		"NOTICE_KIND_UNCONFIRMED_BASE":  13,
-		"NOTICE_KIND_RAW_VALUES":        14,
-		"NOTICE_KIND_NO_LONGER_GATED":   15,
-		"NOTICE_KIND_BLOCKED_BY_POLICY": 16,
-		"NOTICE_KIND_REVOKED_BEFORE":    17,
-		"NOTICE_KIND_STOPPED_BEFORE":    18,
+		"NOTICE_KIND_UNSPECIFIED":             0,
+		"NOTICE_KIND_ALREADY_RAN":             1,
+		"NOTICE_KIND_STALE":                   2,
+		"NOTICE_KIND_LAST_RUN":                3,
+		"NOTICE_KIND_RESTORED":                4,
+		"NOTICE_KIND_OVER_BUDGET":             5,
+		"NOTICE_KIND_DANGEROUS_COMMAND":       6,
+		"NOTICE_KIND_HIGHLIGHTS":              7,
+		"NOTICE_KIND_RECENT_DENIALS":          8,
+		"NOTICE_KIND_TOO_FEW_APPROVERS":       9,
+		"NOTICE_KIND_NOT_SHOWN":               10,
+		"NOTICE_KIND_ERASED":                  11,
+		"NOTICE_KIND_CHANGE_REQUESTED":        12,
+		"NOTICE_KIND_UNCONFIRMED_BASE":        13,
+		"NOTICE_KIND_RAW_VALUES":              14,
+		"NOTICE_KIND_NO_LONGER_GATED":         15,
+		"NOTICE_KIND_BLOCKED_BY_POLICY":       16,
+		"NOTICE_KIND_REVOKED_BEFORE":          17,
+		"NOTICE_KIND_STOPPED_BEFORE":          18,
+		"NOTICE_KIND_DENIED_BEFORE":           19,
+		"NOTICE_KIND_DENIAL_LIFTED":           20,
+		"NOTICE_KIND_ACTION_CHANGE_REQUESTED": 21,
+		"NOTICE_KIND_LAST_RUN_FAILED":         22,
+		"NOTICE_KIND_UNCOUNTED_VERDICTS":      23,
 	}
 )
 
@@ -577,7 +598,7 @@ func (NoticeKind) EnumDescriptor() ([]byte, []int) {
 type Severity int32
 
 const (
-	// Never sent.
+	// The approval is closed.
 	Severity_SEVERITY_UNSPECIFIED Severity = 0
 	// The severity of most actions.
 	Severity_SEVERITY_NORMAL Severity = 1
@@ -708,9 +729,9 @@ type Approval struct {
 	// Principals are then placeholders that start with "erased:", the context is
 	// empty, and request_hash is all zeros.
 	EraseTime *timestamppb.Timestamp `protobuf:"bytes,33,opt,name=erase_time,json=eraseTime,proto3" json:"erase_time,omitempty"`
-	// Denials of the same workspace and action in the 24 hours before it was
-	// requested: a hint that someone is rephrasing a denied request.
-	RecentDenials int32 `protobuf:"varint,34,opt,name=recent_denials,json=recentDenials,proto3" json:"recent_denials,omitempty"`
+	// Once denied: the approver only asked for a change, with DecideRequest.allow_retry.
+	// Always false if the action's deny_cooldown is zero.
+	ChangeRequested bool `protobuf:"varint,34,opt,name=change_requested,json=changeRequested,proto3" json:"change_requested,omitempty"`
 	// Only in the responses of RequireApproval and PrepareApproval: the approver's
 	// reason, if this request repeats one that was denied without a cooldown in the
 	// hour before. See DecideRequest.allow_retry.
@@ -991,11 +1012,11 @@ func (x *Approval) GetEraseTime() *timestamppb.Timestamp {
 	return nil
 }
 
-func (x *Approval) GetRecentDenials() int32 {
+func (x *Approval) GetChangeRequested() bool {
 	if x != nil {
-		return x.RecentDenials
+		return x.ChangeRequested
 	}
-	return 0
+	return false
 }
 
 func (x *Approval) GetPreviousDenialReason() string {
@@ -1451,33 +1472,30 @@ type DisplayHints struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its severity. Show requests of high severity first.
 	Severity Severity `protobuf:"varint,1,opt,name=severity,proto3,enum=approvals.v1.Severity" json:"severity,omitempty"`
-	// How many lines of the context contain a string of ActionPolicy.highlight. A
-	// line that both fields of a diff have counts once.
-	HighlightedLines int32 `protobuf:"varint,2,opt,name=highlighted_lines,json=highlightedLines,proto3" json:"highlighted_lines,omitempty"`
-	// The strings of ActionPolicy.highlight that those lines contain.
-	Highlights []string `protobuf:"bytes,3,rep,name=highlights,proto3" json:"highlights,omitempty"`
+	// The strings of ActionPolicy.highlight that the context contains.
+	Highlights []*Highlight `protobuf:"bytes,2,rep,name=highlights,proto3" json:"highlights,omitempty"`
 	// The shell rules that match its fields of the type "shell".
-	ShellWarnings []*ShellWarning `protobuf:"bytes,4,rep,name=shell_warnings,json=shellWarnings,proto3" json:"shell_warnings,omitempty"`
+	ShellWarnings []*ShellWarning `protobuf:"bytes,3,rep,name=shell_warnings,json=shellWarnings,proto3" json:"shell_warnings,omitempty"`
 	// The action's title, money or diff has changed since the request. Show the
 	// context as it is, without ActionPolicy.money and ActionPolicy.diff.
-	RawValues bool `protobuf:"varint,5,opt,name=raw_values,json=rawValues,proto3" json:"raw_values,omitempty"`
+	RawValues bool `protobuf:"varint,4,opt,name=raw_values,json=rawValues,proto3" json:"raw_values,omitempty"`
 	// It is a request that a proxy held. The result SUCCEEDED then says only that
 	// the backend answered OK: the response may still contain an error.
-	Proxied bool `protobuf:"varint,6,opt,name=proxied,proto3" json:"proxied,omitempty"`
+	Proxied bool `protobuf:"varint,5,opt,name=proxied,proto3" json:"proxied,omitempty"`
 	// Set on a pending, approved, denied or revoked approval if a newer policy
 	// changes the effect of its decision. This is best effort: the gate's responses
 	// omit it, and only GetApproval and ListApprovals evaluate conditions on the tree.
-	PolicyChange PolicyChange `protobuf:"varint,7,opt,name=policy_change,json=policyChange,proto3,enum=approvals.v1.PolicyChange" json:"policy_change,omitempty"`
+	PolicyChange PolicyChange `protobuf:"varint,6,opt,name=policy_change,json=policyChange,proto3,enum=approvals.v1.PolicyChange" json:"policy_change,omitempty"`
 	// How many more people must approve a pending request under the current
 	// policy. Don't count the verdicts: two of them can be from one person.
-	MissingApprovers int32 `protobuf:"varint,8,opt,name=missing_approvers,json=missingApprovers,proto3" json:"missing_approvers,omitempty"`
+	MissingApprovers int32 `protobuf:"varint,7,opt,name=missing_approvers,json=missingApprovers,proto3" json:"missing_approvers,omitempty"`
 	// The groups of approvers_from in which another approver would help a pending
 	// request, sorted. A group appears once for each further member who would help.
-	MissingGroups []string `protobuf:"bytes,9,rep,name=missing_groups,json=missingGroups,proto3" json:"missing_groups,omitempty"`
+	MissingGroups []string `protobuf:"bytes,8,rep,name=missing_groups,json=missingGroups,proto3" json:"missing_groups,omitempty"`
 	// How many of the missing approvers must come from missing_groups. If that is
 	// the length of the list, the list has exactly the missing places. It is less if
 	// somebody who has approved may count for either of two groups.
-	MissingGroupApprovers int32 `protobuf:"varint,10,opt,name=missing_group_approvers,json=missingGroupApprovers,proto3" json:"missing_group_approvers,omitempty"`
+	MissingGroupApprovers int32 `protobuf:"varint,9,opt,name=missing_group_approvers,json=missingGroupApprovers,proto3" json:"missing_group_approvers,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -1519,14 +1537,7 @@ func (x *DisplayHints) GetSeverity() Severity {
 	return Severity_SEVERITY_UNSPECIFIED
 }
 
-func (x *DisplayHints) GetHighlightedLines() int32 {
-	if x != nil {
-		return x.HighlightedLines
-	}
-	return 0
-}
-
-func (x *DisplayHints) GetHighlights() []string {
+func (x *DisplayHints) GetHighlights() []*Highlight {
 	if x != nil {
 		return x.Highlights
 	}
@@ -1582,6 +1593,80 @@ func (x *DisplayHints) GetMissingGroupApprovers() int32 {
 	return 0
 }
 
+// How often a context contains one of the strings that the policy highlights.
+type Highlight struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The string, as in ActionPolicy.highlight.
+	Pattern string `protobuf:"bytes,1,opt,name=pattern,proto3" json:"pattern,omitempty"`
+	// The matches outside the two fields of ActionPolicy.diff.
+	Count int32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	// The matches in the diff's old value. That value is only the requester's claim,
+	// so warn even if this equals after_count.
+	BeforeCount int32 `protobuf:"varint,3,opt,name=before_count,json=beforeCount,proto3" json:"before_count,omitempty"`
+	// The matches in the diff's new value.
+	AfterCount    int32 `protobuf:"varint,4,opt,name=after_count,json=afterCount,proto3" json:"after_count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Highlight) Reset() {
+	*x = Highlight{}
+	mi := &file_approvals_v1_approval_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Highlight) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Highlight) ProtoMessage() {}
+
+func (x *Highlight) ProtoReflect() protoreflect.Message {
+	mi := &file_approvals_v1_approval_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Highlight.ProtoReflect.Descriptor instead.
+func (*Highlight) Descriptor() ([]byte, []int) {
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Highlight) GetPattern() string {
+	if x != nil {
+		return x.Pattern
+	}
+	return ""
+}
+
+func (x *Highlight) GetCount() int32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Highlight) GetBeforeCount() int32 {
+	if x != nil {
+		return x.BeforeCount
+	}
+	return 0
+}
+
+func (x *Highlight) GetAfterCount() int32 {
+	if x != nil {
+		return x.AfterCount
+	}
+	return 0
+}
+
 // The caller's own view of an approval. It draws only on approvals
 // and workspaces that the caller may list.
 type ReaderView struct {
@@ -1595,20 +1680,19 @@ type ReaderView struct {
 	WorkspaceDisplayName string `protobuf:"bytes,3,opt,name=workspace_display_name,json=workspaceDisplayName,proto3" json:"workspace_display_name,omitempty"`
 	// Show these above the buttons, in this order.
 	Notices []*Notice `protobuf:"bytes,4,rep,name=notices,proto3" json:"notices,omitempty"`
-	// While it is pending: the earlier runs, revocations and stops of this
-	// operation, for any requester. Unset if there are none.
-	Repetition *Repetition `protobuf:"bytes,5,opt,name=repetition,proto3" json:"repetition,omitempty"`
 	// Only from GetApproval: the stop that cancelled it, even if that was resumed.
-	Stop *Stop `protobuf:"bytes,6,opt,name=stop,proto3" json:"stop,omitempty"`
-	// Only from GetApproval: the requests that some of the notices are about.
-	EarlierRequests []*EarlierRequest `protobuf:"bytes,7,rep,name=earlier_requests,json=earlierRequests,proto3" json:"earlier_requests,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	Stop *Stop `protobuf:"bytes,5,opt,name=stop,proto3" json:"stop,omitempty"`
+	// Only from GetApproval: the approval to compare it with. That is the last run of
+	// its series, or else the request for the same workspace and action that was most
+	// recently approved or used. Empty if there is none that the caller may read.
+	ComparedApprovalId string `protobuf:"bytes,6,opt,name=compared_approval_id,json=comparedApprovalId,proto3" json:"compared_approval_id,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ReaderView) Reset() {
 	*x = ReaderView{}
-	mi := &file_approvals_v1_approval_proto_msgTypes[7]
+	mi := &file_approvals_v1_approval_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1704,7 @@ func (x *ReaderView) String() string {
 func (*ReaderView) ProtoMessage() {}
 
 func (x *ReaderView) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_approval_proto_msgTypes[7]
+	mi := &file_approvals_v1_approval_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1717,7 @@ func (x *ReaderView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaderView.ProtoReflect.Descriptor instead.
 func (*ReaderView) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{7}
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReaderView) GetApprove() Eligibility {
@@ -1664,13 +1748,6 @@ func (x *ReaderView) GetNotices() []*Notice {
 	return nil
 }
 
-func (x *ReaderView) GetRepetition() *Repetition {
-	if x != nil {
-		return x.Repetition
-	}
-	return nil
-}
-
 func (x *ReaderView) GetStop() *Stop {
 	if x != nil {
 		return x.Stop
@@ -1678,74 +1755,9 @@ func (x *ReaderView) GetStop() *Stop {
 	return nil
 }
 
-func (x *ReaderView) GetEarlierRequests() []*EarlierRequest {
+func (x *ReaderView) GetComparedApprovalId() string {
 	if x != nil {
-		return x.EarlierRequests
-	}
-	return nil
-}
-
-// An earlier request that a notice is about, and that the caller may read.
-type EarlierRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The kind of that notice.
-	NoticeKind NoticeKind `protobuf:"varint,1,opt,name=notice_kind,json=noticeKind,proto3,enum=approvals.v1.NoticeKind" json:"notice_kind,omitempty"`
-	// The id of the earlier request.
-	ApprovalId string `protobuf:"bytes,2,opt,name=approval_id,json=approvalId,proto3" json:"approval_id,omitempty"`
-	// The reason of the revocation or the stop, not escaped. Empty for a run, and
-	// if the caller may not read the stop's reason.
-	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *EarlierRequest) Reset() {
-	*x = EarlierRequest{}
-	mi := &file_approvals_v1_approval_proto_msgTypes[8]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *EarlierRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*EarlierRequest) ProtoMessage() {}
-
-func (x *EarlierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_approval_proto_msgTypes[8]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use EarlierRequest.ProtoReflect.Descriptor instead.
-func (*EarlierRequest) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{8}
-}
-
-func (x *EarlierRequest) GetNoticeKind() NoticeKind {
-	if x != nil {
-		return x.NoticeKind
-	}
-	return NoticeKind_NOTICE_KIND_UNSPECIFIED
-}
-
-func (x *EarlierRequest) GetApprovalId() string {
-	if x != nil {
-		return x.ApprovalId
-	}
-	return ""
-}
-
-func (x *EarlierRequest) GetReason() string {
-	if x != nil {
-		return x.Reason
+		return x.ComparedApprovalId
 	}
 	return ""
 }
@@ -1761,7 +1773,17 @@ type Notice struct {
 	// Whether it is a reason not to approve, rather than a note.
 	Warning bool `protobuf:"varint,3,opt,name=warning,proto3" json:"warning,omitempty"`
 	// The time that the message names, if any.
-	Time          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
+	Time *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
+	// A few words for a row of a list, such as "Denied before". Empty if the notice is
+	// routine. Leave a request with any label out of "Select all".
+	Label string `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
+	// The earlier request that the message is about. Empty if there is none, or if the
+	// caller may not read it.
+	ApprovalId string `protobuf:"bytes,6,opt,name=approval_id,json=approvalId,proto3" json:"approval_id,omitempty"`
+	// The reason of the person who ended that request, not escaped. Show it only after
+	// the message, which says if it was about another operation. ListApprovals cuts it
+	// to 200 characters, and omits a stop's reason.
+	Quote         string `protobuf:"bytes,7,opt,name=quote,proto3" json:"quote,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1824,98 +1846,25 @@ func (x *Notice) GetTime() *timestamppb.Timestamp {
 	return nil
 }
 
-// The earlier runs of an operation, with an approval or on a budget.
-type Repetition struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// When it was last allowed to run. Unset if no run is recorded.
-	LastRunTime *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=last_run_time,json=lastRunTime,proto3" json:"last_run_time,omitempty"`
-	// The reported result of that run.
-	Result OperationResult `protobuf:"varint,2,opt,name=result,proto3,enum=approvals.v1.OperationResult" json:"result,omitempty"`
-	// How many approvals it consumed in the last 24 hours, counted up to 100.
-	RecentCount int32 `protobuf:"varint,3,opt,name=recent_count,json=recentCount,proto3" json:"recent_count,omitempty"`
-	// When a restore cancelled an earlier request for it, which may have run
-	// after the backup. Unset if it has run since.
-	RestoreTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=restore_time,json=restoreTime,proto3" json:"restore_time,omitempty"`
-	// When somebody other than its requester last revoked a request for it, or for
-	// a variant that a denial would cover. Unset once the operation has been
-	// approved again, and has run.
-	RevokeTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=revoke_time,json=revokeTime,proto3" json:"revoke_time,omitempty"`
-	// The same for a request that a stop cancelled.
-	StopTime      *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=stop_time,json=stopTime,proto3" json:"stop_time,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Repetition) Reset() {
-	*x = Repetition{}
-	mi := &file_approvals_v1_approval_proto_msgTypes[10]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Repetition) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Repetition) ProtoMessage() {}
-
-func (x *Repetition) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_approval_proto_msgTypes[10]
+func (x *Notice) GetLabel() string {
 	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
+		return x.Label
 	}
-	return mi.MessageOf(x)
+	return ""
 }
 
-// Deprecated: Use Repetition.ProtoReflect.Descriptor instead.
-func (*Repetition) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{10}
-}
-
-func (x *Repetition) GetLastRunTime() *timestamppb.Timestamp {
+func (x *Notice) GetApprovalId() string {
 	if x != nil {
-		return x.LastRunTime
+		return x.ApprovalId
 	}
-	return nil
+	return ""
 }
 
-func (x *Repetition) GetResult() OperationResult {
+func (x *Notice) GetQuote() string {
 	if x != nil {
-		return x.Result
+		return x.Quote
 	}
-	return OperationResult_OPERATION_RESULT_UNSPECIFIED
-}
-
-func (x *Repetition) GetRecentCount() int32 {
-	if x != nil {
-		return x.RecentCount
-	}
-	return 0
-}
-
-func (x *Repetition) GetRestoreTime() *timestamppb.Timestamp {
-	if x != nil {
-		return x.RestoreTime
-	}
-	return nil
-}
-
-func (x *Repetition) GetRevokeTime() *timestamppb.Timestamp {
-	if x != nil {
-		return x.RevokeTime
-	}
-	return nil
-}
-
-func (x *Repetition) GetStopTime() *timestamppb.Timestamp {
-	if x != nil {
-		return x.StopTime
-	}
-	return nil
+	return ""
 }
 
 // A rule that matches a shell command. The server parses the command.
@@ -1936,7 +1885,7 @@ type ShellWarning struct {
 
 func (x *ShellWarning) Reset() {
 	*x = ShellWarning{}
-	mi := &file_approvals_v1_approval_proto_msgTypes[11]
+	mi := &file_approvals_v1_approval_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1948,7 +1897,7 @@ func (x *ShellWarning) String() string {
 func (*ShellWarning) ProtoMessage() {}
 
 func (x *ShellWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_approval_proto_msgTypes[11]
+	mi := &file_approvals_v1_approval_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1961,7 +1910,7 @@ func (x *ShellWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShellWarning.ProtoReflect.Descriptor instead.
 func (*ShellWarning) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{11}
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ShellWarning) GetRule() string {
@@ -1996,7 +1945,7 @@ var File_approvals_v1_approval_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\n" +
-	"\x1bapprovals/v1/approval.proto\x12\fapprovals.v1\x1a\x1aapprovals/v1/budgets.proto\x1a\x18approvals/v1/stops.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe1\r\n" +
+	"\x1bapprovals/v1/approval.proto\x12\fapprovals.v1\x1a\x1aapprovals/v1/budgets.proto\x1a\x18approvals/v1/stops.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe5\r\n" +
 	"\bApproval\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12!\n" +
@@ -2038,8 +1987,8 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x11cooldown_end_time\x18\x1f \x01(\v2\x1a.google.protobuf.TimestampR\x0fcooldownEndTime\x123\n" +
 	"\tfollow_up\x18  \x01(\v2\x16.approvals.v1.FollowUpR\bfollowUp\x129\n" +
 	"\n" +
-	"erase_time\x18! \x01(\v2\x1a.google.protobuf.TimestampR\teraseTime\x12%\n" +
-	"\x0erecent_denials\x18\" \x01(\x05R\rrecentDenials\x124\n" +
+	"erase_time\x18! \x01(\v2\x1a.google.protobuf.TimestampR\teraseTime\x12)\n" +
+	"\x10change_requested\x18\" \x01(\bR\x0fchangeRequested\x124\n" +
 	"\x16previous_denial_reason\x18# \x01(\tR\x14previousDenialReason\x122\n" +
 	"\x06series\x18$ \x01(\v2\x1a.approvals.v1.SeriesStatusR\x06series\x12?\n" +
 	"\rdisplay_hints\x18% \x01(\v2\x1a.approvals.v1.DisplayHintsR\fdisplayHints\x129\n" +
@@ -2077,53 +2026,43 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\vapproval_id\x18\x04 \x01(\tR\n" +
 	"approvalId\x125\n" +
 	"\x06result\x18\x05 \x01(\x0e2\x1d.approvals.v1.OperationResultR\x06result\x12%\n" +
-	"\x0esame_operation\x18\x06 \x01(\bR\rsameOperation\"\xd8\x03\n" +
+	"\x0esame_operation\x18\x06 \x01(\bR\rsameOperation\"\xc4\x03\n" +
 	"\fDisplayHints\x122\n" +
-	"\bseverity\x18\x01 \x01(\x0e2\x16.approvals.v1.SeverityR\bseverity\x12+\n" +
-	"\x11highlighted_lines\x18\x02 \x01(\x05R\x10highlightedLines\x12\x1e\n" +
+	"\bseverity\x18\x01 \x01(\x0e2\x16.approvals.v1.SeverityR\bseverity\x127\n" +
 	"\n" +
-	"highlights\x18\x03 \x03(\tR\n" +
+	"highlights\x18\x02 \x03(\v2\x17.approvals.v1.HighlightR\n" +
 	"highlights\x12A\n" +
-	"\x0eshell_warnings\x18\x04 \x03(\v2\x1a.approvals.v1.ShellWarningR\rshellWarnings\x12\x1d\n" +
+	"\x0eshell_warnings\x18\x03 \x03(\v2\x1a.approvals.v1.ShellWarningR\rshellWarnings\x12\x1d\n" +
 	"\n" +
-	"raw_values\x18\x05 \x01(\bR\trawValues\x12\x18\n" +
-	"\aproxied\x18\x06 \x01(\bR\aproxied\x12?\n" +
-	"\rpolicy_change\x18\a \x01(\x0e2\x1a.approvals.v1.PolicyChangeR\fpolicyChange\x12+\n" +
-	"\x11missing_approvers\x18\b \x01(\x05R\x10missingApprovers\x12%\n" +
-	"\x0emissing_groups\x18\t \x03(\tR\rmissingGroups\x126\n" +
-	"\x17missing_group_approvers\x18\n" +
-	" \x01(\x05R\x15missingGroupApprovers\"\x81\x03\n" +
+	"raw_values\x18\x04 \x01(\bR\trawValues\x12\x18\n" +
+	"\aproxied\x18\x05 \x01(\bR\aproxied\x12?\n" +
+	"\rpolicy_change\x18\x06 \x01(\x0e2\x1a.approvals.v1.PolicyChangeR\fpolicyChange\x12+\n" +
+	"\x11missing_approvers\x18\a \x01(\x05R\x10missingApprovers\x12%\n" +
+	"\x0emissing_groups\x18\b \x03(\tR\rmissingGroups\x126\n" +
+	"\x17missing_group_approvers\x18\t \x01(\x05R\x15missingGroupApprovers\"\x7f\n" +
+	"\tHighlight\x12\x18\n" +
+	"\apattern\x18\x01 \x01(\tR\apattern\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x05R\x05count\x12!\n" +
+	"\fbefore_count\x18\x03 \x01(\x05R\vbeforeCount\x12\x1f\n" +
+	"\vafter_count\x18\x04 \x01(\x05R\n" +
+	"afterCount\"\xb0\x02\n" +
 	"\n" +
 	"ReaderView\x123\n" +
 	"\aapprove\x18\x01 \x01(\x0e2\x19.approvals.v1.EligibilityR\aapprove\x12-\n" +
 	"\x04deny\x18\x02 \x01(\x0e2\x19.approvals.v1.EligibilityR\x04deny\x124\n" +
 	"\x16workspace_display_name\x18\x03 \x01(\tR\x14workspaceDisplayName\x12.\n" +
-	"\anotices\x18\x04 \x03(\v2\x14.approvals.v1.NoticeR\anotices\x128\n" +
-	"\n" +
-	"repetition\x18\x05 \x01(\v2\x18.approvals.v1.RepetitionR\n" +
-	"repetition\x12&\n" +
-	"\x04stop\x18\x06 \x01(\v2\x12.approvals.v1.StopR\x04stop\x12G\n" +
-	"\x10earlier_requests\x18\a \x03(\v2\x1c.approvals.v1.EarlierRequestR\x0fearlierRequests\"\x84\x01\n" +
-	"\x0eEarlierRequest\x129\n" +
-	"\vnotice_kind\x18\x01 \x01(\x0e2\x18.approvals.v1.NoticeKindR\n" +
-	"noticeKind\x12\x1f\n" +
-	"\vapproval_id\x18\x02 \x01(\tR\n" +
-	"approvalId\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x9a\x01\n" +
+	"\anotices\x18\x04 \x03(\v2\x14.approvals.v1.NoticeR\anotices\x12&\n" +
+	"\x04stop\x18\x05 \x01(\v2\x12.approvals.v1.StopR\x04stop\x120\n" +
+	"\x14compared_approval_id\x18\x06 \x01(\tR\x12comparedApprovalId\"\xe7\x01\n" +
 	"\x06Notice\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.approvals.v1.NoticeKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x18\n" +
 	"\awarning\x18\x03 \x01(\bR\awarning\x12.\n" +
-	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xdb\x02\n" +
-	"\n" +
-	"Repetition\x12>\n" +
-	"\rlast_run_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\vlastRunTime\x125\n" +
-	"\x06result\x18\x02 \x01(\x0e2\x1d.approvals.v1.OperationResultR\x06result\x12!\n" +
-	"\frecent_count\x18\x03 \x01(\x05R\vrecentCount\x12=\n" +
-	"\frestore_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vrestoreTime\x12;\n" +
-	"\vrevoke_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"revokeTime\x127\n" +
-	"\tstop_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\bstopTime\"w\n" +
+	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
+	"\x05label\x18\x05 \x01(\tR\x05label\x12\x1f\n" +
+	"\vapproval_id\x18\x06 \x01(\tR\n" +
+	"approvalId\x12\x14\n" +
+	"\x05quote\x18\a \x01(\tR\x05quote\"w\n" +
 	"\fShellWarning\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x18\n" +
@@ -2181,7 +2120,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x1aELIGIBILITY_GROUP_REQUIRED\x10\v\x12\x17\n" +
 	"\x13ELIGIBILITY_REFUSED\x10\f\x12\x1e\n" +
 	"\x1aELIGIBILITY_TERMS_OUTDATED\x10\r\x12 \n" +
-	"\x1cELIGIBILITY_LIFTED_BY_CALLER\x10\x0e*\xc6\x04\n" +
+	"\x1cELIGIBILITY_LIFTED_BY_CALLER\x10\x0e*\xf3\x05\n" +
 	"\n" +
 	"NoticeKind\x12\x1b\n" +
 	"\x17NOTICE_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
@@ -2196,14 +2135,19 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x1dNOTICE_KIND_TOO_FEW_APPROVERS\x10\t\x12\x19\n" +
 	"\x15NOTICE_KIND_NOT_SHOWN\x10\n" +
 	"\x12\x16\n" +
-	"\x12NOTICE_KIND_ERASED\x10\v\x12\x1f\n" +
-	"\x1bNOTICE_KIND_PREVIOUS_DENIAL\x10\f\x12 \n" +
+	"\x12NOTICE_KIND_ERASED\x10\v\x12 \n" +
+	"\x1cNOTICE_KIND_CHANGE_REQUESTED\x10\f\x12 \n" +
 	"\x1cNOTICE_KIND_UNCONFIRMED_BASE\x10\r\x12\x1a\n" +
 	"\x16NOTICE_KIND_RAW_VALUES\x10\x0e\x12\x1f\n" +
 	"\x1bNOTICE_KIND_NO_LONGER_GATED\x10\x0f\x12!\n" +
 	"\x1dNOTICE_KIND_BLOCKED_BY_POLICY\x10\x10\x12\x1e\n" +
 	"\x1aNOTICE_KIND_REVOKED_BEFORE\x10\x11\x12\x1e\n" +
-	"\x1aNOTICE_KIND_STOPPED_BEFORE\x10\x12*L\n" +
+	"\x1aNOTICE_KIND_STOPPED_BEFORE\x10\x12\x12\x1d\n" +
+	"\x19NOTICE_KIND_DENIED_BEFORE\x10\x13\x12\x1d\n" +
+	"\x19NOTICE_KIND_DENIAL_LIFTED\x10\x14\x12'\n" +
+	"#NOTICE_KIND_ACTION_CHANGE_REQUESTED\x10\x15\x12\x1f\n" +
+	"\x1bNOTICE_KIND_LAST_RUN_FAILED\x10\x16\x12\"\n" +
+	"\x1eNOTICE_KIND_UNCOUNTED_VERDICTS\x10\x17*L\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSEVERITY_NORMAL\x10\x01\x12\x11\n" +
@@ -2223,7 +2167,7 @@ func file_approvals_v1_approval_proto_rawDescGZIP() []byte {
 }
 
 var file_approvals_v1_approval_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_approvals_v1_approval_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_approvals_v1_approval_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_approvals_v1_approval_proto_goTypes = []any{
 	(ApprovalState)(0),            // 0: approvals.v1.ApprovalState
 	(Decision)(0),                 // 1: approvals.v1.Decision
@@ -2240,66 +2184,58 @@ var file_approvals_v1_approval_proto_goTypes = []any{
 	(*SeriesStatus)(nil),          // 12: approvals.v1.SeriesStatus
 	(*Run)(nil),                   // 13: approvals.v1.Run
 	(*DisplayHints)(nil),          // 14: approvals.v1.DisplayHints
-	(*ReaderView)(nil),            // 15: approvals.v1.ReaderView
-	(*EarlierRequest)(nil),        // 16: approvals.v1.EarlierRequest
+	(*Highlight)(nil),             // 15: approvals.v1.Highlight
+	(*ReaderView)(nil),            // 16: approvals.v1.ReaderView
 	(*Notice)(nil),                // 17: approvals.v1.Notice
-	(*Repetition)(nil),            // 18: approvals.v1.Repetition
-	(*ShellWarning)(nil),          // 19: approvals.v1.ShellWarning
-	(*structpb.Struct)(nil),       // 20: google.protobuf.Struct
-	(*BudgetExcess)(nil),          // 21: approvals.v1.BudgetExcess
-	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
-	(*Stop)(nil),                  // 23: approvals.v1.Stop
+	(*ShellWarning)(nil),          // 18: approvals.v1.ShellWarning
+	(*structpb.Struct)(nil),       // 19: google.protobuf.Struct
+	(*BudgetExcess)(nil),          // 20: approvals.v1.BudgetExcess
+	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
+	(*Stop)(nil),                  // 22: approvals.v1.Stop
 }
 var file_approvals_v1_approval_proto_depIdxs = []int32{
-	20, // 0: approvals.v1.Approval.context:type_name -> google.protobuf.Struct
-	21, // 1: approvals.v1.Approval.budget_excess:type_name -> approvals.v1.BudgetExcess
+	19, // 0: approvals.v1.Approval.context:type_name -> google.protobuf.Struct
+	20, // 1: approvals.v1.Approval.budget_excess:type_name -> approvals.v1.BudgetExcess
 	0,  // 2: approvals.v1.Approval.state:type_name -> approvals.v1.ApprovalState
 	9,  // 3: approvals.v1.Approval.verdicts:type_name -> approvals.v1.Verdict
-	22, // 4: approvals.v1.Approval.create_time:type_name -> google.protobuf.Timestamp
-	22, // 5: approvals.v1.Approval.expire_time:type_name -> google.protobuf.Timestamp
-	22, // 6: approvals.v1.Approval.decide_time:type_name -> google.protobuf.Timestamp
-	22, // 7: approvals.v1.Approval.consume_time:type_name -> google.protobuf.Timestamp
+	21, // 4: approvals.v1.Approval.create_time:type_name -> google.protobuf.Timestamp
+	21, // 5: approvals.v1.Approval.expire_time:type_name -> google.protobuf.Timestamp
+	21, // 6: approvals.v1.Approval.decide_time:type_name -> google.protobuf.Timestamp
+	21, // 7: approvals.v1.Approval.consume_time:type_name -> google.protobuf.Timestamp
 	2,  // 8: approvals.v1.Approval.result:type_name -> approvals.v1.OperationResult
-	22, // 9: approvals.v1.Approval.close_time:type_name -> google.protobuf.Timestamp
+	21, // 9: approvals.v1.Approval.close_time:type_name -> google.protobuf.Timestamp
 	10, // 10: approvals.v1.Approval.cancellation:type_name -> approvals.v1.Cancellation
-	22, // 11: approvals.v1.Approval.cooldown_end_time:type_name -> google.protobuf.Timestamp
+	21, // 11: approvals.v1.Approval.cooldown_end_time:type_name -> google.protobuf.Timestamp
 	11, // 12: approvals.v1.Approval.follow_up:type_name -> approvals.v1.FollowUp
-	22, // 13: approvals.v1.Approval.erase_time:type_name -> google.protobuf.Timestamp
+	21, // 13: approvals.v1.Approval.erase_time:type_name -> google.protobuf.Timestamp
 	12, // 14: approvals.v1.Approval.series:type_name -> approvals.v1.SeriesStatus
 	14, // 15: approvals.v1.Approval.display_hints:type_name -> approvals.v1.DisplayHints
-	15, // 16: approvals.v1.Approval.reader_view:type_name -> approvals.v1.ReaderView
+	16, // 16: approvals.v1.Approval.reader_view:type_name -> approvals.v1.ReaderView
 	1,  // 17: approvals.v1.Verdict.decision:type_name -> approvals.v1.Decision
-	22, // 18: approvals.v1.Verdict.time:type_name -> google.protobuf.Timestamp
+	21, // 18: approvals.v1.Verdict.time:type_name -> google.protobuf.Timestamp
 	3,  // 19: approvals.v1.Cancellation.cause:type_name -> approvals.v1.CancellationCause
-	22, // 20: approvals.v1.FollowUp.time:type_name -> google.protobuf.Timestamp
-	22, // 21: approvals.v1.SeriesStatus.first_request_time:type_name -> google.protobuf.Timestamp
-	22, // 22: approvals.v1.SeriesStatus.stale_time:type_name -> google.protobuf.Timestamp
+	21, // 20: approvals.v1.FollowUp.time:type_name -> google.protobuf.Timestamp
+	21, // 21: approvals.v1.SeriesStatus.first_request_time:type_name -> google.protobuf.Timestamp
+	21, // 22: approvals.v1.SeriesStatus.stale_time:type_name -> google.protobuf.Timestamp
 	13, // 23: approvals.v1.SeriesStatus.last_run:type_name -> approvals.v1.Run
-	22, // 24: approvals.v1.SeriesStatus.restore_time:type_name -> google.protobuf.Timestamp
-	22, // 25: approvals.v1.Run.time:type_name -> google.protobuf.Timestamp
+	21, // 24: approvals.v1.SeriesStatus.restore_time:type_name -> google.protobuf.Timestamp
+	21, // 25: approvals.v1.Run.time:type_name -> google.protobuf.Timestamp
 	2,  // 26: approvals.v1.Run.result:type_name -> approvals.v1.OperationResult
 	7,  // 27: approvals.v1.DisplayHints.severity:type_name -> approvals.v1.Severity
-	19, // 28: approvals.v1.DisplayHints.shell_warnings:type_name -> approvals.v1.ShellWarning
-	4,  // 29: approvals.v1.DisplayHints.policy_change:type_name -> approvals.v1.PolicyChange
-	5,  // 30: approvals.v1.ReaderView.approve:type_name -> approvals.v1.Eligibility
-	5,  // 31: approvals.v1.ReaderView.deny:type_name -> approvals.v1.Eligibility
-	17, // 32: approvals.v1.ReaderView.notices:type_name -> approvals.v1.Notice
-	18, // 33: approvals.v1.ReaderView.repetition:type_name -> approvals.v1.Repetition
-	23, // 34: approvals.v1.ReaderView.stop:type_name -> approvals.v1.Stop
-	16, // 35: approvals.v1.ReaderView.earlier_requests:type_name -> approvals.v1.EarlierRequest
-	6,  // 36: approvals.v1.EarlierRequest.notice_kind:type_name -> approvals.v1.NoticeKind
-	6,  // 37: approvals.v1.Notice.kind:type_name -> approvals.v1.NoticeKind
-	22, // 38: approvals.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	22, // 39: approvals.v1.Repetition.last_run_time:type_name -> google.protobuf.Timestamp
-	2,  // 40: approvals.v1.Repetition.result:type_name -> approvals.v1.OperationResult
-	22, // 41: approvals.v1.Repetition.restore_time:type_name -> google.protobuf.Timestamp
-	22, // 42: approvals.v1.Repetition.revoke_time:type_name -> google.protobuf.Timestamp
-	22, // 43: approvals.v1.Repetition.stop_time:type_name -> google.protobuf.Timestamp
-	44, // [44:44] is the sub-list for method output_type
-	44, // [44:44] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	15, // 28: approvals.v1.DisplayHints.highlights:type_name -> approvals.v1.Highlight
+	18, // 29: approvals.v1.DisplayHints.shell_warnings:type_name -> approvals.v1.ShellWarning
+	4,  // 30: approvals.v1.DisplayHints.policy_change:type_name -> approvals.v1.PolicyChange
+	5,  // 31: approvals.v1.ReaderView.approve:type_name -> approvals.v1.Eligibility
+	5,  // 32: approvals.v1.ReaderView.deny:type_name -> approvals.v1.Eligibility
+	17, // 33: approvals.v1.ReaderView.notices:type_name -> approvals.v1.Notice
+	22, // 34: approvals.v1.ReaderView.stop:type_name -> approvals.v1.Stop
+	6,  // 35: approvals.v1.Notice.kind:type_name -> approvals.v1.NoticeKind
+	21, // 36: approvals.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_approvals_v1_approval_proto_init() }
@@ -2315,7 +2251,7 @@ func file_approvals_v1_approval_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_approvals_v1_approval_proto_rawDesc), len(file_approvals_v1_approval_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   12,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

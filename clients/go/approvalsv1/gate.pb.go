@@ -109,7 +109,8 @@ type RequireApprovalRequest struct {
 	IdempotencyKey string `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// How long to wait for a decision before returning PENDING; at most 60 s.
 	// Unset means no wait. The server ignores it while too many calls are waiting,
-	// so pause before you repeat a call that returned early.
+	// so pause before you repeat a call that returned early. If the request is
+	// withdrawn or revoked meanwhile, the call fails with NOT_APPROVED.
 	Wait *durationpb.Duration `protobuf:"bytes,7,opt,name=wait,proto3" json:"wait,omitempty"`
 	// The person or agent that the caller acts for; at most 256 bytes. Nobody
 	// mentioned here may approve, unless the policy allows it for the action
