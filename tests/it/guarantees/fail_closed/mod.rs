@@ -1,5 +1,6 @@
 //! Fail closed: no error, timeout or unknown value allows anything.
 
+mod all_tenants;
 mod cancelled_calls;
 mod database_outages;
 mod invalid_requests;
