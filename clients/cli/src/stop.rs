@@ -1,6 +1,9 @@
 //! `stop`, `resume` and `stops`.
 
-use std::time::{Duration, Instant};
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
 use approval_api::escape::quoted;
 use approval_client::proto::{
@@ -150,7 +153,7 @@ impl Stops {
         let listed = authority.stops().await?;
         output.print(&listed, || match listed.stops.as_slice() {
             [] => format!("nothing is stopped {}\n", authority.in_namespace()),
-            stops => table(stops),
+            stops => table(stops).to_string(),
         })?;
         Ok(())
     }
@@ -164,7 +167,7 @@ pub(super) fn resume_scope(stop: &Stopped) -> String {
     }
 }
 
-fn table(stops: &[Stopped]) -> String {
+fn table(stops: &[Stopped]) -> Table<5> {
     let mut table = Table::new(["ID", "STOPPED", "SINCE", "BY", "REASON"]);
     for stop in stops {
         table.row([
@@ -175,7 +178,7 @@ fn table(stops: &[Stopped]) -> String {
             stop.reason.clone(),
         ]);
     }
-    table.to_string()
+    table
 }
 
 impl Authority {
@@ -245,7 +248,8 @@ impl Authority {
         match found.len() {
             0 | 1 => Ok(found.pop()),
             _ => {
-                let why = format!("several stops are active; specify one:\n{}", table(&found));
+                let stops = table(&found).for_stream(io::stderr());
+                let why = format!("several stops are active; specify one:\n{stops}");
                 Err(CommandFailure::new(Exit::Usage, why))
             }
         }
