@@ -70,7 +70,7 @@ pub struct Deny {
 /// The approvals to decide.
 #[derive(Args)]
 struct DecisionTargets {
-    /// An id, a short id, or a workspace with one pending request
+    /// An id, a short id, a link, or a workspace with one pending request
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
     approvals: Vec<ApprovalRef>,
     /// The hash that `show` printed; repeat it for each request.
@@ -82,7 +82,6 @@ struct DecisionTargets {
 struct Verdict {
     decision: Decision,
     allow_retry: bool,
-    reason: Reason,
     authority: Authority,
 }
 
@@ -122,8 +121,9 @@ async fn decide(
     }
     let reason = Reason::new(reason)?;
     let CommonArgs { output, connection } = common;
-    let verdict = Verdict { decision, allow_retry, reason, authority: connection.open().await? };
+    let authority = connection.open().await?;
     for_each_approval(&approvals, async |index, target| {
+        let verdict = Verdict { decision, allow_retry, authority: authority.for_target(target) };
         let found = verdict.find(target).await?;
         if decision == Decision::Approve {
             check_may_approve(&found)?;
@@ -138,7 +138,7 @@ async fn decide(
             Some(hash) => hash.to_string(),
             None => verdict.confirm(&found).await?,
         };
-        let reason = verdict.reason.or_ask("Reason (shown to the requester): ")?;
+        let reason = reason.or_ask("Reason (shown to the requester): ")?;
         let approval = verdict.send(&found, hash, reason).await?;
         let state = approval.state();
         let mut text = verdict_message(decision, &approval, approval.version == found.version);

@@ -90,6 +90,7 @@ pub struct ConnectionArgs {
 }
 
 /// The authority, for one caller in one namespace.
+#[derive(Clone)]
 pub struct Authority {
     pub gate: Gate,
     /// The authority's URL.

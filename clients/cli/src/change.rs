@@ -35,7 +35,8 @@ Examples:
   approvalctl revoke payments-staging
   approvalctl revoke 2233aabb --reason \"approved the wrong one\"")]
 pub struct Revoke {
-    /// An id, a short id, or a workspace with one request that is approved or has your approval
+    /// An id, a short id, a link, or a workspace with one request that is approved or has your
+    /// approval
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
     approvals: Vec<ApprovalRef>,
     /// The reason, shown to everyone who can see the approval. Prompts if omitted
@@ -52,7 +53,7 @@ With several approvals, each result is printed, and the first failure sets the e
 Examples:
   approvalctl withdraw 0198c0de-0000-7abc-8def-00112233aabb")]
 pub struct Withdraw {
-    /// An id. If your role can list approvals, a short id or a workspace also works
+    /// An id or a link. If your role can list approvals, a short id or a workspace also works
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
     approvals: Vec<ApprovalRef>,
     /// The reason, shown to everyone who can see the approval.
@@ -70,7 +71,7 @@ lift the denial of your own request.
 Examples:
   approvalctl lift-denial 2233aabb --reason \"meant another workspace\"")]
 pub struct LiftDenial {
-    /// An id, a short id, or a workspace with one denied request
+    /// An id, a short id, a link, or a workspace with one denied request
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
     approvals: Vec<ApprovalRef>,
     /// The reason, shown to everyone who can see the approval. Prompts if omitted
@@ -89,7 +90,7 @@ Examples:
   approvalctl report-result 2233aabb --result failed \\
     --reason \"the workspace is still there\"")]
 pub struct ReportResult {
-    /// An id, a short id, or a workspace with one used approval
+    /// An id, a short id, a link, or a workspace with one used approval
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
     approvals: Vec<ApprovalRef>,
     /// The result of the operation
@@ -157,6 +158,7 @@ impl ApprovalChange {
         let reason = Reason::new(reason)?;
         let authority = common.connection.open().await?;
         for_each_approval(approvals, async |_, target| {
+            let authority = authority.for_target(target);
             let found = match self {
                 Self::Revoke => find_to_revoke(&authority, target).await?,
                 _ => authority.find(target, before).await?,

@@ -1,10 +1,14 @@
-//! Resolves a reference to an approval: its id, a prefix or suffix of its id, or its workspace.
+//! Resolves a reference to an approval: its id, a part of its id, its link or its workspace.
 
-use approval_api::{escape::quoted, names::WorkspaceId};
+use approval_api::{
+    escape::quoted,
+    names::{Namespace, WorkspaceId},
+};
 use approval_client::proto::{Approval, ApprovalState};
 use approval_display as display;
 use approval_display::{SHORT_ID_DIGITS, requester, short_id};
 use jiff::Timestamp;
+use reqwest::Url;
 use uuid::Uuid;
 
 use super::{
@@ -60,17 +64,25 @@ pub(super) struct ApprovalRef {
     text: String,
     /// The lower-case digits without dashes, if it can be an id. Otherwise empty.
     digits: String,
+    /// Set if it is the link to a request's page.
+    link_namespace: Option<Namespace>,
 }
 
 impl ApprovalRef {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
+        if let Some((id, namespace)) = parse_link(text) {
+            let namespace = Namespace::parse(&namespace)
+                .map_err(|error| format!("the link's namespace {error}"))?;
+            let digits = id.simple().to_string();
+            return Ok(Self { text: id.to_string(), digits, link_namespace: Some(namespace) });
+        }
         WorkspaceId::parse(text).map_err(|error| error.to_string())?;
         let mut digits = text.to_ascii_lowercase().replace('-', "");
         let is_id = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
         if !is_id || !(MIN_ID_DIGITS..=32).contains(&digits.len()) {
             digits.clear();
         }
-        Ok(Self { text: text.to_owned(), digits })
+        Ok(Self { text: text.to_owned(), digits, link_namespace: None })
     }
 
     /// The approvals that it may refer to.
@@ -92,6 +104,17 @@ impl ApprovalRef {
     }
 }
 
+/// The id and the namespace in `https://HOST/approvals/ID?namespace=NAME`. The host is dropped,
+/// because anybody can send a link, and the token must go only to the configured server.
+fn parse_link(text: &str) -> Option<(Uuid, String)> {
+    let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
+    let id = Uuid::try_parse(url.path().strip_prefix("/approvals/")?).ok()?;
+    match url.query_pairs().find(|(name, _)| name == "namespace") {
+        Some((_, namespace)) => Some((id, namespace.into_owned())),
+        None => Some((id, Namespace::default_namespace().to_string())),
+    }
+}
+
 /// Runs a step for each approval. The exit code is that of the first failure.
 pub(super) async fn for_each_approval(
     approvals: &[ApprovalRef],
@@ -109,6 +132,14 @@ pub(super) async fn for_each_approval(
 }
 
 impl Authority {
+    /// The same connection, in the target's namespace if the target is a link.
+    pub(super) fn for_target(&self, target: &ApprovalRef) -> Self {
+        match &target.link_namespace {
+            Some(namespace) => Self { namespace: namespace.to_string(), ..self.clone() },
+            None => self.clone(),
+        }
+    }
+
     /// Finds the approval. Approvals in these states come first.
     pub(super) async fn find(
         &self,
@@ -128,7 +159,7 @@ impl Authority {
         };
         match self.get(&id.to_string()).await {
             // Workspaces can have such ids, too.
-            Err(unknown) if unknown.exit == Exit::Failure => {
+            Err(unknown) if unknown.exit == Exit::Failure && target.link_namespace.is_none() => {
                 match self.search(target, wanted).await {
                     Err(failure) if failure.exit != Exit::Usage => Err(unknown),
                     found => found,

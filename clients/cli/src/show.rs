@@ -19,7 +19,7 @@ Examples:
   approvalctl show 2233aabb
   approvalctl show 0198c0de-0000-7abc-8def-00112233aabb --output json")]
 pub struct Show {
-    /// An id, a short id, or a workspace with one open request
+    /// An id, a short id, a link, or a workspace with one open request
     #[arg(value_parser = ApprovalRef::parse)]
     approval: ApprovalRef,
     /// Print the complete comparison with the earlier request
@@ -32,7 +32,7 @@ pub struct Show {
 impl Show {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
-        let authority = connection.open().await?;
+        let authority = connection.open().await?.for_target(&self.approval);
         let open = [ApprovalState::Pending, ApprovalState::Approved];
         let approval = authority.find(&self.approval, &open).await?;
         let verified = describe::verify_hash(&approval);
