@@ -34,7 +34,7 @@ async fn search_finds_the_name_and_the_whole_id() {
     let held = site.request(PAYMENTS, "delete_workspace").await;
     site.request(SEARCH, "delete_workspace").await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let title = "Delete workspace <bdi>…5c21d8a4</bdi> (<bdi>Payments</bdi>)";
+    let title = "Delete workspace <bdi>#5c21d8a4</bdi> (<bdi>Payments</bdi>)";
     check(&alice.read(&format!("/approvals/{held}")).await, &[title, PAYMENTS], &[]);
 
     for page in ["/", "/history"] {
@@ -125,7 +125,7 @@ async fn heading_with_a_uuid_takes_two_lines_of_a_phone() {
     let reason = "Its services have moved to the new cluster.";
     let held = id(&site.ask(with_reason(reason, request(PAYMENTS, "delete_workspace"))).await);
     site.log_in(&mut phone, "alice", &format!("/approvals/{held}")).await;
-    phone.see("…5c21d8a4 (Payments)").await;
+    phone.see("#5c21d8a4 (Payments)").await;
     phone.picture("uuid-390").await;
     let lines = "return await page.locator('.question').evaluate((heading) =>
         Math.round(heading.clientHeight / parseFloat(getComputedStyle(heading).lineHeight)))";

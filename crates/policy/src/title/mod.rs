@@ -189,7 +189,7 @@ fn workspace(id: &str, display_name: &str, name: fn(&str) -> String) -> String {
     format!("{id} ({})", abbreviate(display_name, MAX_VALUE_CHARS, name))
 }
 
-/// `…` and the last digits of a UUID, because those of version 7 begin alike. `None` for any other
+/// `#` and the last digits of a UUID, because those of version 7 begin alike. `None` for any other
 /// id, and for UUIDs that may end alike: versions 1 and 6 end with the address of their machine
 /// (RFC 9562, section 5).
 fn short_uuid(id: &str) -> Option<String> {
@@ -197,7 +197,7 @@ fn short_uuid(id: &str) -> Option<String> {
         Uuid::try_parse(id).ok().filter(|_| id.len() == Hyphenated::LENGTH)?.get_version();
     let has_random_end =
         matches!(version?, Version::Md5 | Version::Random | Version::Sha1 | Version::SortRand);
-    has_random_end.then(|| format!("…{}", &id[id.len() - SHORT_UUID_DIGITS..]))
+    has_random_end.then(|| format!("#{}", &id[id.len() - SHORT_UUID_DIGITS..]))
 }
 
 /// Shortens a long value in the middle. Two thirds go to its end, because commands and paths often
@@ -350,7 +350,7 @@ mod tests {
     #[test]
     fn uuid_is_shortened_only_beside_a_name_and_if_its_end_is_random() {
         let random = "0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a4";
-        assert_eq!(workspace(random, "Payments", quoted), "…5c21d8a4 (Payments)");
+        assert_eq!(workspace(random, "Payments", quoted), "#5c21d8a4 (Payments)");
         assert_eq!(workspace(random, "", quoted), random);
         let of_version_1 = "c232ab00-9414-11ec-b3c8-9f6bdeced846";
         for whole in [of_version_1, &format!("{{{random}}}"), &format!("{random}-eu")] {

@@ -129,7 +129,7 @@ async fn hanging_follow_up_does_not_delay_a_request() {
 #[tokio::test]
 async fn titles_have_the_name_of_a_workspace_with_a_uuid() {
     let workspace = "0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a4";
-    let title = "Delete workspace …5c21d8a4 (Payments)";
+    let title = "Delete workspace #5c21d8a4 (Payments)";
     let mut chat = Chat::new().await;
     chat.admin.put_named(workspace, "", "Payments").await;
     let (held, text) = chat.request(workspace).await;
