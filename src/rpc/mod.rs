@@ -28,6 +28,7 @@ mod status;
 pub mod stop;
 pub mod wait;
 pub mod watch;
+pub mod workspace_names;
 pub(crate) mod workspaces;
 
 /// The service. Each call keeps a clone while its work continues.

@@ -238,8 +238,11 @@ pub(super) fn expect_approval(approval: Option<Approval>) -> Result<Approval, Co
 impl Authority {
     /// `in the namespace default`, for answers that would mislead somebody who meant another one.
     pub(super) fn in_namespace(&self) -> String {
-        let name = if self.namespace.is_empty() { "default" } else { &self.namespace };
-        format!("in the namespace {}", quoted(name))
+        format!("in the namespace {}", quoted(self.namespace_name()))
+    }
+
+    pub(super) fn namespace_name(&self) -> &str {
+        if self.namespace.is_empty() { "default" } else { &self.namespace }
     }
 
     /// A command for the reader to paste, which acts in this namespace.
@@ -321,10 +324,7 @@ impl Authority {
 
     pub(super) async fn policy(&self) -> Result<GetPolicyResponse, CommandFailure> {
         // The request has no namespace, but a proxy may need one to route it.
-        let namespace = match self.namespace.as_str() {
-            "" => "default",
-            namespace => namespace,
-        };
+        let namespace = self.namespace_name();
         let policy = self.call(GetPolicyRequest {}, async |mut approvals, mut request| {
             if let Ok(namespace) = namespace.parse() {
                 request.metadata_mut().insert(NAMESPACE_KEY, namespace);

@@ -19,6 +19,7 @@ use super::{
         listing::Listing,
         wrap::INDENT,
     },
+    workspace::names::WorkspaceNames,
 };
 
 /// Minimum number of id digits, so that a typo rarely matches another approval.
@@ -199,7 +200,11 @@ impl Authority {
                 }
             }
         }
-        Err(unknown(self, target, wanted))
+        let failure = unknown(self, target, wanted);
+        match WorkspaceNames::read(self, [&target.text]).await.suggest_ids(&target.text) {
+            Some(advice) => Err(failure.with_advice(&advice)),
+            None => Err(failure),
+        }
     }
 }
 

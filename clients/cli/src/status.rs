@@ -17,6 +17,7 @@ use super::{
         times,
     },
     stop::resume_scope,
+    workspace::names::WorkspaceNames,
 };
 
 #[derive(Args)]
@@ -42,7 +43,10 @@ impl Status {
         let status = status.map_err(|failure| explain(failure, &authority.server, &credential))?;
         let observed =
             if status.roles.is_empty() { String::new() } else { observed(&authority).await };
-        output.print(&status, || describe(&status, &observed, &authority, &credential))?;
+        let in_roles = status.roles.iter().flat_map(|binding| &binding.workspace_ids);
+        let in_stops = status.stops.iter().map(|stop| &stop.workspace_id);
+        let names = WorkspaceNames::read(&authority, in_roles.chain(in_stops)).await;
+        output.print(&status, || describe(&status, &names, &observed, &authority, &credential))?;
         if status.roles.is_empty() {
             return Err(CommandFailure::new(Exit::Refused, "no role here; check --namespace"));
         }
@@ -80,6 +84,7 @@ fn explain(failure: CommandFailure, server: &str, credential: &str) -> CommandFa
 
 fn describe(
     status: &GetStatusResponse,
+    names: &WorkspaceNames,
     observed: &str,
     authority: &Authority,
     credential: &str,
@@ -89,7 +94,7 @@ fn describe(
     let version = Visible(&status.version);
     lines.add("server", &format!("{server}, version {version}"));
     lines.add("inbox", &Visible(&status.inbox_url).to_string());
-    lines.add("namespace", &quoted(&authority.namespace));
+    lines.add("namespace", &quoted(authority.namespace_name()));
     let alias = after(", also known as ", &quoted(&status.alias));
     lines.add("you", &format!("{}{alias}", quoted(&status.principal)));
     lines.add(
@@ -98,13 +103,13 @@ fn describe(
     );
     lines.add("groups", &list(&status.groups));
     for binding in &status.roles {
-        lines.add("role", &role(binding));
+        lines.add("role", &role(binding, names));
     }
     if !status.roles.is_empty() {
         let is_only_requester = status.roles.iter().all(|binding| binding.role == "requester");
         lines.add("pending", &pending(status.pending_count, is_only_requester, authority));
         for stop in &status.stops {
-            lines.add("stopped", &stopped(stop));
+            lines.add("stopped", &stopped(stop, names));
             // Without an indent, so that it is never wrapped.
             lines.0 += &authority.suggest(&format!("resume {}", short_id(&stop.id)));
             lines.0.push('\n');
@@ -114,7 +119,7 @@ fn describe(
             lines.add("stopped", &format!("and more; an approver can list all with `{stops}`"));
         }
         if status.stops.is_empty() {
-            lines.add("stopped", "nothing");
+            lines.add("stopped", "nothing in this namespace");
         }
     }
     lines.add("observed", observed);
@@ -124,28 +129,30 @@ fn describe(
     lines.0
 }
 
-fn role(binding: &RoleBinding) -> String {
-    let or_all = |names: &[String], all: &str| match names {
-        [name] if name == "*" => all.to_owned(),
-        names => list(names),
+fn role(binding: &RoleBinding, names: &WorkspaceNames) -> String {
+    let workspaces = match binding.workspace_ids.as_slice() {
+        [id] if id == "*" => "all workspaces".to_owned(),
+        ids => ids.iter().map(|id| names.label(id)).collect::<Vec<_>>().join(", "),
     };
-    let workspaces = or_all(&binding.workspace_ids, "all workspaces");
-    let actions = after(", for ", &or_all(&binding.actions, "all actions"));
+    let actions = match binding.actions.as_slice() {
+        [action] if action == "*" => ", for all actions".to_owned(),
+        actions => after(", for ", &list(actions)),
+    };
     format!("{} in {workspaces}{actions}", Visible(&binding.role))
 }
 
 fn pending(count: i32, is_only_requester: bool, authority: &Authority) -> String {
     let list = authority.suggest("pending");
     match (count, is_only_requester) {
-        (0, _) => "nothing".to_owned(),
+        (0, _) => "nothing in this namespace".to_owned(),
         (_, true) => format!("{count} of your requests"),
         (1, false) => format!("1 request; see `{list}`"),
         (_, false) => format!("{count} requests; see `{list}`"),
     }
 }
 
-fn stopped(stop: &Stop) -> String {
-    let what = display::stopped(&stop.workspace_id, &stop.requester);
+fn stopped(stop: &Stop, names: &WorkspaceNames) -> String {
+    let what = names.stop_scope(stop);
     let by = display::Actor::of_stop(stop).name().to_owned();
     let since = times::moment(stop.stop_time);
     let reason = after(": ", &Sentence(&stop.reason).to_string());

@@ -11,7 +11,7 @@ use approval_client::proto::{
     StopResponse,
 };
 use approval_display as display;
-use approval_display::{quorum::any_of, short_id};
+use approval_display::{StopScope, quorum::any_of, short_id};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use uuid::Uuid;
 
@@ -20,6 +20,7 @@ use super::{
     authority::{Authority, CommonArgs},
     exit::{CommandFailure, Exit},
     output::{print_stderr, table::Table, times},
+    workspace::names::WorkspaceNames,
 };
 
 /// How long the command keeps retrying a stop.
@@ -84,15 +85,21 @@ impl Stop {
         let authority = connection.open().await?;
         let workspace_id = self.workspace.unwrap_or_default();
         let requester = self.requester.unwrap_or_default();
-        let what =
-            format!("{} {}", display::stopped(&workspace_id, &requester), authority.in_namespace());
+        let target = Stopped {
+            namespace: authority.namespace_name().to_owned(),
+            workspace_id: workspace_id.clone(),
+            requester: requester.clone(),
+            ..Default::default()
+        };
         let request = StopRequest {
             namespace: authority.namespace.clone(),
             workspace_id,
             requester,
-            reason: reason.or_ask(&format!("Reason to stop {what}: "))?,
+            reason: reason.or_ask(&format!("Reason to stop {}: ", StopScope::of(&target)))?,
         };
         let stopped = authority.begin_stop(request).await?;
+        // Reading the name must not delay the stop.
+        let what = authority.describe_stop(&target).await;
         output.print(&stopped, || format!("stopped: {what}\n"))?;
         print_stderr(&display::stop_impact(stopped.cancelled_count, &stopped.warning));
         Ok(())
@@ -107,15 +114,16 @@ impl Resume {
         let id = self.stop.unwrap_or_default();
         let stop = authority.stop(&id).await?;
         let (stop_id, what) = match &stop {
-            Some(stop) => (stop.id.clone(), display::stopped(&stop.workspace_id, &stop.requester)),
+            Some(stop) => (stop.id.clone(), authority.describe_stop(stop).await),
             // An earlier run may have resumed it, which only the authority knows.
-            None if Uuid::parse_str(&id).is_ok() => (id.clone(), id),
+            None if Uuid::parse_str(&id).is_ok() => {
+                (id.clone(), format!("{id} {}", authority.in_namespace()))
+            }
             None => {
                 let why = format!("no such stop is active {}", authority.in_namespace());
                 return Err(CommandFailure::new(Exit::Failure, why));
             }
         };
-        let what = format!("{what} {}", authority.in_namespace());
         let request = ResumeRequest {
             namespace: authority.namespace.clone(),
             stop_id,
@@ -137,7 +145,9 @@ impl Resume {
         let ended = format!("ended the stop of {what}");
         let text = match authority.stops().await.map(|listed| listed.stops) {
             Ok(stops) if stops.is_empty() => format!("resumed: {what}\n"),
-            Ok(stops) => format!("{ended}, but these stops remain:\n{}", table(&stops)),
+            Ok(stops) => {
+                format!("{ended}, but these stops remain:\n{}", table(&authority, &stops).await)
+            }
             Err(_) => {
                 format!("{ended}; run `{}` to check for others\n", authority.suggest("stops"))
             }
@@ -151,11 +161,11 @@ impl Stops {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let listed = authority.stops().await?;
-        output.print(&listed, || match listed.stops.as_slice() {
+        let text = match listed.stops.as_slice() {
             [] => format!("nothing is stopped {}\n", authority.in_namespace()),
-            stops => table(stops).to_string(),
-        })?;
-        Ok(())
+            stops => table(&authority, stops).await.to_string(),
+        };
+        Ok(output.print(&listed, || text)?)
     }
 }
 
@@ -167,12 +177,13 @@ pub(super) fn resume_scope(stop: &Stopped) -> String {
     }
 }
 
-fn table(stops: &[Stopped]) -> Table<5> {
+async fn table(authority: &Authority, stops: &[Stopped]) -> Table<5> {
+    let names = WorkspaceNames::read(authority, stops.iter().map(|stop| &stop.workspace_id)).await;
     let mut table = Table::new(["ID", "STOPPED", "SINCE", "BY", "REASON"]);
     for stop in stops {
         table.row([
             short_id(&stop.id).to_owned(),
-            display::stopped(&stop.workspace_id, &stop.requester),
+            names.stop_scope(stop).to_string(),
             times::date(stop.stop_time),
             display::Actor::of_stop(stop).name().to_owned(),
             stop.reason.clone(),
@@ -182,6 +193,10 @@ fn table(stops: &[Stopped]) -> Table<5> {
 }
 
 impl Authority {
+    async fn describe_stop(&self, stop: &Stopped) -> String {
+        WorkspaceNames::read(self, [&stop.workspace_id]).await.stop_scope(stop).to_string()
+    }
+
     /// Stops operations. If that takes long, it prints why and retries, which is safe because the
     /// call is idempotent.
     async fn begin_stop(&self, request: StopRequest) -> Result<StopResponse, CommandFailure> {
@@ -200,7 +215,7 @@ impl Authority {
                     print_stderr(&format!("{why}; retrying"));
                 }
                 Err(failure) if failure.reason == Some(ErrorReason::NotAnApprover) => {
-                    return Err(self.refused_stop().await.unwrap_or(failure));
+                    return Err(self.refused_stop(&request.workspace_id).await.unwrap_or(failure));
                 }
                 stopped => return stopped,
             }
@@ -208,13 +223,16 @@ impl Authority {
     }
 
     /// Says what the caller can stop instead. `None` if their roles cannot be read.
-    async fn refused_stop(&self) -> Option<CommandFailure> {
+    async fn refused_stop(&self, workspace: &str) -> Option<CommandFailure> {
         let mut roles = self.status().await.ok()?.roles;
         roles.retain(|binding| binding.role == "approver" && binding.actions == ["*"]);
-        let workspaces: Vec<String> =
-            roles.iter().flat_map(|binding| &binding.workspace_ids).map(|id| quoted(id)).collect();
+        let ids = roles.iter().flat_map(|binding| &binding.workspace_ids);
+        let names = WorkspaceNames::read(self, ids.clone()).await;
+        let workspaces: Vec<String> = ids.map(|id| names.label(id)).collect();
         let why = if workspaces.is_empty() {
             "that needs the approver role for all actions; check --namespace".to_owned()
+        } else if let Some(advice) = names.suggest_ids(workspace) {
+            advice
         } else {
             format!(
                 "your role covers only a part of it; pass --workspace with {}, or with a descendant",
@@ -248,7 +266,7 @@ impl Authority {
         match found.len() {
             0 | 1 => Ok(found.pop()),
             _ => {
-                let stops = table(&found).for_stream(io::stderr());
+                let stops = table(self, &found).await.for_stream(io::stderr());
                 let why = format!("several stops are active; specify one:\n{stops}");
                 Err(CommandFailure::new(Exit::Usage, why))
             }

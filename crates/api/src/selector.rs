@@ -30,6 +30,14 @@ impl<T: PartialEq> Selector<T> {
             Self::Some(names) => names.contains(name),
         }
     }
+
+    /// Whether it selects any name but this one.
+    pub fn selects_other_than(&self, name: &T) -> bool {
+        match self {
+            Self::All => true,
+            Self::Some(names) => names.iter().any(|other| other != name),
+        }
+    }
 }
 
 impl<T: TryFrom<String, Error: Display>> TryFrom<Vec<String>> for Selector<T> {

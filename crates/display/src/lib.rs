@@ -18,6 +18,7 @@ pub use self::actor::{
     Actor, ERASED_REQUESTER, RowRequester, join_names, requester, requester_with_alias,
     verdict_groups,
 };
+pub use self::stop_scope::StopScope;
 
 pub use self::eligibility::ineligible;
 
@@ -33,7 +34,9 @@ pub mod record;
 pub mod scan;
 pub mod shorten;
 pub mod stats;
+mod stop_scope;
 pub mod summary;
+pub mod workspace_names;
 
 /// Maximum number of open approvals that are counted for a stop.
 pub const MAX_COUNTED_APPROVALS: u32 = 1_000;
@@ -285,20 +288,6 @@ pub fn why_cancelled(approval: &Approval) -> &'static str {
         Some(CancellationCause::RequesterRemoved) => "its requester was removed",
         Some(CancellationCause::Unspecified) | None => "",
     }
-}
-
-/// The scope of a stop: `everything in w1 for sam`. An empty name means all.
-pub fn stopped(workspace: &str, requester: &str) -> String {
-    stopped_with(workspace, requester, quoted)
-}
-
-/// Like [`stopped`], but formats names with `name`.
-pub fn stopped_with(workspace: &str, requester: &str, name: fn(&str) -> String) -> String {
-    let part = |word: &str, text: &str| match text {
-        "" => String::new(),
-        text => format!(" {word} {}", name(text)),
-    };
-    format!("everything{}{}", part("in", workspace), part("for", requester))
 }
 
 /// Describes the effect of a stop. `ended` is the number of requests and approvals that it cancels,

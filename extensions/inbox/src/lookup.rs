@@ -209,7 +209,7 @@ impl Inbox {
         &self,
         user: &CurrentUser,
     ) -> Result<Vec<(String, String)>, Error> {
-        if !user.caller.is_in_many_namespaces() {
+        if !user.caller.has_role_outside(&user.namespace) {
             return Ok(Vec::new());
         }
         // One more, because the current namespace may be among them.

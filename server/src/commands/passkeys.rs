@@ -227,7 +227,13 @@ async fn describe_effect(
         }
         (None, _) => {
             let workspace = if is_everywhere(workspace_id) { "" } else { workspace_id.as_str() };
-            display::stopped(workspace, requester.as_ref().map_or("", OnBehalfOf::as_str))
+            let scope = display::StopScope {
+                namespace: None,
+                workspace_id: workspace,
+                workspace_name: "",
+                requester: requester.as_ref().map_or("", OnBehalfOf::as_str),
+            };
+            scope.to_string()
         }
     };
     let time = time.strftime("%F %T UTC");

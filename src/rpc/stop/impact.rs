@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use approval_api::names::OnBehalfOf;
+use approval_api::names::{Namespace, OnBehalfOf};
 use approval_core::approval::{
     ApprovalView,
     people::{Actor, People, target::Target},
     stop::Stop,
 };
-use approval_display::MAX_COUNTED_APPROVALS;
-use approval_engine::background::stops::open_approvals;
+use approval_display::{MAX_COUNTED_APPROVALS, workspace_names::suggest_ids};
+use approval_engine::{auth::Caller, background::stops::open_approvals};
 use approval_store::{
     StoreError,
     approvals::listing::{Filter, Selection},
@@ -55,6 +55,17 @@ impl ApprovalService {
                 Impact::default()
             }
         }
+    }
+
+    /// The warning for a stop whose workspace is a display name.
+    pub(super) async fn suggest_workspace_ids(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        workspace: &str,
+    ) -> Option<String> {
+        let matches = timeout(COUNT_TIMEOUT, self.workspaces_named(caller, namespace, workspace));
+        suggest_ids(workspace, &matches.await.ok()?.ok()?)
     }
 
     async fn count(&self, mut stop: Stop, people: &People) -> Result<Impact, StoreError> {

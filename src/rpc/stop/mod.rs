@@ -44,10 +44,12 @@ impl ApprovalService {
         })?;
         let stop = self.create_stop(&caller, stop, reason).await?;
         let impact = self.impact(stop.clone(), caller.policy().people()).await;
+        let suggestion =
+            self.suggest_workspace_ids(&caller, &stop.namespace, &request.workspace_id).await;
         Ok(proto::StopResponse {
             stop: Some(convert::stop(&stop)),
             cancelled_count: impact.cancelled,
-            warning: impact.warning.to_owned(),
+            warning: suggestion.unwrap_or_else(|| impact.warning.to_owned()),
         })
     }
 

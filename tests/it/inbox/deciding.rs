@@ -49,7 +49,7 @@ async fn approval_that_cannot_count_is_not_offered() {
 
 #[tokio::test]
 async fn request_offers_both_stops_and_each_lists_what_it_ends() {
-    let site = Site::new().await;
+    let site = Site::with_policy("[actions.run_command]\n").await;
     let page = format!("/approvals/{}", id(&site.ask(for_sam("w1")).await));
     let other_bot = site.process.caller("backend-2").await.ask(for_sam("w2")).await;
     site.process.caller("bob").await.approve(&id(&other_bot.expect("held"))).await;

@@ -31,6 +31,7 @@ use crate::{
         paged, print_stderr, state_colour, times,
         wrap::INDENT,
     },
+    workspace::names::WorkspaceNames,
 };
 
 /// Filters by workspace.
@@ -163,6 +164,14 @@ fn budget_uses(states: &[State]) -> BudgetUses {
 }
 
 impl WorkspaceFilter {
+    /// A display name matches nothing, so this prints the ids that it may stand for.
+    pub(crate) async fn warn_about_names(&self, authority: &Authority) {
+        let names = WorkspaceNames::read(authority, &self.workspaces).await;
+        for advice in self.workspaces.iter().filter_map(|text| names.suggest_ids(text)) {
+            print_stderr(&format!("approvalctl: warning: {advice}"));
+        }
+    }
+
     /// Where an empty answer applies: `for payments in the namespace default`.
     pub(crate) fn scope(&self, authority: &Authority) -> String {
         let names: Vec<String> = self.workspaces.iter().map(|id| quoted(id)).collect();
@@ -195,6 +204,7 @@ impl Pending {
     pub(crate) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
+        self.filter.workspace_filter.warn_about_names(&authority).await;
         let is_abridged = self.filter.actions.is_empty();
         let nothing =
             if self.filter.actions.is_empty() { "nothing" } else { "no matching request" };
@@ -227,6 +237,7 @@ impl List {
             return Err(CommandFailure::new(Exit::Usage, why));
         }
         let authority = self.connection.open().await?;
+        self.filter.workspace_filter.warn_about_names(&authority).await;
         let request = ListApprovalsRequest {
             person: self.person,
             on_behalf_of: self.on_behalf_of,

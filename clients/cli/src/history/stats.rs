@@ -47,6 +47,7 @@ impl Stats {
     pub(crate) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
+        self.workspace_filter.warn_about_names(&authority).await;
         let scope = self.workspace_filter.scope(&authority);
         let (workspace_ids, include_descendants) = self.workspace_filter.workspaces();
         let request = GetStatsRequest {

@@ -65,6 +65,7 @@ impl Watch {
     pub(crate) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
+        self.workspace_filter.warn_about_names(&authority).await;
         let (workspace_ids, include_descendants) = self.workspace_filter.workspaces();
         let start = match (&self.after, self.from) {
             (Some(_), _) | (None, StartFrom::Now) => WatchStart::Unspecified,
@@ -169,7 +170,7 @@ fn stop_line(event: &Event, stop: &Stop) -> String {
     let actor = Actor::new(&event.actor, &event.actor_alias);
     let details = with_note(after("by ", actor.name()), &event.note);
     let time = times::date(event.time);
-    let what = display::stopped(&stop.workspace_id, &stop.requester);
+    let what = display::StopScope::of(stop);
     format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  {what}  {details}\n")
 }
 

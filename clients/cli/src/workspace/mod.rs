@@ -13,6 +13,7 @@ use crate::{
     output::print_stderr,
 };
 
+pub(crate) mod names;
 pub(crate) mod tree;
 
 /// The largest page of `ListWorkspaces`.
@@ -231,6 +232,11 @@ impl Delete {
 impl Authority {
     /// All workspaces that the caller can see, in order of id.
     pub(crate) async fn workspaces(&self) -> Result<Vec<Workspace>, CommandFailure> {
+        self.first_workspaces(usize::MAX).await
+    }
+
+    /// Reads pages until it has `count` workspaces, or all of them.
+    async fn first_workspaces(&self, count: usize) -> Result<Vec<Workspace>, CommandFailure> {
         let mut workspaces = Vec::new();
         let mut page_token = String::new();
         loop {
@@ -241,7 +247,7 @@ impl Authority {
             });
             let page = page.await.map_err(|error| self.failure(error))?;
             workspaces.extend(page.workspaces);
-            if page.next_page_token.is_empty() {
+            if page.next_page_token.is_empty() || workspaces.len() >= count {
                 return Ok(workspaces);
             }
             page_token = page.next_page_token;

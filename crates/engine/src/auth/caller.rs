@@ -244,10 +244,9 @@ impl Caller {
         self
     }
 
-    /// Whether the caller has a role outside the default namespace too.
-    pub fn is_in_many_namespaces(&self) -> bool {
-        let usual = Selector::Some(vec![Namespace::default_namespace()]);
-        self.bindings().any(|binding| binding.namespaces != usual)
+    /// Whether the caller has any role in a namespace other than this one.
+    pub fn has_role_outside(&self, namespace: &Namespace) -> bool {
+        self.bindings().any(|binding| binding.namespaces.selects_other_than(namespace))
     }
 
     /// The namespaces in which the caller has a role for this call, in order.

@@ -166,7 +166,7 @@ impl Title {
             let formatted = request.or(amount).or(command);
             title += &match (field, formatted, context.get(field)) {
                 (WORKSPACE_PLACEHOLDER, ..) => {
-                    workspace(operation.workspace_id.as_str(), workspace_name, name)
+                    workspace_label(operation.workspace_id.as_str(), workspace_name, name)
                 }
                 (_, Some(formatted), _) => formatted,
                 (.., None) | (REQUEST_FIELD, _, Some(Value::Object(_))) => "…".to_owned(),
@@ -181,7 +181,7 @@ impl Title {
 }
 
 /// `w1 (Payments)`. The id comes first, because anyone who can rename a workspace chooses the name.
-fn workspace(id: &str, display_name: &str, name: fn(&str) -> String) -> String {
+pub fn workspace_label(id: &str, display_name: &str, name: fn(&str) -> String) -> String {
     if display_name.is_empty() || display_name == id {
         return name(id);
     }
@@ -192,7 +192,7 @@ fn workspace(id: &str, display_name: &str, name: fn(&str) -> String) -> String {
 /// `#` and the last digits of a UUID, because those of version 7 begin alike. `None` for any other
 /// id, and for UUIDs that may end alike: versions 1 and 6 end with the address of their machine
 /// (RFC 9562, section 5).
-fn short_uuid(id: &str) -> Option<String> {
+pub fn short_uuid(id: &str) -> Option<String> {
     let version =
         Uuid::try_parse(id).ok().filter(|_| id.len() == Hyphenated::LENGTH)?.get_version();
     let has_random_end =
@@ -350,11 +350,11 @@ mod tests {
     #[test]
     fn uuid_is_shortened_only_beside_a_name_and_if_its_end_is_random() {
         let random = "0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a4";
-        assert_eq!(workspace(random, "Payments", quoted), "#5c21d8a4 (Payments)");
-        assert_eq!(workspace(random, "", quoted), random);
+        assert_eq!(workspace_label(random, "Payments", quoted), "#5c21d8a4 (Payments)");
+        assert_eq!(workspace_label(random, "", quoted), random);
         let of_version_1 = "c232ab00-9414-11ec-b3c8-9f6bdeced846";
         for whole in [of_version_1, &format!("{{{random}}}"), &format!("{random}-eu")] {
-            assert_eq!(workspace(whole, "Payments", quoted), format!("{whole} (Payments)"));
+            assert_eq!(workspace_label(whole, "Payments", quoted), format!("{whole} (Payments)"));
         }
     }
 

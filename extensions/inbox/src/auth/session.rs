@@ -39,6 +39,7 @@ use crate::{
     view::{
         card::MAX_REVIEW_REQUESTS,
         layout::{ActiveStop, Layout, Problem},
+        text,
     },
 };
 
@@ -55,8 +56,8 @@ pub(crate) struct CurrentUser {
     pub(crate) is_refresh: bool,
     session: Session,
     sign_in: SignIn,
-    /// The namespace's stops that the person may see.
-    stops: Vec<proto::Stop>,
+    /// The namespace's stops that the person may see, each with its workspace for a sentence.
+    stops: Vec<(proto::Stop, String)>,
 }
 
 impl CurrentUser {
@@ -80,18 +81,18 @@ impl CurrentUser {
     pub(crate) fn layout(&self, title: impl Into<String>, current_path: &'static str) -> Layout {
         let can_stop = self.caller.scope_for(Rpc::Stop, &self.namespace).is_some();
         let stop = if can_stop { link("/stop", &self.namespace, &[]) } else { String::new() };
-        let stops = self.stops.iter().map(ActiveStop::new).collect();
+        let has_several = self.caller.has_role_outside(&self.namespace);
+        let layout =
+            Layout::new(title.into(), current_path, self.name(), &self.namespace, has_several);
+        let mut stops = Vec::new();
+        for (stop, workspace) in &self.stops {
+            stops.push(ActiveStop::new(stop, layout.stop_target(workspace, &stop.requester)));
+        }
         let observed_backends = match self.caller.scope_for(Rpc::ListApprovals, &self.namespace) {
             Some(_) => self.caller.policy().backends().observed_in(&self.namespace),
             None => Vec::new(),
         };
-        Layout {
-            stop,
-            stops,
-            observed_backends,
-            has_passkeys: self.has_passkey(),
-            ..Layout::new(title.into(), current_path, self.name(), &self.namespace)
-        }
+        Layout { stop, stops, observed_backends, has_passkeys: self.has_passkey(), ..layout }
     }
 
     /// The error page for a failed call.
@@ -221,8 +222,33 @@ impl CurrentUser {
 }
 
 /// Empty if the database is down, because the page itself reports that error.
-async fn visible_stops(inbox: &Inbox, caller: &Caller, namespace: &Namespace) -> Vec<proto::Stop> {
-    inbox.service.cached_stops(caller, namespace).await.unwrap_or_default()
+async fn visible_stops(
+    inbox: &Inbox,
+    caller: &Caller,
+    namespace: &Namespace,
+) -> Vec<(proto::Stop, String)> {
+    let stops = inbox.service.cached_stops(caller, namespace).await.unwrap_or_default();
+    let ids: Vec<&str> = stops.iter().map(|stop| stop.workspace_id.as_str()).collect();
+    let names = inbox.service.workspace_names(caller, namespace, &ids).await;
+    let scope = caller.scope_for(Rpc::ListWorkspaces, namespace);
+    let roots = scope.as_ref().and_then(|scope| scope.roots());
+    let mut visible = Vec::new();
+    for stop in stops {
+        let id = &stop.workspace_id;
+        let may_be_ancestor = !id.is_empty()
+            && roots.is_some_and(|roots| roots.iter().all(|root| root.as_str() != id.as_str()));
+        let workspace = match &names {
+            Ok(names) if names.contains(id) => text::workspace(id, names.get(id)),
+            // The person may not know the name of an ancestor.
+            Ok(_) if may_be_ancestor => {
+                format!("{} (above your workspaces)", text::short_workspace_id(id))
+            }
+            // An unknown id stays whole, because it may have a typo.
+            Ok(_) | Err(_) => text::name(id),
+        };
+        visible.push((stop, workspace));
+    }
+    visible
 }
 
 /// Whether `page` is the page of an approval, or a summary page that includes these approvals. The

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use approval_api::names::{Action, OnBehalfOf, WorkspaceId};
+use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::{
     approval::{State as ApprovalState, budget::BudgetUseEvent, period::Period},
     error::Error,
@@ -15,11 +15,16 @@ use approval_service::{
     rpc::read::ApprovalQuery,
 };
 use askama::Template;
-use axum::{extract::State, http::StatusCode, response::Response};
+use axum::{
+    extract::State,
+    http::{Method, StatusCode},
+    response::Response,
+};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 use prost_types::Timestamp as ProtoTimestamp;
 use uuid::Uuid;
 
+use super::choose_workspace;
 use crate::{
     Inbox,
     auth::session::CurrentUser,
@@ -140,6 +145,10 @@ pub(crate) async fn page(
     user: CurrentUser,
     query: FormFields,
 ) -> Result<Response, Problem> {
+    if let Some(page) = choose_workspace::page(&inbox, &user, Method::GET, "/history", &query).await
+    {
+        return Ok(page);
+    }
     let problem = |error| user.problem(&error);
     let (search, before) = search_by_state(&query, &STATES).map_err(problem)?;
     let words = query.get("words");
@@ -156,9 +165,16 @@ pub(crate) async fn page(
     for (approval, card) in found.approvals.iter().zip(cards) {
         rows.push((approval.id(), HistoryRow::Approval(Box::new(card))));
     }
+    let operations: Vec<_> = found.uses.iter().map(BudgetUseEvent::operation).collect();
+    let ids: Vec<&str> = operations.iter().map(|one| one.workspace_id.as_str()).collect();
+    let names = inbox
+        .service
+        .workspace_names(&user.caller, &user.namespace, &ids)
+        .await
+        .map_err(problem)?;
     for event in &found.uses {
         let has_receipt = inbox.service.has_receipts();
-        let row = BudgetUseRow::new(event, &user.namespace, policy, has_receipt);
+        let row = BudgetUseRow::new(event, &user, &names, has_receipt);
         rows.push((event.used.id, HistoryRow::BudgetUse(Box::new(row.map_err(problem)?))));
     }
     rows.sort_by_key(|(id, _)| Reverse(*id));
@@ -177,7 +193,7 @@ pub(crate) async fn page(
     let page = HistoryPage {
         layout: user.layout("History", "/history"),
         namespace: user.namespace.to_string(),
-        has_namespaces: user.caller.is_in_many_namespaces(),
+        has_namespaces: user.caller.has_role_outside(&Namespace::default_namespace()),
         words: words.to_owned(),
         has_filters: !fields.is_empty(),
         export_link: link("/history.csv", &user.namespace, &fields),

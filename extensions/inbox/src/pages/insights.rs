@@ -14,9 +14,14 @@ use approval_service::{
     rpc::read::ApprovalQuery,
 };
 use askama::Template;
-use axum::{extract::State, http::StatusCode, response::Response};
+use axum::{
+    extract::State,
+    http::{Method, StatusCode},
+    response::Response,
+};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::Offset};
 
+use super::choose_workspace;
 use crate::{
     Inbox,
     auth::session::CurrentUser,
@@ -44,6 +49,7 @@ struct InsightsPage {
     from: String,
     to: String,
     workspace: String,
+    workspace_label: Html,
     /// The days, the link, and whether it is the current period.
     presets: Vec<(i32, String, bool)>,
     period: String,
@@ -85,6 +91,11 @@ pub(crate) async fn page(
     user: CurrentUser,
     query: FormFields,
 ) -> Result<Response, Problem> {
+    if let Some(page) =
+        choose_workspace::page(&inbox, &user, Method::GET, "/insights", &query).await
+    {
+        return Ok(page);
+    }
     let problem = |error| user.problem(&error);
     let workspace = query.get("workspace");
     let since = midnight(&query, "from", 0).map_err(problem)?;
@@ -105,6 +116,11 @@ pub(crate) async fn page(
         ..ApprovalQuery::default()
     };
     let (frequent, sampled) = frequent(&inbox, &user, search).await.map_err(problem)?;
+    let names = inbox
+        .service
+        .workspace_names(&user.caller, &user.namespace, &[workspace])
+        .await
+        .map_err(problem)?;
     let date = |day: Option<&DayStats>| day.map(|day| day.date.clone()).unwrap_or_default();
     let from = date(stats.days.first());
     let to = date(stats.days.last());
@@ -126,6 +142,7 @@ pub(crate) async fn page(
         from,
         to,
         workspace: workspace.to_owned(),
+        workspace_label: text::sentence(&text::workspace(workspace, names.get(workspace))),
         presets: presets.into(),
         period: stats::period(&stats),
         warnings: stats::warnings(&stats),
@@ -157,12 +174,16 @@ async fn frequent(
     let found = inbox.find(user, search, None, SAMPLE_SIZE).await?;
     let policy = user.caller.policy();
     let approvals = Vec::from_iter(found.approvals.iter().map(|one| &one.approval));
+    let ids: Vec<&str> =
+        approvals.iter().map(|one| one.request.operation.workspace_id.as_str()).collect();
+    let names = inbox.service.workspace_names(&user.caller, &user.namespace, &ids).await?;
     let (repeated, counted) = policy.frequent_requests(&approvals);
     let rows = repeated.into_iter().take(MAX_FREQUENT_ROWS).map(|one| {
         let title = match one.topic {
             Topic::ShellRule { id, message } => format!("{message} ({id})"),
             Topic::Operation(operation) => {
-                policy.describe(operation).title("", Style { name: text::name, command: None })
+                let name = names.get(operation.workspace_id.as_str());
+                policy.describe(operation).title(name, Style { name: text::name, command: None })
             }
         };
         FrequentRow {

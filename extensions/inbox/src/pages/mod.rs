@@ -1,6 +1,7 @@
 //! The handlers of pages and forms. Their HTML is in `templates/`.
 
 pub(super) mod approval;
+mod choose_workspace;
 pub(super) mod decide;
 pub(super) mod export;
 mod group;

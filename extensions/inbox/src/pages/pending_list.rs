@@ -9,10 +9,14 @@ use approval_core::{
 };
 use approval_service::proto::links::{ON_BEHALF_OF, REQUESTER, link};
 use askama::Template;
-use axum::{extract::State, http::StatusCode, response::Response};
+use axum::{
+    extract::State,
+    http::{Method, StatusCode},
+    response::Response,
+};
 
 use super::{
-    group,
+    choose_workspace, group,
     history::{self, Filters},
 };
 use crate::{
@@ -61,6 +65,9 @@ pub(crate) async fn page(
     user: CurrentUser,
     query: FormFields,
 ) -> Result<Response, Problem> {
+    if let Some(page) = choose_workspace::page(&inbox, &user, Method::GET, "/", &query).await {
+        return Ok(page);
+    }
     let problem = |error| user.problem(&error);
     let namespace = &user.namespace;
     let policy = user.caller.policy();

@@ -4,25 +4,30 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use approval_api::{escape::quoted, proto};
+use approval_api::proto;
 use approval_core::error::Error;
 use approval_display as display;
+use approval_policy::{Policy, UnlistedActions};
 use approval_service::{
     extension::auth::Rpc,
     proto::{fields::FieldParser, grpc_status, links::link},
     rpc::stop::NewStop,
 };
 use askama::Template;
-use axum::{extract::State, http::StatusCode, response::Response};
+use axum::{
+    extract::State,
+    http::{Method, StatusCode},
+    response::Response,
+};
 use jiff::Timestamp;
 
-use super::passkeys;
+use super::{choose_workspace, passkeys};
 use crate::{
     Inbox,
     auth::session::{CurrentUser, login_again_path},
     form::{FormFields, PostedForm},
     view::{
-        layout::{Layout, Problem, redirect, render, stop_target},
+        layout::{Layout, Problem, redirect, render},
         queue::{self, ListRow},
         text,
     },
@@ -45,7 +50,7 @@ struct StopPage {
     requester: String,
     reason: String,
     /// See [`stoppable_subtrees`].
-    subtrees: Vec<String>,
+    subtrees: Vec<Subtree>,
     /// The active stops.
     stops: Vec<ResumeForm>,
     is_being_restored: bool,
@@ -57,6 +62,12 @@ struct StopPage {
     login: String,
     /// Whether resuming opens the passkey prompt.
     needs_passkey: bool,
+}
+
+struct Subtree {
+    id: String,
+    /// For a [`text::sentence`].
+    label: String,
 }
 
 /// The form that resumes a stop.
@@ -77,6 +88,9 @@ struct ConfirmStopPage {
     reason: String,
     /// What the button stops.
     target: String,
+    /// See [`Layout::stop_place`].
+    place: String,
+    may_have_hooks: bool,
     /// Whether it is stopped already.
     is_stopped: bool,
     /// The side effects of the stop, or why the person cannot press the button.
@@ -102,6 +116,11 @@ pub(crate) async fn check(
     PostedForm(fields): PostedForm,
 ) -> Result<Response, Problem> {
     let user = user.in_namespace_of(&inbox, &fields).await?;
+    if let Some(page) =
+        choose_workspace::page(&inbox, &user, Method::POST, CONFIRM_PATH, &fields).await
+    {
+        return Ok(page);
+    }
     render_confirmation(&inbox, &user, &fields, String::new()).await
 }
 
@@ -111,6 +130,11 @@ pub(crate) async fn check_link(
     user: CurrentUser,
     query: FormFields,
 ) -> Result<Response, Problem> {
+    if let Some(page) =
+        choose_workspace::page(&inbox, &user, Method::GET, CONFIRM_PATH, &query).await
+    {
+        return Ok(page);
+    }
     render_confirmation(&inbox, &user, &query, String::new()).await
 }
 
@@ -166,23 +190,48 @@ fn requested_stop(
     fields: &FormFields,
 ) -> Option<NewStop> {
     let namespace = Some(user.namespace.clone());
-    NewStop::parse(parser, namespace, fields.get("workspace"), fields.get("requester"))
+    NewStop::parse(parser, namespace, requested_workspace(fields), fields.get("requester"))
+}
+
+/// A typed workspace replaces the selected subtree.
+fn requested_workspace(fields: &FormFields) -> &str {
+    match fields.get("workspace") {
+        "" => fields.get("subtree"),
+        typed => typed,
+    }
+}
+
+/// Whether the policy can hold the requests of `approvalctl hook`.
+fn may_have_hooks(policy: &Policy) -> bool {
+    policy.unlisted_actions() == UnlistedActions::Gate
+        || policy
+            .actions()
+            .keys()
+            .any(|action| matches!(action.as_str(), "run_command" | "use_tool"))
 }
 
 /// The workspaces that the person may stop, each with its descendants. Empty if they may stop the
 /// whole namespace, or nothing.
-fn stoppable_subtrees(user: &CurrentUser) -> Vec<String> {
+async fn stoppable_subtrees(inbox: &Inbox, user: &CurrentUser) -> Vec<Subtree> {
     let Some(scope) = user.caller.scope_for(Rpc::Stop, &user.namespace) else { return Vec::new() };
     let roots: BTreeSet<_> = scope.roots().unwrap_or_default().iter().collect();
-    roots.into_iter().map(ToString::to_string).collect()
+    let ids: Vec<&str> = roots.into_iter().map(|id| id.as_str()).collect();
+    let names = inbox
+        .service
+        .workspace_names(&user.caller, &user.namespace, &ids)
+        .await
+        .unwrap_or_default();
+    ids.into_iter()
+        .map(|id| Subtree { id: id.to_owned(), label: text::workspace(id, names.get(id)) })
+        .collect()
 }
 
 /// Empty if there are none.
-fn describe_subtrees(subtrees: &[String]) -> String {
+fn describe_subtrees(subtrees: &[Subtree]) -> String {
     if subtrees.is_empty() {
         return String::new();
     }
-    let names: Vec<String> = subtrees.iter().map(|id| quoted(id)).collect();
+    let names: Vec<String> = subtrees.iter().map(|subtree| subtree.label.clone()).collect();
     format!("You can stop {}, or any workspace below.", display::quorum::any_of(&names))
 }
 
@@ -216,7 +265,7 @@ async fn render_form(
             id: stop.stop.id.clone(),
             target: stop.target.clone(),
             remains: match &others[..] {
-                [] => "No other stops are active.".to_owned(),
+                [] => format!("No other stops are active{}.", layout.stop_place("")),
                 others if others.len() > MAX_NAMED_STOPS => {
                     format!("{} other stops are active.", others.len())
                 }
@@ -226,17 +275,12 @@ async fn render_form(
         }
     };
     let must_confirm = user.resuming_stops().confirm_all(Timestamp::now()).is_err();
-    let subtrees = stoppable_subtrees(user);
-    let workspace = match (fields.get("workspace"), &subtrees[..]) {
-        ("", [only]) => only.clone(),
-        (chosen, _) => chosen.to_owned(),
-    };
     let page = StopPage {
         stops: (0..layout.stops.len()).map(resume_form).collect(),
         is_being_restored: inbox.service.is_being_restored(&user.namespace).await,
         layout,
-        workspace,
-        subtrees,
+        workspace: fields.get("workspace").to_owned(),
+        subtrees: stoppable_subtrees(inbox, user).await,
         requester: fields.get("requester").to_owned(),
         reason: match fields.get("stop") {
             "" => fields.get("reason").to_owned(),
@@ -275,20 +319,25 @@ async fn render_confirmation(
             Ok(display::stop_impact(impact.cancelled, impact.warning) + unlisted)
         }
         Err(Error::NotAnApprover) => {
-            let instead = describe_subtrees(&stoppable_subtrees(user));
+            let instead = describe_subtrees(&stoppable_subtrees(inbox, user).await);
             Err(format!("Your role does not allow you to stop this. {instead}"))
         }
         Err(error) => Err(format!("{}.", grpc_status::message(&error))),
     };
-    let [workspace, requester] = ["workspace", "requester"].map(|name| fields.get(name).to_owned());
-    let target = stop_target(&workspace, &requester, text::name);
-    let title = format!("Stop {}?", stop_target(&workspace, &requester, quoted));
-    let layout = user.layout(title, "/stop");
+    let workspace = requested_workspace(fields).to_owned();
+    let requester = fields.get("requester").to_owned();
+    let names = inbox.service.workspace_names(&user.caller, &user.namespace, &[&workspace]).await;
+    let label = text::workspace(&workspace, names.unwrap_or_default().get(&workspace));
+    let mut layout = user.layout("", "/stop");
+    let target = layout.stop_target(&label, &requester);
+    layout.title = format!("Stop {}?", text::plain(&target));
     let is_same =
         |stop: &proto::Stop| stop.workspace_id == workspace && stop.requester == requester;
     let page = ConfirmStopPage {
         is_stopped: layout.stops.iter().any(|active| is_same(&active.stop)),
         ending: queue::rows(ending),
+        place: layout.stop_place(&label),
+        may_have_hooks: may_have_hooks(user.caller.policy()),
         layout,
         workspace,
         requester,

@@ -1,12 +1,15 @@
 //! A budget use in the history. It has no page of its own, so its row shows everything.
 
-use approval_api::{escape::Sentence, names::Namespace};
+use approval_api::escape::Sentence;
 use approval_core::{approval::budget::BudgetUseEvent, error::Error};
 use approval_display::{ERASED, StatusLine, record};
-use approval_policy::Policy;
-use approval_service::proto::{convert, links::link};
+use approval_service::{
+    proto::{convert, links::link},
+    rpc::workspace_names::WorkspaceNames,
+};
 
 use super::text::{self, Html};
+use crate::auth::session::CurrentUser;
 
 pub(crate) struct BudgetUseRow {
     pub(crate) id: String,
@@ -23,21 +26,25 @@ pub(crate) struct BudgetUseRow {
 impl BudgetUseRow {
     pub(crate) fn new(
         event: &BudgetUseEvent,
-        namespace: &Namespace,
-        policy: &Policy,
+        user: &CurrentUser,
+        names: &WorkspaceNames,
         has_receipt: bool,
     ) -> Result<Self, Error> {
+        let policy = user.caller.policy();
         let used = convert::budget_use(event, policy)?;
         let receipt_path = format!("/approvals/{}/receipt", used.id);
         Ok(Self {
-            heading: text::title(&policy.describe(&event.operation()), ""),
+            heading: text::title(
+                &policy.describe(&event.operation()),
+                names.get(&used.workspace_id),
+            ),
             requester: text::sentence(&text::requester(&used.requested_by, &used.on_behalf_of)),
             context: if record::is_erased(&used) {
                 ERASED.to_owned()
             } else {
                 Sentence(event.used.context.as_str()).to_string()
             },
-            receipt_link: has_receipt.then(|| link(&receipt_path, namespace, &[])),
+            receipt_link: has_receipt.then(|| link(&receipt_path, &user.namespace, &[])),
             line: StatusLine {
                 word: "allowed",
                 by: Default::default(),

@@ -35,19 +35,20 @@ pub(crate) struct Layout {
     pub(crate) stops: Vec<ActiveStop>,
     /// The backends whose requests pass without an approval.
     pub(crate) observed_backends: Vec<String>,
-    /// The namespace, if it is not the default.
+    /// The namespace, unless it is the default and the person has no other.
     pub(crate) namespace: String,
+    pub(crate) has_several_namespaces: bool,
 }
 
 pub(crate) struct ActiveStop {
     pub(crate) stop: proto::Stop,
-    /// See [`stop_target`].
+    /// See [`Layout::stop_target`].
     pub(crate) target: String,
     pub(crate) line: display::StatusLine,
 }
 
 impl ActiveStop {
-    pub(crate) fn new(stop: &proto::Stop) -> Self {
+    pub(crate) fn new(stop: &proto::Stop, target: String) -> Self {
         let line = display::StatusLine {
             word: "stopped",
             by: display::Actor::of_stop(stop),
@@ -55,22 +56,8 @@ impl ActiveStop {
             note: String::new(),
             reason: stop.reason.clone(),
         };
-        let target = stop_target(&stop.workspace_id, &stop.requester, text::name);
         Self { stop: stop.clone(), target, line }
     }
-}
-
-/// The object of "Stop" and "Resume": `agent-7 in payments`. An empty name stands for all.
-pub(crate) fn stop_target(workspace: &str, requester: &str, name: fn(&str) -> String) -> String {
-    let who = match requester {
-        "" => "everything".to_owned(),
-        // A requester named "everything" must not look like a stop of everything.
-        _ if requester.eq_ignore_ascii_case("everything") => {
-            format!("the requester {}", name(requester))
-        }
-        _ => name(requester),
-    };
-    if workspace.is_empty() { who } else { format!("{who} in {}", name(workspace)) }
 }
 
 impl Layout {
@@ -80,8 +67,9 @@ impl Layout {
         current_path: &'static str,
         who: &str,
         namespace: &Namespace,
+        has_several_namespaces: bool,
     ) -> Self {
-        let is_default = *namespace == Namespace::default_namespace();
+        let is_implied = *namespace == Namespace::default_namespace() && !has_several_namespaces;
         Self {
             title,
             who: who.to_owned(),
@@ -93,8 +81,36 @@ impl Layout {
             has_passkeys: false,
             stops: Vec::new(),
             observed_backends: Vec::new(),
-            namespace: if is_default { String::new() } else { namespace.to_string() },
+            has_several_namespaces,
+            namespace: if is_implied { String::new() } else { namespace.to_string() },
         }
+    }
+
+    /// The object of "Stop" and "Resume", for a [`text::sentence`]: `agent-7 in payments`. See
+    /// [`Self::stop_place`]. An empty `requester` stands for all.
+    pub(crate) fn stop_target(&self, workspace: &str, requester: &str) -> String {
+        let who = match requester {
+            "" => "everything".to_owned(),
+            // A requester named "everything" must not look like a stop of everything.
+            _ if requester.eq_ignore_ascii_case("everything") => {
+                format!("the requester {}", text::name(requester))
+            }
+            _ => text::name(requester),
+        };
+        who + &self.stop_place(workspace)
+    }
+
+    /// ` in payments in the namespace acme`. `workspace` is already formatted, or empty for all.
+    /// Without the namespace, a platform's staff would believe that every tenant is stopped.
+    pub(crate) fn stop_place(&self, workspace: &str) -> String {
+        let mut place = String::new();
+        if !workspace.is_empty() {
+            place += &format!(" in {workspace}");
+        }
+        if self.has_several_namespaces {
+            place += &format!(" in the namespace {}", text::name(&self.namespace));
+        }
+        place
     }
 
     /// The header for a signed-in user who may not see any list.

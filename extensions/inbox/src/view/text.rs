@@ -3,7 +3,7 @@
 
 use approval_api::escape::{exact_line, is_mark, quoted};
 use approval_display::{Actor, subject};
-use approval_policy::title::{Description, Style};
+use approval_policy::title::{Description, Style, short_uuid, workspace_label};
 use askama::filters::HtmlSafeOutput;
 
 /// HTML that was escaped here.
@@ -27,6 +27,26 @@ const MAX_TITLE_LINES: usize = 5;
 /// A name for a [`sentence`].
 pub(crate) fn name(name: &str) -> String {
     isolated(&quoted(name))
+}
+
+/// A name outside a sentence.
+pub(crate) fn name_html(text: &str) -> Html {
+    sentence(&name(text))
+}
+
+/// A workspace as titles name it, for a [`sentence`]: `#bb13c5af (Payments)`.
+pub(crate) fn workspace(id: &str, display_name: &str) -> String {
+    workspace_label(id, display_name, name)
+}
+
+/// A workspace's id for a [`sentence`], or only the last digits of a random UUID.
+pub(crate) fn short_workspace_id(id: &str) -> String {
+    name(short_uuid(id).as_deref().unwrap_or(id))
+}
+
+/// A [`sentence`] where markup is not allowed, as in the window's title.
+pub(crate) fn plain(sentence: &str) -> String {
+    sentence.replace([ISOLATE_START, ISOLATE_END], "")
 }
 
 /// Isolates an already escaped string for a [`sentence`].

@@ -7,6 +7,7 @@ use approval_api::{
     escape::quoted,
     names::{Alias, Namespace, Principal, Text},
     proto::{ActionPolicy, Approval, ApprovalState, OperationResult},
+    selector::Selector,
 };
 use approval_core::approval::{self, Annotations, CancelCause, Event, EventKind, stop::StopEvent};
 use approval_display as display;
@@ -520,14 +521,20 @@ impl Message {
         }
     }
 
-    /// Announces a stop or a resume that is the same in each of the namespaces.
+    /// Announces a stop or a resume that is the same in each of the namespaces. `followed` are all
+    /// namespaces of the endpoint.
     pub(crate) fn of_stop(
         event: &StopEvent,
         namespaces: &[Namespace],
+        followed: &Selector<Namespace>,
         public_url: Option<&PublicUrl>,
     ) -> Self {
         let stop = convert::stop_of_event(&Namespace::default_namespace(), event);
-        let what = display::stopped(&stop.workspace_id, &stop.requester);
+        let namespace = match namespaces {
+            [only] if followed.selects_other_than(only) => Some(only.as_str()),
+            _ => None,
+        };
+        let what = display::StopScope { namespace, ..display::StopScope::of(&stop) }.to_string();
         let (word, fixed_subject) = if event.resumes {
             // Another stop may still cover the same operations.
             ("One stop ended", "One stop ended")

@@ -177,7 +177,12 @@ impl EndpointWorker {
             return Err(Error::HistoryChanged);
         };
         let event = self.endpoint.visible_stop(event);
-        let message = Message::of_stop(&event, &namespaces, self.public_url.as_ref());
+        let message = Message::of_stop(
+            &event,
+            &namespaces,
+            &self.endpoint.namespaces,
+            self.public_url.as_ref(),
+        );
         let sent = self.send_message(backoff, channel, &message).await;
         if sent.is_ok() {
             stops.remove_sent(&namespaces);

@@ -1,0 +1,97 @@
+//! Helps somebody who knows a workspace by its display name, where an id is needed.
+//!
+//! Names are not unique, and whoever can rename a workspace chooses its name. So even a single
+//! match is only offered, and never used in place of the input.
+
+use std::collections::HashMap;
+
+use approval_api::{escape::quoted, proto::Workspace};
+
+use crate::{quorum::any_of, short_id};
+
+/// How many of a caller's workspaces are searched for a name. Names have no index.
+pub const MAX_SEARCHED_WORKSPACES: usize = 10_000;
+
+/// How many matches a sentence lists.
+const MAX_LISTED_MATCHES: usize = 10;
+
+/// A workspace that somebody may have meant. Its fields are not escaped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NameMatch {
+    pub id: String,
+    pub name: String,
+    /// Empty if the parent has no name, or the caller may not list it.
+    pub parent_name: String,
+}
+
+/// The workspaces whose titles show `text`: as their name in any case, or as the last digits of
+/// their id. Empty if `text` is the id of one of `workspaces`.
+pub fn find_by_name(workspaces: &[Workspace], text: &str) -> Vec<NameMatch> {
+    let names: HashMap<&str, &str> =
+        workspaces.iter().map(|one| (one.id.as_str(), one.display_name.as_str())).collect();
+    if names.contains_key(text) {
+        return Vec::new();
+    }
+    let text = text.to_lowercase();
+    let digits = text.trim_start_matches('#');
+    workspaces
+        .iter()
+        .filter(|one| !one.display_name.is_empty())
+        .filter(|one| one.display_name.to_lowercase() == text || short_id(&one.id) == digits)
+        .map(|one| NameMatch {
+            id: one.id.clone(),
+            name: one.display_name.clone(),
+            parent_name: names.get(one.parent_id.as_str()).copied().unwrap_or_default().to_owned(),
+        })
+        .collect()
+}
+
+/// `prod is not a workspace's id; use w1 (prod, in Payments)`. `None` without matches.
+pub fn suggest_ids(text: &str, matches: &[NameMatch]) -> Option<String> {
+    if matches.is_empty() {
+        return None;
+    }
+    let mut offers = Vec::new();
+    for NameMatch { id, name, parent_name } in matches.iter().take(MAX_LISTED_MATCHES) {
+        offers.push(match parent_name.as_str() {
+            "" => id_with_name(id, name),
+            parent => format!("{} ({}, in {})", quoted(id), quoted(name), quoted(parent)),
+        });
+    }
+    if matches.len() > offers.len() {
+        offers.push(format!("one of {} more", matches.len() - offers.len()));
+    }
+    Some(format!("{} is not a workspace's id; use {}", quoted(text), any_of(&offers)))
+}
+
+/// `w1 (Payments)`, with the whole id for pasting into a command. `name` can be empty.
+pub fn id_with_name(id: &str, name: &str) -> String {
+    if name.is_empty() || name == id {
+        return quoted(id);
+    }
+    format!("{} ({})", quoted(id), quoted(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn workspace(id: &str, name: &str) -> Workspace {
+        Workspace { id: id.to_owned(), display_name: name.to_owned(), ..Default::default() }
+    }
+
+    #[test]
+    fn name_or_digits_match_unless_the_text_is_an_id() {
+        let all = [workspace("1e7fbb13c5af", "Prod"), workspace("w1", ""), workspace("w2", "w1")];
+        for (text, count) in [("pROD", 1), ("#bb13c5af", 1), ("pro", 0), ("w1", 0), ("", 0)] {
+            assert_eq!(find_by_name(&all, text).len(), count, "{text}");
+        }
+    }
+
+    #[test]
+    fn suggestion_counts_the_matches_that_it_omits() {
+        let all: Vec<_> = (0..12).map(|number| workspace(&format!("w{number}"), "prod")).collect();
+        let text = suggest_ids("prod", &find_by_name(&all, "prod")).unwrap();
+        assert!(text.ends_with("w9 (prod) or one of 2 more"), "{text}");
+    }
+}
