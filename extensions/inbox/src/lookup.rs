@@ -35,7 +35,7 @@ use super::{
 };
 
 /// The maximum number of other namespaces that a page names.
-const MAX_OTHER_NAMESPACES: usize = 20;
+pub(crate) const MAX_OTHER_NAMESPACES: usize = 100;
 
 /// Links to the pages that stop an approval's principal, and the person or agent it acted for. An
 /// approver who cannot stop them everywhere stops them in the approval's workspace.
@@ -204,7 +204,7 @@ impl Inbox {
     }
 
     /// Other namespaces in which something is pending and the person has a role, with links to
-    /// their lists.
+    /// their lists. It returns more than [`MAX_OTHER_NAMESPACES`] if that many are not all.
     pub(super) async fn other_namespaces(
         &self,
         user: &CurrentUser,
@@ -212,13 +212,10 @@ impl Inbox {
         if !user.caller.has_role_outside(&user.namespace) {
             return Ok(Vec::new());
         }
-        // One more, because the current namespace may be among them.
-        let count = MAX_OTHER_NAMESPACES + 1;
+        // The current namespace may be among them.
+        let count = MAX_OTHER_NAMESPACES + 2;
         let pending = self.service.namespaces_with_pending(&user.caller, count).await?;
         let others = pending.into_iter().filter(|other| *other != user.namespace);
-        Ok(others
-            .take(MAX_OTHER_NAMESPACES)
-            .map(|other| (other.to_string(), link("/", &other, &[])))
-            .collect())
+        Ok(others.map(|other| (other.to_string(), link("/", &other, &[]))).collect())
     }
 }

@@ -219,7 +219,7 @@ async fn request_page_shows_the_summary_before_the_details() {
         .await;
     check(
         &alice.read("/").await,
-        &["Pending in other namespaces", "with-a-long-name", "High severity"],
+        &["1 other namespace has pending", "with-a-long-name", "High severity"],
         &[],
     );
 

@@ -23,6 +23,7 @@ use crate::{
     Inbox,
     auth::session::CurrentUser,
     form::FormFields,
+    lookup::MAX_OTHER_NAMESPACES,
     view::{
         layout::{Layout, Problem, redirect, render},
         queue::{self, ListRow},
@@ -60,6 +61,18 @@ struct PendingListPage {
     changes: String,
 }
 
+impl PendingListPage {
+    fn other_namespaces_heading(&self) -> String {
+        match self.other_namespaces.len() {
+            1 => "1 other namespace has pending requests".to_owned(),
+            count @ ..=MAX_OTHER_NAMESPACES => {
+                format!("{count} other namespaces have pending requests")
+            }
+            _ => format!("More than {MAX_OTHER_NAMESPACES} other namespaces have pending requests"),
+        }
+    }
+}
+
 pub(crate) async fn page(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
@@ -90,6 +103,9 @@ pub(crate) async fn page(
     let is_filtered = FILTER_FIELDS.iter().any(is_set);
     let title = match (mine.len(), found.rest.is_some() || found.omitted > 0) {
         (0, false) if is_filtered && others.is_empty() => "No matching requests".to_owned(),
+        (0, false) if !other_namespaces.is_empty() => {
+            format!("No requests to review in {namespace}")
+        }
         (0, false) => "No requests to review".to_owned(),
         (1, false) => "1 request to review".to_owned(),
         (count, false) => format!("{count} requests to review"),
