@@ -92,8 +92,12 @@ pub fn state_alone(approval: &Approval, now: Timestamp) -> String {
 pub fn time_left(approval: &Approval, now: Timestamp) -> String {
     let end = approval.expire_time.and_then(|end| Timestamp::new(end.seconds, end.nanos).ok());
     let seconds = end.map_or(0, |end| end.duration_since(now).as_secs());
-    // Days are rounded up if less than an hour is missing, or three would start as "2 days left".
-    let allowance = if seconds > 47 * 3_600 { 3_599 } else { 0 };
+    // Rounds up if little is missing, or a new request would have "2 days left" of three.
+    let allowance = match seconds / 3_600 {
+        47.. => 3_599,
+        2.. => 299,
+        _ => 0,
+    };
     format!("{} left", format_duration(seconds + allowance))
 }
 
@@ -516,6 +520,8 @@ mod tests {
             (71 * 60 + 1, "3 days left"),
             (71 * 60, "2 days left"),
             (48 * 60 - 1, "2 days left"),
+            (24 * 60 - 1, "24 h left"),
+            (24 * 60 - 5, "23 h left"),
             (2 * 60 + 1, "2 h left"),
         ] {
             let approval = Approval { expire_time: at(minutes * 60), ..Default::default() };

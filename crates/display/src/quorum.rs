@@ -49,7 +49,7 @@ pub fn badge(approval: &Approval, name: fn(&str) -> String) -> String {
 }
 
 /// One entry for each missing approver: `someone in dba`. If the remaining places depend on who
-/// approves next, a single sentence describes them all.
+/// approves next, a single sentence describes them all. Empty if no group is missing.
 pub fn open_places(approval: &Approval, name: fn(&str) -> String) -> Vec<String> {
     let Some(hints) = approval.display_hints.as_ref().filter(|_| is_waiting(approval)) else {
         return Vec::new();
@@ -64,7 +64,9 @@ pub fn open_places(approval: &Approval, name: fn(&str) -> String) -> Vec<String>
             if hints.missing_groups[..index].contains(group) { "someone else" } else { "someone" };
         places.push(format!("{who} in {}", name(subject(group))));
     }
-    places.resize(to_count(hints.missing_approvers), "any approver".to_owned());
+    if !places.is_empty() {
+        places.resize(to_count(hints.missing_approvers), "any approver".to_owned());
+    }
     places
 }
 
@@ -202,7 +204,7 @@ mod tests {
     #[test]
     fn places_are_listed_only_if_they_are_certain() {
         for (approval, expected_badge, places) in [
-            (pending(1, 1, 0, ""), "", &["any approver"][..]),
+            (pending(1, 1, 0, ""), "", &[][..]),
             (pending(3, 2, 2, "ab"), "1 of 3 · needs a, b", &["someone in a", "someone in b"]),
             (
                 pending(3, 3, 2, "aa"),

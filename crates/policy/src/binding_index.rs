@@ -108,6 +108,12 @@ impl Policy {
         found
     }
 
+    /// Whether a group matches a binding's pattern with placeholders.
+    pub fn is_placeholder_group(&self, group: &Principal) -> bool {
+        let with_patterns = &self.binding_index.with_patterns;
+        with_patterns.iter().any(|at| self.bindings[*at].captured_by(group).is_some())
+    }
+
     /// The bindings that groups have through placeholders, in addition to [`Self::bindings_of`].
     /// Each comes from a single group, so two groups never combine their values.
     pub fn captured_bindings(&self, principal: &Principal, groups: &[Principal]) -> Vec<Binding> {

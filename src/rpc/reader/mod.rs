@@ -38,6 +38,7 @@ pub struct Reader<'a> {
     /// Where the caller may list approvals and workspaces.
     scope: Option<Scope>,
     placements: HashMap<WorkspaceId, Placement>,
+    /// Of the approvals' workspaces and their parents.
     names: HashMap<WorkspaceId, String>,
     /// By the id of the pending request.
     history: HashMap<Uuid, Vec<Ending>>,
@@ -80,12 +81,18 @@ impl ApprovalService {
         let earlier = history.values().flatten().flat_map(|ending| &ending.request);
         workspaces.extend(earlier.map(|request| &request.workspace_id));
         let workspaces: Vec<WorkspaceId> = workspaces.into_iter().cloned().collect();
+        let placements = store.placements(namespace, &workspaces).await?;
+        let with_parents: BTreeSet<_> = placements
+            .values()
+            .flat_map(|placement| placement.path.iter().take(2))
+            .cloned()
+            .collect();
         let reader = Reader {
             caller,
             now,
             scope,
-            placements: store.placements(namespace, &workspaces).await?,
-            names: store.registered_names(namespace, &workspaces).await?,
+            placements,
+            names: store.registered_names(namespace, &Vec::from_iter(with_parents)).await?,
             history,
             stop: None,
             compared: None,
@@ -227,6 +234,20 @@ impl<'a> Reader<'a> {
     pub fn workspace_name(&self, approval: &Approval) -> &str {
         let name = self.names.get(&approval.request.operation.workspace_id);
         name.filter(|_| self.may_list(approval)).map_or("", String::as_str)
+    }
+
+    /// The display names, or else the ids, of an approval's workspace and its parent, as far as the
+    /// caller may list them.
+    pub fn workspace_and_parent(&self, approval: &Approval) -> Vec<&str> {
+        if !self.may_list(approval) {
+            return Vec::new();
+        }
+        let ids = self.visible_path(approval).iter().take(2);
+        ids.map(|id| match self.names.get(id) {
+            Some(name) if !name.is_empty() => name.as_str(),
+            Some(_) | None => id.as_str(),
+        })
+        .collect()
     }
 
     /// An approval with its `reader_view`, but without its context.

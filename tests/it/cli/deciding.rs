@@ -58,7 +58,7 @@ async fn approve_shows_the_whole_request_before_it_asks() {
         r"because\u{1b}[2J\u{1b}[1;1H\u{9b}2J\u{202e}ecilA\u{2069}\u{200b}",
         "\r\n           Approve this? [y/N] y",
         "pending until tomorrow ",
-        "; 23 h left",
+        "; 24 h left",
         "Deletes a workspace and all that is in it",
         "\nApprove: Delete workspace w1\r\n           with {",
         r#""long": "xxxxxxxxxxxxxxxxxxx…" (5002 characters)}"#,
@@ -243,10 +243,10 @@ async fn approvers_see_how_many_approvals_are_missing() {
     for message in ["recorded: ", "already approved by you: "] {
         let first = alice.runs(&approve).await;
         assert!(first.out.starts_with(message), "{first:?}");
-        assert!(first.out.contains("; 1 of 2 approvals, 23 h left"), "{first:?}");
+        assert!(first.out.contains("; 1 of 2 approvals, 24 h left"), "{first:?}");
     }
     let listed = alice.runs(&["pending"]).await;
-    assert!(listed.out.contains("  1 of 2 approvals, 23 h left, "), "{listed:?}");
+    assert!(listed.out.contains("  1 of 2 approvals, 24 h left, "), "{listed:?}");
     let second = Person::of("bob", server.address).runs(&approve).await;
     assert!(second.out.starts_with("approved: "), "{second:?}");
 

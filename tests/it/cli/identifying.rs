@@ -22,7 +22,7 @@ async fn unique_id_prefix_or_suffix_is_accepted() {
     let ambiguous = alice.runs(&["show", &one.id[..6]]).await;
     assert_eq!(ambiguous.code, Some(2), "{ambiguous:?}");
     for Approval { id, workspace_id, .. } in [&one, &two] {
-        let line = format!("{}  pending  Delete workspace {workspace_id}, 23 h left", &id[28..]);
+        let line = format!("{}  pending  Delete workspace {workspace_id}, 24 h left", &id[28..]);
         assert!(ambiguous.err.contains(&line), "{ambiguous:?}");
     }
     let hash = &one.request_hash;

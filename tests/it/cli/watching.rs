@@ -64,7 +64,7 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
     let short = |id: &str| format!("{}  Delete workspace w", &id[28..]);
     let first = text.line().await;
     assert!(first.contains("  pending          ") && first.contains(&short(&before)), "{first}");
-    assert!(first.contains("by tokens:backend: \"because\", 23 h left"), "{first}");
+    assert!(first.contains("by tokens:backend: \"because\", 24 h left"), "{first}");
 
     let during = id(&backend.require("w2", "delete_workspace").await);
     let second = text.line().await;

@@ -28,7 +28,6 @@ async fn approval_that_cannot_count_is_not_offered() {
     let others = "<bdi>tree-approver";
     let shown = [
         "someone in <bdi>security</bdi>",
-        "any approver",
         "Can be approved by you or",
         "anyone in <bdi>approvers</bdi>",
         "Approve once",

@@ -32,7 +32,7 @@ async fn an_approver_decides_on_a_phone() {
         "Nobody has used it since May.",
         "agent-7",
         "replicas",
-        "23 h left",
+        "24 h left",
     ] {
         assert!(text.contains(shown), "{shown}: {text}");
     }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use approval_api::proto;
 use approval_core::error::Error;
 use approval_service::proto::links::{link, page_of};
 use askama::Template;
@@ -26,6 +27,9 @@ use crate::{
     },
 };
 
+/// For so long after a decision, the page offers the next request.
+const RECENT_DECISION_SECONDS: i64 = 120;
+
 #[derive(Template)]
 #[template(path = "approval.html")]
 struct ApprovalPage {
@@ -44,6 +48,7 @@ struct ApprovalPage {
     receipt: String,
     /// The list beside the request. A refresh leaves it as it is, so that no row moves.
     queue: Queue,
+    has_just_decided: bool,
 }
 
 /// The page for the person on whose behalf the operation was requested, if they have no role that
@@ -94,6 +99,7 @@ pub(crate) async fn render_page(
     } else {
         String::new()
     };
+    let has_just_decided = has_just_decided(user, &card.summary);
     let layout = user.layout(card.title.clone(), if card.is_pending { "/" } else { "" });
     let controls = DecisionControls {
         can_only_deny: card.buttons != Buttons::Decide,
@@ -107,6 +113,7 @@ pub(crate) async fn render_page(
     let rendering = inbox.render_limits.lay_out(move || {
         let (card, details) = request.lay_out();
         let page = ApprovalPage {
+            has_just_decided,
             layout,
             card,
             details,
@@ -121,4 +128,17 @@ pub(crate) async fn render_page(
         render(status, &page)
     });
     rendering.await.map_err(|error| user.problem(&error))
+}
+
+/// Whether the person has just approved, denied or revoked the request, or lifted its denial.
+/// Anybody else came to read it, and the link to the next one would cover its parameters.
+fn has_just_decided(user: &CurrentUser, approval: &proto::Approval) -> bool {
+    let verdicts = approval.verdicts.iter().map(|verdict| (&verdict.approver, verdict.time));
+    let follow_up = approval.follow_up.iter().map(|change| (&change.actor, change.time));
+    verdicts
+        .chain([(&approval.closed_by, approval.close_time)])
+        .chain(follow_up)
+        .filter(|(actor, _)| *actor == user.caller.principal().as_str())
+        .filter_map(|(_, time)| time)
+        .any(|time| user.now.as_second() - time.seconds < RECENT_DECISION_SECONDS)
 }

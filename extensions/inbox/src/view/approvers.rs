@@ -24,6 +24,8 @@ pub(crate) struct Approvers {
     /// See [`display::quorum::open_places`]. Each is for a [`sentence`], as the notes are.
     pub(crate) open_places: Vec<String>,
     pub(crate) notes: Vec<String>,
+    /// Whether the request waits for somebody other than the reader.
+    pub(crate) needs_others: bool,
 }
 
 /// An approving verdict.
@@ -50,6 +52,7 @@ impl Approvers {
         if !card.is_pending || card.is_blocked() || decides_alone {
             return approvers;
         }
+        approvers.needs_others = true;
         approvers.open_places = display::quorum::open_places(summary, text::name);
         if can_list {
             let names = other_approvers(approval, reader, card.buttons.is_mine());

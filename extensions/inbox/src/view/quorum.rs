@@ -1,7 +1,7 @@
 //! Who can approve a request. It depends on the reader, so only the page has it.
 
-use approval_api::selector::Selector;
 use approval_core::approval::Approval;
+use approval_display::quorum::any_of;
 use approval_service::rpc::reader::Reader;
 
 use super::text;
@@ -23,20 +23,19 @@ pub(crate) fn other_approvers(
     if missing.people == missing.of_groups {
         return Vec::new();
     }
-    let (principals, mut groups) = policy.remaining_approvers(approval, path);
-    // A group with a placeholder would reveal an ancestor that the reader may not know.
-    let hidden = &path[reader.visible_path(approval).len()..];
-    groups.retain(|group| {
-        let bindings = policy.captured_bindings(own_principal, std::slice::from_ref(group));
-        !bindings.iter().any(|binding| {
-            binding.workspaces != Selector::All
-                && hidden.iter().any(|id| binding.workspaces.selects(id))
-        })
-    });
+    let (principals, groups) = policy.remaining_approvers(approval, path);
+    // A group from placeholders consists of ids, and can reveal a hidden ancestor.
+    let (from_placeholders, groups): (Vec<_>, Vec<_>) =
+        groups.into_iter().partition(|group| policy.is_placeholder_group(group));
     let groups = groups.iter().map(|group| format!("anyone in {}", text::name(group.subject())));
     let principals = principals.iter().filter(|principal| **principal != own_principal);
     let mut names: Vec<String> =
         principals.map(|principal| text::name(principal.subject())).chain(groups).collect();
+    let workspaces: Vec<String> =
+        reader.workspace_and_parent(approval).into_iter().map(text::name).collect();
+    if !from_placeholders.is_empty() && !workspaces.is_empty() {
+        names.push(format!("an approver of {}", any_of(&workspaces)));
+    }
     let mut seen = std::collections::HashSet::new();
     names.retain(|name| seen.insert(name.clone()));
     if names.len() > MAX_NAMES {
