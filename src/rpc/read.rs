@@ -87,7 +87,7 @@ impl ApprovalService {
         let approval = self.store.for_reader(caller.principal()).approval(namespace, id).await?;
         Ok(approval.filter(|approval| {
             let name = approval.request.operation.on_behalf_of.as_ref();
-            name.is_some_and(|name| caller.policy().people().is_name_of(name, &caller.actor()))
+            caller.is_named(name)
         }))
     }
 

@@ -1686,8 +1686,11 @@ type ReaderView struct {
 	// its series, or else the request for the same workspace and action that was most
 	// recently approved or used. Empty if there is none that the caller may read.
 	ComparedApprovalId string `protobuf:"bytes,6,opt,name=compared_approval_id,json=comparedApprovalId,proto3" json:"compared_approval_id,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Whether on_behalf_of is exactly one of the caller's names, so that you can
+	// show "for you". The rule against self-approval also matches similar names.
+	OnBehalfOfCaller bool `protobuf:"varint,7,opt,name=on_behalf_of_caller,json=onBehalfOfCaller,proto3" json:"on_behalf_of_caller,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ReaderView) Reset() {
@@ -1760,6 +1763,13 @@ func (x *ReaderView) GetComparedApprovalId() string {
 		return x.ComparedApprovalId
 	}
 	return ""
+}
+
+func (x *ReaderView) GetOnBehalfOfCaller() bool {
+	if x != nil {
+		return x.OnBehalfOfCaller
+	}
+	return false
 }
 
 // Something that an approver should read before deciding.
@@ -2045,7 +2055,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\x05R\x05count\x12!\n" +
 	"\fbefore_count\x18\x03 \x01(\x05R\vbeforeCount\x12\x1f\n" +
 	"\vafter_count\x18\x04 \x01(\x05R\n" +
-	"afterCount\"\xb0\x02\n" +
+	"afterCount\"\xdf\x02\n" +
 	"\n" +
 	"ReaderView\x123\n" +
 	"\aapprove\x18\x01 \x01(\x0e2\x19.approvals.v1.EligibilityR\aapprove\x12-\n" +
@@ -2053,7 +2063,8 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x16workspace_display_name\x18\x03 \x01(\tR\x14workspaceDisplayName\x12.\n" +
 	"\anotices\x18\x04 \x03(\v2\x14.approvals.v1.NoticeR\anotices\x12&\n" +
 	"\x04stop\x18\x05 \x01(\v2\x12.approvals.v1.StopR\x04stop\x120\n" +
-	"\x14compared_approval_id\x18\x06 \x01(\tR\x12comparedApprovalId\"\xe7\x01\n" +
+	"\x14compared_approval_id\x18\x06 \x01(\tR\x12comparedApprovalId\x12-\n" +
+	"\x13on_behalf_of_caller\x18\a \x01(\bR\x10onBehalfOfCaller\"\xe7\x01\n" +
 	"\x06Notice\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.approvals.v1.NoticeKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x18\n" +

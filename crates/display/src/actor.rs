@@ -95,7 +95,7 @@ impl RowRequester {
         if let Some((end, _)) = alias.char_indices().nth(MAX_ROW_ALIAS_CHARS) {
             alias.replace_range(end.., "…");
         }
-        Self { principal, alias, person: approval.on_behalf_of.clone() }
+        Self { principal, alias, person: person(approval).to_owned() }
     }
 
     /// The row's text for a terminal.
@@ -118,7 +118,27 @@ pub fn requester_with_alias(
     if approval.erase_time.is_some() {
         return ERASED_REQUESTER.to_owned();
     }
-    join_names(principal, &approval.requester_alias, &approval.on_behalf_of, name)
+    join_names(principal, &approval.requester_alias, person(approval), name)
+}
+
+/// The word after "for", not escaped. A requester must not get "for you" by naming its user "you".
+pub fn user_or_you(on_behalf_of: &str, is_reader: bool) -> &str {
+    if is_reader {
+        "you"
+    } else if on_behalf_of.eq_ignore_ascii_case("you") {
+        "a user named you"
+    } else {
+        on_behalf_of
+    }
+}
+
+/// Never true in a notification, which has several readers.
+pub(crate) fn is_for_reader(approval: &Approval) -> bool {
+    approval.reader_view.as_ref().is_some_and(|view| view.on_behalf_of_caller)
+}
+
+fn person(approval: &Approval) -> &str {
+    user_or_you(&approval.on_behalf_of, is_for_reader(approval))
 }
 
 /// A requester may be able to choose its alias, so the alias only ever follows the principal.

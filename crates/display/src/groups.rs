@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, HashMap};
 use approval_api::proto::{ActionPolicy, Approval, ApprovalState};
 
 use super::{
-    RowRequester, join_names,
+    RowRequester,
+    actor::is_for_reader,
+    join_names,
     summary::{Fields, Summary, VERBATIM_MARK, Value},
 };
 
@@ -76,6 +78,7 @@ fn heading_with(
     let action = super::capitalised(&first.action.replace('_', " "));
     let requester = match first.on_behalf_of.as_str() {
         "" => join_names(super::subject(principal), alias, "", name),
+        _ if is_for_reader(first) => "your agent".to_owned(),
         person => name(person),
     };
     let requests = if size == 1 { "request" } else { "requests" };

@@ -16,7 +16,7 @@ use prost_types::Timestamp as ProtoTimestamp;
 
 pub use self::actor::{
     Actor, ERASED_REQUESTER, RowRequester, join_names, requester, requester_with_alias,
-    verdict_groups,
+    user_or_you, verdict_groups,
 };
 pub use self::stop_scope::StopScope;
 

@@ -48,14 +48,21 @@ fn stop_links(
     let operation = &approval.request.operation;
     let scope = caller.scope_for(Rpc::Stop, namespace);
     let Some(scope) = scope.filter(|scope| scope.covers(path)) else { return Vec::new() };
-    let principal = (operation.requested_by.subject(), operation.requested_by.as_str());
-    let person = operation.on_behalf_of.as_ref().map(|name| (name.as_str(), name.as_str()));
-    let stop_link = |(label, requester): (&str, &str)| {
+    let principal = (text::name(operation.requested_by.subject()), operation.requested_by.as_str());
+    let person = operation.on_behalf_of.as_ref().map(|name| {
+        let label = if caller.is_named(Some(name)) {
+            "your agents".to_owned()
+        } else {
+            text::name(name.as_str())
+        };
+        (label, name.as_str())
+    });
+    let stop_link = |(label, requester): (String, &str)| {
         let mut fields = vec![("requester", requester)];
         if scope != Scope::All {
             fields.push(("workspace", operation.workspace_id.as_str()));
         }
-        (text::sentence(&text::name(label)), link(stop::CONFIRM_PATH, namespace, &fields))
+        (text::sentence(&label), link(stop::CONFIRM_PATH, namespace, &fields))
     };
     [principal].into_iter().chain(person).map(stop_link).collect()
 }
@@ -107,11 +114,10 @@ impl Inbox {
         mut pending: Vec<ApprovalView>,
     ) -> Result<Vec<Card>, Error> {
         let policy = user.caller.policy();
-        let actor = user.caller.actor();
         pending.retain(|one| !one.has_expired(user.now));
         pending.sort_by_cached_key(|one| {
             let owner = one.request.operation.on_behalf_of.as_ref();
-            let is_own = owner.is_some_and(|name| policy.people().is_name_of(name, &actor));
+            let is_own = user.caller.is_named(owner);
             (Reverse(policy.severity(&one.request)), !is_own, one.status.expire_time)
         });
         self.cards(user, &pending).await

@@ -280,6 +280,7 @@ impl<'a> Reader<'a> {
         summary.reader_view = Some(proto::ReaderView {
             approve: self.may_approve(approval, summary.policy_change()).into(),
             deny: self.may_deny(approval).into(),
+            on_behalf_of_caller: self.caller.is_named(operation.on_behalf_of.as_ref()),
             workspace_display_name: name.to_owned(),
             notices: Vec::new(),
             stop: self.stop.clone(),

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::{
     digest::RequestHash,
-    names::{Action, Alias, Namespace, Principal, Text},
+    names::{Action, Alias, Namespace, OnBehalfOf, Principal, Text},
     selector::Selector,
 };
 use approval_core::{
@@ -242,6 +242,11 @@ impl Caller {
         self.passkeys.push(passkey);
         self.passkeys.dedup();
         self
+    }
+
+    /// Whether an operation's `on_behalf_of` is exactly one of the caller's names.
+    pub fn is_named(&self, on_behalf_of: Option<&OnBehalfOf>) -> bool {
+        on_behalf_of.is_some_and(|name| self.policy().people().is_name_of(name, &self.actor()))
     }
 
     /// Whether the caller has any role in a namespace other than this one.

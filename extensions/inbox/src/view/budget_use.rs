@@ -2,7 +2,7 @@
 
 use approval_api::escape::Sentence;
 use approval_core::{approval::budget::BudgetUseEvent, error::Error};
-use approval_display::{ERASED, StatusLine, record};
+use approval_display::{ERASED, StatusLine, record, user_or_you};
 use approval_service::{
     proto::{convert, links::link},
     rpc::workspace_names::WorkspaceNames,
@@ -33,12 +33,12 @@ impl BudgetUseRow {
         let policy = user.caller.policy();
         let used = convert::budget_use(event, policy)?;
         let receipt_path = format!("/approvals/{}/receipt", used.id);
+        let operation = event.operation();
+        let is_own = user.caller.is_named(operation.on_behalf_of.as_ref());
+        let person = user_or_you(&used.on_behalf_of, is_own);
         Ok(Self {
-            heading: text::title(
-                &policy.describe(&event.operation()),
-                names.get(&used.workspace_id),
-            ),
-            requester: text::sentence(&text::requester(&used.requested_by, &used.on_behalf_of)),
+            heading: text::title(&policy.describe(&operation), names.get(&used.workspace_id)),
+            requester: text::sentence(&text::requester(&used.requested_by, person)),
             context: if record::is_erased(&used) {
                 ERASED.to_owned()
             } else {

@@ -257,6 +257,9 @@ impl Card {
 /// Everybody's principal for the technical details, because the rest of the page uses aliases.
 fn principals(summary: &proto::Approval) -> Vec<(&'static str, String)> {
     let mut principals = vec![("requester", exact(&summary.requested_by))];
+    if !summary.on_behalf_of.is_empty() {
+        principals.push(("on behalf of", exact(&summary.on_behalf_of)));
+    }
     for verdict in &summary.verdicts {
         let approver = display::Actor::of(summary, &verdict.approver);
         principals.push(("approver", approver.name_and_principal()));
