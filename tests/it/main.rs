@@ -14,6 +14,7 @@ mod company;
 mod guarantees;
 mod inbox;
 mod operations;
+mod platform;
 mod proxy;
 mod support;
 

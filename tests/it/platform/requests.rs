@@ -1,0 +1,59 @@
+//! A request's page and its rows, on a phone.
+
+use super::fixture::{LIDAR, Platform, User, VISION, assert_text};
+use crate::requests::for_person;
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn approvers_are_named_by_the_workspaces_that_the_reader_may_see() {
+    let platform = Platform::new().await;
+    let id = platform.hold(User::Member.deletes(LIDAR)).await;
+    let mut phone = platform.phone(User::Lead, &platform.request_url(&id)).await;
+    phone.picture("platform-request").await;
+    phone.check().await;
+    assert_text(
+        &phone.text_on_screen().await,
+        &["an approver of lidar-training or Perception", "0 of 2", "24 h left", "Deny…"],
+        &["approver/", "any approver", "Northwind"],
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn only_the_readers_exact_name_reads_for_you() {
+    let platform = Platform::new().await;
+    let own = platform.hold(User::Lead.deletes(LIDAR)).await;
+    let mut phone = platform.phone(User::Lead, &platform.tenant_url("/")).await;
+    for url in [platform.tenant_url("/"), platform.request_url(&own)] {
+        phone.open(&url).await;
+        assert_text(&phone.text_on_screen().await, &["for you"], &[&User::Lead.id()]);
+    }
+    phone.picture("platform-own-request").await;
+
+    // The rule against self-approval matches the first name, too.
+    for name in [&format!("agent of {}", User::Lead.id()), "you"] {
+        let id = platform.hold(for_person(name, User::Lead.deletes(VISION))).await;
+        phone.open(&platform.request_url(&id)).await;
+        assert_text(&phone.text().await, &["workspace-server for"], &["workspace-server for you"]);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn next_request_is_offered_only_after_the_readers_decision() {
+    let platform = Platform::new().await;
+    let denied = platform.hold(User::Member.deletes(LIDAR)).await;
+    platform.caller(User::Owner).await.deny(&denied).await;
+    let pending = platform.hold(User::Member.deletes(VISION)).await;
+    platform.hold(User::Owner.deletes(VISION)).await;
+    let mut phone = platform.phone(User::Lead, &platform.request_url(&denied)).await;
+    assert_text(&phone.text().await, &["Denied"], &["Next request"]);
+
+    phone.open(&platform.request_url(&pending)).await;
+    phone.press("button", "Approve").await;
+    phone.see("Next request").await;
+    phone.picture("platform-approved").await;
+    platform.database.move_clock("10 minutes").await;
+    phone.open(&platform.request_url(&pending)).await;
+    assert_text(&phone.text().await, &["1 of 2"], &["Next request"]);
+}
