@@ -4,13 +4,13 @@
 //! matters. The text therefore always says if there is more: an ellipsis marks each cut, and the
 //! other parameters that differ are counted. A redacted value appears as its hash.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use approval_api::{escape::exact, proto::Approval};
 
 use super::{
     groups::{Column, WORKSPACE_FIELD, columns},
-    shorten::excerpt,
+    shorten::{digest_excerpt, excerpt, is_digest},
     summary::{Fields, OTHER_FIELDS, Summary, Value},
 };
 
@@ -79,6 +79,9 @@ fn describe(all: &[Fields], isolate: fn(&str) -> String) -> Vec<String> {
 /// The part of each value around the first difference, escaped. If any value is long, these are
 /// parts of their JSON.
 fn excerpts(column: &Column<'_>) -> Vec<String> {
+    if let Some(digests) = short_digests(column) {
+        return digests;
+    }
     let short: Option<Vec<String>> = column.iter().map(|(_, value)| value.text()).collect();
     let values: Vec<&str> = match &short {
         Some(texts) => texts.iter().map(String::as_str).collect(),
@@ -87,6 +90,20 @@ fn excerpts(column: &Column<'_>) -> Vec<String> {
     let position = first_difference(&values);
     let parts = values.iter().map(|value| excerpt(value, position));
     if short.is_some() { parts.collect() } else { parts.map(|part| exact(&part)).collect() }
+}
+
+/// `None` unless all values are digests, and different digests keep different excerpts.
+fn short_digests(column: &Column<'_>) -> Option<Vec<String>> {
+    let values: Vec<&str> =
+        column.iter().map(|(_, value)| value.json().trim_matches('"')).collect();
+    if !values.iter().all(|value| is_digest(value)) {
+        return None;
+    }
+    let position = first_difference(&values);
+    let short: Vec<String> = values.iter().map(|value| digest_excerpt(value, position)).collect();
+    let distinct_values: HashSet<_> = values.iter().collect();
+    let distinct_excerpts: HashSet<_> = short.iter().collect();
+    if distinct_excerpts.len() == distinct_values.len() { Some(short) } else { None }
 }
 
 /// The length in bytes of the prefix that all values share, or 0 if they are equal.
@@ -122,6 +139,23 @@ mod tests {
 
     fn with_one_title<const N: usize>(contexts: [Value; N]) -> Vec<String> {
         of(&contexts.map(|context| (Approval::default(), context)))
+    }
+
+    #[test]
+    fn digest_keeps_twelve_digits_with_the_first_difference() {
+        let commit = json!({ "v": "3f786850e387550fdab836ed7e6dc881de23001b" });
+        let similar = json!({ "v": "3f786850e387550fdab836ed7e6dc881de23001c" });
+        let other = json!({ "v": "89e6c98d92887913cadf06b2adb97f26cde4849b" });
+        assert_eq!(
+            with_one_title([commit.clone(), other.clone()]),
+            ["v: 3f786850e387…", "v: 89e6c98d9288…"]
+        );
+        assert_eq!(
+            with_one_title([commit.clone(), similar.clone()]),
+            ["v: …c881de23001b", "v: …c881de23001c"]
+        );
+        let texts = with_one_title([commit, similar, other]);
+        assert_ne!(texts[0], texts[1], "a third request must not hide the difference");
     }
 
     #[test]

@@ -1,5 +1,8 @@
 //! A request's page and its rows, on a phone.
 
+use approval_api::digest::sha256_hex;
+use serde_json::json;
+
 use super::fixture::{LIDAR, Platform, User, VISION, assert_text};
 use crate::requests::for_person;
 
@@ -56,4 +59,22 @@ async fn next_request_is_offered_only_after_the_readers_decision() {
     platform.database.move_clock("10 minutes").await;
     phone.open(&platform.request_url(&pending)).await;
     assert_text(&phone.text().await, &["1 of 2"], &["Next request"]);
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn rotated_secret_shows_one_digest() {
+    let platform = Platform::new().await;
+    let digests = ["old", "new"].map(sha256_hex);
+    let mut id = String::new();
+    for digest in &digests {
+        let context = json!({ "name": "DB_PASSWORD", "value_digest": digest });
+        id = platform.run(User::Member.asks("secret_write", VISION, context), &[User::Lead]).await;
+    }
+    let [old, new] = &digests;
+    let mut phone = platform.phone(User::Owner, &platform.request_url(&id)).await;
+    phone.picture("platform-secret").await;
+    assert_text(&phone.text().await, &[new, "Differs in value_digest"], &[old]);
+    phone.open(&platform.tenant_url("/history")).await;
+    assert_text(&phone.text().await, &[&old[..12], &new[..12]], &[&old[..13], &new[..13]]);
 }

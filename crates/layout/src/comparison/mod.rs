@@ -9,7 +9,7 @@ use approval_api::{
 };
 use approval_display::{
     context::{field_name, rule_for},
-    shorten::excerpt,
+    shorten::{excerpt, is_digest},
 };
 use approval_shell::field;
 use prost_types::Timestamp;
@@ -43,8 +43,8 @@ pub struct Comparison {
     pub summary: String,
     /// The diff. Empty if there is none.
     pub changes: Vec<Section>,
-    /// Whether to show the diff only on demand, because the requests seem unrelated. The earlier
-    /// request's lines would look as if this one removed them.
+    /// Whether to show the diff only on demand, because only digests differ, or because the
+    /// requests seem unrelated. The earlier request's lines would look as if this one removed them.
     pub is_collapsed: bool,
 }
 
@@ -112,7 +112,11 @@ impl Comparison {
         let changes = changes(contexts, &rule_for(earlier, rule));
         let removes_most =
             changes.count(Change::Removed) > changes.count(Change::Same).max(MAX_REMOVED_LINES);
-        let is_collapsed = !replaces_earlier && !is_command && (has_other_title || removes_most);
+        let is_collapsed = !replaces_earlier
+            && !is_command
+            && (has_other_title
+                || removes_most
+                || approval.series.is_none() && only_digests_differ(contexts));
         let fields = if is_collapsed { differing_fields(contexts, rule) } else { None };
         Some(Self {
             heading,
@@ -145,6 +149,19 @@ fn differing_fields([earlier, context]: [&Context; 2], rule: &ActionPolicy) -> O
         0 => Some(format!("Differs in {}", named.join(", "))),
         more => Some(format!("Differs in {} and {more} more", named.join(", "))),
     }
+}
+
+/// As after the rotation of a secret, whose old digest tells the reader nothing.
+fn only_digests_differ([earlier, context]: [&Context; 2]) -> bool {
+    let old = rows_by_name(earlier);
+    let new = rows_by_name(context);
+    old != new
+        && old.keys().eq(new.keys())
+        && old
+            .values()
+            .zip(new.values())
+            .filter(|(old, new)| old != new)
+            .all(|(old, new)| is_digest(&old.line.text) && is_digest(&new.line.text))
 }
 
 /// Unlike a summary, this has every field, so padding cannot keep a declared one from being named.

@@ -152,3 +152,26 @@ fn collapsed_comparison_names_declared_fields_first() {
     let found = compare(&pending("2", "Export to partner", &padded), Some(&earlier), &rule);
     assert_eq!(found.summary, "Differs in to, a, b, c, d and 1 more");
 }
+
+#[test]
+fn comparison_of_only_digests_is_collapsed_outside_a_series_or_a_diff() {
+    let earlier = pending("1", "Write", &json!({ "name": "db", "value": "a1".repeat(32) }));
+    let digest = "b2".repeat(32);
+    let plain = ActionPolicy::default();
+    let mut rotated = pending("2", "Write", &json!({ "name": "db", "value": digest }));
+    let found = compare(&rotated, Some(&earlier), &plain);
+    assert_eq!((found.is_collapsed, found.summary.as_str()), (true, "Differs in value"));
+
+    assert!(!compare(&rotated, Some(&earlier), &rule(&[])).is_collapsed);
+    rotated.0.series = Some(SeriesStatus::default());
+    assert!(!compare(&rotated, Some(&earlier), &plain).is_collapsed);
+    for other in [
+        json!({ "name": "root", "value": digest }),
+        json!({ "name": "db", "value": digest, "with": digest }),
+        json!({ "name": "db", "value": "b2" }),
+        json!({ "name": "db", "value": "9".repeat(64) }),
+    ] {
+        let found = compare(&pending("2", "Write", &other), Some(&earlier), &plain);
+        assert!(!found.is_collapsed, "{other}");
+    }
+}
