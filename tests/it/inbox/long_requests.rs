@@ -119,7 +119,7 @@ async fn unrelated_migration_is_shown_only_on_demand() {
     execute(&site.backend, &site.process.caller("bob").await, long_migration()).await;
     let held = id(&site.ask(migrate("ANALYZE visits;")).await);
     let [page, terminal] = views(&site, &held).await;
-    let collapsed = ["<details class=\"comparison\">", "Differs in sql", "</summary>", "consents"];
+    let collapsed = ["<details class=\"comparison\"", "Differs in sql", "</summary>", "consents"];
     check(&page, &collapsed, &["lines removed"]);
     check(&terminal, &["Differs in sql", "show --full"], &["consents"]);
     check(&show(&site, &[&held, "--full"]).await, &["Differs in sql", "consents"], &[]);

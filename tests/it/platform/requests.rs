@@ -78,3 +78,18 @@ async fn rotated_secret_shows_one_digest() {
     phone.open(&platform.tenant_url("/history")).await;
     assert_text(&phone.text().await, &[&old[..12], &new[..12]], &[&old[..13], &new[..13]]);
 }
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn long_retry_links_to_its_changed_line() {
+    let platform = Platform::new().await;
+    let sql: String = (0..200).map(|number| format!("ANALYZE frames_{number};\n")).collect();
+    platform.run(User::Member.asks("migrate", VISION, json!({ "sql": sql })), &[User::Lead]).await;
+    let corrected = json!({ "sql": sql.replace("frames_150", "labels") });
+    let id = platform.hold(User::Member.asks("migrate", VISION, corrected)).await;
+    let mut phone = platform.phone(User::Lead, &platform.request_url(&id)).await;
+    phone.picture("platform-retry").await;
+    assert_text(&phone.text_on_screen().await, &["1 line removed, 1 added"], &["labels"]);
+    phone.press("link", "1 line removed, 1 added").await;
+    assert_text(&phone.text_on_screen().await, &["frames_150", "labels"], &[]);
+}

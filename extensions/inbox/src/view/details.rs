@@ -82,6 +82,12 @@ impl OperationDetails {
         texts + approvers + self.parameters.screen_lines() + compared > MAX_SHORT_PAGE_LINES
     }
 
+    /// The comparison, if it has changes and long parameters push it off the screen.
+    pub(crate) fn distant_comparison(&self) -> Option<&Comparison> {
+        let is_distant = self.parameters.screen_lines() > MAX_SHORT_PAGE_LINES;
+        self.comparison.as_ref().filter(|one| is_distant && !one.changes.is_empty())
+    }
+
     /// Whether scrolling to the buttons would take too long for somebody who wants to deny.
     pub(crate) fn needs_skip_link(&self) -> bool {
         self.parameters.screen_lines() > MAX_SCROLLED_LINES
