@@ -93,3 +93,18 @@ async fn long_retry_links_to_its_changed_line() {
     phone.press("link", "1 line removed, 1 added").await;
     assert_text(&phone.text_on_screen().await, &["frames_150", "labels"], &[]);
 }
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn history_row_has_the_outcome_first_and_the_people_on_one_line() {
+    let platform = Platform::new().await;
+    platform.caller(User::Owner).await.deny(&platform.hold(User::Lead.deletes(VISION)).await).await;
+    platform.run(User::Member.deletes(LIDAR), &[User::Lead, User::Owner]).await;
+    let mut phone = platform.phone(User::Lead, &platform.tenant_url("/history")).await;
+    phone.picture("platform-history").await;
+    phone.check().await;
+    let script = "const [outcome, title, requester, approvers] = await Promise.all(
+            ['.state', '.line', '.requester', 'p.quiet'].map((part) => page.locator(`.history ${part}`).first().boundingBox()));
+        return [outcome.y < title.y, requester.y === approvers.y, Math.max(requester.height, approvers.height) < 25]";
+    assert_eq!(phone.run(script).await, json!([true, true, true]));
+}
