@@ -23,6 +23,9 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
+// A single server gets a spare connection, because keepalive notices a silent one too late.
+const minConnections = 2
+
 const minAttemptTimeout = 500 * time.Millisecond
 
 // The authority waits for a decision for at most this share of an attempt's timeout.
@@ -40,7 +43,7 @@ type servers struct {
 	config      Config
 	tls         *reloadingTLS
 	connections []*grpc.ClientConn
-	// preferred is the server that answered last.
+	// preferred is the connection that answered last.
 	preferred *atomic.Int64
 	lifetime  *lifetime
 	reports   *reportTracker
@@ -71,8 +74,8 @@ func newServers(config Config) (*servers, error) {
 		}
 		s.config.Token = token
 	}
-	for _, endpoint := range config.Endpoints {
-		connection, err := config.connect(endpoint, tls)
+	for index := range max(len(config.Endpoints), minConnections) {
+		connection, err := config.connect(config.Endpoints[index%len(config.Endpoints)], tls)
 		if err != nil {
 			s.close()
 			return nil, err
@@ -142,7 +145,7 @@ func (s *servers) call(
 	defer cancel()
 	waitEnd := time.Now().Add(wait)
 	end, _ := ctx.Deadline()
-	server := int(s.preferred.Load())
+	connection := int(s.preferred.Load())
 	var retries retryBackoff
 	var outage *Unavailable
 	hasRenewedToken := false
@@ -160,10 +163,10 @@ func (s *servers) call(
 		request := message(waitLeft)
 		attempt, cancel := context.WithTimeout(withMetadata(ctx, token, request), timeout)
 		var reached peer.Peer
-		err = s.connections[server].Invoke(attempt, method, request, response, grpc.Peer(&reached))
+		err = s.connections[connection].Invoke(attempt, method, request, response, grpc.Peer(&reached))
 		cancel()
 		if err == nil {
-			s.preferred.Store(int64(server))
+			s.preferred.Store(int64(connection))
 			return nil
 		}
 		details := detailsOf(err)
@@ -201,9 +204,12 @@ func (s *servers) call(
 		if !isOutcomeUnknown && !isCutShort {
 			outage = &Unavailable{Reason: details.reason, message: details.message}
 		}
-		server = (server + 1) % len(s.connections)
+		// An error with a reason is the authority's own, so the connection works.
+		if details.reason == "" || len(s.config.Endpoints) > 1 {
+			connection = (connection + 1) % len(s.connections)
+		}
 		var delay time.Duration
-		if failures%len(s.connections) == 0 {
+		if failures%len(s.config.Endpoints) == 0 {
 			delay = max(retries.next(), details.retryAfter)
 		} // Otherwise another server may be able to respond.
 		failures++

@@ -31,6 +31,9 @@ use super::{
 };
 use crate::proto::{NAMESPACE_KEY, Namespaced};
 
+/// A single server gets a spare connection, because keepalive notices a silent one too late.
+const MIN_CONNECTIONS: usize = 2;
+
 /// The shortest timeout of an attempt, unless the deadline is nearer.
 const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -45,7 +48,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Servers {
     endpoints: Arc<[Server]>,
     channels: Vec<Channel>,
-    /// The server that answered last.
+    /// The channel that answered last.
     preferred: Arc<AtomicUsize>,
     token: Option<Arc<Token>>,
     pub(super) deadline: Duration,
@@ -97,7 +100,12 @@ impl Servers {
         wait: Duration,
     ) -> Self {
         let disconnected = CancellationToken::new();
-        let channels = endpoints.iter().map(|endpoint| connect(endpoint, &disconnected)).collect();
+        let channels = endpoints
+            .iter()
+            .cycle()
+            .take(endpoints.len().max(MIN_CONNECTIONS))
+            .map(|endpoint| connect(endpoint, &disconnected))
+            .collect();
         let token = token.map(Arc::new);
         Self {
             endpoints: endpoints.into(),
@@ -163,7 +171,7 @@ impl Servers {
         let started = Instant::now();
         let waited = started + wait;
         let end = started + deadline;
-        let mut server = self.preferred.load(Ordering::Relaxed);
+        let mut index = self.preferred.load(Ordering::Relaxed);
         let mut backoff = Backoff::default();
         let mut tried = 0;
         let mut unknown_outcome = None;
@@ -178,7 +186,7 @@ impl Servers {
                 .max(wait.div_f64(MAX_WAIT_SHARE))
                 .max(MIN_ATTEMPT_TIMEOUT)
                 .min(left);
-            let channel = &self.channels[server];
+            let channel = &self.channels[index];
             let send = |credential: Option<Credential>| {
                 let mut request = self.request(message(wait), credential);
                 request.set_timeout(attempt_timeout);
@@ -192,7 +200,7 @@ impl Servers {
             };
             let status = match result {
                 Ok(Ok(answer)) => {
-                    self.preferred.store(server, Ordering::Relaxed);
+                    self.preferred.store(index, Ordering::Relaxed);
                     return Ok(answer.into_inner());
                 }
                 Ok(Err(status)) => status,
@@ -214,8 +222,8 @@ impl Servers {
                 return Err(unknown_outcome.map_or(Error::Refused(status), Error::Unavailable));
             }
             tried += 1;
-            server = (server + 1) % self.channels.len();
-            let delay = match tried % self.channels.len() {
+            index = self.next_channel(index, &status);
+            let delay = match tried % self.endpoints.len() {
                 0 => backoff.next().max(server_retry_delay(&status)),
                 // Another server may be able to answer.
                 _ => Duration::ZERO,
@@ -230,7 +238,7 @@ impl Servers {
         }
     }
 
-    /// A call without retries. After a temporary error, the next call goes to the next server.
+    /// A call without retries. After a temporary error, the next call uses the next channel.
     pub(super) async fn call_once<Req, Resp, Fut>(
         &self,
         deadline: Duration,
@@ -242,11 +250,11 @@ impl Servers {
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
         self.check_open()?;
-        let server = self.preferred.load(Ordering::Relaxed);
+        let index = self.preferred.load(Ordering::Relaxed);
         let send = |credential: Option<Credential>| {
             let mut request = self.request(message(), credential);
             request.set_timeout(deadline);
-            call(self.channels[server].clone(), request)
+            call(self.channels[index].clone(), request)
         };
         let attempt = async {
             let credential = match &self.token {
@@ -264,8 +272,17 @@ impl Servers {
             Ok(Err(status)) => status,
             Err(_) => Status::deadline_exceeded("no answer in time"),
         };
-        self.preferred.store((server + 1) % self.channels.len(), Ordering::Relaxed);
+        self.preferred.store(self.next_channel(index, &status), Ordering::Relaxed);
         Err(Error::Unavailable(status))
+    }
+
+    /// The channel for the attempt after an error.
+    fn next_channel(&self, failed: usize, error: &Status) -> usize {
+        // An error with a reason is the authority's own, so the connection works.
+        if self.endpoints.len() == 1 && !reason(error).is_empty() {
+            return failed;
+        }
+        (failed + 1) % self.channels.len()
     }
 
     /// One attempt, and a second one if the token was replaced meanwhile.

@@ -17,6 +17,8 @@ import { ApprovalService, WorkspaceService } from "./proto.js";
 import { reloadingTls, type TlsFiles } from "./tls.js";
 import { credential, TOKEN_OR_JWT, type Token } from "./token.js";
 
+/** A single server gets a spare connection, because keepalive notices a silent one too late. */
+const MIN_CONNECTIONS = 2;
 /** The shortest timeout of an attempt in milliseconds, unless the deadline is nearer. */
 const MIN_ATTEMPT_TIMEOUT_MS = 500;
 /** The authority waits for a decision for at most this share of an attempt's timeout. */
@@ -67,7 +69,7 @@ export class Servers {
   readonly #disconnecting = new AbortController();
   #expectedReports = 0;
   #isClosing = false;
-  /** The server that answered last. */
+  /** The connection that answered last. */
   #preferred = 0;
 
   constructor(urls: string | readonly string[], options: GateOptions) {
@@ -84,7 +86,8 @@ export class Servers {
     this.wait = wait * 1000;
     // Every report listens while it runs.
     setMaxListeners(0, this.#disconnecting.signal);
-    this.#connections = this.#urls.map((_, server) => this.connect(server));
+    const length = Math.max(this.#urls.length, MIN_CONNECTIONS);
+    this.#connections = Array.from({ length }, (_, index) => this.connect(index));
   }
 
   /** A new connection to one of the servers, in rotation. */
@@ -154,7 +157,7 @@ export class Servers {
     const started = performance.now();
     const end = started + this.#deadline;
     const backoff = new Backoff();
-    let server = this.#preferred;
+    let index = this.#preferred;
     let unknownOutcome: Unavailable | undefined;
     let foreignError: Unavailable | undefined;
     let hasRenewedToken = false;
@@ -183,10 +186,10 @@ export class Servers {
       let error: ConnectError;
       try {
         const options = { headers, timeoutMs, signal };
-        // biome-ignore lint/style/noNonNullAssertion: Every server has a connection.
-        const connection = this.#connections[server]!;
+        // biome-ignore lint/style/noNonNullAssertion: The index wraps around.
+        const connection = this.#connections[index]!;
         const response = await withTimeout(timeoutMs, attempt(connection, options, Math.floor(waitLeft)));
-        this.#preferred = server;
+        this.#preferred = index;
         return response;
       } catch (cause) {
         // Connect wraps the errors of a call, so this one is from the code around it.
@@ -222,7 +225,8 @@ export class Servers {
       foreignError = reason ? undefined : outage;
       // A later error describes only its own attempt.
       if (reason === "OUTCOME_UNKNOWN") unknownOutcome = outage;
-      server = (server + 1) % this.#urls.length;
+      // An error with a reason is the authority's own, so the connection works.
+      if (!reason || this.#urls.length > 1) index = (index + 1) % this.#connections.length;
       // Another server may be able to answer.
       const delay = failures++ % this.#urls.length ? 0 : Math.max(backoff.next(), retryAfter);
       if (!isTemporary || performance.now() + delay >= end) throw unknownOutcome ?? outage;

@@ -10,7 +10,7 @@ MAX_DEADLINE_OVERRUN_SECONDS = 1.0
 
 
 class Channels:
-    """A channel for each server, for threads or for one event loop. The gate's lock guards it.
+    """A channel for each connection, for threads or for one event loop. The gate's lock guards it.
 
     A channel keeps its certificates for all its connections, so new certificates need a new
     channel. Closing the old one would cancel its calls, so it stays open until their deadline.
@@ -21,14 +21,14 @@ class Channels:
         self._current: dict[int, tuple[Any, Tls]] = {}
         self._replaced: list[tuple[Any, float]] = []
 
-    def get(self, servers: Servers, server: int) -> Any:
+    def get(self, servers: Servers, connection: int) -> Any:
         tls = servers.tls()
-        channel, channel_tls = self._current.get(server, (None, None))
+        channel, channel_tls = self._current.get(connection, (None, None))
         if channel_tls is not tls:
             if channel is not None:
                 self._replaced.append((channel, time.monotonic() + servers.deadline + MAX_DEADLINE_OVERRUN_SECONDS))
-            channel = servers.channel(self._api, server, tls)
-            self._current[server] = (channel, tls)
+            channel = servers.channel(self._api, connection, tls)
+            self._current[connection] = (channel, tls)
         return channel
 
     def take_unused(self) -> list[Any]:

@@ -94,7 +94,9 @@ class _Gate:
                 gate._servers.closed.set()
         return gate
 
-    def _method(self, api: Any, server: int, request: Message, loop: asyncio.AbstractEventLoop | None = None) -> Any:
+    def _method(
+        self, api: Any, connection: int, request: Message, loop: asyncio.AbstractEventLoop | None = None
+    ) -> Any:
         with self._lock:
             self._servers.check_open()
             # Channels for asyncio belong to a loop, and some agent frameworks start a loop for
@@ -102,7 +104,7 @@ class _Gate:
             if loop not in self._channels:
                 for closed in [other for other in tuple(self._channels) if other and other.is_closed()]:
                     self._channels.pop(closed, None)
-            channel = self._channels.setdefault(loop, Channels(api)).get(self._servers, server)
+            channel = self._channels.setdefault(loop, Channels(api)).get(self._servers, connection)
             path, response = METHODS[request.DESCRIPTOR.full_name]
             return channel.unary_unary(path, type(request).SerializeToString, response.FromString)
 
@@ -308,7 +310,7 @@ class Gate(_Gate, Methods):
         attempts = Attempts(self._servers, wait)
         while True:
             try:
-                response = self._method(grpc, attempts.server, request)(request, **attempts.begin(request))
+                response = self._method(grpc, attempts.connection, request)(request, **attempts.begin(request))
                 attempts.succeeded()
                 return response
             except grpc.RpcError as error:
@@ -377,7 +379,7 @@ class AsyncGate(_Gate, AsyncMethods):
         attempts = Attempts(self._servers, wait)
         while True:
             try:
-                method = self._method(grpc.aio, attempts.server, request, asyncio.get_running_loop())
+                method = self._method(grpc.aio, attempts.connection, request, asyncio.get_running_loop())
                 response = await method(request, **attempts.begin(request))
                 attempts.succeeded()
                 return response

@@ -22,6 +22,8 @@ from .tls import ReloadingTls, Tls
 
 TEMPORARY_CODES = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 SERVER_FAILURE_CODES = {grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN, grpc.StatusCode.DATA_LOSS}
+MIN_CONNECTIONS = 2
+"""A single server gets a spare connection, because keepalive notices a silent one too late."""
 MIN_ATTEMPT_TIMEOUT_SECONDS = 0.5
 MAX_WAIT_SHARE = 0.8
 """The authority waits for a decision for at most this share of an attempt's timeout."""
@@ -65,7 +67,7 @@ class _Address(NamedTuple):
 
 @dataclass
 class _Preferred:
-    """The server that answered last. Gates that differ only in their token share it."""
+    """The connection that answered last. Gates that differ only in their token share it."""
 
     index: int = 0
 
@@ -116,6 +118,13 @@ class Servers:
         credentials = grpc.ssl_channel_credentials(tls.ca_certificates, tls.key, tls.certificate)
         return api.secure_channel(address.target, credentials, options)
 
+    def next_connection(self, failed: int, reason: str) -> int:
+        """The connection for the attempt after an error."""
+        # An error with a reason is the authority's own, so the connection works.
+        if reason and len(self.addresses) == 1:
+            return failed
+        return (failed + 1) % max(len(self.addresses), MIN_CONNECTIONS)
+
     def describe(self, server: int, error: grpc.RpcError) -> str:
         """The message of an error. For a failed connection, the remedy comes before gRPC's words."""
         address, details = self.addresses[server % len(self.addresses)], error.details() or ""
@@ -135,7 +144,7 @@ class Attempts:
 
     def __init__(self, servers: Servers, wait: float) -> None:
         self.servers = servers
-        self.server = servers.preferred.index
+        self.connection = servers.preferred.index
         started = time.monotonic()
         self.wait_end, self.end = started + wait, started + servers.deadline
         self.failures, self.backoff = 0, Backoff()
@@ -167,7 +176,7 @@ class Attempts:
             raise self.unknown_outcome or error  # noqa: B904 (either error keeps its own cause)
 
     def succeeded(self) -> None:
-        self.servers.preferred.index = self.server
+        self.servers.preferred.index = self.connection
 
     def failed(self, error: grpc.RpcError) -> float:
         """The delay before the next attempt, in seconds. Raises ApprovalError after the last."""
@@ -196,7 +205,7 @@ class Attempts:
                 raise InvalidOperation(message, reason)
             # Errors about an approval include its state.
             raise Closed(message, reason, state) if state else Refused(message, reason)
-        outage = Unavailable(f"the authority is unavailable: {self.servers.describe(self.server, error)}", reason)
+        outage = Unavailable(f"the authority is unavailable: {self.servers.describe(self.connection, error)}", reason)
         if self.foreign_error and not reason and time.monotonic() >= self.end:
             # The deadline has cut this attempt short, so the previous one says more.
             outage = self.foreign_error
@@ -205,7 +214,7 @@ class Attempts:
         if reason == "OUTCOME_UNKNOWN":
             self.unknown_outcome = outage
         self.failures += 1
-        self.server = (self.server + 1) % len(self.servers.addresses)
+        self.connection = self.servers.next_connection(self.connection, reason)
         # Another server may be able to answer.
         delay = 0 if self.failures % len(self.servers.addresses) else max(self.backoff.next(), retry_after or 0)
         if not is_temporary or time.monotonic() + delay >= self.end:
