@@ -52,6 +52,7 @@ use crate::{
         http_checks::{self, CheckHandler},
         limits::{CallLimits, Limits},
         metrics::MetricsService,
+        reflection,
         unauthenticated::{self, UnauthenticatedService},
     },
     urls::PublicUrl,
@@ -60,8 +61,9 @@ use crate::{
 /// Memory of a call to the health service.
 const HEALTH_CALL_BYTES: usize = 16 * 1024;
 
-/// Memory of a call to reflection. It has two responses ready, each with the proto descriptors.
-const REFLECTION_CALL_BYTES: usize = 96 * 1024;
+/// Memory of a call to reflection. It has a few proto files ready, and keeps the buffer of its
+/// last response, which can have the whole API.
+const REFLECTION_CALL_BYTES: usize = 256 * 1024;
 
 /// The server's database, credentials and limits.
 pub struct Settings {
@@ -280,34 +282,4 @@ fn reflecting<S>(call_limits: &CallLimits, service: S) -> UnauthenticatedService
         call_limits,
         service,
     )
-}
-
-mod reflection {
-    //! Reflection, for clients such as grpcurl. Older ones only know v1alpha.
-
-    use tonic_reflection::server::{Builder, v1, v1alpha};
-
-    use super::{DESCRIPTORS, unauthenticated};
-
-    #[allow(clippy::expect_used)]
-    pub(crate) fn v1() -> v1::ServerReflectionServer<impl v1::ServerReflection> {
-        let server = builder().build_v1();
-        let server = server.expect("the descriptors are those that the build compiled");
-        server.max_decoding_message_size(unauthenticated::MAX_REQUEST_BYTES)
-    }
-
-    #[allow(clippy::expect_used)]
-    pub(crate) fn v1alpha() -> v1alpha::ServerReflectionServer<impl v1alpha::ServerReflection> {
-        let server = builder().build_v1alpha();
-        let server = server.expect("the descriptors are those that the build compiled");
-        server.max_decoding_message_size(unauthenticated::MAX_REQUEST_BYTES)
-    }
-
-    fn builder() -> Builder<'static> {
-        Builder::configure()
-            .register_encoded_file_descriptor_set(DESCRIPTORS)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-            // Errors have these messages as details.
-            .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
-    }
 }

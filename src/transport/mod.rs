@@ -34,6 +34,7 @@ pub mod limits;
 mod memory;
 pub(crate) mod metrics;
 mod quota;
+pub(crate) mod reflection;
 pub mod timeout_header;
 pub(crate) mod unauthenticated;
 mod wait_quota;

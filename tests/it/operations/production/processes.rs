@@ -9,12 +9,14 @@ use approval_engine::auth::tokens::Tokens;
 use approval_runtime::token::TokenHash;
 use approval_service::server::Drained;
 use nix::sys::signal::Signal;
+use prost::Message as _;
+use prost_reflect::{DescriptorPool, prost_types::FileDescriptorProto};
 use tokio::process::Child;
 use tonic::{Code, transport::Endpoint};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tonic_reflection::pb::v1::{
     ServerReflectionRequest, server_reflection_client::ServerReflectionClient,
-    server_reflection_request::MessageRequest,
+    server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
 };
 
 use crate::{
@@ -215,6 +217,37 @@ async fn reflection_v1_lists_the_services() {
     }
     let check = HealthCheckRequest { service: "grpc.reflection.v1.ServerReflection".to_owned() };
     HealthClient::new(channel).check(check).await.expect("health knows reflection");
+}
+
+#[tokio::test]
+async fn reflection_sends_a_file_with_all_its_imports() {
+    let Fixture { server, .. } = Fixture::spawn().await;
+    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
+    let mut client = ServerReflectionClient::new(endpoint.connect().await.unwrap());
+    let mut describe = async |symbol: &str| {
+        let request = ServerReflectionRequest {
+            message_request: Some(MessageRequest::FileContainingSymbol(symbol.to_owned())),
+            ..Default::default()
+        };
+        client.server_reflection_info(tokio_stream::once(request)).await?.get_mut().message().await
+    };
+    for (symbol, name) in [
+        ("approvals.v1.ApprovalService", "approvals/v1/approval_service.proto"),
+        ("google.rpc.RetryInfo", "error_details.proto"),
+    ] {
+        let response = describe(symbol).await.unwrap().unwrap().message_response;
+        let Some(MessageResponse::FileDescriptorResponse(found)) = response else {
+            panic!("{response:?}")
+        };
+        let files: Vec<_> = found
+            .file_descriptor_proto
+            .iter()
+            .map(|file| FileDescriptorProto::decode(file.as_slice()).unwrap())
+            .collect();
+        assert!(files[0].name().ends_with(name), "the requested file comes first");
+        DescriptorPool::new().add_file_descriptor_protos(files).expect("no import is missing");
+    }
+    assert_eq!(describe("approvals.v1.Missing").await.unwrap_err().code(), Code::NotFound);
 }
 
 #[tokio::test]
