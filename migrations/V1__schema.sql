@@ -447,7 +447,8 @@ CREATE TABLE approval_authority.lifted_denials (
     lifted_by   text        NOT NULL,
     alias       text,
     end_time    timestamptz NOT NULL,
-    CONSTRAINT lifted_denials_pkey PRIMARY KEY (namespace, denial_hash, approval_id)
+    -- If the clock steps back, a denial can be lifted again. Each lift has an earlier end_time.
+    CONSTRAINT lifted_denials_pkey PRIMARY KEY (namespace, denial_hash, approval_id, end_time)
 );
 COMMENT ON TABLE approval_authority.lifted_denials IS
     'The denials that were lifted by another principal than the one that denied';

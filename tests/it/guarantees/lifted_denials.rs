@@ -70,3 +70,24 @@ async fn lone_approver_lifts_their_own_denial_and_approves() {
     let approved = alice.approve(&ask_for(&backend, "alice").await).await;
     assert_eq!(approved.state(), ApprovalState::Approved);
 }
+
+#[tokio::test]
+async fn denial_can_be_lifted_again_after_the_clock_steps_back() {
+    let Fixture { database, server, backend, alice, bob, .. } =
+        Fixture::with_policy(&(policy_text() + WIPE)).await;
+    let carol = server.caller("carol").await;
+    let denied = ask_for(&backend, "sam").await;
+    alice.deny(&denied).await;
+    for (lifter, clock) in [(&carol, "3 hours"), (&carol, "2 hours"), (&bob, "1 hour")] {
+        database.move_clock(clock).await;
+        assert_eq!(ask_for(&backend, "sam").await, denied, "the denial applies");
+        lifter.lift(&denied).await.unwrap();
+    }
+
+    for (lifter, name, clock) in [(&bob, "bob", "1 hour"), (&carol, "carol", "2 days")] {
+        database.move_clock(clock).await;
+        let own = ask_for(&backend, name).await;
+        let barred = lifter.decide(&own, Decision::Approve).await.unwrap_err();
+        assert!(barred.message().contains("you lifted"), "{name}: {barred:?}");
+    }
+}
