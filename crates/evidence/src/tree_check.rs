@@ -3,12 +3,12 @@
 //! Tiles stay for ever, so an audit cannot hold them all. It keeps only the leaves whose events
 //! retention has not deleted.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, ops::Range};
 
 use super::{
     VerifyError,
     checkpoint::Checkpoint,
-    tree::{Frontier, Hash, TILE_WIDTH, root_of},
+    tree::{Frontier, Hash, TILE_WIDTH, TileId, root_of},
 };
 
 pub struct TreeCheck {
@@ -28,6 +28,8 @@ pub struct TreeCheck {
     stored_roots: Frontier,
     /// The last revision in the first tile that does not have its stored root.
     altered_tile_end: Option<u64>,
+    /// The first tile above the leaves that lacks the root of a tile below it.
+    altered_upper_tile: Option<TileId>,
     result: CheckedTree,
 }
 
@@ -36,7 +38,8 @@ pub struct TreeCheck {
 pub struct CheckedTree {
     /// The leaves after the floor, up to the largest checkpoint. Later ones cannot be proven yet.
     pub(crate) retained_leaves: Vec<Hash>,
-    /// The error for the smallest checkpoint that the tree does not match.
+    /// The error for the smallest checkpoint that the leaves do not match, or else for an altered
+    /// tile above them.
     pub(crate) mismatch: Option<VerifyError>,
 }
 
@@ -54,6 +57,7 @@ impl TreeCheck {
             computed_roots: Frontier::default(),
             stored_roots: Frontier::default(),
             altered_tile_end: None,
+            altered_upper_tile: None,
             result: CheckedTree::default(),
         };
         check.compare_with_checkpoints();
@@ -78,15 +82,43 @@ impl TreeCheck {
         }
     }
 
+    /// The levels above the leaves that have a full tile. Call it after the last tile of leaves.
+    pub fn upper_levels(&self) -> Range<u32> {
+        1..self.size.checked_ilog(TILE_WIDTH as u64).unwrap_or(0)
+    }
+
+    /// Adds a tile of the [upper levels](Self::upper_levels), the lowest level first. An audit
+    /// needs only the leaves, but the proofs in receipts are made from these tiles.
+    pub fn add_upper_tile(&mut self, id: TileId, hashes: &[Hash], stored_root: Option<Hash>) {
+        let (level, position) = id;
+        let full_tiles = self.size / (TILE_WIDTH as u64).saturating_pow(level + 1);
+        if position < full_tiles {
+            self.compare_with_parent(id, root_of(hashes), stored_root);
+        }
+    }
+
     pub fn finish(mut self) -> CheckedTree {
         if let Some(beyond_the_tree) = self.checkpoints.pop() {
             self.record_mismatch(&beyond_the_tree);
         }
+        if let Some((level, position)) = self.altered_upper_tile {
+            self.result.mismatch.get_or_insert(VerifyError::Altered(format!(
+                "the tree's tile at level {level}, position {position} does not match the tiles \
+                 below it, so receipts can fail; the events match their checkpoints"
+            )));
+        }
         self.result
+    }
+
+    fn compare_with_parent(&mut self, (level, position): TileId, root: Hash, stored: Option<Hash>) {
+        if stored != Some(root) {
+            self.altered_upper_tile.get_or_insert((level + 1, position / TILE_WIDTH as u64));
+        }
     }
 
     fn complete_tile(&mut self, stored_root: Option<Hash>) {
         let root = root_of(&self.partial_tile);
+        self.compare_with_parent((0, self.computed_roots.size()), root, stored_root);
         let stored_root = stored_root.unwrap_or(root);
         if stored_root != root {
             self.altered_tile_end.get_or_insert(self.size);

@@ -12,7 +12,7 @@ use approval_evidence::{
     leaf::Texts,
     passkey::Requirements,
     receipt::Receipt,
-    tree::{Frontier, Hash, TILE_WIDTH, Tiles, root_from_proof},
+    tree::{Frontier, Hash, TILE_WIDTH, TileId, Tiles, root_from_proof},
     tree_check::TreeCheck,
 };
 use futures_util::{TryStreamExt, future::try_join_all};
@@ -67,16 +67,18 @@ const HISTORY_BYTES: &str = "\
 SELECT /* history_bytes() */ coalesce(sum(pg_column_size(e.verdicts)), 0) AS bytes
 FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id = $2";
 
-/// The tiles of a tree's leaves, in order, each with its root from the level above. `$3` is the
+/// The tiles of a tree's level `$4`, in order, each with its root from the level above. `$3` is the
 /// width of a tile.
-const LEAF_TILES: &str = "\
-SELECT /* leaf_tiles() */ t.hashes, (
+const LEVEL_TILES: &str = "\
+SELECT /* level_tiles() */ t.position, t.hashes, (
     SELECT substr(p.hashes, (t.position % $3)::integer * 32 + 1, 32)
     FROM approval_authority.tree_tiles AS p
-    WHERE p.namespace = $1 AND p.epoch = $2 AND p.level = 1 AND p.position = t.position / $3
+    WHERE p.namespace = $1 AND p.epoch = $2 AND p.level = t.level + 1
+        AND p.position = t.position / $3
 ) AS root
 FROM approval_authority.tree_tiles AS t
-WHERE t.namespace = $1 AND t.epoch = $2 AND t.level = 0 ORDER BY t.position";
+WHERE t.namespace = $1 AND t.epoch = $2 AND t.level = $4::integer AND t.position >= 0
+ORDER BY t.position";
 
 /// Audits one log after another on the same connections. They are not from the store's pool,
 /// because an audit must have no timeouts.
@@ -279,7 +281,11 @@ async fn read_log(
     let oldest_time =
         ends.try_get::<_, Option<Microseconds>>("oldest_time")?.map(|Microseconds(time)| time);
     let mut check = TreeCheck::new(checkpoints, floor);
-    for_each_tile(client, tree, |leaves, root| check.add_tile(leaves, root)).await?;
+    for_each_tile(client, tree, 0, |_, leaves, root| check.add_tile(leaves, root)).await?;
+    for level in check.upper_levels() {
+        for_each_tile(client, tree, level, |id, tile, root| check.add_upper_tile(id, tile, root))
+            .await?;
+    }
     Ok(Log { tree: check.finish(), floor, newest, oldest_time, time })
 }
 
@@ -293,7 +299,7 @@ async fn append_leaves(
 ) -> Result<u64, StoreError> {
     let wanted = frontier.size()..end;
     let mut size = 0;
-    for_each_tile(client, tree, |leaves, _| {
+    for_each_tile(client, tree, 0, |_, leaves, _| {
         let numbered = (size..).zip(leaves).filter(|(index, _)| wanted.contains(index));
         frontier.append(numbered.map(|(_, leaf)| *leaf));
         size += leaves.len() as u64;
@@ -302,19 +308,24 @@ async fn append_leaves(
     Ok(size)
 }
 
-/// Streams the rows of [`LEAF_TILES`].
+/// Streams the rows of [`LEVEL_TILES`], up to the first missing tile.
 async fn for_each_tile(
     client: &Client,
     tree: &Tree,
-    mut visit: impl FnMut(&[Hash], Option<Hash>),
+    level: u32,
+    mut visit: impl FnMut(TileId, &[Hash], Option<Hash>),
 ) -> Result<(), StoreError> {
-    let parameters: [&(dyn ToSql + Sync); 3] =
-        [&tree.namespace.as_str(), &tree.epoch, &(TILE_WIDTH as i64)];
-    let mut tiles = pin!(client.query_raw(LEAF_TILES, parameters).await?);
-    while let Some(tile) = tiles.try_next().await? {
-        let (leaves, _) = tile.try_get::<_, &[u8]>("hashes")?.as_chunks();
+    let parameters: [&(dyn ToSql + Sync); 4] =
+        [&tree.namespace.as_str(), &tree.epoch, &(TILE_WIDTH as i64), &level.cast_signed()];
+    let mut tiles = pin!(client.query_raw(LEVEL_TILES, parameters).await?);
+    let mut position = 0;
+    while let Some(tile) = tiles.try_next().await?
+        && tile.try_get::<_, i64>("position")?.cast_unsigned() == position
+    {
+        let (hashes, _) = tile.try_get::<_, &[u8]>("hashes")?.as_chunks();
         let root: Option<&[u8]> = tile.try_get("root")?;
-        visit(leaves, root.and_then(|root| root.try_into().ok()));
+        visit((level, position), hashes, root.and_then(|root| root.try_into().ok()));
+        position += 1;
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use approval_api::names::Namespace;
 use approval_client::proto::OperationResult;
+use futures_util::future::join_all;
 use jiff::SignedDuration;
 
 use super::{Site, one_operation};
@@ -28,6 +29,29 @@ async fn audit_names_an_altered_tile_of_deleted_events() {
         WHERE level = 0 AND position = 1";
     let error = site.audit_altered(&tree, alter).await.unwrap_err().to_string();
     assert!(error.contains("from revision 17 to 32 was altered"), "{error}");
+}
+
+#[tokio::test]
+async fn audit_names_an_altered_tile_above_the_leaves() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let backend = server.caller("backend").await;
+    // The third level begins at 256 events.
+    for group in 0..10 {
+        let workspaces: Vec<_> = (0..28).map(|number| format!("w{group}-{number}")).collect();
+        join_all(workspaces.iter().map(|id| backend.require(id, "delete_workspace"))).await;
+    }
+    let tree = site.until_signed().await;
+    drop(server);
+    let alter =
+        "UPDATE approval_authority.tree_tiles SET hashes = sha256('') || substr(hashes, 33)";
+    let delete = "DELETE FROM approval_authority.tree_tiles";
+    for (change, level, position) in [(alter, 1, 0), (delete, 1, 1), (alter, 2, 0), (delete, 2, 0)]
+    {
+        let statement = format!("{change} WHERE level = {level} AND position = {position}");
+        let error = site.audit_altered(&tree, &statement).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("level {level}, position {position} ")), "{error}");
+    }
 }
 
 #[tokio::test]

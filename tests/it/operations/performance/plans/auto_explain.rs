@@ -44,7 +44,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "session_mode",
     "missing_settings",
     "begin_new_history",
-    "leaf_tiles",
+    "level_tiles",
     "lock_to_erase",
     "lock_use_to_erase",
     "recently_lifted",
