@@ -6,6 +6,9 @@ on:
       - clients/**
       - crates/routes/**
       - crates/runtime/**
+      - crates/store/src/client/**
+      - crates/store/src/log/wakeup.rs
+      - crates/store/src/schema/migrations.rs
       - docs/guides/pipelines.md
       - examples/**
       - extensions/ext-authz/**

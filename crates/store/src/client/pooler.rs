@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use tokio::time::timeout;
-use tokio_postgres::{AsyncMessage, Client, SimpleQueryMessage};
+use tokio_postgres::{AsyncMessage, Client, SimpleQueryMessage, error::SqlState};
 use uuid::Uuid;
 
 use super::connection::SETTINGS;
@@ -62,7 +62,8 @@ impl Store {
         Ok(missing.map_or(SessionMode::Pooled, SessionMode::WithoutSettings))
     }
 
-    /// Whether the listening connection receives a notification from another one.
+    /// Whether the listening connection receives a notification from another one. If none can be
+    /// sent, it is enough that the connection keeps its session, and with it the server lock.
     async fn receives_notifications(&self) -> Result<bool, StoreError> {
         let channel = format!("approval_authority_{}", Uuid::new_v4().simple());
         let (listener, mut messages) = self.listener.connect_unchecked().await?;
@@ -76,8 +77,25 @@ impl Store {
         });
         listener.batch_execute(&format!("LISTEN {channel}")).await?;
         let other = self.connection().await?;
-        other.with_timeout(other.batch_execute(&format!("NOTIFY {channel}"))).await?;
+        let is_sent = other.with_timeout(try_notify(&other, &channel)).await?;
+        drop(other);
+        if !is_sent {
+            tracing::warn!(
+                "PostgreSQL's notification queue is full, so servers poll for events: end the \
+                 session that PostgreSQL's log names, and run SELECT pg_notification_queue_usage()"
+            );
+            return Ok(!is_pooled(self, &listener).await?);
+        }
         Ok(matches!(timeout(PROBE_TIMEOUT, received).await, Ok(Ok(true))))
+    }
+}
+
+/// Returns false if the notification queue is full. All databases of a cluster share that queue.
+async fn try_notify(client: &Client, channel: &str) -> Result<bool, tokio_postgres::Error> {
+    match client.batch_execute(&format!("NOTIFY {channel}")).await {
+        Ok(()) => Ok(true),
+        Err(error) if error.code() == Some(&SqlState::PROGRAM_LIMIT_EXCEEDED) => Ok(false),
+        Err(error) => Err(error),
     }
 }
 

@@ -28,6 +28,10 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of queued hints per receiver. Beyond that, the receiver polls.
 const CHANNEL_CAPACITY: usize = 1024;
 
+/// Makes PostgreSQL end the session of a frozen server once its socket is full. Otherwise its
+/// unread notifications would fill the queue of the whole cluster. Unix sockets ignore this.
+const SET_SEND_TIMEOUT: &str = "SET tcp_user_timeout = '30s'";
+
 const PING: &str = "\
 SELECT /* ping() */ current_setting('transaction_read_only')::boolean AS is_read_only";
 
@@ -132,6 +136,7 @@ impl Store {
                 }
             }
         }));
+        with_timeout(client.batch_execute(SET_SEND_TIMEOUT)).await?;
         with_timeout(client.batch_execute(&new_history::hold_server_lock())).await?;
         with_timeout(client.batch_execute(&format!("LISTEN {CHANNEL}"))).await?;
         // The database may also have been restored meanwhile, which the signer must notice.

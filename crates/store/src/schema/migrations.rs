@@ -30,10 +30,12 @@ const MAX_ATTEMPTS: usize = 10;
 /// The delay between two attempts, in which the servers catch up.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Overrides the defaults of the login, because another migration can take any time.
+/// Overrides the defaults of the login, because another migration can take any time. But a
+/// migration never pauses between its statements, so an idle one is frozen and must lose its lock.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; \
     SET LOCAL statement_timeout = 0; \
-    SET LOCAL lock_timeout = 0";
+    SET LOCAL lock_timeout = 0; \
+    SET LOCAL idle_in_transaction_session_timeout = '30s'";
 
 const TRY_LOCK: &str =
     "SELECT /* try_migration_lock() */ pg_try_advisory_xact_lock($1) AS is_locked";

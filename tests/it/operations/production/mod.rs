@@ -3,6 +3,8 @@
 
 mod deployment;
 mod failover;
+mod frozen_sessions;
+mod full_notification_queue;
 mod helm_chart;
 mod load;
 mod migrations;
