@@ -27,12 +27,13 @@ impl BackendOutcome {
         // replace only an unknown result.
         let refused = if is_exclusive { OperationResult::Failed } else { OperationResult::Unknown };
         Some(match self {
-            Self::Tool(status) if status.is_success() => {
-                (OperationResult::Unknown, format!("HTTP {status}, the tool's result was not read"))
-            }
+            Self::Tool(status) if status.is_success() => (
+                OperationResult::Unknown,
+                format!("{}, the tool's result was not read", describe(status)),
+            ),
             Self::ConnectStream(status) => (
                 OperationResult::Unknown,
-                format!("HTTP {status}, the stream's result was not read"),
+                format!("{}, the stream's result was not read", describe(status)),
             ),
             Self::Http(status) | Self::Tool(status) => {
                 let result = match status.as_u16() {
@@ -42,7 +43,7 @@ impl BackendOutcome {
                     // A backend can fail or redirect after it has done the work.
                     _ => OperationResult::Unknown,
                 };
-                (result, format!("HTTP {status}"))
+                (result, describe(status))
             }
             Self::Grpc(StatusCode::OK, Ending { code: Some(code), has_message }) => {
                 let result = match code {
@@ -53,7 +54,7 @@ impl BackendOutcome {
                 (result, format!("gRPC {} {code:?}", i32::from(code)))
             }
             Self::Grpc(status, _) => {
-                (OperationResult::Unknown, format!("HTTP {status}, no gRPC status"))
+                (OperationResult::Unknown, format!("{}, no gRPC status", describe(status)))
             }
             Self::Graphql(status, answer) => {
                 let (result, what) = match (status.as_u16(), answer) {
@@ -67,7 +68,7 @@ impl BackendOutcome {
                     }
                     (_, Answer::Data) => (OperationResult::Unknown, ""),
                 };
-                (result, format!("HTTP {status}{what}"))
+                (result, format!("{}{what}", describe(status)))
             }
             Self::Failure(Failure::NoResponse) => {
                 (OperationResult::Unknown, "no response".to_owned())
@@ -78,6 +79,14 @@ impl BackendOutcome {
             // Another request with the same key may have run, or still can.
             Self::Failure(Failure::NotSent(_)) => return None,
         })
+    }
+}
+
+/// Such as "HTTP 404 Not Found", or "HTTP 499" for a status without a standard name.
+fn describe(status: StatusCode) -> String {
+    match status.canonical_reason() {
+        Some(name) => format!("HTTP {} {name}", status.as_str()),
+        None => format!("HTTP {}", status.as_str()),
     }
 }
 
@@ -131,6 +140,12 @@ mod tests {
             let report = BackendOutcome::Graphql(status, Answer::of(body.as_bytes())).report(true);
             assert_eq!(report.expect("a result").0, expected, "{status} {body}");
         }
+    }
+
+    #[test]
+    fn status_without_a_name_is_only_a_number() {
+        let outcome = BackendOutcome::Http(StatusCode::from_u16(499).unwrap());
+        assert_eq!(outcome.report(true).unwrap().1, "HTTP 499");
     }
 
     #[test]
