@@ -33,6 +33,7 @@ def submit(
             return queued(job["approval_id"])
         operations.check(db, operation)
         if actor.is_agent:
+            refuse_conflict(db, operation)
             prepared = backend.prepare_approval(operation)
             if prepared.HasField("approval"):
                 return store_job(db, operation, prepared.approval, secret_value)
@@ -70,6 +71,20 @@ def find_open_job(db: Connection, operation: Operation) -> Row | None:
         "SELECT * FROM jobs WHERE tenant = ? AND user_id = ? AND request_hash = ? AND state = 'queued'",
         (operation.namespace, operation.on_behalf_of, operation_hash),
     ).fetchone()
+
+
+def refuse_conflict(db: Connection, operation: Operation) -> None:
+    """Jobs run in the order of their approval, so an older write could overwrite a newer one."""
+    if operation.action != "secret_write":
+        return
+    open_writes = db.execute(
+        """SELECT 1 FROM jobs WHERE tenant = ? AND state = 'queued'
+        AND json_extract(operation, '$.action') = 'secret_write'
+        AND json_extract(operation, '$.workspace_id') = ? AND json_extract(operation, '$.context.name') = ?""",
+        (operation.namespace, operation.workspace_id, operation.context["name"]),
+    )
+    if open_writes.fetchone():
+        raise HTTPException(409, "another write of this secret is queued; ask again when that job has ended")
 
 
 def queued(approval_id: str) -> JSONResponse:

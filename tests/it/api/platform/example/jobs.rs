@@ -9,6 +9,7 @@ use super::Example;
 use crate::{database::store, documents::root, poll::eventually};
 
 const WRITE: &str = "PUT /workspaces/w1/secrets/KEY";
+const WRITE_ANOTHER: &str = "PUT /workspaces/w1/secrets/ANOTHER_KEY";
 
 impl Example {
     async fn approve(&self, login: &str, id: &str) {
@@ -37,6 +38,10 @@ async fn call_joins_only_an_open_job_and_its_result_is_private() {
     for value in ["A", "B", "A"] {
         let id = example.ask("acme.sam", WRITE, json!({"value": value})).await;
         assert_eq!(example.ask("acme.sam", WRITE, json!({"value": value})).await, id);
+        for login in ["acme.sam", "acme.olivia"] {
+            let conflict = example.agent(login, WRITE, json!({"value": "C"})).await;
+            assert!(conflict["detail"].to_string().contains("another write"), "{conflict}");
+        }
         example.approve("acme.lena", &id).await;
         eventually("the value is stored", async || example.script(stored).await == value).await;
     }
@@ -65,7 +70,7 @@ async fn job_outlasts_a_bad_credential_until_its_deadline() {
     let example = Example::start().await;
     example.shell("kill -KILL $WORKER_PID").await;
     let kept = example.ask("acme.sam", WRITE, json!({"value": "A"})).await;
-    let overdue = example.ask("acme.sam", WRITE, json!({"value": "B"})).await;
+    let overdue = example.ask("acme.sam", WRITE_ANOTHER, json!({"value": "B"})).await;
     example.approve("acme.lena", &kept).await;
 
     // Neither token has the requester role. Only the first one can read the approval.
@@ -99,7 +104,7 @@ async fn user_reads_whether_a_request_was_revoked_or_has_expired() {
     let example = Example::start().await;
     example.shell("kill -KILL $WORKER_PID").await;
     let revoked = example.ask("acme.sam", WRITE, json!({"value": "A"})).await;
-    let expired = example.ask("acme.sam", WRITE, json!({"value": "B"})).await;
+    let expired = example.ask("acme.sam", WRITE_ANOTHER, json!({"value": "B"})).await;
     example.approve("acme.lena", &revoked).await;
     let revoke = format!(
         "import accounts, authority
@@ -140,7 +145,7 @@ async fn job_may_have_run_if_a_restore_cancelled_or_lost_its_approval() {
     let example = Example::start().await;
     example.shell("kill -KILL $WORKER_PID").await;
     let cancelled = example.ask("acme.sam", WRITE, json!({"value": "A"})).await;
-    let newer = example.ask("acme.sam", WRITE, json!({"value": "B"})).await;
+    let newer = example.ask("acme.sam", WRITE_ANOTHER, json!({"value": "B"})).await;
     let socket = example.shell("echo -n $PLATFORM_DATA/postgres/socket").await;
     let owner = Executor::new(store(&format!("host={socket} user=authority dbname=approvals")));
     owner.begin_histories(&[Namespace::parse("acme").unwrap()]).await.unwrap();
