@@ -62,24 +62,38 @@ enum Kind {
     McpWrapper,
 }
 
+/// The versions of the Python and TypeScript clients' interpreters and dependencies.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Versions {
+    Locked,
+    OldestAllowed,
+}
+
 impl Client {
     pub async fn all() -> Vec<Self> {
+        let mut clients = Self::libraries(Versions::Locked).await;
+        clients.extend([
+            Self { name: "approvalctl", kind: Kind::Approvalctl },
+            Self { name: "hook", kind: Kind::Hook },
+            Self { name: "mcp", kind: Kind::McpWrapper },
+        ]);
+        clients
+    }
+
+    /// The clients that keep their connections between calls.
+    pub async fn libraries(versions: Versions) -> Vec<Self> {
         let (go, python, typescript) = tokio::join!(
-            Driver::start("go/internal"),
-            Driver::start("python/tests"),
-            Driver::start("typescript/tests"),
+            Driver::start("go/internal", versions),
+            Driver::start("python/tests", versions),
+            Driver::start("typescript/tests", versions),
         );
-        let kinds = [
-            ("rust", Kind::Rust(RustClient::default())),
-            ("approvalctl", Kind::Approvalctl),
-            ("hook", Kind::Hook),
-            ("mcp", Kind::McpWrapper),
-            ("go", Kind::Driver(go)),
-            ("python", Kind::Driver(python.clone())),
-            ("python-asyncio", Kind::Driver(python)),
-            ("typescript", Kind::Driver(typescript)),
-        ];
-        kinds.into_iter().map(|(name, kind)| Self { name, kind }).collect()
+        vec![
+            Self { name: "rust", kind: Kind::Rust(RustClient::default()) },
+            Self { name: "go", kind: Kind::Driver(go) },
+            Self { name: "python", kind: Kind::Driver(python.clone()) },
+            Self { name: "python-asyncio", kind: Kind::Driver(python) },
+            Self { name: "typescript", kind: Kind::Driver(typescript) },
+        ]
     }
 
     /// The hook and the wrapper consume in a separate call, if their agent is still waiting.
@@ -223,8 +237,11 @@ struct Driver {
 }
 
 impl Driver {
-    async fn start(directory: &str) -> Arc<Self> {
+    async fn start(directory: &str, versions: Versions) -> Arc<Self> {
         let mut command = Command::new(root().join("clients").join(directory).join("driver/run"));
+        if versions == Versions::OldestAllowed {
+            command.env("OLDEST_VERSIONS", "1");
+        }
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         if lines.next_line().await.unwrap().as_deref() != Some("ready") {

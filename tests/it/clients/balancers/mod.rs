@@ -31,6 +31,7 @@ use crate::{
 mod deployment;
 mod drivers;
 mod silence;
+mod single_address;
 
 /// Long enough for every client to connect twice on a busy machine.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(20);
