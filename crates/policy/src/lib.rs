@@ -44,6 +44,8 @@ mod required;
 mod route_tests;
 mod series;
 pub mod severity;
+#[cfg(any(test, feature = "test-util"))]
+pub mod test_util;
 pub mod title;
 pub mod unshown;
 
