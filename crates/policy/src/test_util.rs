@@ -1,7 +1,7 @@
 //! An observed backend, for the tests of its decisions and of the reports about them.
 #![allow(clippy::expect_used, clippy::panic)]
 
-use approval_routes::{HttpRequest, Settings, backend::Backend, decision::Decision};
+use approval_routes::{HttpRequest, Settings, backend::Backend, decision::Routed};
 
 use crate::{Policy, file};
 
@@ -73,7 +73,7 @@ pub fn backend(policy: &Policy) -> &Backend {
     policy.backends().iter().next().expect("a backend")
 }
 
-pub fn decide_with(policy: &Policy, line: &str, headers: &[(&str, &str)], body: &str) -> Decision {
+pub fn decide_with(policy: &Policy, line: &str, headers: &[(&str, &str)], body: &str) -> Routed {
     let (method, target) = line.split_once(' ').expect("a method and a target");
     let length = body.len().to_string();
     let headers = [headers, &[("content-length", length.as_str())]].concat();
@@ -91,7 +91,7 @@ pub fn decide_with(policy: &Policy, line: &str, headers: &[(&str, &str)], body: 
 }
 
 /// A request line, or `tool NAME` for a call over stdio.
-pub fn decide(policy: &Policy, line: &str) -> Decision {
+pub fn decide(policy: &Policy, line: &str) -> Routed {
     match line.strip_prefix("tool ") {
         Some(name) => decide_with(policy, "STDIO -", &[], &call(name)),
         None => decide_with(policy, line, &[], ""),

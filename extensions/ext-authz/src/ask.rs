@@ -11,7 +11,7 @@ use approval_core::{
     approval::{Operation, State, gate::Consumes},
     error::Error,
 };
-use approval_routes::Wait;
+use approval_routes::{Wait, decision::Upgrade};
 use approval_service::{
     extension::auth::Caller,
     rpc::{gate_answer::GateAnswer, require::ParsedRequire},
@@ -97,7 +97,11 @@ impl AuthorizationService {
             Ok(GateAnswer::Execute { approval, .. }) => {
                 let retry_may_pass = idempotent && !has_proxy_key && call.key.is_some();
                 let approval = approval.as_ref().map(ApprovalSummary::of);
-                return Ok(Pass { approval, is_exclusive: !retry_may_pass, may_upgrade: false });
+                return Ok(Pass {
+                    approval,
+                    is_exclusive: !retry_may_pass,
+                    upgrade: Upgrade::Forbidden,
+                });
             }
             Ok(GateAnswer::Ready { approval, .. }) => {
                 return Err(Rejection::ready(approval.as_ref()));

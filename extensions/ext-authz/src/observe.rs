@@ -10,7 +10,7 @@ use approval_core::{
     traffic::{RefusalRule, TrafficOutcome},
 };
 use approval_policy::Requirement;
-use approval_routes::{Treatment, backend::Backend};
+use approval_routes::{GatedRequest, backend::Backend, decision::Upgrade};
 use approval_service::{
     extension::{StopsByNamespace, auth::Caller},
     rpc::{gate_answer::GateAnswer, require::ParsedRequire},
@@ -40,19 +40,20 @@ pub(super) struct Observed {
     pub(super) workspaces: Option<Vec<WorkspaceId>>,
     /// Whether stops match these workspace ids case-insensitively.
     pub(super) ignores_case: bool,
-    pub(super) may_upgrade: bool,
+    pub(super) upgrade: Upgrade,
 }
 
 impl Observed {
+    /// `gated` is `None` if the request would have been refused.
     pub(super) fn new(
         backend: &Backend,
-        treatment: &Treatment,
+        gated: Option<&GatedRequest>,
         mut sender: Sender,
-        may_upgrade: bool,
+        upgrade: Upgrade,
     ) -> Self {
-        let workspaces = match treatment {
+        let workspaces = match gated {
             _ if sender.stopped_namespaces.is_empty() => None,
-            Treatment::Gated(gated) if !gated.is_ambiguous => {
+            Some(gated) if !gated.is_ambiguous => {
                 sender.stopped_namespaces.retain(|namespace| *namespace == gated.namespace);
                 // A stop of `w1` must also cover `w1.json`. No approver sees this request, so
                 // nobody would notice the path variant.
@@ -60,12 +61,10 @@ impl Observed {
                 workspaces.extend_from_slice(&gated.other_workspaces);
                 Some(workspaces)
             }
-            Treatment::Gated(_) | Treatment::Refused(_) | Treatment::Ungated => {
-                backend.only_workspace().map(|workspace| vec![workspace])
-            }
+            Some(_) | None => backend.only_workspace().map(|workspace| vec![workspace]),
         };
-        let ignores_case = matches!(treatment, Treatment::Gated(gated) if gated.may_ignore_case);
-        Self { call: None, sender, workspaces, ignores_case, may_upgrade }
+        let ignores_case = gated.is_some_and(|gated| gated.may_ignore_case);
+        Self { call: None, sender, workspaces, ignores_case, upgrade }
     }
 }
 
@@ -73,7 +72,7 @@ impl AuthorizationService {
     /// Responds without the gate, so it creates no approval and uses no budget.
     pub(super) async fn observe(
         &self,
-        Observed { call, sender, workspaces, ignores_case, may_upgrade }: Observed,
+        Observed { call, sender, workspaces, ignores_case, upgrade }: Observed,
         caller: &Caller,
         counted: Option<&mut CheckedRequest>,
     ) -> Result<Result<Pass, Rejection>, Error> {
@@ -104,7 +103,7 @@ impl AuthorizationService {
         Ok(if is_stopped {
             Err(Rejection::stopped())
         } else {
-            Ok(Pass { may_upgrade, ..Pass::default() })
+            Ok(Pass { upgrade, ..Pass::default() })
         })
     }
 

@@ -13,9 +13,9 @@ use approval_api::{
 };
 use approval_core::{approval::gate::Consumes, error::Error, traffic::TrafficOutcome};
 use approval_routes::{
-    BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Settings, Transport, Treatment, Wait,
+    BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Settings, Transport, Wait,
     backend::{Backend, extensions::Extensions},
-    decision::Decision,
+    decision::{CallKind, Decision, Routed, Waived},
 };
 use approval_service::{
     extension::{StopsByNamespace, auth::Caller},
@@ -97,17 +97,17 @@ impl AuthorizationService {
             Err(rejection) => return Ok(Plan::uncounted(rejection, reply)),
         };
         let settings = self.settings(check);
-        let decision = if extensions.headers_only {
+        let routed = if extensions.headers_only {
             backend.decide_by_headers(&request, &settings)
         } else {
             Some(backend.decide(&request, &settings))
         };
-        let Some(decision) = decision else {
+        let Some(routed) = routed else {
             return Ok(Plan::uncounted(Rejection::needs_body(), reply));
         };
-        let routed =
+        let incoming =
             BackendRequest { check, caller, backend, request: &request, settings: &settings };
-        self.choose_step(routed, decision, reply, stops)
+        self.choose_step(incoming, routed, reply, stops)
     }
 
     fn settings(&self, ProxyCheck { stdio, extensions, .. }: &ProxyCheck) -> Cow<'_, Settings> {
@@ -127,37 +127,25 @@ impl AuthorizationService {
 
     fn choose_step(
         &self,
-        routed: BackendRequest<'_>,
-        decision: Decision,
+        incoming: BackendRequest<'_>,
+        Routed { decision, kind, group }: Routed,
         mut reply: Reply,
         stops: Result<Arc<StopsByNamespace>, Error>,
     ) -> Result<Plan, Error> {
-        let BackendRequest { check, caller, backend, request, .. } = routed;
-        let Decision { treatment, client, is_graphql, is_waived, may_upgrade, group } = decision;
+        let BackendRequest { check, caller, backend, request, .. } = incoming;
         let mut counted = CheckedRequest::new(backend, group, request);
-        let requested = check.extensions.consumes;
-        let approval_id = requested.named().or(client.as_ref().and_then(|client| client.shown));
-        let consumes = Consumes::new(approval_id, requested.may_consume());
-        let is_tool_call = client.is_some();
-        if let Some(client) = client {
-            reply.format = ResponseFormat::JsonRpc(client);
-        } else if is_graphql && !request.is_grpc() {
-            reply.format = ResponseFormat::Graphql;
-        }
-        // Observe mode normally skips the gate. But if the check names an approval, the gate must
-        // consume that approval, or it could permit the same operation again later.
-        let uses_approval = approval_id.is_some() && matches!(treatment, Treatment::Gated(_));
-        let step = match treatment {
-            _ if is_waived && !uses_approval => {
-                let sender = self.sender(backend, request, check, caller, stops?.as_ref());
-                let observed = Observed::new(backend, &treatment, sender, may_upgrade);
-                let call = match treatment {
-                    Treatment::Gated(gated) => Some(self.gate_call(routed, *gated)),
-                    Treatment::Ungated | Treatment::Refused(_) => None,
-                };
-                Step::Observe(Box::new(Observed { call, ..observed }))
+        let mut consumes = check.extensions.consumes;
+        let is_tool_call = matches!(kind, CallKind::Tool(_));
+        match kind {
+            CallKind::Tool(client) => {
+                consumes = Consumes::new(consumes.named().or(client.shown), consumes.may_consume());
+                reply.format = ResponseFormat::JsonRpc(client);
             }
-            Treatment::Ungated => {
+            CallKind::Graphql if !request.is_grpc() => reply.format = ResponseFormat::Graphql,
+            CallKind::Graphql | CallKind::Plain => {}
+        }
+        let step = match decision {
+            Decision::Allow(upgrade) => {
                 caller.check_again()?;
                 // An ungated request names no workspace.
                 let active = stops?;
@@ -168,18 +156,30 @@ impl AuthorizationService {
                     counted.set_outcome(TrafficOutcome::Stopped, None);
                     Step::Respond(Err(Rejection::stopped()))
                 } else {
-                    Step::Respond(Ok(Pass { may_upgrade, ..Pass::default() }))
+                    Step::Respond(Ok(Pass { upgrade, ..Pass::default() }))
                 }
             }
-            Treatment::Refused(refusal) => Step::Respond(Err(refusal.into())),
-            Treatment::Gated(gated) => {
+            Decision::Refuse(refusal) => Step::Respond(Err(refusal.into())),
+            Decision::Observe(Waived::Refuse(_), upgrade) => {
+                let sender = self.sender(backend, request, check, caller, stops?.as_ref());
+                Step::Observe(Box::new(Observed::new(backend, None, sender, upgrade)))
+            }
+            Decision::Observe(Waived::Gate(gated), upgrade) if consumes.named().is_none() => {
+                let sender = self.sender(backend, request, check, caller, stops?.as_ref());
+                let observed = Observed::new(backend, Some(&gated), sender, upgrade);
+                let call = Some(self.gate_call(incoming, *gated));
+                Step::Observe(Box::new(Observed { call, ..observed }))
+            }
+            // If an observed check names an approval, the gate must consume that approval, or it
+            // could permit the same operation again later.
+            Decision::Gate(gated) | Decision::Observe(Waived::Gate(gated), _) => {
                 auth_layer::check_namespace(&check.metadata, gated.namespace.as_str())?;
                 let idempotent = gated.idempotent;
                 let undeclared = gated.undeclared.clone();
                 // An MCP client gives up without disconnecting, so its call could run unnoticed.
                 let wait = if is_tool_call { Wait::default() } else { gated.wait };
                 let waiting = Waiting { wait, is_separate: check.extensions.separate_wait };
-                match self.gate_call(routed, *gated) {
+                match self.gate_call(incoming, *gated) {
                     Ok(call) => {
                         let ChosenKey { key, is_from_proxy: has_proxy_key } =
                             choose_key(call.key, &check.extensions, consumes)?;
@@ -239,10 +239,10 @@ impl AuthorizationService {
     /// The call to the gate for a request.
     fn gate_call(
         &self,
-        routed: BackendRequest<'_>,
+        incoming: BackendRequest<'_>,
         mut gated: GatedRequest,
     ) -> Result<ParsedRequire, Rejection> {
-        let BackendRequest { check, caller, backend, request, settings } = routed;
+        let BackendRequest { check, caller, backend, request, settings } = incoming;
         let ProxyCheck { attributes, extensions, .. } = check;
         let on_behalf_of = match &extensions.user {
             Some(user) => Some(user.clone()),

@@ -69,7 +69,8 @@ mod tests {
             .get(Some("cloud"))
             .expect("the backend")
             .decide(&request, &settings)
-            .treatment
+            .decision
+            .to_treatment()
     }
 
     /// `allowed`, the action, or the reason for the refusal.

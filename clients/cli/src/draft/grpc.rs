@@ -107,7 +107,7 @@ mod tests {
             ..HttpRequest::default()
         };
         let backend = policy.backends().get(Some("shop")).expect("drafted");
-        match backend.decide(&request, &Settings::default()).treatment {
+        match backend.decide(&request, &Settings::default()).decision.to_treatment() {
             Treatment::Ungated => "allowed".to_owned(),
             Treatment::Refused(_) => "refused".to_owned(),
             Treatment::Gated(gated) => {

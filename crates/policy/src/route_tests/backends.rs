@@ -157,7 +157,7 @@ fn mcp_path_applies_to_its_own_backend() {
     let opens_stream = |name, target| {
         let backend = policy.backends().get(Some(name)).expect("a backend");
         let request = HttpRequest { method: "GET", target, ..HttpRequest::default() };
-        backend.decide(&request, &Settings::default()).treatment == Treatment::Ungated
+        backend.decide(&request, &Settings::default()).decision.to_treatment() == Treatment::Ungated
     };
     let paths = ["/a", "/b", "/c"];
     assert_eq!(paths.map(|path| opens_stream("store", path)), [true, true, false]);

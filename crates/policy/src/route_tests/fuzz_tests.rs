@@ -233,8 +233,8 @@ workspace_id = "w1"
 /// The treatment under the policy's only backend. A request that passes counts as ungated.
 fn treatment(policy: &Policy, request: &HttpRequest<'_>) -> Treatment {
     let backend = policy.backends().iter().next().expect("a backend");
-    let decision = backend.decide(request, &Settings::default());
-    if decision.is_waived { Treatment::Ungated } else { decision.treatment }
+    let routed = backend.decide(request, &Settings::default());
+    if routed.decision.is_waived() { Treatment::Ungated } else { routed.decision.to_treatment() }
 }
 
 #[test]

@@ -1,7 +1,8 @@
 use approval_api::names::Principal;
 use approval_core::traffic::{RefusalRule, TrafficOutcome};
 use approval_routes::{
-    BodySent, GRAPHQL_FIELD, GatedRequest, HttpRequest, Settings, Treatment, decision::Decision,
+    BodySent, GRAPHQL_FIELD, GatedRequest, HttpRequest, Settings, Treatment,
+    decision::{CallKind, Routed},
 };
 use aws_lc_rs::hmac;
 use serde_json::{Value, json};
@@ -76,26 +77,26 @@ allow = true
 const POST: &str = "POST /api/graphql";
 const JSON: (&str, &str) = ("content-type", "application/json");
 
-fn decide(policy: &str, request: &HttpRequest<'_>) -> Decision {
+fn decide(policy: &str, request: &HttpRequest<'_>) -> Routed {
     let policy = file::parse(policy).unwrap_or_else(|why| panic!("{why:?}"));
     let redaction_key = Some(hmac::Key::new(hmac::HMAC_SHA256, b"key"));
     let settings = Settings { max_body_bytes: 1 << 20, redaction_key, ..Settings::default() };
     policy.backends().get(Some("cloud")).expect("the backend").decide(request, &settings)
 }
 
-fn send(policy: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Decision {
+fn send(policy: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Routed {
     let (method, target) = line.split_once(' ').expect("a request line");
     let body = body.as_bytes();
     decide(policy, &HttpRequest { method, target, headers, body, ..HttpRequest::default() })
 }
 
-fn post(policy: &str, document: &str) -> Decision {
+fn post(policy: &str, document: &str) -> Routed {
     send(policy, POST, &[JSON], &json!({ "query": document }).to_string())
 }
 
 /// `allowed`, the action, or the reason for the refusal.
-fn outcome(decision: Decision) -> String {
-    match decision.treatment {
+fn outcome(routed: Routed) -> String {
+    match routed.decision.to_treatment() {
         Treatment::Ungated => "allowed".to_owned(),
         Treatment::Gated(gated) => format!("held as {}", gated.action),
         Treatment::Refused(refusal) => format!("{refusal:?}"),
@@ -104,7 +105,7 @@ fn outcome(decision: Decision) -> String {
 
 fn held(document: &str, variables: Value) -> GatedRequest {
     let body = json!({ "query": document, "variables": variables }).to_string();
-    match send(POLICY, POST, &[JSON], &body).treatment {
+    match send(POLICY, POST, &[JSON], &body).decision.to_treatment() {
         Treatment::Gated(gated) => *gated,
         other => panic!("{document}: {other:?}"),
     }
@@ -132,9 +133,9 @@ fn rule_is_selected_by_the_type_and_the_top_level_field() {
         ("mutation { ping other projectDelete }", "projects stay"),
         ("subscription { volumes }", "does not list subscription volumes"),
     ] {
-        let decision = post(POLICY, document);
-        assert!(decision.is_graphql);
-        let found = outcome(decision);
+        let routed = post(POLICY, document);
+        assert_eq!(routed.kind, CallKind::Graphql);
+        let found = outcome(routed);
         assert!(found.contains(expected), "{document}: {found}");
     }
 }
@@ -174,9 +175,9 @@ fn no_path_variant_or_transport_gets_around_the_rules() {
         ("POST /other", &[JSON], body, "allowed"),
     ];
     for (line, headers, body, expected) in cases {
-        let decision = send(POLICY, line, headers, body);
-        assert!(!decision.may_upgrade);
-        let found = outcome(decision);
+        let routed = send(POLICY, line, headers, body);
+        assert!(!routed.decision.may_upgrade());
+        let found = outcome(routed);
         assert!(found.contains(expected), "{line} {body}: {found}");
     }
     let body = br#"{"query":"{a}"}"#;
@@ -233,8 +234,8 @@ fn secret_is_covered_but_shown_nowhere() {
         assert_ne!(one, other, "{text}");
     }
     let target = "/api/graphql?query={export(password:\"hunter1\")}";
-    let decision = send(POLICY, &format!("GET {target}"), &[("x-original-uri", target)], "");
-    let Treatment::Gated(gated) = decision.treatment else { panic!("{decision:?}") };
+    let routed = send(POLICY, &format!("GET {target}"), &[("x-original-uri", target)], "");
+    let Treatment::Gated(gated) = routed.decision.to_treatment() else { panic!("{routed:?}") };
     assert!(!gated.context.as_str().contains("hunter"));
 }
 
@@ -320,11 +321,11 @@ fn observe_mode_waives_nothing_that_may_reach_an_enforced_rule() {
         ("mutation { projectDelete volumeDelete(id: \"a\") }", false),
         ("mutation { other(a: 1, a: 2) }", false),
     ] {
-        assert!(post(&observed, document).is_waived, "{document}");
-        assert_eq!(post(&enforced, document).is_waived, is_waived, "{document}");
+        assert!(post(&observed, document).decision.is_waived(), "{document}");
+        assert_eq!(post(&enforced, document).decision.is_waived(), is_waived, "{document}");
     }
-    assert!(!send(&enforced, "POST /api/graphql/x", &[JSON], "{}").is_waived);
-    assert!(!send(&enforced, "GET /other", &[("upgrade", "websocket")], "").may_upgrade);
+    assert!(!send(&enforced, "POST /api/graphql/x", &[JSON], "{}").decision.is_waived());
+    assert!(!send(&enforced, "GET /other", &[("upgrade", "websocket")], "").decision.may_upgrade());
     let group = post(&observed, "mutation { serviceCreate }").group;
     assert_eq!(group.outcome, TrafficOutcome::WouldHold);
     assert_eq!([group.route, group.target], ["mutation *", "mutation serviceCreate"]);

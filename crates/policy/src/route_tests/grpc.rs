@@ -5,7 +5,8 @@ use approval_core::traffic::{RefusalRule, TrafficOutcome};
 use approval_fuzz::grpc::{SHOP, delimited, frame, gzip, order, varint};
 use approval_routes::{
     Cause, GatedRequest, HttpRequest, Refusal, Settings, Treatment, UNKNOWN_FIELD, UNKNOWN_MESSAGE,
-    backend::Backend, decision::Decision,
+    backend::Backend,
+    decision::{Decision, Routed},
 };
 use aws_lc_rs::hmac;
 use serde_json::{Value, json};
@@ -69,18 +70,18 @@ fn shop(policy: &Policy) -> &Backend {
     policy.backends().get(Some("shop")).expect("the backend")
 }
 
-fn send(policy: &Policy, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Decision {
+fn send(policy: &Policy, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Routed {
     let request = HttpRequest { method: "POST", target, headers, body, ..HttpRequest::default() };
     shop(policy).decide(&request, &settings())
 }
 
-fn by_headers(policy: &Policy, target: &str, headers: &[(&str, &str)]) -> Option<Decision> {
+fn by_headers(policy: &Policy, target: &str, headers: &[(&str, &str)]) -> Option<Routed> {
     let request = HttpRequest { method: "POST", target, headers, ..HttpRequest::default() };
     shop(policy).decide_by_headers(&request, &settings())
 }
 
-fn gated(decision: Decision) -> GatedRequest {
-    match decision.treatment {
+fn gated(routed: Routed) -> GatedRequest {
+    match routed.decision.to_treatment() {
         Treatment::Gated(gated) => *gated,
         other => panic!("{other:?}"),
     }
@@ -152,9 +153,9 @@ fn gated_call_must_be_one_protobuf_message_of_a_described_method() {
     let policy = policy(POLICY);
     let one = frame(0, &order("id: 'o1'"));
     let refusal = |target: &str, headers: &[(&str, &str)], body: &[u8]| {
-        let Decision { treatment, group, .. } = send(&policy, target, headers, body);
-        let Treatment::Refused(Refusal { cause, message: why }) = treatment else {
-            panic!("{target} {headers:?}: {treatment:?}")
+        let Routed { decision, group, .. } = send(&policy, target, headers, body);
+        let Decision::Refuse(Refusal { cause, message: why }) = decision else {
+            panic!("{target} {headers:?}: {decision:?}")
         };
         assert_eq!(group.rule, Some(RefusalRule::UnreadableGrpc), "{why}");
         assert_eq!(cause == Cause::UnknownGrpcMethod, why.contains("must name a method"), "{why}");
@@ -177,7 +178,7 @@ fn gated_call_must_be_one_protobuf_message_of_a_described_method() {
     let long = frame(1, &gzip(&delimited(1, &[b'a'; 1_000])));
     assert!(refusal(DELETE, &[GRPC, ("grpc-encoding", "gzip")], &long).contains("1000 bytes"));
 
-    let truncated = send(&policy, DELETE, &[GRPC], &one[..6]).treatment;
+    let truncated = send(&policy, DELETE, &[GRPC], &one[..6]).decision.to_treatment();
     assert!(
         matches!(truncated, Treatment::Refused(Refusal { cause: Cause::IncompleteBody, .. })),
         "{truncated:?}"
@@ -189,7 +190,8 @@ fn gated_call_must_be_one_protobuf_message_of_a_described_method() {
 #[test]
 fn grpc_content_type_in_upper_case_is_not_plain_http() {
     let headers = [("content-type", "Application/GRPC"), ("content-length", "5")];
-    let treatment = send(&without_descriptors(POLICY), QUOTE, &headers, &frame(0, b"")).treatment;
+    let treatment =
+        send(&without_descriptors(POLICY), QUOTE, &headers, &frame(0, b"")).decision.to_treatment();
     assert!(
         matches!(treatment, Treatment::Refused(Refusal { cause: Cause::UnreadableGrpc, .. })),
         "{treatment:?}"
@@ -205,7 +207,10 @@ fn without_descriptors_the_approval_covers_the_hash_of_one_message() {
     assert_eq!(request[UNKNOWN_FIELD], json!([UNKNOWN_MESSAGE]));
     let two = send(&policy, QUOTE, &[GRPC, ("content-length", "18")], &one.repeat(2));
     assert!(
-        matches!(two.treatment, Treatment::Refused(Refusal { cause: Cause::UnreadableGrpc, .. })),
+        matches!(
+            two.decision.to_treatment(),
+            Treatment::Refused(Refusal { cause: Cause::UnreadableGrpc, .. })
+        ),
         "{two:?}"
     );
 }
@@ -224,11 +229,11 @@ fn headers_alone_allow_refuse_or_need_the_body() {
         (without_descriptors(&observed(POLICY)), IMPORT, Some(TrafficOutcome::WouldHold)),
         (without_descriptors(&observed(&enforced)), IMPORT, None),
     ] {
-        let decision = by_headers(&policy, target, &[GRPC]);
-        assert_eq!(decision.as_ref().map(|one| one.group.outcome), expected, "{target}");
+        let routed = by_headers(&policy, target, &[GRPC]);
+        assert_eq!(routed.as_ref().map(|one| one.group.outcome), expected, "{target}");
         let is_observed =
             matches!(expected, Some(TrafficOutcome::WouldHold | TrafficOutcome::WouldRefuse));
-        assert_eq!(decision.is_some_and(|one| one.is_waived), is_observed, "{target}");
+        assert_eq!(routed.is_some_and(|one| one.decision.is_waived()), is_observed, "{target}");
     }
     // A backend may read any other body as JSON or a form.
     for kind in ["application/grpc+json", "application/json"] {

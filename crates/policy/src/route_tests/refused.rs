@@ -158,10 +158,10 @@ fn observe_mode_waives_a_refusal_unless_it_is_enforced() {
         {
             let policy = observed(text);
             let backend = policy.backends().get(Some("git")).unwrap();
-            let decision = backend.decide(&request, &settings());
-            let group = decision.group;
+            let routed = backend.decide(&request, &settings());
+            let group = routed.group;
             assert_eq!(
-                decision.is_waived,
+                routed.decision.is_waived(),
                 outcome == TrafficOutcome::WouldRefuse,
                 "{}",
                 request.target

@@ -12,7 +12,8 @@ pub use self::{
     path_template::{ID, example_path},
 };
 use crate::{
-    BodySent, Cause, ClientRequest, HttpRequest, Refusal, Settings, Treatment,
+    BodySent, Cause, ClientRequest, Effect, GatedRequest, HttpRequest, ParsedRequest, Refusal,
+    Settings, Treatment,
     backend::{Backend, Mode},
     matching, stages,
 };
@@ -23,93 +24,170 @@ mod group;
 mod grpc_method;
 mod path_template;
 
-/// What a backend does with a request.
+/// What a backend does with a request. A stop can still refuse a request that would pass.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Decision {
-    /// The same in both modes.
-    pub treatment: Treatment,
-    /// For a tool call: the data for a response to the MCP client, such as the JSON-RPC id.
-    pub client: Option<ClientRequest>,
-    /// Whether the sender expects a GraphQL response.
-    pub is_graphql: bool,
-    /// Whether the request is allowed even though it is gated or refused, unless a stop applies.
-    pub is_waived: bool,
-    /// Whether it is a WebSocket handshake whose upgrade is allowed, unless a stop applies.
-    /// Otherwise an allowed request passes as a plain one.
-    pub may_upgrade: bool,
-    /// Its outcome is that of the treatment, until the gate or a stop changes it.
+pub enum Decision {
+    /// It passes.
+    Allow(Upgrade),
+    /// It passes only with the gate's permission, and never opens a WebSocket.
+    Gate(Box<GatedRequest>),
+    Refuse(Refusal),
+    /// It passes, but only because the backend is in observe mode.
+    Observe(Waived, Upgrade),
+}
+
+/// What enforce mode would have done with an observed request.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Waived {
+    Gate(Box<GatedRequest>),
+    Refuse(Refusal),
+}
+
+/// Whether a request that passes may switch to another protocol.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Upgrade {
+    /// It passes as a plain request, even if it is a handshake.
+    #[default]
+    Forbidden,
+    WebSocket,
+}
+
+/// The kind of call in a request, which decides what response its sender understands.
+#[derive(Clone, Debug, PartialEq)]
+pub enum CallKind {
+    /// HTTP or gRPC.
+    Plain,
+    Graphql,
+    Tool(ClientRequest),
+}
+
+/// A request that a backend has decided.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Routed {
+    pub decision: Decision,
+    pub kind: CallKind,
+    /// Its outcome is that of the decision, until the gate or a stop changes it.
     pub group: Group,
+}
+
+impl Decision {
+    /// What the routes say about the request, which is the same in both modes.
+    pub fn to_treatment(&self) -> Treatment {
+        match self.clone() {
+            Self::Allow(_) => Treatment::Ungated,
+            Self::Gate(gated) | Self::Observe(Waived::Gate(gated), _) => Treatment::Gated(gated),
+            Self::Refuse(refusal) | Self::Observe(Waived::Refuse(refusal), _) => {
+                Treatment::Refused(refusal)
+            }
+        }
+    }
+
+    pub fn is_waived(&self) -> bool {
+        matches!(self, Self::Observe(..))
+    }
+
+    pub fn may_upgrade(&self) -> bool {
+        matches!(self, Self::Allow(Upgrade::WebSocket) | Self::Observe(_, Upgrade::WebSocket))
+    }
 }
 
 impl Backend {
     /// Decides a request. In observe mode, a request that could be interpreted as an enforced route
     /// or tool is treated as in enforce mode.
-    pub fn decide(&self, request: &HttpRequest<'_>, settings: &Settings) -> Decision {
-        let parsed = self.routes.parse(request, settings);
-        let (treatment, mut group, client, is_graphql) = match crate::graphql::judge(&parsed) {
-            Some(judgement) => {
-                let group = judgement.group();
-                (judgement.treatment, group, None, judgement.is_graphql_client)
-            }
-            None => {
-                let (treatment, route, call) = stages::gating(&parsed);
-                let group = group::choose(&parsed, &treatment, route, call.as_ref());
-                (treatment, group, call.map(|call| call.client), false)
-            }
-        };
-        let is_waived = match (self.mode, &treatment) {
-            (Mode::Enforce, _) | (Mode::Observe, Treatment::Ungated) => false,
-            (Mode::Observe, Treatment::Gated(_) | Treatment::Refused(_)) => {
-                let enforced = self.enforced.as_ref();
-                !enforced.is_some_and(|routes| {
-                    enforced::may_reach_gate(&routes.parse(request, settings))
-                })
-            }
-        };
-        let mut may_upgrade = false;
-        if request.is_websocket_handshake() {
-            let is_listed =
-                treatment == Treatment::Ungated && matching::has_websocket_route(&parsed);
-            // Messages on a socket could reach any route, also an enforced one.
-            may_upgrade = is_listed || self.mode == Mode::Observe && self.enforced.is_none();
-            if !is_listed {
-                group::count_as_unlisted_websocket(&parsed, &mut group);
-            }
-        }
-        if is_waived || may_upgrade {
-            group.outcome = group.outcome.waived();
-        }
-        Decision { treatment, client, is_graphql, is_waived, may_upgrade, group }
+    pub fn decide(&self, request: &HttpRequest<'_>, settings: &Settings) -> Routed {
+        let (routed, _) = self.route(&self.routes.parse(request, settings));
+        routed
     }
 
-    /// Decides a gRPC call before its body has arrived, so that a stream can start. The treatment
-    /// is never [`Treatment::Gated`]. `None`: the decision needs the body.
+    /// Decides a gRPC call before its body has arrived, so that a stream can start. The decision
+    /// is never [`Decision::Gate`]. `None`: the decision needs the body.
     pub fn decide_by_headers(
         &self,
         request: &HttpRequest<'_>,
         settings: &Settings,
-    ) -> Option<Decision> {
+    ) -> Option<Routed> {
         if !request.is_protobuf_call() {
             return None;
         }
         let request = HttpRequest { body: &[], sent: BodySent::HeadersOnly, ..*request };
-        let mut decision = self.decide(&request, settings);
-        match &decision.treatment {
-            Treatment::Gated(_) => None,
+        let parsed = self.routes.parse(&request, settings);
+        let (mut routed, effect) = self.route(&parsed);
+        match &routed.decision {
+            Decision::Gate(_)
+            | Decision::Observe(Waived::Gate(_), _)
+            | Decision::Refuse(Refusal { cause: Cause::IncompleteBody, .. }) => None,
             // Only descriptors say whether a method is a client stream. Without them, waiting for
             // the body could block a stream, so observe mode lets a gated call pass now.
-            Treatment::Refused(Refusal { cause: Cause::IncompleteBody, .. }) => {
-                let is_gated = !decision.group.action.is_empty();
-                let passes = is_gated && decision.is_waived && self.routes.descriptors.is_none();
-                if !passes {
+            Decision::Observe(Waived::Refuse(Refusal { cause: Cause::IncompleteBody, .. }), _) => {
+                let is_gated = matches!(effect, Some(Effect::Gate(_)));
+                if !is_gated || self.routes.descriptors.is_some() {
                     return None;
                 }
-                decision.group.outcome = TrafficOutcome::WouldHold;
-                decision.group.rule = None;
-                Some(decision)
+                routed.group.outcome = TrafficOutcome::WouldHold;
+                routed.group.rule = None;
+                Some(routed)
             }
-            Treatment::Ungated | Treatment::Refused(_) => Some(decision),
+            Decision::Allow(_) | Decision::Refuse(_) | Decision::Observe(Waived::Refuse(_), _) => {
+                Some(routed)
+            }
         }
+    }
+
+    /// Also returns the effect of the route or the GraphQL rule that has matched.
+    fn route<'a>(&self, parsed: &'a ParsedRequest<'_>) -> (Routed, Option<&'a Effect>) {
+        let (treatment, mut group, kind, effect) = match crate::graphql::judge(parsed) {
+            Some(judgement) => {
+                let group = judgement.group();
+                let kind =
+                    if judgement.is_graphql_client { CallKind::Graphql } else { CallKind::Plain };
+                (judgement.treatment, group, kind, judgement.rule.map(|rule| &rule.effect))
+            }
+            None => {
+                let (treatment, route, call) = stages::gating(parsed);
+                let group = group::choose(parsed, &treatment, route, call.as_ref());
+                let kind = call.map_or(CallKind::Plain, |call| CallKind::Tool(call.client));
+                (treatment, group, kind, route.map(|route| &route.effect))
+            }
+        };
+        let mut upgrade = Upgrade::Forbidden;
+        if parsed.request.is_websocket_handshake() {
+            let is_listed =
+                treatment == Treatment::Ungated && matching::has_websocket_route(parsed);
+            // Messages on a socket could reach any route, also an enforced one.
+            let enforces_nothing = self.mode == Mode::Observe && self.enforced.is_none();
+            if is_listed || enforces_nothing {
+                upgrade = Upgrade::WebSocket;
+            }
+            if !is_listed {
+                group::count_as_unlisted_websocket(parsed, &mut group);
+            }
+        }
+        let decision = match treatment {
+            Treatment::Ungated => Decision::Allow(upgrade),
+            Treatment::Gated(gated) => match self.mode_for(parsed) {
+                Mode::Enforce => Decision::Gate(gated),
+                Mode::Observe => Decision::Observe(Waived::Gate(gated), upgrade),
+            },
+            Treatment::Refused(refusal) => match self.mode_for(parsed) {
+                Mode::Enforce => Decision::Refuse(refusal),
+                Mode::Observe => Decision::Observe(Waived::Refuse(refusal), upgrade),
+            },
+        };
+        if decision.is_waived() || decision.may_upgrade() {
+            group.outcome = group.outcome.waived();
+        }
+        (Routed { decision, kind, group }, effect)
+    }
+
+    /// The backend's mode, unless the request could reach a route or tool with `enforce = true`.
+    fn mode_for(&self, parsed: &ParsedRequest<'_>) -> Mode {
+        if self.mode == Mode::Observe
+            && let Some(routes) = &self.enforced
+            && enforced::may_reach_gate(&routes.parse(parsed.request, parsed.settings))
+        {
+            return Mode::Enforce;
+        }
+        self.mode
     }
 
     /// The warning for the operator about a backend in observe mode.

@@ -19,7 +19,7 @@ use approval_core::{
     traffic::RefusalRule,
 };
 use approval_policy::proxy_config::PendingStatus;
-use approval_routes::{Cause, ClientRequest, ELICITATION_KEY_PREFIX};
+use approval_routes::{Cause, ClientRequest, ELICITATION_KEY_PREFIX, decision::Upgrade};
 use approval_service::proto::{
     envoy::{
         CheckResponse, DeniedHttpResponse, HeaderValue, HeaderValueOption, HttpStatus,
@@ -159,7 +159,7 @@ pub(super) struct Pass {
     pub(super) approval: Option<Box<ApprovalSummary>>,
     /// Whether no other request can pass on that approval.
     pub(super) is_exclusive: bool,
-    pub(super) may_upgrade: bool,
+    pub(super) upgrade: Upgrade,
 }
 
 /// The headers to strip from an allowed request. The retry headers make Envoy send the request
@@ -194,7 +194,7 @@ impl Pass {
                 ResponseFormat::Http(..) | ResponseFormat::Grpc(_) => None,
             });
         }
-        if self.may_upgrade {
+        if self.upgrade == Upgrade::WebSocket {
             removed.retain(|name| name != UPGRADE_HEADER);
             fields.extend([Flag::WebSocket.entry()]);
         }

@@ -77,16 +77,16 @@ impl RequestInput {
         let redaction_key = has_key.then(|| hmac::Key::new(hmac::HMAC_SHA256, &[]));
         let defaults = Config::default();
         let config = config.unwrap_or(&defaults);
-        let decision = backend.decide(&request, &config.proxy.settings(redaction_key));
-        let mut explanation = describe(policy, &decision.treatment, tags)?;
-        if decision.is_waived {
+        let decision = backend.decide(&request, &config.proxy.settings(redaction_key)).decision;
+        let mut explanation = describe(policy, &decision.to_treatment(), tags)?;
+        if decision.is_waived() {
             explanation.outcome = Outcome::Pass;
             explanation
                 .text
                 .insert_str(0, "pass: the backend is only observed. If it were enforced:\n");
         }
         if request.header("upgrade").is_some() {
-            let verb = if decision.may_upgrade { "may" } else { "may not" };
+            let verb = if decision.may_upgrade() { "may" } else { "may not" };
             explanation.text += &format!("\nIt {verb} open a WebSocket.");
         }
         Ok(explanation)

@@ -30,8 +30,12 @@ fn observed_backend_takes_the_same_decision_and_waives_it() {
     ] {
         let waived = decide(&observed, line);
         let real = decide(&enforced, line);
-        assert_eq!(waived.treatment, real.treatment, "{line}");
-        assert_eq!((waived.is_waived, real.is_waived), (true, false), "{line}");
+        assert_eq!(waived.decision.to_treatment(), real.decision.to_treatment(), "{line}");
+        assert_eq!(
+            (waived.decision.is_waived(), real.decision.is_waived()),
+            (true, false),
+            "{line}"
+        );
         assert_eq!(waived.group.outcome, outcome, "{line}");
     }
 }
@@ -59,7 +63,7 @@ fn only_readings_of_an_enforced_route_are_not_waived() {
         ("POST /other?_method=DELETE", true),
         ("tool other", true),
     ] {
-        assert_eq!(decide(&policy, line).is_waived, is_waived, "{line}");
+        assert_eq!(decide(&policy, line).decision.is_waived(), is_waived, "{line}");
     }
     let form = ("content-type", "application/x-www-form-urlencoded");
     for (line, header, body, is_waived) in [
@@ -70,8 +74,8 @@ fn only_readings_of_an_enforced_route_are_not_waived() {
         ("PATCH /api/repos/a/b", form, "_method=DELETE", false),
         ("POST /mcp", ("content-type", "application/json"), "{", true),
     ] {
-        let decision = decide_with(&policy, line, &[header], body);
-        assert_eq!(decision.is_waived, is_waived, "{line} {header:?}");
+        let routed = decide_with(&policy, line, &[header], body);
+        assert_eq!(routed.decision.is_waived(), is_waived, "{line} {header:?}");
     }
 }
 
@@ -86,16 +90,20 @@ fn only_readings_of_an_enforced_tool_are_not_waived() {
         ("edit", true),
         ("other", true),
     ] {
-        assert_eq!(decide(&policy, &format!("tool {name}")).is_waived, is_waived, "{name}");
+        assert_eq!(
+            decide(&policy, &format!("tool {name}")).decision.is_waived(),
+            is_waived,
+            "{name}"
+        );
         for line in ["POST /mcp", "POST /other"] {
             let json = [("content-type", "application/json")];
-            let decision = decide_with(&policy, line, &json, &call(name));
-            assert_eq!(decision.is_waived, is_waived, "{line} {name}");
+            let routed = decide_with(&policy, line, &json, &call(name));
+            assert_eq!(routed.decision.is_waived(), is_waived, "{line} {name}");
         }
     }
     let batch = format!("[{}]", call("drop_table"));
     for line in ["STDIO -", "POST /mcp", "POST //mcp", "PUT /other"] {
-        assert!(!decide_with(&policy, line, &[], &batch).is_waived, "{line}");
+        assert!(!decide_with(&policy, line, &[], &batch).decision.is_waived(), "{line}");
     }
 }
 
@@ -167,11 +175,11 @@ fn observed_table(list: &str, key: &str, value: &str) -> String {
 fn overridden_method_on_a_longer_path_is_not_waived() {
     let policy = enforcing("#branch");
     let path = "/api/repos/a/b/branches/feature/x";
-    assert!(decide(&policy, &format!("POST {path}")).is_waived);
-    assert!(!decide(&policy, &format!("POST {path}?_method=DELETE")).is_waived);
-    assert!(!decide(&policy, &format!("DELETE /index.php?s={path}")).is_waived);
+    assert!(decide(&policy, &format!("POST {path}")).decision.is_waived());
+    assert!(!decide(&policy, &format!("POST {path}?_method=DELETE")).decision.is_waived());
+    assert!(!decide(&policy, &format!("DELETE /index.php?s={path}")).decision.is_waived());
     let header = [("x-http-method-override", "DELETE")];
-    assert!(!decide_with(&policy, &format!("POST {path}"), &header, "").is_waived);
+    assert!(!decide_with(&policy, &format!("POST {path}"), &header, "").decision.is_waived());
 }
 
 #[test]
@@ -182,8 +190,8 @@ fn observed_wildcard_or_encoded_slash_hides_no_enforced_route() {
     ] {
         let more = observed_table("routes", "request", request);
         let policy = policy(&(POLICY.replace("#branch", "enforce = true") + &more));
-        assert!(!decide(&policy, hidden).is_waived, "{request}");
-        assert!(decide(&policy, "DELETE /api/a%2Fb").is_waived, "{request}");
+        assert!(!decide(&policy, hidden).decision.is_waived(), "{request}");
+        assert!(decide(&policy, "DELETE /api/a%2Fb").decision.is_waived(), "{request}");
     }
 }
 
@@ -193,8 +201,8 @@ fn tool_patterns_hide_no_enforced_tool() {
         let text = POLICY.replace("#tool", "enforce = true").replace("drop_table", enforced);
         let policy = policy(&(text + &observed_table("tools", "tool", "*")));
         for (name, is_waived) in [("db.drop_table", false), ("drop-table", false), ("list", true)] {
-            let decision = decide(&policy, &format!("tool {name}"));
-            assert_eq!(decision.is_waived, is_waived, "{enforced} {name}");
+            let routed = decide(&policy, &format!("tool {name}"));
+            assert_eq!(routed.decision.is_waived(), is_waived, "{enforced} {name}");
         }
     }
 }
@@ -216,7 +224,8 @@ fn workspace_in_the_path_is_also_read_without_a_format_and_in_lower_case() {
         (&from_path, "A/W1%20", "A/W1 a/w1 a/w1 "),
         (&policy(POLICY), "a/w1.json", ""),
     ] {
-        let treatment = decide(policy, &format!("DELETE /api/repos/{path}")).treatment;
+        let treatment =
+            decide(policy, &format!("DELETE /api/repos/{path}")).decision.to_treatment();
         let Treatment::Gated(gated) = treatment else { panic!("{path} is not gated") };
         let others: Vec<&str> = gated.other_workspaces.iter().map(|one| one.as_str()).collect();
         assert_eq!(others.join(" "), expected, "{path}");
@@ -234,6 +243,6 @@ fn observed_route_below_a_prefix_hides_no_enforced_route() {
     ] {
         let more = observed_table("routes", "request", request);
         let policy = policy(&(POLICY.replace("#delete", "enforce = true") + &more));
-        assert_eq!(decide(&policy, line).is_waived, is_waived, "{request}");
+        assert_eq!(decide(&policy, line).decision.is_waived(), is_waived, "{request}");
     }
 }

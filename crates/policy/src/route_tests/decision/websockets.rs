@@ -19,7 +19,7 @@ fn websocket_needs_its_route_or_a_backend_that_enforces_nothing() {
     for (text, passes_all) in [(observed, true), (enforced, false), (route, false), (tool, false)] {
         let policy = policy(&text);
         let upgrade = |line, protocol, body| {
-            decide_with(&policy, line, &[("upgrade", protocol)], body).may_upgrade
+            decide_with(&policy, line, &[("upgrade", protocol)], body).decision.may_upgrade()
         };
         assert!(upgrade("GET /events/a", "WebSocket", ""));
         assert_eq!(upgrade("GET /other", "websocket", ""), passes_all);
@@ -28,7 +28,7 @@ fn websocket_needs_its_route_or_a_backend_that_enforces_nothing() {
         assert!(!upgrade("GET /events/a", "websocket, h2c", ""));
         assert!(!upgrade("HEAD /events/a", "websocket", ""));
         assert!(!upgrade("PUT /Uploads2/a", "websocket", ""));
-        assert!(!decide(&policy, "GET /events/a").may_upgrade);
+        assert!(!decide(&policy, "GET /events/a").decision.may_upgrade());
     }
 }
 

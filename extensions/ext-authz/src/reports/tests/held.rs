@@ -35,8 +35,13 @@ fn held_requests_are_listed_by_frequency_with_routes_that_allow_them() {
     let held: Vec<_> = listed.held.iter().map(|(one, n, _)| (&*one.target, n.requests)).collect();
     assert_eq!(held, [("/{id}/_search", 2), ("/v1/renew", 1)]);
     let after = policy(&(drafted() + &offered(&listed)));
-    assert!(lines.iter().all(|line| decide(&after, line).treatment == Treatment::Ungated));
-    assert_ne!(decide(&after, "POST /Logs1/_delete_by_query").treatment, Treatment::Ungated);
+    assert!(
+        lines.iter().all(|line| decide(&after, line).decision.to_treatment() == Treatment::Ungated)
+    );
+    assert_ne!(
+        decide(&after, "POST /Logs1/_delete_by_query").decision.to_treatment(),
+        Treatment::Ungated
+    );
     assert_eq!(offered(&report(&after, &before, &lines)), "", "nothing is offered twice");
 }
 
@@ -89,10 +94,10 @@ fn offered_field_has_a_warning_and_opens_no_gated_route() {
     let listed = report(&before, &before, &["POST /jobs/J1/run"]);
     assert_eq!(listed.held[0].2.text, FIELD_WARNING);
     let after = policy(&(drafted() + gate + &offered(&listed)));
-    assert_eq!(decide(&after, "POST /jobs/J2/run").treatment, Treatment::Ungated);
+    assert_eq!(decide(&after, "POST /jobs/J2/run").decision.to_treatment(), Treatment::Ungated);
     for name in ["prod", "PROD", "pr%6Fd", "prod.json", "prod%20", "prod;a", "a%2F..%2Fprod"] {
         let line = format!("POST /jobs/{name}/run");
-        assert_ne!(decide(&after, &line).treatment, Treatment::Ungated, "{line}");
+        assert_ne!(decide(&after, &line).decision.to_treatment(), Treatment::Ungated, "{line}");
     }
 }
 
@@ -115,9 +120,8 @@ fn no_route_is_offered_on_a_path_that_the_policy_has_since_refused() {
 #[test]
 fn no_route_is_offered_for_a_denied_request_or_a_query_that_chooses_the_operation() {
     let policy = policy(&drafted());
-    let Decision { treatment: Treatment::Gated(gated), group, .. } =
-        decide(&policy, "POST /Pr1/merge")
-    else {
+    let Routed { decision, group, .. } = decide(&policy, "POST /Pr1/merge");
+    let Treatment::Gated(gated) = decision.to_treatment() else {
         panic!("not held");
     };
     let denied = [gated.operation(Principal::parse("tokens:proxy").expect("a name"), None)];

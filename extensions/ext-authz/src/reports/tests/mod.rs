@@ -3,7 +3,7 @@ use approval_policy::{
     Policy,
     test_util::{POLICY, backend, decide, decide_with, enforcing, policy},
 };
-use approval_routes::{Treatment, decision::Decision};
+use approval_routes::{Treatment, decision::Routed};
 use jiff::Timestamp;
 
 use super::{
@@ -39,8 +39,8 @@ fn slashes_in_the_last_field_do_not_escape_an_enforced_route() {
     let pasted = toml(&report(&observed, &observed, &[&lines[0]]));
     for more in ["", &pasted] {
         let policy = policy(&(POLICY.replace("#branch", "enforce = true") + more));
-        assert!(lines.iter().all(|line| !decide(&policy, line).is_waived), "{more}");
-        assert!(decide(&policy, "GET /api/repos/a/b/branches/feature/x").is_waived);
+        assert!(lines.iter().all(|line| !decide(&policy, line).decision.is_waived()), "{more}");
+        assert!(decide(&policy, "GET /api/repos/a/b/branches/feature/x").decision.is_waived());
     }
 }
 
@@ -74,7 +74,7 @@ fn pasted_suggestions_allow_the_reads_and_hold_the_writes() {
             before.actions().iter().all(|(name, rule)| pasted.actions().get(name) == Some(rule))
         );
         for line in lines {
-            let treatment = decide(&pasted, line).treatment;
+            let treatment = decide(&pasted, line).decision.to_treatment();
             let is_read = line.starts_with("GET") || line.starts_with("HEAD");
             match treatment {
                 Treatment::Ungated => assert!(is_read, "{line}"),
@@ -152,8 +152,11 @@ fn pasted_suggestions_open_no_way_to_what_is_enforced() {
         ("#tool", "tool db.drop_table", "tool db.drop_table"),
     ] {
         let pasted = with_suggestions(&POLICY.replace(marker, "enforce = true"), seen);
-        let decision = decide(&pasted, later);
-        assert!(!decision.is_waived && decision.treatment != Treatment::Ungated, "{seen}");
+        let routed = decide(&pasted, later);
+        assert!(
+            !routed.decision.is_waived() && routed.decision.to_treatment() != Treatment::Ungated,
+            "{seen}"
+        );
     }
 }
 
@@ -169,7 +172,7 @@ fn suggestions_allow_no_write_no_gated_read_and_not_every_path() {
         (export, "GET /admin/A%2FB", "GET /admin/export%2Fall"),
     ] {
         let pasted = with_suggestions(&format!("{POLICY}{more}"), seen);
-        assert_ne!(decide(&pasted, later).treatment, Treatment::Ungated, "{seen}");
+        assert_ne!(decide(&pasted, later).decision.to_treatment(), Treatment::Ungated, "{seen}");
     }
 }
 
@@ -179,7 +182,9 @@ fn suggestion_for_a_longer_path_keeps_the_wait_of_its_route() {
     let text = POLICY.replace("[backends.git]", "[backends.git]\nwait = \"45s\"");
     for (key, millis) in [("", 45_000), ("wait = \"0s\"", 0), ("wait = \"1500ms\"", 1_500)] {
         let pasted = with_suggestions(&text.replace("#branch", key), line);
-        let Treatment::Gated(gated) = decide(&pasted, line).treatment else { panic!("{key}") };
+        let Treatment::Gated(gated) = decide(&pasted, line).decision.to_treatment() else {
+            panic!("{key}")
+        };
         assert_eq!(gated.wait.within(None).as_millis(), millis, "{key}");
     }
 }
