@@ -7,9 +7,10 @@ use prost::Message;
 use tonic_prost_build::{Config, configure};
 
 /// These import the other files of the API.
-const CONTRACT: [&str; 5] = [
+const CONTRACT: [&str; 6] = [
     "approvals/v1/approval_service.proto",
     "approvals/v1/errors.proto",
+    "approvals/v1/http_checks.proto",
     "approvals/v1/workspaces.proto",
     "approvals/v1alpha/reports.proto",
     "approvals/v1alpha/tool_calls.proto",

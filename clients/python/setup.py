@@ -17,7 +17,8 @@ class BuildWithContract(build_py):
         super().run()
         package = Path("src" if self.editable_mode else self.build_lib) / "approval_client/proto"
         package.mkdir(exist_ok=True)
-        files = sorted(Path("proto", CONTRACT).glob("*.proto"))
+        # Only proxies call HttpCheckService.
+        files = sorted(file for file in Path("proto", CONTRACT).glob("*.proto") if file.stem != "http_checks")
         with TemporaryDirectory() as out:
             protoc = [sys.executable, "-m", "grpc_tools.protoc", "-Iproto", f"--python_out={out}", f"--pyi_out={out}"]
             subprocess.run([*protoc, *files], check=True)

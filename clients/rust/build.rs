@@ -2,18 +2,13 @@
 
 use tonic_prost_build::{Config, configure};
 
-const SERVICES: [&str; 3] = [
-    "approvals/v1/approval_service.proto",
-    "approvals/v1/workspaces.proto",
-    "envoy/service/auth/v3/external_auth.proto",
-];
+const SERVICES: [&str; 2] =
+    ["approvals/v1/approval_service.proto", "approvals/v1/workspaces.proto"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto/approvals");
-    println!("cargo:rerun-if-changed=proto/envoy");
     let mut config = Config::new();
     config.extern_path(".approvals.v1", "::approval_api::proto");
-    config.extern_path(".envoy.service.auth.v3", "::approval_api::proto::envoy");
     let descriptors = protox::compile(SERVICES, ["proto"])?;
     configure().build_server(false).compile_fds_with_config(descriptors, config)?;
     Ok(())

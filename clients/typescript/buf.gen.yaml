@@ -3,6 +3,8 @@ version: v2
 inputs:
   - directory: proto
     paths: [proto/approvals/v1]
+    # Only proxies call this service.
+    exclude_paths: [proto/approvals/v1/http_checks.proto]
   - directory: errors
 plugins:
   - local: node_modules/.bin/protoc-gen-es

@@ -12,9 +12,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     use prost::Message;
 
     /// These import the other files of the API.
-    const PROTO_FILES: [&str; 5] = [
+    const PROTO_FILES: [&str; 6] = [
         "approvals/v1/approval_service.proto",
         "approvals/v1/errors.proto",
+        "approvals/v1/http_checks.proto",
         "approvals/v1/workspaces.proto",
         "approvals/v1alpha/reports.proto",
         "approvals/v1alpha/tool_calls.proto",
@@ -40,7 +41,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Contexts stay encoded: see src/proto/object.rs.
     config.extern_path(".google.protobuf.Struct", "crate::proto::Struct");
     // Bodies and headers of requests are read without a copy.
-    config.bytes([".envoy.service.auth.v3"]);
+    config.bytes([
+        ".envoy.service.auth.v3",
+        ".approvals.v1.CheckHttpRequestRequest",
+        ".approvals.v1.HttpHeader",
+    ]);
     config.compile_fds(protox::compile(PROTO_FILES.into_iter().chain([ENVOY]), ["proto"])?)?;
     Ok(())
 }

@@ -28,7 +28,8 @@ groups:
           summary: Servers cannot connect to the database.
           runbook: docs/guides/runbook.md#approvalauthoritydatabaseunreachable
       - alert: ApprovalAuthorityCallsFail
-        expr: sum by (cluster, namespace, job) (rate(grpc_server_handled_total{grpc_service=~"approvals[.].+",grpc_code=~"Unavailable|Unknown|DataLoss"}[5m])) / sum by (cluster, namespace, job) (rate(grpc_server_handled_total{grpc_service=~"approvals[.].+"}[5m])) > 0.05
+        # A proxy also checks its ungated requests, which would hide the failures of other calls.
+        expr: sum by (cluster, namespace, job) (rate(grpc_server_handled_total{grpc_service=~"approvals[.].+",grpc_method!="CheckHttpRequest",grpc_code=~"Unavailable|Unknown|DataLoss"}[5m])) / sum by (cluster, namespace, job) (rate(grpc_server_handled_total{grpc_service=~"approvals[.].+",grpc_method!="CheckHttpRequest"}[5m])) > 0.05
         for: 5m
         labels:
           severity: critical

@@ -106,6 +106,8 @@ tests:
     input_series:
       - series: 'grpc_server_handled_total{cluster="eu",namespace="production",job="approvals",grpc_type="unary",grpc_service="approvals.v1.ApprovalService",grpc_method="Decide",grpc_code="OK"}'
         values: '0+90x30'
+      - series: 'grpc_server_handled_total{cluster="eu",namespace="production",job="approvals",grpc_type="unary",grpc_service="approvals.v1.HttpCheckService",grpc_method="CheckHttpRequest",grpc_code="OK"}'
+        values: '0+9000x30'
       - series: 'grpc_server_handled_total{cluster="eu",namespace="production",job="approvals",grpc_type="unary",grpc_service="approvals.v1alpha.ToolCallService",grpc_method="CheckToolCall",grpc_code="Unavailable"}'
         values: '0+1x10 10+10x20'
       - series: 'grpc_server_handled_total{cluster="eu",namespace="staging",job="approvals",grpc_type="unary",grpc_service="approvals.v1.ApprovalService",grpc_method="Decide",grpc_code="OK"}'

@@ -15,6 +15,7 @@ use approval_notify::{Delays, EndpointGroup, Notifier};
 use approval_service::{
     proto::{
         envoy::authorization_server::AuthorizationServer,
+        http_check_service_server::HttpCheckServiceServer,
         v1alpha::{
             report_service_server::ReportServiceServer,
             tool_call_service_server::ToolCallServiceServer,
@@ -90,6 +91,10 @@ fn add_proxy_checks(server: &mut Server, counts: TrafficCounts, proxy: Proxy) {
     );
     server.add_service(
         AuthorizationServer::from_arc(checks.clone()).max_decoding_message_size(MAX_REQUEST_BYTES),
+    );
+    server.add_service(
+        HttpCheckServiceServer::from_arc(checks.clone())
+            .max_decoding_message_size(MAX_REQUEST_BYTES),
     );
     server.set_check_handler(forward_auth::handler(checks));
     server.add_background_task(traffic.clone().run());

@@ -20,6 +20,7 @@ use prost_types::{
 };
 use serde_json::Value;
 
+pub use self::services::http_check_service_server;
 // Private, so that an extension cannot call a gRPC handler with the caller of another call.
 pub(crate) use self::services::*;
 

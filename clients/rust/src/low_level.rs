@@ -58,7 +58,7 @@ impl Gate {
         self.call_service(wait, message, send).await
     }
 
-    /// Like [`Gate::call`] for a call that can wait, such as Envoy's `Check`.
+    /// Like [`Gate::call`] for a call that can wait, such as `CheckToolCall`.
     ///
     /// The call may wait up to `wait`, at most a minute, in addition to the gate's deadline.
     /// `request` builds the message for each attempt from the part of `wait` that is left.

@@ -1,11 +1,6 @@
-//! What the authority's responses to a check add to Envoy's messages. The built-in proxy and the
-//! MCP wrapper read them.
+//! The headers and error bodies that the authority, the built-in proxy and the MCP wrapper share.
 
-use prost::Message;
-use prost_types::{Struct, Value};
 use serde_json::json;
-
-use crate::proto::envoy::CheckResponse;
 
 /// The header that tells the backend which approval was used. Senders cannot set it.
 pub const APPROVAL_ID_HEADER: &str = "x-approval-id";
@@ -13,54 +8,8 @@ pub const APPROVAL_ID_HEADER: &str = "x-approval-id";
 /// The header with the label of a [`RejectionKind`].
 pub const STATUS_HEADER: &str = "x-approval-status";
 
-/// The field of a response's `dynamic_metadata` with the namespace of the consumed approval.
-pub const NAMESPACE_FIELD: &str = "namespace";
-
 /// The longest warning. It shares the 2,000 characters of a reason with the requester's own reason.
 pub const MAX_WARNING_CHARS: usize = 600;
-
-/// A boolean field of a response's `dynamic_metadata`. A flag that is missing is false.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Flag {
-    /// No other request can pass on the approval that this check has consumed.
-    Exclusive,
-    /// The approved request is a GraphQL operation, so its result is in the response's body.
-    Graphql,
-    /// The request is pending, and its route lets it wait for the decision.
-    MayWait,
-    /// The check had only the headers, and the decision needs the body.
-    NeedsBody,
-    /// The check has failed, but may have consumed an approval.
-    OutcomeUnknown,
-    /// The approved request calls an MCP tool, so its HTTP status does not show a success.
-    ToolCall,
-    /// The request may open a WebSocket.
-    WebSocket,
-}
-
-impl Flag {
-    fn field(self) -> &'static str {
-        match self {
-            Self::Exclusive => "exclusive",
-            Self::Graphql => "graphql",
-            Self::MayWait => "may_wait",
-            Self::NeedsBody => "needs_body",
-            Self::OutcomeUnknown => "outcome_unknown",
-            Self::ToolCall => "tool_call",
-            Self::WebSocket => "websocket",
-        }
-    }
-
-    pub fn entry(self) -> (String, Value) {
-        (self.field().to_owned(), true.into())
-    }
-
-    pub fn is_set(self, response: &CheckResponse) -> bool {
-        let metadata = response.dynamic_metadata.as_ref();
-        let metadata = metadata.and_then(|metadata| Struct::decode(metadata.as_encoded()).ok());
-        metadata.is_some_and(|all| all.fields.get(self.field()) == Some(&true.into()))
-    }
-}
 
 /// The form of an error body. Some clients print an error only in the form of their own API.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,11 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::{
-    escape::Sentence,
-    ext_authz::{Flag, RejectionKind},
-    names::Namespace,
-};
+use approval_api::{escape::Sentence, ext_authz::RejectionKind, names::Namespace};
 use approval_core::{
     approval::{Operation, State, gate::Consumes},
     error::Error,
@@ -22,7 +18,7 @@ use super::{
     AuthorizationService,
     observe::{CountOnDrop, gate_outcome},
     other_headers::variants,
-    response::{ApprovalSummary, Hints, Pass, Rejection},
+    response::{ApprovalSummary, Hints, Outcome, Pass, Rejection},
     wait::{self, Waiting},
 };
 use crate::traffic::CheckedRequest;
@@ -48,7 +44,7 @@ impl AuthorizationService {
         deadline: Option<Duration>,
         slot: &Arc<CallSlot>,
         counted: &mut Option<CheckedRequest>,
-    ) -> Result<Pass, Rejection> {
+    ) -> Outcome {
         // A client that changes a header on every retry creates a new request each time. Refuse the
         // call once too many such requests are pending.
         if call.consumes.named().is_none()
@@ -65,7 +61,7 @@ impl AuthorizationService {
                     "too many pending requests differ only in these headers: {}",
                     Sentence(&names)
                 );
-                return Err(Rejection::plain(RejectionKind::Refused, why));
+                return Outcome::Reject(Rejection::plain(RejectionKind::Refused, why));
             }
         }
         // If the client disconnects during the wait, this future is dropped. The guard then counts
@@ -97,23 +93,23 @@ impl AuthorizationService {
             Ok(GateAnswer::Execute { approval, .. }) => {
                 let retry_may_pass = idempotent && !has_proxy_key && call.key.is_some();
                 let approval = approval.as_ref().map(ApprovalSummary::of);
-                return Ok(Pass {
+                return Outcome::Pass(Pass {
                     approval,
                     is_exclusive: !retry_may_pass,
                     upgrade: Upgrade::Forbidden,
                 });
             }
             Ok(GateAnswer::Ready { approval, .. }) => {
-                return Err(Rejection::ready(approval.as_ref()));
+                return Outcome::Ready(approval.as_ref().map(ApprovalSummary::of));
             }
             Ok(GateAnswer::Denied { approval, retry_after }) => {
-                return Err(Rejection::denied(&approval, retry_after));
+                return Outcome::Reject(Rejection::denied(&approval, retry_after));
+            }
+            Ok(GateAnswer::Pending { approval, .. }) if should_wait => {
+                return Outcome::Wait { approval_id: approval.id };
             }
             Ok(GateAnswer::Pending { approval, url, blocked_reason }) => {
                 let pending = Rejection::pending(&approval, url, blocked_reason);
-                if should_wait {
-                    return Err(pending.with(Flag::MayWait));
-                }
                 // The approval can be megabytes long, and the next read may wait for a connection.
                 drop(approval);
                 let ParsedRequire { namespace, operation, proxied, .. } = &call;
@@ -129,15 +125,15 @@ impl AuthorizationService {
                 {
                     counted.set_differing_headers(&hints.other_headers);
                 }
-                return Err(pending.with_hints(hints));
+                return Outcome::Reject(pending.with_hints(hints));
             }
             // A repeated request id means that the proxy is retrying its own check, so the backend
             // has not received the request. Don't tell the sender that it was let through.
             Err(Error::StoppedAfterUse { id, by, reason }) if has_proxy_key => {
-                return Err(Error::Stopped { id, by, reason }.into());
+                return Outcome::Reject(Error::Stopped { id, by, reason }.into());
             }
             Err(Error::RefusedAfterUse { reason }) if has_proxy_key => {
-                return Err(Error::Refused { reason }.into());
+                return Outcome::Reject(Error::Refused { reason }.into());
             }
             Err(Error::RefusedAfterUse { reason }) => {
                 format!("the policy now refuses it ({reason}), and {}", let_through("an earlier"))
@@ -147,15 +143,15 @@ impl AuthorizationService {
             }
             Err(Error::IdempotencyKeyReused) => let_through("a different"),
             Err(Error::NotApproved(state)) if asked.named().is_none() => {
-                return Err(wait::ended(state));
+                return Outcome::Reject(wait::ended(state));
             }
             Err(Error::NotApproved(State::Consumed)) => {
                 "an identical request was let through".to_owned()
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Outcome::Reject(error.into()),
         };
         let earlier = self.approvals.earlier_approval(&caller, &call).await;
-        Err(Rejection::repeated(why_repeated, earlier.as_ref()))
+        Outcome::Reject(Rejection::repeated(why_repeated, earlier.as_ref()))
     }
 
     /// The differing headers, if a held request differs from an open approval only in its headers.

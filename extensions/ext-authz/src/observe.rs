@@ -18,7 +18,7 @@ use approval_service::{
 
 use super::{
     AuthorizationService,
-    response::{Pass, Rejection},
+    response::{Outcome, Pass, Rejection},
     stops::Sender,
 };
 use crate::traffic::{CheckedRequest, Traffic};
@@ -75,7 +75,7 @@ impl AuthorizationService {
         Observed { call, sender, workspaces, ignores_case, upgrade }: Observed,
         caller: &Caller,
         counted: Option<&mut CheckedRequest>,
-    ) -> Result<Result<Pass, Rejection>, Error> {
+    ) -> Result<Outcome, Error> {
         let stops = self.approvals.stops();
         let of_sender = |active: &StopsByNamespace| sender.stops(caller, active);
         let stop = match &workspaces {
@@ -101,9 +101,9 @@ impl AuthorizationService {
         }
         caller.check_again()?;
         Ok(if is_stopped {
-            Err(Rejection::stopped())
+            Outcome::Reject(Rejection::stopped())
         } else {
-            Ok(Pass { upgrade, ..Pass::default() })
+            Outcome::Pass(Pass { upgrade, ..Pass::default() })
         })
     }
 

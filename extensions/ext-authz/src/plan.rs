@@ -1,10 +1,6 @@
 //! Matches a proxy's request against the policy: it passes, is refused, or needs the gate.
 
-use std::{
-    borrow::Cow,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use approval_api::{
     digest::sha256_hex,
@@ -13,23 +9,23 @@ use approval_api::{
 };
 use approval_core::{approval::gate::Consumes, error::Error, traffic::TrafficOutcome};
 use approval_routes::{
-    BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Settings, Transport, Wait,
+    GatedRequest, HEADER_SEPARATOR, HttpRequest, Settings, Wait,
     backend::{Backend, extensions::Extensions},
     decision::{CallKind, Decision, Routed, Waived},
 };
 use approval_service::{
     extension::{StopsByNamespace, auth::Caller},
-    proto::envoy::{self, HeaderValue},
     rpc::require::ParsedRequire,
     transport::{auth_layer, http_checks::IDEMPOTENCY_KEY_HEADER},
 };
 
 use super::{
-    AuthorizationService, ProxyCheck, Reply,
+    AuthorizationService,
     ask::Ask,
     backend::named_backend,
+    check::{Protocol, ProxyCheck, Subject},
     observe::Observed,
-    response::{self, Pass, Rejection, ResponseFormat, UPGRADE_HEADER},
+    response::{self, Outcome, Pass, Rejection, Reply, ResponseFormat, UPGRADE_HEADER},
     traffic::CheckedRequest,
     user::user,
     wait::Waiting,
@@ -37,7 +33,7 @@ use super::{
 
 /// The next step for a request that was matched against the policy.
 pub(super) enum Step {
-    Respond(Result<Pass, Rejection>),
+    Respond(Outcome),
     /// Let it pass although it is gated or refused, unless it is stopped.
     Observe(Box<Observed>),
     Ask(Box<Ask>),
@@ -53,8 +49,8 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    fn uncounted(rejection: Rejection, reply: Reply) -> Self {
-        Self { step: Step::Respond(Err(rejection)), reply, counted: None }
+    fn uncounted(outcome: Outcome, reply: Reply) -> Self {
+        Self { step: Step::Respond(outcome), reply, counted: None }
     }
 }
 
@@ -76,44 +72,39 @@ impl AuthorizationService {
         caller: &Caller,
         stops: Result<Arc<StopsByNamespace>, Error>,
     ) -> Result<Plan, Error> {
-        let ProxyCheck { attributes, stdio, sent, extensions, .. } = check;
-        let http = attributes.request.as_ref().and_then(|request| request.http.as_ref());
-        let headers = http.map(headers).unwrap_or_default();
+        let ProxyCheck { protocol, subject, extensions, .. } = check;
+        let headers = subject.headers();
         let mut headers: Vec<(&str, &str)> =
             headers.iter().map(|(name, value)| (&**name, &**value)).collect();
         let removed = response::removed(&headers);
         // Some clients send `Upgrade: h2c` with every request. If the proxy removes that header,
         // ignore it, because an unexpected header keeps the policy's `allow` cases from matching.
-        headers.retain(|header| !(check.removes_headers && *header == (UPGRADE_HEADER, "h2c")));
-        let request = match (stdio, http) {
-            (Some(stdio), _) => HttpRequest::stdio(stdio.line.as_bytes()),
-            (None, Some(http)) => self.request(http, &headers, *sent),
-            (None, None) => return Err(Error::invalid("attributes.request.http", "is missing")),
-        };
+        headers
+            .retain(|header| !(protocol.removes_headers() && *header == (UPGRADE_HEADER, "h2c")));
+        let request = subject.request(&headers);
         let has_key = request.header(IDEMPOTENCY_KEY_HEADER).is_some();
         let reply = Reply { format: self.format(&request), removed, has_key };
         let backend = match named_backend(extensions, caller, &self.proxy.on_behalf_of) {
             Ok(backend) => backend,
-            Err(rejection) => return Ok(Plan::uncounted(rejection, reply)),
+            Err(rejection) => return Ok(Plan::uncounted(Outcome::Reject(rejection), reply)),
         };
         let settings = self.settings(check);
-        let routed = if extensions.headers_only {
-            backend.decide_by_headers(&request, &settings)
-        } else {
-            Some(backend.decide(&request, &settings))
+        let routed = match subject {
+            Subject::HttpHead(_) => backend.decide_by_headers(&request, &settings),
+            Subject::Http(_) | Subject::Stdio(_) => Some(backend.decide(&request, &settings)),
         };
         let Some(routed) = routed else {
-            return Ok(Plan::uncounted(Rejection::needs_body(), reply));
+            return Ok(Plan::uncounted(Outcome::NeedsBody, reply));
         };
         let incoming =
             BackendRequest { check, caller, backend, request: &request, settings: &settings };
         self.choose_step(incoming, routed, reply, stops)
     }
 
-    fn settings(&self, ProxyCheck { stdio, extensions, .. }: &ProxyCheck) -> Cow<'_, Settings> {
+    fn settings(&self, ProxyCheck { subject, extensions, .. }: &ProxyCheck) -> Cow<'_, Settings> {
         let mut settings = Cow::Borrowed(&self.proxy.requests);
         // An MCP message from stdio is never truncated, however long it is.
-        if stdio.is_some() {
+        if let Subject::Stdio(_) = subject {
             settings.to_mut().max_body_bytes = usize::MAX;
         }
         // This proxy names the user in the check itself. It need not set the header in
@@ -154,12 +145,12 @@ impl AuthorizationService {
                 if let Some(stop) = stops.iter().find(|stop| stop.is_everywhere()) {
                     self.log_stopped(stop, caller, None);
                     counted.set_outcome(TrafficOutcome::Stopped, None);
-                    Step::Respond(Err(Rejection::stopped()))
+                    Step::Respond(Outcome::Reject(Rejection::stopped()))
                 } else {
-                    Step::Respond(Ok(Pass { upgrade, ..Pass::default() }))
+                    Step::Respond(Outcome::Pass(Pass { upgrade, ..Pass::default() }))
                 }
             }
-            Decision::Refuse(refusal) => Step::Respond(Err(refusal.into())),
+            Decision::Refuse(refusal) => Step::Respond(Outcome::Reject(refusal.into())),
             Decision::Observe(Waived::Refuse(_), upgrade) => {
                 let sender = self.sender(backend, request, check, caller, stops?.as_ref());
                 Step::Observe(Box::new(Observed::new(backend, None, sender, upgrade)))
@@ -178,7 +169,8 @@ impl AuthorizationService {
                 let undeclared = gated.undeclared.clone();
                 // An MCP client gives up without disconnecting, so its call could run unnoticed.
                 let wait = if is_tool_call { Wait::default() } else { gated.wait };
-                let waiting = Waiting { wait, is_separate: check.extensions.separate_wait };
+                let is_separate = check.protocol == Protocol::CheckHttpRequest;
+                let waiting = Waiting { wait, is_separate };
                 match self.gate_call(incoming, *gated) {
                     Ok(call) => {
                         let ChosenKey { key, is_from_proxy: has_proxy_key } =
@@ -189,7 +181,7 @@ impl AuthorizationService {
                     }
                     Err(refused) => {
                         counted.set_outcome(TrafficOutcome::Refused, Some(refused.rule()));
-                        Step::Respond(Err(refused))
+                        Step::Respond(Outcome::Reject(refused))
                     }
                 }
             }
@@ -205,34 +197,6 @@ impl AuthorizationService {
                 self.proxy.pending_status,
                 ErrorFormat::of(|name| request.header(name)),
             ),
-        }
-    }
-
-    fn request<'a>(
-        &self,
-        http: &'a envoy::HttpRequest,
-        headers: &'a [(&'a str, &'a str)],
-        sent: BodySent,
-    ) -> HttpRequest<'a> {
-        if !http.body.is_empty() && !self.has_warned_of_text_bodies.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                "a proxy sends bodies as text, so two bodies that are not UTF-8 can look alike: set pack_as_bytes"
-            );
-        }
-        HttpRequest {
-            method: &http.method,
-            host: &http.host,
-            // Prefer the raw `:path` header, because `http.path` cannot hold bytes above 127.
-            target: match http.header_map {
-                Some(_) => headers.iter().find(|(name, _)| *name == ":path").map(|(_, path)| *path),
-                None => None,
-            }
-            .unwrap_or(&http.path),
-            headers,
-            body: if http.body.is_empty() { &http.raw_body } else { http.body.as_bytes() },
-            // agentgateway marks a partial body with size -1 instead of a header.
-            sent: if http.size == -1 { BodySent::Part } else { sent },
-            transport: Transport::Http,
         }
     }
 
@@ -259,9 +223,9 @@ impl AuthorizationService {
         let operation = gated.operation(caller.principal().clone(), on_behalf_of);
         let proxied = Some(gated.proxied());
         let GatedRequest { namespace, reason, .. } = gated;
-        let (reason, wait) = match &check.stdio {
-            Some(stdio) => (stdio.reason(reason)?, stdio.wait),
-            None => (reason, Duration::ZERO),
+        let (reason, wait) = match &check.subject {
+            Subject::Stdio(stdio) => (stdio.reason(reason)?, stdio.wait),
+            Subject::Http(_) | Subject::HttpHead(_) => (reason, Duration::ZERO),
         };
         Ok(ParsedRequire {
             namespace,
@@ -318,29 +282,6 @@ fn idempotency_key(owner: &str, key: &str) -> Result<IdempotencyKey, Rejection> 
 
 fn gate_key(owner: &str, key: &str) -> Result<IdempotencyKey, Error> {
     IdempotencyKey::parse(sha256_hex(format!("{owner}\0{key}"))).map_err(Error::internal)
-}
-
-/// The headers of a request, by name.
-fn headers(http: &envoy::HttpRequest) -> Vec<(Cow<'_, str>, Cow<'_, str>)> {
-    let mut headers: Vec<_> =
-        http.headers.iter().map(|header| (text(&header.key), text(&header.value))).collect();
-    // With `encode_raw_headers`, a name can occur several times.
-    let raw = http.header_map.iter().flat_map(|map| &map.headers);
-    for HeaderValue { key, value, raw_value } in raw {
-        let value = if raw_value.is_empty() { Cow::from(value) } else { text(raw_value) };
-        let separator = if key == "cookie" { "; " } else { HEADER_SEPARATOR };
-        match headers.iter_mut().find(|(name, _)| name == key) {
-            Some((_, values)) => *values = format!("{values}{separator}{value}").into(),
-            None => headers.push((key.into(), value)),
-        }
-    }
-    headers
-}
-
-/// Decodes UTF-8, replacing invalid bytes.
-pub(super) fn text(bytes: &[u8]) -> Cow<'_, str> {
-    // The strict check is much faster.
-    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::from)
 }
 
 #[cfg(test)]

@@ -200,7 +200,7 @@ fn calls() -> Vec<MethodSpec> {
     let files = || set.file.iter().filter(|file| file.package().starts_with("approvals."));
     let methods = files()
         .flat_map(|file| &file.service)
-        .filter(|service| service.name() != "ToolCallService")
+        .filter(|service| !["HttpCheckService", "ToolCallService"].contains(&service.name()))
         .flat_map(|service| service.method.iter().map(move |method| (service.name(), method)));
     let calls = methods.map(|(service, method)| {
         let (package, input) = method.input_type()[1..].rsplit_once('.').unwrap();

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use approval_client::proto::{
     self, ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
-    Workspace, approval_service_client::ApprovalServiceClient,
+    Workspace, approval_service_client::ApprovalServiceClient, check_http_request_response::Answer,
     workspace_service_client::WorkspaceServiceClient,
 };
 use approval_service::proto::{
@@ -15,10 +15,12 @@ use approval_service::proto::{
 };
 use tonic::{
     Code, Request, Status,
+    client::Grpc,
     metadata::{Ascii, MetadataValue},
     service::{Interceptor, interceptor::InterceptedService},
     transport::{Channel, Endpoint},
 };
+use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 
 use crate::{
@@ -117,6 +119,8 @@ pub struct Caller {
     pub workspaces: WorkspaceServiceClient<InterceptedService<Channel, Credential>>,
     pub reports: ReportServiceClient<InterceptedService<Channel, Credential>>,
     pub tool_calls: ToolCallServiceClient<InterceptedService<Channel, Credential>>,
+    /// For the service that the client library omits.
+    grpc: Grpc<InterceptedService<Channel, Credential>>,
     pub authorization: AuthorizationClient<InterceptedService<Channel, Credential>>,
 }
 
@@ -165,6 +169,7 @@ impl Caller {
             workspaces: WorkspaceServiceClient::with_interceptor(channel.clone(), with.clone()),
             reports: ReportServiceClient::with_interceptor(channel.clone(), with.clone()),
             tool_calls: ToolCallServiceClient::with_interceptor(channel.clone(), with.clone()),
+            grpc: Grpc::new(InterceptedService::new(channel.clone(), with.clone())),
             authorization: AuthorizationClient::with_interceptor(channel, with),
         }
     }
@@ -185,6 +190,17 @@ impl Caller {
         request: RequireApprovalRequest,
     ) -> Result<RequireApprovalResponse, Status> {
         Ok(self.approvals.clone().require_approval(request).await?.into_inner())
+    }
+
+    pub async fn check_http(
+        &self,
+        check: proto::CheckHttpRequestRequest,
+    ) -> Result<Answer, Status> {
+        let mut grpc = self.grpc.clone();
+        grpc.ready().await.unwrap();
+        let path = "/approvals.v1.HttpCheckService/CheckHttpRequest".parse().unwrap();
+        let codec = ProstCodec::<_, proto::CheckHttpRequestResponse>::default();
+        Ok(grpc.unary(Request::new(check), path, codec).await?.into_inner().answer.unwrap())
     }
 
     pub async fn decide(&self, id: &str, decision: Decision) -> Result<proto::Approval, Status> {

@@ -1,20 +1,18 @@
-//! The calls to `Check`. A check either may consume an approval or waits for a decision, never
-//! both: the first kind must be finished, and the second must end when its client disconnects.
+//! The calls to `CheckHttpRequest`. A check either may consume an approval or waits for a decision,
+//! never both: the first kind must be finished, and the second must end when its client leaves.
 
 use std::{error::Error as _, iter::successors, time::Duration};
 
-use approval_api::{
-    escape::Sentence,
-    ext_authz::{Flag, RejectionKind, STATUS_HEADER},
-    names::BackendName,
-};
+use approval_api::{escape::Sentence, ext_authz::RejectionKind, names::BackendName};
 use approval_client::{
     Error,
-    proto::envoy::{self, AttributeContext, CheckRequest, CheckResponse, OkHttpResponse},
+    proto::{
+        CheckHttpRequestRequest,
+        check_http_request_response::{self as answer, Answer, Forward},
+    },
     reason,
 };
 use approval_core::approval::gate::Consumes;
-use approval_routes::backend::extensions::Extensions;
 use approval_runtime::telemetry::outage::Outage;
 use http::HeaderName;
 use tokio::time::{Instant, sleep};
@@ -22,6 +20,7 @@ use tonic::ConnectError;
 use tonic_types::StatusExt;
 use uuid::Uuid;
 
+use self::generated::http_check_service_client::HttpCheckServiceClient;
 use super::{
     grpc::Deadline,
     record::{METRICS, RequestRecord},
@@ -30,8 +29,13 @@ use super::{
 };
 use crate::{
     authority::Authority,
-    check_call::{self, ConsumedApproval, Decision, approval_id, header},
+    check_call::{ConsumedApproval, with_namespace},
 };
+
+#[allow(clippy::all, clippy::unwrap_used)]
+mod generated {
+    tonic::include_proto!("approvals.v1");
+}
 
 /// The authority waits 10 s for its database, and up to 30 s more for a commit that is in doubt.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
@@ -53,20 +57,18 @@ pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(5);
 
 pub(super) struct Checker {
     pub(super) authority: Authority,
-    /// The context extensions that every check sends.
-    extensions: Extensions,
+    backend: BackendName,
+    /// Empty if the backend gets no header with the user.
+    user_header: String,
     outage: Outage,
 }
 
 pub(super) enum Checked {
     /// The request needs no approval.
-    Allowed {
-        changes: OkHttpResponse,
-        may_upgrade: bool,
-    },
+    Allowed(Forward),
     /// `is_exclusive`: no other request can pass on this approval.
     Approved {
-        changes: OkHttpResponse,
+        changes: Forward,
         approval: ConsumedApproval,
         is_exclusive: bool,
         kind: CallKind,
@@ -93,15 +95,10 @@ impl Checker {
         backend: BackendName,
         user_header: Option<&HeaderName>,
     ) -> Self {
-        let extensions = Extensions {
-            backend: Some(backend.to_string()),
-            user_header: user_header.map(ToString::to_string),
-            separate_wait: true,
-            ..Extensions::default()
-        };
+        let user_header = user_header.map(ToString::to_string).unwrap_or_default();
         let name = format!("the authority at {}", authority.server);
         let outage = Outage::with_recovery_time("authority", name.into(), RECOVERY_TIME);
-        Self { authority, extensions, outage }
+        Self { authority, backend, user_header, outage }
     }
 
     /// A check that may consume an approval, so it must not be cancelled. If its response is lost,
@@ -115,11 +112,11 @@ impl Checker {
         record: &RequestRecord,
     ) -> Checked {
         let mut answer = self.call(request, consumes, CHECK_TIMEOUT).await;
-        let headers_only = request.body.is_unread();
-        if headers_only && answer.as_ref().is_ok_and(|answer| Flag::NeedsBody.is_set(answer)) {
+        let is_unread = request.body.is_unread();
+        if is_unread && matches!(answer, Ok(Some(Answer::NeedsBody(_)))) {
             return Checked::NeedsBody;
         }
-        if headers_only || !is_in_doubt(&answer) {
+        if is_unread || !is_in_doubt(&answer) {
             return answer.map_or_else(|error| Checked::Rejected(rejection(&error)), read);
         }
         let end = Instant::now() + RETRY_TIMEOUT;
@@ -148,38 +145,36 @@ impl Checker {
         let remaining = request.deadline.map_or(WAIT_TIMEOUT, Deadline::remaining);
         let timeout = remaining.clamp(WAIT_MARGIN, WAIT_TIMEOUT);
         let answer = self.call(request, Consumes::PollOnly(approval), timeout).await;
-        match Decision::from(answer.map_err(|error| rejection(&error))?) {
-            Decision::Ready => Ok(()),
-            Decision::Reject(denied) => Err(denied.into()),
-            // A reload has opened the route.
-            Decision::Pass(..) => Ok(()),
-            Decision::Invalid => Err(Rejection::unavailable(INVALID_ANSWER)),
+        match answer.map_err(|error| rejection(&error))? {
+            // After `Forward`, a reload has opened the route. Another check follows either way.
+            Some(Answer::Ready(_) | Answer::Forward(_)) => Ok(()),
+            Some(Answer::Reject(response) | Answer::OutcomeUnknown(response)) => {
+                Err(response.into())
+            }
+            Some(Answer::Wait(_) | Answer::NeedsBody(_)) | None => {
+                Err(Rejection::unavailable(INVALID_ANSWER))
+            }
         }
     }
 
+    /// The answer is `None` if this version does not know it.
     async fn call(
         &self,
         request: &Prepared,
         consumes: Consumes,
         timeout: Duration,
-    ) -> Result<CheckResponse, Error> {
-        let headers_only = request.body.is_unread();
-        let message = || {
-            let extensions = Extensions {
-                user: Some(request.user.clone()),
-                request_id: (!headers_only).then(|| request.id.to_string()),
-                consumes,
-                headers_only,
-                ..self.extensions.clone()
-            };
-            let attributes = AttributeContext {
-                request: Some(envoy::Request { http: Some(request.describe()) }),
-                context_extensions: extensions.to_map(),
-                ..Default::default()
-            };
-            CheckRequest { attributes: Some(attributes) }
+    ) -> Result<Option<Answer>, Error> {
+        let message = || CheckHttpRequestRequest {
+            backend: self.backend.to_string(),
+            user_header: self.user_header.clone(),
+            consume: consumes.may_consume(),
+            approval_id: consumes.named().map(|id| id.to_string()).unwrap_or_default(),
+            ..request.describe()
         };
-        let send = |channel, message| check_call::send(&self.authority, channel, message);
+        let send = |channel, message| async move {
+            let message = with_namespace(&self.authority, message)?;
+            HttpCheckServiceClient::new(channel).check_http_request(message).await
+        };
         let start = Instant::now();
         let mut answer = self.authority.gate.call_service_once(timeout, message, send).await;
         if matches!(&answer, Err(Error::Unavailable(status)) if reason(status) == "CERTIFICATE_EXPIRED")
@@ -196,36 +191,41 @@ impl Checker {
             }
             Err(error) => self.outage.record_refusal(Sentence(&error.to_string())),
         }
-        answer
+        Ok(answer?.answer)
     }
 }
 
 const INVALID_ANSWER: &str = "the authority gave no valid answer";
 
-fn read(response: CheckResponse) -> Checked {
-    let [may_upgrade, is_exclusive, may_wait] =
-        [Flag::WebSocket, Flag::Exclusive, Flag::MayWait].map(|flag| flag.is_set(&response));
-    let kind = if Flag::Graphql.is_set(&response) {
-        CallKind::Graphql
-    } else if Flag::ToolCall.is_set(&response) {
-        CallKind::Tool
-    } else {
-        CallKind::Plain
+/// Reads the answer to a consuming check, and refuses any that it does not understand.
+fn read(answer: Option<Answer>) -> Checked {
+    let checked = match answer {
+        Some(Answer::Forward(changes)) => read_forward(changes),
+        Some(Answer::Wait(wait)) => wait.approval_id.parse().ok().map(Checked::Pending),
+        Some(Answer::Reject(response) | Answer::OutcomeUnknown(response)) => {
+            Some(Checked::Rejected(response.into()))
+        }
+        // These answer only a check that consumes nothing, or that lacks the body.
+        Some(Answer::Ready(_) | Answer::NeedsBody(_)) | None => None,
     };
-    match Decision::from(response) {
-        Decision::Pass(changes, None) => Checked::Allowed { changes, may_upgrade },
-        Decision::Pass(changes, Some(approval)) => {
-            Checked::Approved { changes, approval, is_exclusive, kind }
-        }
-        Decision::Reject(denied) => match approval_id(&denied.headers) {
-            Some(approval) if may_wait => Checked::Pending(approval),
-            Some(_) | None => Checked::Rejected(denied.into()),
-        },
-        // Only a check that consumes nothing can be answered with "ready".
-        Decision::Ready | Decision::Invalid => {
-            Checked::Rejected(Rejection::unavailable(INVALID_ANSWER))
-        }
-    }
+    checked.unwrap_or_else(|| Checked::Rejected(Rejection::unavailable(INVALID_ANSWER)))
+}
+
+fn read_forward(mut changes: Forward) -> Option<Checked> {
+    let Some(consumed) = changes.approval.take() else { return Some(Checked::Allowed(changes)) };
+    let kind = match consumed.call_kind() {
+        answer::CallKind::Plain => CallKind::Plain,
+        answer::CallKind::Graphql => CallKind::Graphql,
+        answer::CallKind::Tool => CallKind::Tool,
+        answer::CallKind::Unspecified => return None,
+    };
+    Some(Checked::Approved {
+        // An approval covers one request, and not the messages of a WebSocket.
+        changes: Forward { may_upgrade: false, ..changes },
+        approval: ConsumedApproval { id: consumed.id.parse().ok()?, namespace: consumed.namespace },
+        is_exclusive: consumed.exclusive,
+        kind,
+    })
 }
 
 /// The details are in the log. They are for the operator, not for the client.
@@ -237,9 +237,9 @@ fn rejection(error: &Error) -> Rejection {
 }
 
 /// Whether a check may have consumed an approval although it does not say so.
-fn is_in_doubt(answer: &Result<CheckResponse, Error>) -> bool {
+fn is_in_doubt(answer: &Result<Option<Answer>, Error>) -> bool {
     match answer {
-        Ok(response) => Flag::OutcomeUnknown.is_set(response),
+        Ok(answer) => matches!(answer, Some(Answer::OutcomeUnknown(_))),
         // The authority's own errors have details, and mean that nothing was consumed.
         Err(Error::Unavailable(status)) => {
             let mut causes = successors(status.source(), |&cause| cause.source());
@@ -251,12 +251,41 @@ fn is_in_doubt(answer: &Result<CheckResponse, Error>) -> bool {
 }
 
 /// Whether a retry may get another answer.
-fn is_unavailable(answer: &Result<CheckResponse, Error>) -> bool {
-    match answer.as_ref().map(|response| Decision::from(response.clone())) {
-        Ok(Decision::Reject(denied)) => {
-            header(&denied.headers, STATUS_HEADER) == Some(RejectionKind::Unavailable.label())
+fn is_unavailable(answer: &Result<Option<Answer>, Error>) -> bool {
+    match answer {
+        Ok(Some(Answer::OutcomeUnknown(_))) => true,
+        Ok(Some(Answer::Reject(response))) => {
+            Rejection::from(response.clone()).is(RejectionKind::Unavailable)
         }
-        Ok(Decision::Pass(..) | Decision::Ready | Decision::Invalid) => false,
+        Ok(_) => false,
         Err(error) => matches!(error, Error::Unavailable(_)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn approved(id: &str, call_kind: i32) -> Option<Answer> {
+        let approval =
+            answer::ConsumedApproval { id: id.to_owned(), call_kind, ..Default::default() };
+        Some(Answer::Forward(Forward { approval: Some(approval), ..Default::default() }))
+    }
+
+    #[test]
+    fn unknown_or_unexpected_answer_is_refused() {
+        let id = Uuid::max().to_string();
+        let plain = answer::CallKind::Plain.into();
+        assert!(matches!(read(approved(&id, plain)), Checked::Approved { .. }));
+        for answer in [
+            None,
+            Some(Answer::Ready(Default::default())),
+            Some(Answer::NeedsBody(Default::default())),
+            Some(Answer::Wait(Default::default())),
+            approved("7", plain),
+            approved(&id, 99),
+        ] {
+            assert!(matches!(read(answer.clone()), Checked::Rejected(_)), "{answer:?}");
+        }
     }
 }

@@ -165,16 +165,16 @@ impl Gateway {
         next: oneshot::Sender<Step>,
     ) {
         let step = match self.checker.check(&exchange.request, consumes, &exchange.record).await {
-            Checked::Allowed { changes, may_upgrade } => {
-                if exchange.request.upgrade.is_some() && !may_upgrade {
+            Checked::Allowed(changes) => {
+                if exchange.request.upgrade.is_some() && !changes.may_upgrade {
                     let request = exchange.record.request();
                     tracing::warn!(%request, "dropped an upgrade, because no route allows this WebSocket");
                 }
-                exchange.request.apply(changes, may_upgrade);
+                exchange.request.apply(changes);
                 Step::Forward(exchange)
             }
             Checked::Approved { changes, approval, is_exclusive, kind } => {
-                exchange.request.apply(changes, false);
+                exchange.request.apply(changes);
                 // Boxed, so that other requests need no memory for it.
                 return Box::pin(self.execute(*exchange, approval, is_exclusive, kind, next)).await;
             }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use approval_api::ext_authz::{APPROVAL_ID_HEADER, ErrorFormat, RejectionKind, STATUS_HEADER};
-use approval_client::proto::envoy::{DeniedHttpResponse, HeaderValueOption};
+use approval_client::proto::{HttpHeader, check_http_request_response::Rejection as HttpRejection};
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 use tonic::{Code, Status, codegen::Bytes};
@@ -158,10 +158,9 @@ impl Rejection {
     }
 }
 
-impl From<DeniedHttpResponse> for Rejection {
-    fn from(DeniedHttpResponse { status, headers, body }: DeniedHttpResponse) -> Self {
-        let status =
-            status.and_then(|status| StatusCode::from_u16(status.code.try_into().ok()?).ok());
+impl From<HttpRejection> for Rejection {
+    fn from(HttpRejection { status, headers, body }: HttpRejection) -> Self {
+        let status = status.try_into().ok().and_then(|status| StatusCode::from_u16(status).ok());
         let mut response = Response::new(Full::from(body));
         *response.status_mut() = status.unwrap_or(StatusCode::FORBIDDEN);
         *response.headers_mut() = headers.into_iter().filter_map(to_header).collect();
@@ -170,7 +169,6 @@ impl From<DeniedHttpResponse> for Rejection {
 }
 
 /// A header that the authority sets. `None` if it is not valid in HTTP.
-pub(super) fn to_header(option: HeaderValueOption) -> Option<(HeaderName, HeaderValue)> {
-    let header = option.header?;
-    Some((header.key.try_into().ok()?, header.value.try_into().ok()?))
+pub(super) fn to_header(header: HttpHeader) -> Option<(HeaderName, HeaderValue)> {
+    Some((header.name.try_into().ok()?, HeaderValue::from_maybe_shared(header.value).ok()?))
 }

@@ -2,7 +2,10 @@
 //! the authority and the backend see the same request.
 
 use approval_api::names::OnBehalfOf;
-use approval_client::proto::envoy::{self, OkHttpResponse};
+use approval_client::proto::{
+    CheckHttpRequestRequest, HttpHeader, check_http_request_request::BodyExtent,
+    check_http_request_response::Forward,
+};
 use approval_routes::is_cgi_alias;
 use approval_runtime::token::TokenHash;
 use http::{
@@ -223,39 +226,42 @@ impl Prepared {
         self.deadline.is_some_and(|deadline| deadline.remaining().is_zero())
     }
 
-    /// The request as `Check` takes it. A repeated header has an entry for each value.
-    pub(super) fn describe(&self) -> envoy::HttpRequest {
-        let headers = self.headers.iter().map(|(name, value)| envoy::HeaderValue {
-            key: name.as_str().to_owned(),
-            value: String::new(),
-            raw_value: Bytes::copy_from_slice(value.as_bytes()),
+    /// The fields of a check that come from the request.
+    pub(super) fn describe(&self) -> CheckHttpRequestRequest {
+        let headers = self.headers.iter().map(|(name, value)| HttpHeader {
+            name: name.as_str().to_owned(),
+            value: Bytes::copy_from_slice(value.as_bytes()),
         });
         let host = self.headers.get(HOST).and_then(|host| host.to_str().ok());
-        envoy::HttpRequest {
+        let body_extent = if self.body.is_unread() {
+            BodyExtent::Unread
+        } else if self.body.is_complete() {
+            BodyExtent::Complete
+        } else {
+            BodyExtent::Truncated
+        };
+        CheckHttpRequestRequest {
+            on_behalf_of: self.user.to_string(),
             method: self.method.as_str().to_owned(),
             host: host.unwrap_or_default().to_owned(),
-            path: self.target.as_str().to_owned(),
-            header_map: Some(envoy::HeaderMap { headers: headers.collect() }),
-            raw_body: self.body.checked(),
-            // -1 marks a partial body. Unlike Envoy's header, the client cannot forge it.
-            size: self
-                .body
-                .complete_length()
-                .and_then(|length| length.try_into().ok())
-                .unwrap_or(-1),
+            target: self.target.as_str().to_owned(),
+            headers: headers.collect(),
+            body: self.body.checked(),
+            body_extent: body_extent.into(),
+            request_id: self.id.to_string(),
             ..Default::default()
         }
     }
 
     /// Makes the changes that the authority asks for, such as setting `x-approval-id`.
-    pub(super) fn apply(&mut self, changes: OkHttpResponse, may_upgrade: bool) {
-        if self.upgrade.take_if(|_| !may_upgrade).is_some() {
+    pub(super) fn apply(&mut self, changes: Forward) {
+        if !changes.may_upgrade && self.upgrade.take().is_some() {
             self.headers.remove(UPGRADE);
         }
-        for name in changes.headers_to_remove {
+        for name in changes.remove_headers {
             self.headers.remove(name);
         }
-        for (name, value) in changes.headers.into_iter().filter_map(to_header) {
+        for (name, value) in changes.set_headers.into_iter().filter_map(to_header) {
             self.headers.insert(name, value);
         }
     }

@@ -1,7 +1,7 @@
 //! The namespace of a request. Clients send it as metadata too, so that a proxy can route the call
 //! without reading the message.
 
-use super::{GetPolicyRequest, PutWorkspaceRequest, envoy::CheckRequest};
+use super::{CheckHttpRequestRequest, GetPolicyRequest, PutWorkspaceRequest, envoy::CheckRequest};
 
 /// The gRPC metadata key.
 pub const NAMESPACE_KEY: &str = "x-approval-namespace";
@@ -43,6 +43,13 @@ impl Namespaced for PutWorkspaceRequest {
 }
 
 impl Namespaced for GetPolicyRequest {
+    fn namespace(&self) -> Option<&str> {
+        None
+    }
+}
+
+/// The route of a request determines its namespace.
+impl Namespaced for CheckHttpRequestRequest {
     fn namespace(&self) -> Option<&str> {
         None
     }

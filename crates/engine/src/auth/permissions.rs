@@ -76,6 +76,9 @@ rpcs! {
         ListWorkspaces: READERS,
         DeleteWorkspace: &[(Admin, Workspaces)],
     }
+    "approvals.v1.HttpCheckService" {
+        CheckHttpRequest: &[(Requester, Workspaces)],
+    }
     "approvals.v1alpha.ReportService" {
         GetStats: READERS,
         GetTraffic: &[(Viewer, Workspaces), (Admin, Workspaces)],

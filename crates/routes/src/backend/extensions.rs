@@ -15,8 +15,6 @@ const USER_HEADER: &str = "user_header";
 const REQUEST_ID: &str = "request_id";
 const APPROVAL_ID: &str = "approval_id";
 const CONSUME: &str = "consume";
-const SEPARATE_WAIT: &str = "separate_wait";
-const HEADERS_ONLY: &str = "headers_only";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Extensions {
@@ -31,11 +29,6 @@ pub struct Extensions {
     pub request_id: Option<String>,
     /// `approval_id` and `consume`. A check that consumes nothing lets no gated request pass.
     pub consumes: Consumes,
-    /// If set, only a check that consumes nothing waits for a decision, because the proxy can
-    /// safely cancel such a check. Other checks ignore the policy's `wait`.
-    pub separate_wait: bool,
-    /// The body of the gRPC call is still to come. The check never reaches the gate.
-    pub headers_only: bool,
 }
 
 impl Extensions {
@@ -78,32 +71,9 @@ impl Extensions {
                 let may_consume = flag.parse().map_err(|_| "must be true or false")?;
                 self.consumes = Consumes::new(self.consumes.named(), may_consume);
             }
-            (SEPARATE_WAIT, flag) => {
-                self.separate_wait = flag.parse().map_err(|_| "must be true or false")?;
-            }
-            (HEADERS_ONLY, flag) => {
-                self.headers_only = flag.parse().map_err(|_| "must be true or false")?;
-            }
             _ => return Err("is not a known key".to_owned()),
         }
         Ok(())
-    }
-
-    /// The map that [`Self::parse`] reads, without the keys that have their default.
-    pub fn to_map(&self) -> HashMap<String, String> {
-        let Self { backend, user, user_header, request_id, consumes, separate_wait, headers_only } =
-            self;
-        let entries = [
-            (BACKEND, backend.clone()),
-            (USER, user.as_ref().map(ToString::to_string)),
-            (USER_HEADER, user_header.clone()),
-            (REQUEST_ID, request_id.clone()),
-            (APPROVAL_ID, consumes.named().map(|id| id.to_string())),
-            (CONSUME, (!consumes.may_consume()).then(|| false.to_string())),
-            (SEPARATE_WAIT, separate_wait.then(|| true.to_string())),
-            (HEADERS_ONLY, headers_only.then(|| true.to_string())),
-        ];
-        entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
     }
 }
 
@@ -116,23 +86,25 @@ mod tests {
     }
 
     #[test]
-    fn extensions_survive_the_wire() {
+    fn every_key_is_read() {
         let id = Uuid::from_u128(7);
-        for consumes in
-            [Consumes::Any, Consumes::Nothing, Consumes::Only(id), Consumes::PollOnly(id)]
-        {
-            let extensions = Extensions {
-                backend: Some("files".to_owned()),
-                user: OnBehalfOf::parse("sam").ok(),
-                user_header: Some("x-user".to_owned()),
-                request_id: Some("r1".to_owned()),
-                consumes,
-                separate_wait: true,
-                headers_only: true,
-            };
-            assert_eq!(Extensions::parse(&extensions.to_map()), Ok(extensions));
-        }
-        assert!(Extensions::default().to_map().is_empty());
+        let parsed = parse(&[
+            ("backend", "files"),
+            ("user", "sam"),
+            ("user_header", "X-User"),
+            ("request_id", "r1"),
+            ("approval_id", &id.to_string()),
+            ("consume", "false"),
+        ]);
+        let expected = Extensions {
+            backend: Some("files".to_owned()),
+            user: OnBehalfOf::parse("sam").ok(),
+            user_header: Some("x-user".to_owned()),
+            request_id: Some("r1".to_owned()),
+            consumes: Consumes::PollOnly(id),
+        };
+        assert_eq!(parsed, Ok(expected));
+        assert_eq!(parse(&[]).unwrap().consumes, Consumes::Any);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The rejection for each refusal of the routes, and for each error of the gate.
 
-use approval_api::ext_authz::{Flag, RejectionKind};
+use approval_api::ext_authz::RejectionKind;
 use approval_core::error::Error;
 use approval_routes::{Refusal, RefusalKind};
 use approval_service::proto::grpc_status;
@@ -40,11 +40,7 @@ impl From<Error> for Rejection {
                 ..Self::plain(RejectionKind::TooMany, why)
             },
             // Every error refuses the request. The arms above only choose a better message.
-            error => Self {
-                flag: (error == Error::OutcomeUnknown).then_some(Flag::OutcomeUnknown),
-                failure: Some(Box::new(error)),
-                ..Self::unavailable(why)
-            },
+            error => Self { failure: Some(Box::new(error)), ..Self::unavailable(why) },
         }
     }
 }

@@ -1,17 +1,11 @@
 //! The responses to a proxy, and through it to the sender of a request: in HTTP, gRPC, GraphQL, or
 //! JSON-RPC for a tool call.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
 use approval_api::{
-    ext_authz::{
-        APPROVAL_ID_HEADER, ErrorFormat, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER,
-        tool_error,
-    },
-    proto,
+    ext_authz::{APPROVAL_ID_HEADER, ErrorFormat, RejectionKind, STATUS_HEADER, tool_error},
+    proto::{self, HttpHeader, check_http_request_response::Rejection as HttpRejection},
 };
 use approval_core::{
     approval::{Approval, OperationResult},
@@ -19,22 +13,18 @@ use approval_core::{
     traffic::RefusalRule,
 };
 use approval_policy::proxy_config::PendingStatus;
-use approval_routes::{Cause, ClientRequest, ELICITATION_KEY_PREFIX, decision::Upgrade};
-use approval_service::proto::{
-    envoy::{
-        CheckResponse, DeniedHttpResponse, HeaderValue, HeaderValueOption, HttpStatus,
-        OkHttpResponse, Status, check_response::HttpResponse,
-        header_value_option::HeaderAppendAction,
-    },
-    grpc_status::DOMAIN,
-};
+use approval_routes::{Cause, ClientRequest, ELICITATION_KEY_PREFIX};
+use approval_service::proto::grpc_status::DOMAIN;
 use jiff::SignedDuration;
 use serde_json::{Map, Value, json};
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
 
+pub(super) use self::outcome::{Outcome, Pass, Reply};
+
 mod causes;
 mod message;
+mod outcome;
 pub(super) mod tool_call;
 
 pub(super) const UPGRADE_HEADER: &str = "upgrade";
@@ -70,7 +60,7 @@ pub(super) enum ResponseFormat {
 }
 
 /// The HTTP status and the gRPC code of a rejection.
-fn codes(kind: RejectionKind) -> (i32, Code) {
+fn codes(kind: RejectionKind) -> (u16, Code) {
     match kind {
         RejectionKind::Pending => (403, Code::FailedPrecondition),
         RejectionKind::Ready => (409, Code::FailedPrecondition),
@@ -120,6 +110,7 @@ pub(super) struct Rejection {
     kind: RejectionKind,
     /// Set if the routes have refused the request.
     cause: Option<Cause>,
+    rule: RefusalRule,
     reason: String,
     approval: Option<Box<ApprovalSummary>>,
     /// Why a pending request cannot be approved.
@@ -127,7 +118,6 @@ pub(super) struct Rejection {
     hints: Box<Hints>,
     retry_after: Option<u64>,
     earlier: Earlier,
-    flag: Option<Flag>,
     /// Set if the gate could not decide.
     failure: Option<Box<Error>>,
 }
@@ -152,16 +142,6 @@ pub(super) struct Hints {
     pub(super) undeclared_values: Vec<String>,
 }
 
-/// Permission to forward a request now, once.
-#[derive(Debug, Default)]
-pub(super) struct Pass {
-    /// The approval that it has consumed.
-    pub(super) approval: Option<Box<ApprovalSummary>>,
-    /// Whether no other request can pass on that approval.
-    pub(super) is_exclusive: bool,
-    pub(super) upgrade: Upgrade,
-}
-
 /// The headers to strip from an allowed request. The retry headers make Envoy send the request
 /// again, a sender's `x-approval-id` could pass for ours, and `Upgrade` opens a channel that the
 /// gate cannot see.
@@ -172,53 +152,18 @@ pub(super) fn removed(headers: &[(&str, &str)]) -> Vec<String> {
     headers.iter().map(|(name, _)| *name).filter(is_removed).map(str::to_owned).collect()
 }
 
-impl Pass {
-    /// Lets a request pass without some of its headers.
-    pub(super) fn response(
-        self,
-        mut removed: Vec<String>,
-        format: &ResponseFormat,
-    ) -> CheckResponse {
-        let mut headers = Vec::new();
-        let mut fields = BTreeMap::new();
-        if let Some(approval) = self.approval {
-            // Our `x-approval-id` overwrites the sender's. Envoy sets headers before it removes
-            // any, so leaving the name in `removed` would remove our header.
-            removed.retain(|name| name != APPROVAL_ID_HEADER);
-            headers.push(header(APPROVAL_ID_HEADER, &approval.id));
-            fields.insert(NAMESPACE_FIELD.to_owned(), approval.namespace.into());
-            fields.extend(self.is_exclusive.then(|| Flag::Exclusive.entry()));
-            fields.extend(match format {
-                ResponseFormat::Graphql => Some(Flag::Graphql.entry()),
-                ResponseFormat::JsonRpc(_) => Some(Flag::ToolCall.entry()),
-                ResponseFormat::Http(..) | ResponseFormat::Grpc(_) => None,
-            });
-        }
-        if self.upgrade == Upgrade::WebSocket {
-            removed.retain(|name| name != UPGRADE_HEADER);
-            fields.extend([Flag::WebSocket.entry()]);
-        }
-        let changes = OkHttpResponse { headers, headers_to_remove: removed };
-        CheckResponse {
-            status: Some(Status { code: Code::Ok.into() }),
-            http_response: Some(HttpResponse::OkResponse(changes)),
-            dynamic_metadata: (!fields.is_empty()).then(|| prost_types::Struct { fields }.into()),
-        }
-    }
-}
-
 impl Rejection {
     pub(super) fn plain(kind: RejectionKind, reason: impl ToString) -> Self {
         Self {
             kind,
             cause: None,
+            rule: RefusalRule::InvalidOperation,
             reason: reason.to_string(),
             approval: None,
             blocked_reason: String::new(),
             hints: Box::default(),
             retry_after: None,
             earlier: Earlier::Nothing,
-            flag: None,
             failure: None,
         }
     }
@@ -227,12 +172,9 @@ impl Rejection {
         Self { hints: Box::new(hints), ..self }
     }
 
-    pub(super) fn is_due_to_expired_certificate(&self) -> bool {
-        self.failure.as_deref() == Some(&Error::CertificateExpired)
-    }
-
-    pub(super) fn with(self, flag: Flag) -> Self {
-        Self { flag: Some(flag), ..self }
+    /// Whether the gate could not decide because of this error.
+    pub(super) fn is_due_to(&self, error: &Error) -> bool {
+        self.failure.as_deref() == Some(error)
     }
 
     /// For a request that does not pass because another one has, with this approval if it is known.
@@ -253,7 +195,7 @@ impl Rejection {
 
     /// For a request with an `Idempotency-Key`, which may be a retry. A pending or denied one has
     /// reached the gate, which has found the key unused.
-    pub(super) fn of_possible_retry(mut self) -> Self {
+    fn of_possible_retry(mut self) -> Self {
         let is_first = matches!(self.kind, RejectionKind::Pending | RejectionKind::Denied);
         if self.earlier == Earlier::Nothing && !is_first {
             self.earlier = Earlier::Unknown;
@@ -265,16 +207,6 @@ impl Rejection {
         Self {
             retry_after: Some(FAILURE_RETRY_SECONDS),
             ..Self::plain(RejectionKind::Unavailable, reason)
-        }
-    }
-
-    /// For a check that consumes nothing, if a consuming check would pass. Envoy's protocol has no
-    /// third answer, so this is a rejection on the wire.
-    pub(super) fn ready(approval: Option<&proto::Approval>) -> Self {
-        let why = "the request is permitted, but has not run yet; repeat it";
-        Self {
-            approval: approval.map(ApprovalSummary::of),
-            ..Self::plain(RejectionKind::Ready, why)
         }
     }
 
@@ -305,11 +237,6 @@ impl Rejection {
         }
     }
 
-    /// For a check of the headers alone that cannot be decided.
-    pub(super) fn needs_body() -> Self {
-        Self::plain(RejectionKind::Incomplete, "the authority needs the body").with(Flag::NeedsBody)
-    }
-
     /// For an ungated request while everything is stopped. Its sender need not know more.
     pub(super) fn stopped() -> Self {
         Self::plain(RejectionKind::Refused, "stopped")
@@ -317,28 +244,23 @@ impl Rejection {
 
     /// For a request whose user is not known.
     pub(super) fn unknown_user(why: String) -> Self {
-        Self::plain(RejectionKind::Refused, why)
+        Self { rule: RefusalRule::UnknownUser, ..Self::plain(RejectionKind::Refused, why) }
     }
 
     /// The refusal rule, if this rejection keeps a gated request from reaching the gate.
     pub(super) fn rule(&self) -> RefusalRule {
-        match self.kind {
-            RejectionKind::Refused => RefusalRule::UnknownUser,
-            _ => RefusalRule::InvalidOperation,
-        }
+        self.rule
     }
 
     /// Refuses a request.
-    pub(super) fn response(self, format: &ResponseFormat) -> CheckResponse {
+    fn response(self, format: &ResponseFormat) -> HttpRejection {
         let (code, _) = codes(self.kind);
         let label = self.kind.label();
         let json = header("content-type", "application/json");
         let (code, mut headers, body) = match format {
             ResponseFormat::Http(pending, errors) => {
-                let code =
-                    if self.kind == RejectionKind::Pending { pending.0.into() } else { code };
-                let status = code.try_into().unwrap_or_default();
-                let mut body = errors.body(status, label, &self.reason, &self.message_for(*errors));
+                let code = if self.kind == RejectionKind::Pending { pending.0 } else { code };
+                let mut body = errors.body(code, label, &self.reason, &self.message_for(*errors));
                 if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
                     body["approval_id"] = id.as_str().into();
                     body["action"] = action.as_str().into();
@@ -385,14 +307,7 @@ impl Rejection {
         headers.push(header(STATUS_HEADER, label));
         headers.extend(self.approval.map(|about| header(APPROVAL_ID_HEADER, &about.id)));
         headers.extend(self.retry_after.map(|wait| header("retry-after", &wait.to_string())));
-        let response = DeniedHttpResponse { status: Some(HttpStatus { code }), headers, body };
-        CheckResponse {
-            status: Some(Status { code: Code::PermissionDenied.into() }),
-            http_response: Some(HttpResponse::DeniedResponse(response)),
-            dynamic_metadata: self
-                .flag
-                .map(|flag| prost_types::Struct { fields: [flag.entry()].into() }.into()),
-        }
+        HttpRejection { status: code.into(), headers, body }
     }
 
     /// Asks the client to show the page of a pending approval and to repeat the call. Only once:
@@ -412,7 +327,7 @@ impl Rejection {
     }
 
     /// A headers-only gRPC response.
-    fn grpc_headers(&self, content_type: &str) -> Vec<HeaderValueOption> {
+    fn grpc_headers(&self, content_type: &str) -> Vec<HttpHeader> {
         // Only after this code does grpcurl try the older version of reflection.
         let code = if self.cause == Some(Cause::UnknownGrpcMethod) {
             Code::Unimplemented
@@ -439,16 +354,8 @@ impl Rejection {
     }
 }
 
-/// A header that replaces those of the same name.
-fn header(name: &str, value: &str) -> HeaderValueOption {
-    HeaderValueOption {
-        header: Some(HeaderValue {
-            key: name.to_owned(),
-            value: value.to_owned(),
-            raw_value: Default::default(),
-        }),
-        append_action: HeaderAppendAction::OverwriteIfExistsOrAdd.into(),
-    }
+fn header(name: &str, value: &str) -> HttpHeader {
+    HttpHeader { name: name.to_owned(), value: value.to_owned().into() }
 }
 
 #[cfg(test)]

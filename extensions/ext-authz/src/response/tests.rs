@@ -5,32 +5,27 @@ fn a_request_that_passes_loses_the_headers_that_could_change_it() {
     let headers = ["x-team", "x-envoy-retry-on", "x-approval-id"];
     let headers = headers.map(|name| (name, "x"));
     for (approval, forged) in [(None, &["x-approval-id"][..]), (Some(Box::default()), &[])] {
-        let response = Pass { approval, ..Pass::default() }
-            .response(removed(&headers), &ResponseFormat::Graphql);
-        let Some(HttpResponse::OkResponse(changes)) = response.http_response else {
-            panic!("it passes");
-        };
+        let reply =
+            Reply { format: ResponseFormat::Graphql, removed: removed(&headers), has_key: false };
+        let forward = reply.forward(Pass { approval, ..Pass::default() });
         let expected = ["x-envoy-retry-on"].iter().chain(forged);
-        assert_eq!(changes.headers_to_remove, expected.copied().collect::<Vec<_>>());
+        assert_eq!(forward.remove_headers, expected.copied().collect::<Vec<_>>());
     }
 }
 
 #[test]
 fn a_pending_request_gets_the_configured_status_or_the_clients_own_type() {
     let denied = |format| {
-        let response =
-            Rejection::plain(RejectionKind::Pending, "x").response(&format).http_response;
-        let Some(HttpResponse::DeniedResponse(denied)) = response else { panic!("it is held") };
-        let headers = denied.headers.into_iter().filter_map(|header| header.header);
-        let types = headers.filter(|header| header.key == "content-type");
-        let types: Vec<String> = types.map(|header| header.value).collect();
-        (denied.status.map(|status| status.code), types.join(","))
+        let response = Rejection::plain(RejectionKind::Pending, "x").response(&format);
+        let types = response.headers.iter().filter(|header| header.name == "content-type");
+        let types: Vec<_> = types.map(|header| str::from_utf8(&header.value).unwrap()).collect();
+        (response.status, types.join(","))
     };
     let http = denied(ResponseFormat::Http(PendingStatus(202), ErrorFormat::Plain));
-    assert_eq!(http, (Some(202), "application/json".to_owned()));
-    assert_eq!(denied(ResponseFormat::Graphql), (Some(200), "application/json".to_owned()));
+    assert_eq!(http, (202, "application/json".to_owned()));
+    assert_eq!(denied(ResponseFormat::Graphql), (200, "application/json".to_owned()));
     let web = "application/grpc-web+proto".to_owned();
-    assert_eq!(denied(ResponseFormat::Grpc(web.clone())), (Some(200), web));
+    assert_eq!(denied(ResponseFormat::Grpc(web.clone())), (200, web));
 }
 
 #[test]
@@ -44,9 +39,8 @@ fn only_the_cause_asks_a_client_for_the_text_of_its_persisted_query() {
     let message = "PersistedQueryNotFound";
     for (cause, asks) in [(Cause::PersistedQuery, true), (Cause::AmbiguousGraphql, false)] {
         let refusal = approval_routes::Refusal { cause, message: message.to_owned() };
-        let response = Rejection::from(refusal).response(&ResponseFormat::Graphql).http_response;
-        let Some(HttpResponse::DeniedResponse(denied)) = response else { panic!("it is refused") };
-        let body: Value = serde_json::from_str(&denied.body).unwrap();
+        let response = Rejection::from(refusal).response(&ResponseFormat::Graphql);
+        let body: Value = serde_json::from_str(&response.body).unwrap();
         assert_eq!(body["errors"][0]["message"] == message, asks);
         assert_eq!(body["errors"][0]["extensions"]["code"] == "PERSISTED_QUERY_NOT_FOUND", asks);
     }

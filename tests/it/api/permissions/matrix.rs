@@ -8,10 +8,12 @@ use std::{
 
 use approval_api::proto::v1alpha;
 use approval_client::proto::{
-    self, DeleteWorkspaceRequest, GetPolicyRequest, LiftDenialRequest, ListApprovalsRequest,
-    ListStopsRequest, ListWorkspacesRequest, PrepareApprovalRequest, ReportResultRequest,
-    RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
-    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest, watch_approvals_response::Message,
+    self, CheckHttpRequestRequest, DeleteWorkspaceRequest, GetPolicyRequest, LiftDenialRequest,
+    ListApprovalsRequest, ListStopsRequest, ListWorkspacesRequest, PrepareApprovalRequest,
+    ReportResultRequest, RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
+    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest,
+    check_http_request_request::BodyExtent, check_http_request_response::Answer,
+    watch_approvals_response::Message,
 };
 use approval_engine::auth::tokens;
 use approval_service::proto::envoy::{
@@ -28,7 +30,7 @@ use crate::{
 };
 
 /// Every call, and those about an approval once more, for one that the caller requested itself.
-pub(super) const CALLS: [&str; 26] = [
+pub(super) const CALLS: [&str; 27] = [
     "RequireApproval",
     "PrepareApproval",
     "Decide",
@@ -53,6 +55,7 @@ pub(super) const CALLS: [&str; 26] = [
     "GetStats",
     "GetTraffic",
     "ListObservedBackends",
+    "CheckHttpRequest",
     "CheckToolCall",
     "Check",
 ];
@@ -82,7 +85,7 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
     let reads = role != "requester" && bound != Nowhere;
     let ok_if = |open, otherwise| if open { "ok" } else { otherwise };
     match call {
-        "RequireApproval" | "PrepareApproval" | "CheckToolCall" | "Check" => {
+        "RequireApproval" | "PrepareApproval" | "CheckHttpRequest" | "CheckToolCall" | "Check" => {
             ok_if(role == "requester" && holds, "ROLE_MISSING")
         }
         "Decide" | "RevokeApproval" | "LiftDenial" => match role {
@@ -340,6 +343,21 @@ pub(super) async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) 
             let request = DeleteWorkspaceRequest { workspace_id, ..Default::default() };
             workspaces.delete_workspace(request).await.map(|_| ok)
         }
+        "CheckHttpRequest" => {
+            let request = CheckHttpRequestRequest {
+                backend: "api".to_owned(),
+                on_behalf_of: "kim".to_owned(),
+                method: "DELETE".to_owned(),
+                target: "/here".to_owned(),
+                body_extent: BodyExtent::Complete.into(),
+                ..Default::default()
+            };
+            actor.caller.check_http(request).await.map(|answer| match answer {
+                Answer::Reject(held) if held.body.contains("pending_approval") => ok,
+                Answer::Reject(refused) if refused.status == 403 => "ROLE_MISSING".to_owned(),
+                other => panic!("{other:?}"),
+            })
+        }
         "CheckToolCall" => {
             let message = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"a"}}"#;
             let request = v1alpha::CheckToolCallRequest {
@@ -456,7 +474,8 @@ async fn every_rpc_is_checked_for_every_role_and_scope() {
         .chain(done("WithdrawApproval of its own").into_iter().map(|actor| &actor.own_pending))
         .chain(done("ReportResult of its own").into_iter().map(|actor| &actor.own_consumed));
     assert_eq!(changed, to_change.collect());
-    let requests = ["RequireApproval", "PrepareApproval", "CheckToolCall", "Check"];
+    let requests =
+        ["RequireApproval", "PrepareApproval", "CheckHttpRequest", "CheckToolCall", "Check"];
     let requested = requests.map(|call| done(call).len()).iter().sum::<usize>();
     assert_eq!(after.len() - before.len(), requested);
 }

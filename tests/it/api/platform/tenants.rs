@@ -110,6 +110,16 @@ fn attempt(rpc: Rpc, id: &str) -> (Value, &'static str) {
             let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"drop"}}"#;
             (json!({"backend": "files", "message": call, "onBehalfOf": "sam"}), "REFUSED")
         }
+        Rpc::CheckHttpRequest => {
+            let check = json!({
+                "backend": "api",
+                "onBehalfOf": "sam",
+                "method": "DELETE",
+                "target": "/w1",
+                "bodyExtent": "BODY_EXTENT_COMPLETE",
+            });
+            (check, "is not a requester in the namespace")
+        }
         Rpc::Check => unreachable!("it has no JSON form"),
     }
 }

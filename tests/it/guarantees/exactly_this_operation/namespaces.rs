@@ -119,7 +119,7 @@ async fn a_call_whose_metadata_names_another_namespace_is_refused() {
             );
         }
     }
-    assert_eq!(without, ["GetPolicy", "CheckToolCall"]);
+    assert_eq!(without, ["GetPolicy", "CheckHttpRequest", "CheckToolCall"]);
 }
 
 /// The route of a request names the namespace.

@@ -186,6 +186,7 @@ async fn health_knows_every_service_and_needs_no_credential() {
         "approvals.v1.ApprovalService",
         "approvals.v1.WorkspaceService",
         "approvals.v1alpha.ReportService",
+        "approvals.v1.HttpCheckService",
         "approvals.v1alpha.ToolCallService",
         "envoy.service.auth.v3.Authorization",
         "grpc.health.v1.Health",

@@ -162,7 +162,7 @@ async fn small_team_guide_works() {
         services.lines().filter(|line| line.starts_with(['a', 'e']) && !line.contains(' '));
     let methods = services.map(|service| format!("{grpcurl} {host} list {service} | head -n 1"));
     let methods: Vec<String> = methods.collect();
-    assert_eq!(methods.len(), 5, "{methods:?}");
+    assert_eq!(methods.len(), 6, "{methods:?}");
     for method in methods {
         let refused = server.run(&format!("{grpcurl} -d {{}} {host} $({method}) || true")).await;
         assert!(refused.contains("Unauthenticated"), "{method}: {refused}");

@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use approval_api::ext_authz::Flag;
 use approval_client::proto::{
-    ApprovalState, GetPolicyRequest,
-    envoy::{self, AttributeContext, CheckRequest, CheckResponse},
+    ApprovalState, CheckHttpRequestRequest, GetPolicyRequest, HttpHeader,
+    check_http_request_request::BodyExtent::{self, Complete, Unread},
+    check_http_request_response::Answer,
 };
 use nix::sys::signal::Signal;
 
@@ -23,35 +23,29 @@ async fn gated_api() -> GatedApi {
     GatedApi::new("etcd", &read("examples/envoy/etcd.toml"), &etcd_descriptors()).await
 }
 
-/// Checks a call whose message has only a short `key`. The body is sent with `headers_only`, too.
-async fn check(api: &GatedApi, path: &str, key: &str, headers_only: bool) -> CheckResponse {
+/// Checks a call whose message has only a short `key`. The body is sent even if it is `Unread`.
+async fn check(api: &GatedApi, path: &str, key: &str, extent: BodyExtent) -> Answer {
     let length = key.len() as u8;
-    let http = envoy::HttpRequest {
+    let request = CheckHttpRequestRequest {
+        backend: "etcd".to_owned(),
+        on_behalf_of: "agent".to_owned(),
         method: "POST".to_owned(),
-        path: path.to_owned(),
-        headers: vec![envoy::Header {
-            key: "content-type".into(),
-            value: "application/grpc".into(),
-        }],
-        raw_body: [&[0, 0, 0, 0, length + 2, 0x0a, length][..], key.as_bytes()].concat().into(),
+        target: path.to_owned(),
+        headers: vec![HttpHeader { name: "content-type".into(), value: "application/grpc".into() }],
+        body: [&[0, 0, 0, 0, length + 2, 0x0a, length][..], key.as_bytes()].concat().into(),
+        body_extent: extent.into(),
+        consume: true,
         ..Default::default()
     };
-    let extensions = [("backend", "etcd".to_owned()), ("headers_only", headers_only.to_string())];
-    let attributes = AttributeContext {
-        request: Some(envoy::Request { http: Some(http) }),
-        context_extensions: extensions.map(|(key, value)| (key.to_owned(), value)).into(),
-        ..Default::default()
-    };
-    let mut proxy = api.server.caller("backend").await.authorization;
-    proxy.check(CheckRequest { attributes: Some(attributes) }).await.expect("answered").into_inner()
+    api.server.caller("backend").await.check_http(request).await.unwrap()
 }
 
-fn outcome(response: CheckResponse) -> &'static str {
-    match (Flag::NeedsBody.is_set(&response), response.status.expect("a status").code) {
-        (false, 0) => "passes",
-        (false, _) => "rejected",
-        (true, 0) => "passes, but needs the body",
-        (true, _) => "needs the body",
+fn outcome(answer: Answer) -> &'static str {
+    match answer {
+        Answer::Forward(_) => "passes",
+        Answer::Reject(_) => "rejected",
+        Answer::NeedsBody(_) => "needs the body",
+        other => panic!("{other:?}"),
     }
 }
 
@@ -65,16 +59,16 @@ async fn check_of_headers_creates_and_consumes_nothing_and_applies_no_case() {
         (DELETE, "/prod", "needs the body"),
         (DELETE, "/lock", "needs the body"),
     ] {
-        assert_eq!(outcome(check(&api, path, key, true).await), expected, "{path} {key}");
+        assert_eq!(outcome(check(&api, path, key, Unread).await), expected, "{path} {key}");
     }
-    assert_eq!(outcome(check(&api, DELETE, "/lock", false).await), "passes");
+    assert_eq!(outcome(check(&api, DELETE, "/lock", Complete).await), "passes");
     assert!(approvals().await.is_empty());
 
-    assert_eq!(outcome(check(&api, DELETE, "/prod", false).await), "rejected");
+    assert_eq!(outcome(check(&api, DELETE, "/prod", Complete).await), "rejected");
     api.alice.approve(&approvals().await[0].id).await;
-    assert_eq!(outcome(check(&api, DELETE, "/prod", true).await), "needs the body");
+    assert_eq!(outcome(check(&api, DELETE, "/prod", Unread).await), "needs the body");
     assert_eq!(approvals().await[0].state(), ApprovalState::Approved);
-    assert_eq!(outcome(check(&api, DELETE, "/prod", false).await), "passes");
+    assert_eq!(outcome(check(&api, DELETE, "/prod", Complete).await), "passes");
 }
 
 #[tokio::test]
@@ -129,6 +123,6 @@ async fn method_that_the_descriptors_lack_is_unimplemented() {
         routes = [{ request = 'POST /{rest...}', action = 'secret_write', workspace_id = 'etcd' }]\n";
     let api = GatedApi::new("etcd", policy, &etcd_descriptors()).await;
     let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-    let response = format!("{:?}", check(&api, reflection, "", true).await);
-    assert!(response.contains(r#""grpc-status", value: "12""#), "{response}");
+    let response = format!("{:?}", check(&api, reflection, "", Unread).await);
+    assert!(response.contains(r#""grpc-status", value: b"12""#), "{response}");
 }

@@ -1,7 +1,6 @@
 //! What `Check` says about upgrades.
 
 use approval_service::proto::envoy::check_response::HttpResponse;
-use prost::Message;
 
 use super::{check_with, enforcing, observing, outcome, outcomes, response, traffic};
 use crate::{fixture::Fixture, harness::Caller, server::tokens_text};
@@ -15,15 +14,11 @@ websocket = true
 
 const UPGRADE: [(&str, &str); 1] = [("upgrade", "websocket")];
 
-/// Whether an allowed handshake may upgrade. If not, it must lose its header.
+/// Whether an allowed handshake keeps its `Upgrade` header.
 async fn may_upgrade(proxy: &Caller, line: &str) -> bool {
     let response = response(proxy, line, &UPGRADE, &[]).await;
     let Some(HttpResponse::OkResponse(changes)) = response.http_response else { panic!("{line}") };
-    let metadata = response.dynamic_metadata.unwrap_or_default();
-    let metadata = prost_types::Struct::decode(metadata.as_encoded()).expect("metadata");
-    let may_upgrade = metadata.fields.get("websocket") == Some(&true.into());
-    assert_eq!(changes.headers_to_remove == ["upgrade"], !may_upgrade, "{line}");
-    may_upgrade
+    !changes.headers_to_remove.contains(&"upgrade".to_owned())
 }
 
 #[tokio::test]

@@ -1,44 +1,27 @@
-//! `CheckToolCall`: parses the request, takes the same decision as Envoy's `Check`, and formats it.
-
-use std::time::Duration;
+//! `CheckToolCall`, which the MCP wrapper calls for each line of its client.
 
 use approval_api::{
     ext_authz::MAX_WARNING_CHARS,
     names::{OnBehalfOf, Text},
     proto::v1alpha::{CheckToolCallRequest, CheckToolCallResponse},
 };
-use approval_core::{approval::gate::Consumes, error::Error};
-use approval_routes::{BodySent, backend::extensions::Extensions};
+use approval_core::error::Error;
+use approval_routes::backend::extensions::Extensions;
 use approval_service::{
     proto::{
-        envoy::AttributeContext, fields::FieldParser, grpc_status::to_status,
+        fields::FieldParser, grpc_status::to_status,
         v1alpha::tool_call_service_server::ToolCallService,
     },
     transport::{auth_layer, timeout_header},
 };
 use tonic::{Request, Response, Status};
-use uuid::Uuid;
 
-use super::{AuthorizationService, ProxyCheck, response::tool_call};
-
-/// A line of an MCP client, with the options that only `CheckToolCall` has.
-pub(super) struct StdioCheck {
-    pub(super) line: String,
-    /// Approvers read it before the reason. The approval does not cover it.
-    warning: Option<Text>,
-    /// How long a pending check waits for a decision.
-    pub(super) wait: Duration,
-}
-
-impl StdioCheck {
-    /// The reason that approvers read. The warning comes first, so that no long reason displaces
-    /// it.
-    pub(super) fn reason(&self, reason: Text) -> Result<Text, Error> {
-        let Some(warning) = &self.warning else { return Ok(reason) };
-        let text = format!("Warning: {warning}\n{reason}");
-        Text::parse(text.chars().take(Text::MAX_CHARS).collect::<String>()).map_err(Error::internal)
-    }
-}
+use super::parse_consumes;
+use crate::{
+    AuthorizationService,
+    check::{Protocol, ProxyCheck, StdioCheck, Subject},
+    response::tool_call,
+};
 
 #[tonic::async_trait]
 impl ToolCallService for AuthorizationService {
@@ -51,25 +34,22 @@ impl ToolCallService for AuthorizationService {
         let (metadata, _, request) = call.into_parts();
         let (stdio, extensions) = parse(request).map_err(to_status)?;
         let check = ProxyCheck {
-            attributes: AttributeContext::default(),
-            stdio: Some(stdio),
+            protocol: Protocol::CheckToolCall,
+            subject: Subject::Stdio(stdio),
+            attributes: Default::default(),
             metadata,
             deadline,
-            sent: BodySent::Body,
-            removes_headers: false,
             extensions,
         };
         let decided = self.decide(authenticated, check).await.map_err(to_status)?;
-        Ok(Response::new(tool_call::response(decided.outcome).map_err(to_status)?))
+        Ok(Response::new(tool_call::response(decided.outcome.into_result()).map_err(to_status)?))
     }
 }
 
 fn parse(request: CheckToolCallRequest) -> Result<(StdioCheck, Extensions), Error> {
     FieldParser::run(|fields| {
         let user = fields.check("on_behalf_of", OnBehalfOf::parse(&request.on_behalf_of));
-        let named = fields.optional("approval_id", &request.approval_id, |id| {
-            Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
-        });
+        let consumes = parse_consumes(fields, &request.approval_id, request.consume);
         let wait = fields.wait(request.wait);
         let warning = fields.optional("warning", &request.warning, |text| {
             if text.chars().count() > MAX_WARNING_CHARS {
@@ -81,7 +61,7 @@ fn parse(request: CheckToolCallRequest) -> Result<(StdioCheck, Extensions), Erro
             backend: Some(request.backend).filter(|name| !name.is_empty()),
             user: Some(user?),
             request_id: Some(request.request_id).filter(|id| !id.is_empty()),
-            consumes: Consumes::new(named?, request.consume),
+            consumes: consumes?,
             ..Extensions::default()
         };
         Some((StdioCheck { line: request.message, warning: warning?, wait: wait? }, extensions))
@@ -90,6 +70,8 @@ fn parse(request: CheckToolCallRequest) -> Result<(StdioCheck, Extensions), Erro
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]

@@ -6,25 +6,25 @@
 
 use std::sync::Arc;
 
-use approval_api::ext_authz::ErrorFormat;
+use approval_api::{
+    ext_authz::ErrorFormat,
+    proto::{HttpHeader, check_http_request_response::Rejection},
+};
 use approval_core::error::Error;
 use approval_policy::proxy_config::PendingStatus;
 use approval_routes::{BodySent, backend::extensions::Extensions};
 use approval_service::{
-    proto::{
-        envoy::{self, AttributeContext, CheckResponse, check_response::HttpResponse},
-        grpc_status::to_status,
-    },
+    proto::grpc_status::to_status,
     transport::http_checks::{CheckHandler, HttpCheck},
 };
 use futures_util::FutureExt;
-use http::{HeaderMap, HeaderName, Response, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use tonic::{Code, body::Body, codegen::Bytes, metadata::MetadataMap};
 
-use super::{
-    AuthorizationService, ProxyCheck,
-    plan::text,
-    response::{Rejection, ResponseFormat},
+use crate::{
+    AuthorizationService, Decided,
+    check::{Headers, Protocol, ProxiedRequest, ProxyCheck, Subject, text},
+    response::{Reply, ResponseFormat},
 };
 
 /// With the value 1, the proxy promises: if the check has no body, the backend gets none.
@@ -45,8 +45,11 @@ async fn respond(
 ) -> Result<Response<Body>, Error> {
     let mut check = parse_check(headers, body, service.proxy.request_id.as_deref())?;
     check.extensions.backend = backend;
-    let decided = service.decide(authenticated, check).await?;
-    Ok(to_http_response(decided.into_check_response()))
+    let Decided { outcome, reply } = service.decide(authenticated, check).await?;
+    Ok(match outcome.into_result() {
+        Ok(pass) => http_response(StatusCode::OK, reply.forward(pass).set_headers, String::new()),
+        Err(rejection) => forbidden(reply.reject(rejection)),
+    })
 }
 
 /// The client's request. `request_id` is the header with the proxy's id for it.
@@ -61,7 +64,7 @@ fn parse_check(
     };
     let method = required("x-forwarded-method")?;
     let host = required("x-forwarded-host")?;
-    let path = required("x-forwarded-uri")?;
+    let target = required("x-forwarded-uri")?;
     let request_id = request_id.map(|name| take(&mut headers, name)).transpose()?.flatten();
     let sent = match take(&mut headers, NO_BODY_HEADER)?.as_deref() {
         _ if !body.is_empty() => BodySent::Body,
@@ -73,26 +76,18 @@ fn parse_check(
         headers.remove(name);
     }
     headers.insert(header::CONTENT_LENGTH, body.len().into());
-    let raw = headers.iter().map(|(name, value)| envoy::HeaderValue {
-        key: name.to_string(),
-        value: String::new(),
-        raw_value: Bytes::copy_from_slice(value.as_bytes()),
-    });
-    let header_map = Some(envoy::HeaderMap { headers: raw.collect() });
-    let http =
-        envoy::HttpRequest { method, host, path, header_map, raw_body: body, ..Default::default() };
-    let request = Some(envoy::Request { http: Some(http) });
-    let attributes = AttributeContext { request, ..Default::default() };
-    let metadata = MetadataMap::from_headers(headers);
-    let extensions = Extensions { request_id, ..Extensions::default() };
+    let mut request =
+        ProxiedRequest { method, host, target, headers: Headers::default(), body, sent };
+    for (name, value) in &headers {
+        request.headers.append(name.to_string(), Bytes::copy_from_slice(value.as_bytes()));
+    }
     Ok(ProxyCheck {
-        stdio: None,
-        attributes,
-        metadata,
+        protocol: Protocol::ForwardAuth,
+        subject: Subject::Http(request),
+        attributes: Default::default(),
+        metadata: MetadataMap::from_headers(headers),
         deadline: None,
-        sent,
-        removes_headers: false,
-        extensions,
+        extensions: Extensions { request_id, ..Extensions::default() },
     })
 }
 
@@ -106,18 +101,18 @@ fn take(headers: &mut HeaderMap, name: &str) -> Result<Option<String>, Error> {
     Ok(value.map(|value| text(value.as_bytes()).into_owned()))
 }
 
-fn to_http_response(response: CheckResponse) -> Response<Body> {
-    let (status, headers, body) = match response.http_response {
-        Some(HttpResponse::OkResponse(yes)) => (StatusCode::OK, yes.headers, String::new()),
-        Some(HttpResponse::DeniedResponse(no)) => (StatusCode::FORBIDDEN, no.headers, no.body),
-        None => (StatusCode::FORBIDDEN, Vec::new(), String::new()),
-    };
-    // A header cannot hold control characters. JSON already escapes all of them except DEL.
-    let copy =
-        (!body.is_empty()).then(|| (BODY_HEADER.to_owned(), body.replace('\x7f', "\\u007f")));
-    let headers = headers.into_iter().filter_map(|one| one.header).map(|one| (one.key, one.value));
-    let headers = headers.chain(copy).filter_map(|(name, value)| {
-        Some((HeaderName::try_from(name).ok()?, value.try_into().ok()?))
+fn forbidden(Rejection { mut headers, body, .. }: Rejection) -> Response<Body> {
+    if !body.is_empty() {
+        // A header cannot hold control characters. JSON already escapes all of them except DEL.
+        let value = body.replace('\x7f', "\\u007f").into();
+        headers.push(HttpHeader { name: BODY_HEADER.to_owned(), value });
+    }
+    http_response(StatusCode::FORBIDDEN, headers, body)
+}
+
+fn http_response(status: StatusCode, headers: Vec<HttpHeader>, body: String) -> Response<Body> {
+    let headers = headers.into_iter().filter_map(|HttpHeader { name, value }| {
+        Some((HeaderName::try_from(name).ok()?, HeaderValue::from_maybe_shared(value).ok()?))
     });
     let length = (header::CONTENT_LENGTH, body.len().into());
     let mut response = Response::new(Body::new(body));
@@ -131,11 +126,9 @@ fn to_http_response(response: CheckResponse) -> Response<Body> {
 /// error's code.
 fn failure(error: Error, has_key: bool) -> Response<Body> {
     let code = to_status(error.clone()).code();
-    let rejection = Rejection::from(error);
-    let rejection = if has_key { rejection.of_possible_retry() } else { rejection };
-    let mut response = to_http_response(
-        rejection.response(&ResponseFormat::Http(PendingStatus::default(), ErrorFormat::Plain)),
-    );
+    let format = ResponseFormat::Http(PendingStatus::default(), ErrorFormat::Plain);
+    let reply = Reply { format, removed: Vec::new(), has_key };
+    let mut response = forbidden(reply.reject(error.into()));
     response.extensions_mut().insert(code);
     response
 }

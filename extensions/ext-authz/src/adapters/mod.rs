@@ -1,0 +1,27 @@
+//! The protocols in which a check arrives. Each adapter only converts its request into a
+//! `ProxyCheck`, calls `AuthorizationService::decide`, and converts the outcome back.
+
+use approval_core::approval::gate::Consumes;
+use approval_service::{extension::auth::Caller, proto::fields::FieldParser};
+use tonic::Status;
+use uuid::Uuid;
+
+mod envoy;
+pub mod forward_auth;
+mod http_requests;
+mod tool_calls;
+
+/// A proxy logs this error, whereas it would pass a rejection on to its client.
+fn require_backends(caller: &Caller) -> Result<(), Status> {
+    if caller.policy().backends().is_empty() {
+        return Err(Status::unimplemented("the policy has no routes or tools"));
+    }
+    Ok(())
+}
+
+fn parse_consumes(fields: &mut FieldParser, approval_id: &str, consume: bool) -> Option<Consumes> {
+    let named = fields.optional("approval_id", approval_id, |id| {
+        Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
+    });
+    Some(Consumes::new(named?, consume))
+}
