@@ -43,7 +43,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           save-if: ${{ github.ref == 'refs/heads/main' }}
-      - run: cargo test --package approval-cli --locked
+      - run: cargo test --package approval-cli --package approval-proxy --locked
 
   # Compiles with the minimum supported Rust version, as declared in Cargo.toml.
   msrv:

@@ -4,6 +4,7 @@ on:
   pull_request:
     paths:
       - clients/**
+      - crates/proxy/**
       - crates/routes/**
       - crates/runtime/**
       - crates/store/src/client/**

@@ -23,7 +23,6 @@ mod approve;
 mod ask;
 mod authority;
 mod change;
-mod check_call;
 mod draft;
 mod environment;
 mod exit;
@@ -107,7 +106,7 @@ enum Command {
     /// Gate the tool calls of a stdio MCP server.
     Mcp(mcp::McpArgs),
     /// Gate an HTTP API with a reverse proxy.
-    Proxy(Box<proxy::ProxyArgs>),
+    Proxy(Box<proxy::ProxyCommand>),
     /// Show a backend's traffic, with suggested policy changes.
     Observed(observed::Observed),
     /// Check, explain, test, draft and compare policies.

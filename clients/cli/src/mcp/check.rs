@@ -6,21 +6,17 @@ use approval_api::{
     escape::Sentence,
     names::{OnBehalfOf, Text},
     proto::{
-        self,
+        self, NAMESPACE_KEY, ReportResultRequest,
         v1alpha::{CheckToolCallRequest, CheckToolCallResponse, ToolCallOutcome},
     },
 };
 use approval_client::Error;
 use approval_core::approval::gate::Consumes;
-use tonic::codegen::Bytes;
+use tonic::{Request, Status, codegen::Bytes};
 use uuid::Uuid;
 
 use super::log;
-use crate::{
-    authority::Authority,
-    check_call::{ConsumedApproval, with_namespace},
-    v1alpha::tool_call_service_client::ToolCallServiceClient,
-};
+use crate::{authority::Authority, v1alpha::tool_call_service_client::ToolCallServiceClient};
 
 /// A line that needs a check must be shorter. The authority accepts requests of 512 KiB.
 pub(super) const MAX_MESSAGE_BYTES: usize = 500 * 1024;
@@ -29,6 +25,11 @@ pub(super) struct Checker {
     authority: Authority,
     user: OnBehalfOf,
     backend: String,
+}
+
+pub(super) struct ConsumedApproval {
+    pub(super) namespace: String,
+    pub(super) id: Uuid,
 }
 
 /// The authority's decision about a line. Each `message` tells a model why its call did not run.
@@ -89,8 +90,16 @@ impl Checker {
             wait: wait.try_into().ok(),
             warning: warning.map(ToString::to_string).unwrap_or_default(),
         };
-        let send = |channel, request| async move {
-            let request = with_namespace(&self.authority, request)?;
+        let send = |channel, mut request: Request<CheckToolCallRequest>| async move {
+            // A load balancer in front of several authorities routes by this header.
+            if !self.authority.namespace.is_empty() {
+                let namespace = self
+                    .authority
+                    .namespace
+                    .parse()
+                    .map_err(|_| Status::invalid_argument("invalid --namespace"))?;
+                request.metadata_mut().insert(NAMESPACE_KEY, namespace);
+            }
             ToolCallServiceClient::new(channel).check_tool_call(request).await
         };
         match self.authority.gate.call_service(wait, request, send).await {
@@ -124,7 +133,13 @@ impl Checker {
         result: proto::OperationResult,
         detail: &str,
     ) {
-        if let Err(error) = approval.report(&self.authority, result, detail).await {
+        let request = ReportResultRequest {
+            namespace: approval.namespace,
+            approval_id: approval.id.to_string(),
+            result: result.into(),
+            detail: detail.to_owned(),
+        };
+        if let Err(error) = self.authority.gate.report_result(request).await {
             let id = approval.id;
             log(format_args!("cannot report the result of {id}: {}", Sentence(&error.to_string())));
         }

@@ -21,11 +21,10 @@ use uuid::Uuid;
 
 use super::{
     backlog::Backlog,
-    check::{Checked, Checker},
+    check::{Checked, Checker, ConsumedApproval},
     schemas::Schemas,
     server_output::Response,
 };
-use crate::check_call::ConsumedApproval;
 
 /// The longest wait of one check. A longer wait takes several checks.
 const MAX_CHECK_WAIT: Duration = Duration::from_secs(30);

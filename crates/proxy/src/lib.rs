@@ -1,4 +1,5 @@
-//! `proxy`: a reverse proxy for one backend, which asks the authority about each request.
+//! A reverse proxy for one backend, which asks the authority about each request.
+//! `approvalctl proxy` starts it.
 //!
 //! ```text
 //! client ──▶ server ──▶ request ──▶ gateway ──▶ upstream ──▶ backend
@@ -22,12 +23,13 @@ use approval_runtime::{
     tls_reload,
 };
 use clap::ArgGroup;
-use http::{HeaderName, uri::Authority};
+use http::{HeaderName, uri};
 use tokio::{
     net::TcpListener,
     signal::unix::{Signal, SignalKind, signal},
 };
 
+pub use self::check::Authority;
 use self::{
     check::Checker,
     credentials::{Credentials, Files},
@@ -36,7 +38,6 @@ use self::{
     request::{Rules, User},
     upstream::{Options, Origin, Upstream},
 };
-use crate::{authority::ConnectionArgs, exit::exit_code};
 
 mod body;
 mod check;
@@ -62,14 +63,6 @@ const MAX_CONNECTIONS: usize = 4096;
 
 #[derive(clap::Args)]
 #[command(group = ArgGroup::new("sender").required(true).multiple(true))]
-#[command(after_help = "\
-The policy's routes define which requests need approval. Give the proxy a requester's token; it \
-never uses the token from `login`. Make sure that clients cannot reach the backend directly, or \
-give the backend's credential only to the proxy, with --backend-headers.
-
-Examples:
-  approvalctl proxy --backend gitea --to http://127.0.0.1:3000 --user agent-7 \\
-    --token-file backend.token")]
 pub struct ProxyArgs {
     /// The policy's backend whose routes apply
     #[arg(long, value_name = "NAME", value_parser = |name: &str| BackendName::parse(name))]
@@ -86,7 +79,7 @@ pub struct ProxyArgs {
     /// Pass this name on in Host and X-Forwarded-Host, with its port if clients send one; can be
     /// repeated. Other names get 421 [default: send the host of --to]
     #[arg(long, value_name = "NAME")]
-    keep_host: Vec<Authority>,
+    keep_host: Vec<uri::Authority>,
     /// Reuse a connection after a request with a body. Unsafe if the backend can respond without
     /// reading the body, which it would then run as another request.
     #[arg(long)]
@@ -121,8 +114,6 @@ pub struct ProxyArgs {
     /// How long open requests and streams may continue after SIGTERM.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_grace)]
     drain_grace: Duration,
-    #[command(flatten)]
-    connection: ConnectionArgs,
 }
 
 fn parse_grace(text: &str) -> Result<Duration, String> {
@@ -152,14 +143,30 @@ impl ProxyArgs {
     }
 }
 
-pub async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
+/// The proxy's arguments, and the credential files that they name.
+pub struct Settings {
+    arguments: ProxyArgs,
+    rules: Rules,
+}
+
+impl Settings {
+    /// # Errors
+    ///
+    /// If a credential file is unreadable, or sets a reserved header.
+    pub fn load(arguments: ProxyArgs) -> Result<Self> {
+        Ok(Self { rules: arguments.rules()?, arguments })
+    }
+}
+
+/// Serves until SIGTERM or SIGINT, and then drains. A second signal ends it with a failure code.
+///
+/// # Errors
+///
+/// If it cannot start, for example because a file is unreadable or the address is in use.
+pub async fn run(settings: Settings, authority: Authority) -> Result<ExitCode> {
     let hangups = signal(SignalKind::hangup())?;
-    let rules = arguments.rules()?;
-    let ProxyArgs { backend, to, to_ca, listen, tls_cert, tls_key, connection, .. } = arguments;
-    let authority = match connection.open_for_agent().await {
-        Ok(authority) => authority,
-        Err(failure) => return Ok(exit_code(Err(failure))),
-    };
+    let Settings { arguments, rules } = settings;
+    let ProxyArgs { backend, to, to_ca, listen, tls_cert, tls_key, .. } = arguments;
     let checker = Checker::new(authority, backend, rules.user.header());
     let options =
         Options { reads_bodies: arguments.backend_reads_bodies, prefers_http2: arguments.to_http2 };

@@ -5,9 +5,9 @@ use std::{error::Error as _, iter::successors, time::Duration};
 
 use approval_api::{escape::Sentence, ext_authz::RejectionKind, names::BackendName};
 use approval_client::{
-    Error,
+    Error, Gate,
     proto::{
-        CheckHttpRequestRequest,
+        CheckHttpRequestRequest, NAMESPACE_KEY,
         check_http_request_response::{self as answer, Answer, Forward},
     },
     reason,
@@ -16,7 +16,7 @@ use approval_core::approval::gate::Consumes;
 use approval_runtime::telemetry::outage::Outage;
 use http::HeaderName;
 use tokio::time::{Instant, sleep};
-use tonic::ConnectError;
+use tonic::{ConnectError, Request, Status};
 use tonic_types::StatusExt;
 use uuid::Uuid;
 
@@ -26,10 +26,6 @@ use super::{
     record::{METRICS, RequestRecord},
     rejection::Rejection,
     request::Prepared,
-};
-use crate::{
-    authority::Authority,
-    check_call::{ConsumedApproval, with_namespace},
 };
 
 #[allow(clippy::all, clippy::unwrap_used)]
@@ -55,12 +51,27 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Some requests can succeed during an outage, and must not cause a recovery to be logged.
 pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(5);
 
+/// The authority that the proxy asks.
+pub struct Authority {
+    /// It must have a requester's credential.
+    pub gate: Gate,
+    /// The URL, for the log.
+    pub server: String,
+    /// Only for routing, because the policy chooses a request's namespace. Empty to send none.
+    pub namespace: String,
+}
+
 pub(super) struct Checker {
     pub(super) authority: Authority,
     backend: BackendName,
     /// Empty if the backend gets no header with the user.
     user_header: String,
     outage: Outage,
+}
+
+pub(super) struct ConsumedApproval {
+    pub(super) namespace: String,
+    pub(super) id: Uuid,
 }
 
 pub(super) enum Checked {
@@ -171,8 +182,16 @@ impl Checker {
             approval_id: consumes.named().map(|id| id.to_string()).unwrap_or_default(),
             ..request.describe()
         };
-        let send = |channel, message| async move {
-            let message = with_namespace(&self.authority, message)?;
+        let send = |channel, mut message: Request<CheckHttpRequestRequest>| async move {
+            // A load balancer in front of several authorities routes by this header.
+            if !self.authority.namespace.is_empty() {
+                let namespace = self
+                    .authority
+                    .namespace
+                    .parse()
+                    .map_err(|_| Status::invalid_argument("invalid --namespace"))?;
+                message.metadata_mut().insert(NAMESPACE_KEY, namespace);
+            }
             HttpCheckServiceClient::new(channel).check_http_request(message).await
         };
         let start = Instant::now();

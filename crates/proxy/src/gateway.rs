@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use approval_api::{escape::Sentence, ext_authz::RejectionKind};
+use approval_client::proto::ReportResultRequest;
 use approval_core::approval::gate::Consumes;
 use http::{HeaderValue, Request, Response, StatusCode, header::ACCEPT_ENCODING};
 use http_body_util::{Either, Full};
@@ -18,7 +19,7 @@ use tonic::codegen::Bytes;
 use uuid::Uuid;
 
 use super::{
-    check::{CallKind, Checked, Checker},
+    check::{CallKind, Checked, Checker, ConsumedApproval},
     client::{Busy, Client},
     graphql::Answer,
     grpc,
@@ -30,7 +31,6 @@ use super::{
     result::BackendOutcome,
     upstream::{Failure, Upstream},
 };
-use crate::check_call::ConsumedApproval;
 
 pub(super) type ReplyBody = Either<ResponseBody, Full<Bytes>>;
 type Reply = Response<ReplyBody>;
@@ -286,7 +286,13 @@ impl Gateway {
             METRICS.approvals_in_doubt.inc();
             return;
         };
-        if let Err(error) = approval.report(&self.checker.authority, result, &detail).await {
+        let report = ReportResultRequest {
+            namespace: approval.namespace,
+            approval_id: approval.id.to_string(),
+            result: result.into(),
+            detail: detail.clone(),
+        };
+        if let Err(error) = self.checker.authority.gate.report_result(report).await {
             METRICS.approvals_in_doubt.inc();
             let why = error.to_string();
             tracing::warn!(approval = %approval.id, detail, why = %Sentence(&why), "cannot report a result");
