@@ -6,6 +6,7 @@ use approval_api::names::Namespace;
 use jiff::SignedDuration;
 
 use crate::{
+    edit::Edit,
     fixture::Fixture,
     harness::TestServer,
     program::Person,
@@ -40,7 +41,7 @@ async fn requests_that_were_over_budget_never_count_as_unchanged() {
         ("= 50", "= 10", "1 approval", "2 of 2 recorded requests"),
         ("budget =", "# budget =", "no approval", "5 of 5 recorded requests"),
     ] {
-        let out = compare(&server, &REFUNDS.replace(old, new), &[]).await;
+        let out = compare(&server, &REFUNDS.must_replace(old, new), &[]).await;
         let row = format!("over budget: 1 approval  {treatment}\n");
         assert_eq!(out.matches(&row).count(), 3, "{out}");
         assert!(out.contains(summary), "{out}");
@@ -57,14 +58,20 @@ async fn changed_limits_of_a_budget_are_named() {
         "{unchanged}"
     );
 
-    let larger = REFUNDS.replace("= 50", "= 25000");
+    let larger = REFUNDS.set("actions.refund.cases.0.budget.max_sum", 25000);
     let out = compare_as("admin", &server, &larger, &[]).await;
     let change = out.lines().find(|line| line.starts_with("The budget refunds of refund changes"));
     let is_complete = |line: &str| line.contains("from amount up to 50 ") && line.contains("25000");
     assert!(change.is_some_and(is_complete), "{out}");
 
     // A new name starts an unused budget.
-    let out = compare_as("admin", &server, &REFUNDS.replace("refunds", "small"), &[]).await;
+    let out = compare_as(
+        "admin",
+        &server,
+        &REFUNDS.set("actions.refund.cases.0.budget.name", "small"),
+        &[],
+    )
+    .await;
     assert!(out.contains("refunds of refund is removed") && out.contains("small of refund is new"));
 
     let out = compare(&server, &larger, &[]).await;
@@ -77,7 +84,9 @@ async fn new_budget_says_that_no_approval_is_needed() {
     for (order, amount) in [("small", 30), ("large", 60)] {
         backend.ask(refund("w1", order, amount)).await.unwrap();
     }
-    let out = compare(&server, &REFUNDS.replace("<= 20", "<= 100"), &[]).await;
+    let out =
+        compare(&server, &REFUNDS.set("actions.refund.cases.0.when", "context.amount <= 100"), &[])
+            .await;
     assert!(out.contains(&format!("small in w1  1 approval  {WHILE_IT_LASTS}")), "{out}");
     assert!(out.contains("1 of 2 recorded requests") && !out.contains("over budget"), "{out}");
 }

@@ -8,6 +8,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::{
     database::connect,
+    edit::Edit,
     harness::id,
     poll::{Wait, eventually},
     processes::send_signal,
@@ -227,7 +228,7 @@ async fn banner_has_no_migration_log_and_suggests_commands_only_for_the_sample_p
     let config = std::fs::read_to_string(dir.join("dev.toml")).expect("a configuration");
     assert!(config.contains("--extra-config"), "{config}");
 
-    std::fs::write(&file, policy.replace("tokens:workspace-server", "tokens:shop")).unwrap();
+    std::fs::write(&file, policy.must_replace("tokens:workspace-server", "tokens:shop")).unwrap();
     let banner = banner_in(&dir).await;
     assert!(!banner.contains("w1") && banner.contains("tokens:workspace-server"), "{banner}");
     std::fs::remove_dir_all(dir).expect("removed");

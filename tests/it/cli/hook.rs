@@ -9,6 +9,7 @@ use tokio::process::Command;
 use super::short;
 use crate::{
     documents::read,
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, binding},
     hook::{HELD_MESSAGE, TEAM_RULES, actions, call, hook, tool_call},
@@ -198,18 +199,22 @@ async fn filter_skips_only_valid_calls_of_shell_tools() {
     let write = tool_call("Write", json!({ "file_path": "a", "command": "ls" })).to_string();
     for (input, code, message) in [
         (list.clone(), 0, ""),
-        (list.replace("/srv", ""), 2, "`cwd` is empty"),
-        (list.replace("/srv", " "), 2, "`cwd` is empty"),
-        (list.replace("Bash", ""), 2, "`tool_name` is empty"),
-        (list.replace(r#""command""#, r#""command":"terraform","command""#), 2, "duplicate field"),
+        (list.must_replace("/srv", ""), 2, "`cwd` is empty"),
+        (list.must_replace("/srv", " "), 2, "`cwd` is empty"),
+        (list.must_replace("Bash", ""), 2, "`tool_name` is empty"),
+        (
+            list.must_replace(r#""command""#, r#""command":"terraform","command""#),
+            2,
+            "duplicate field",
+        ),
         (write, 2, HELD_MESSAGE),
         (format!("\u{feff}{list}"), 0, ""),
-        (list.replace("PreToolUse", "PostToolUse"), 2, "not a pre-tool event"),
-        (list.replace("hook_event_name", "event"), 2, "`hook_event_name`"),
-        (list.replace("Bash", "Monitor"), 0, ""),
-        (list.replace("Bash", "PowerShell"), 2, "ls, for prod"),
+        (list.must_replace("PreToolUse", "PostToolUse"), 2, "not a pre-tool event"),
+        (list.must_replace("hook_event_name", "event"), 2, "`hook_event_name`"),
+        (list.must_replace("Bash", "Monitor"), 0, ""),
+        (list.must_replace("Bash", "PowerShell"), 2, "ls, for prod"),
         (call("git reset --hard", "t"), 2, HELD_MESSAGE),
-        (call("terraform", "t").replace("Bash", "Monitor"), 2, "terraform, for prod"),
+        (call("terraform", "t").must_replace("Bash", "Monitor"), 2, "terraform, for prod"),
     ] {
         let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--rules", TEAM_RULES];
         let ran = hook(session.agent.command(&arguments), &input).await;

@@ -12,6 +12,7 @@ use tokio::process::Command;
 
 use super::hook::{refusal, server};
 use crate::{
+    edit::Edit,
     fixture::Fixture,
     harness::binding,
     hook::{HELD_MESSAGE, actions, call, hook},
@@ -249,7 +250,7 @@ async fn install_replaces_every_entry_of_another_copy() {
     let installed = home.read(CLAUDE_FILE);
     let ctl = crate::program::ctl().canonicalize().expect("a path").display().to_string();
     for old in ["/usr/bin/approvalctl", "'/opt/my tools/approvalctl'"] {
-        let settings = installed.replace(&ctl, old);
+        let settings = installed.must_replace(&ctl, old);
         assert_eq!(settings.matches(old).count(), 4, "{settings}");
         home.write(CLAUDE_FILE, &settings);
         let ran = home.install(&person, &["claude"]).await;
@@ -290,7 +291,7 @@ async fn status_finds_what_keeps_a_hook_from_working() {
         (address.as_str(), "127.0.0.1:1", "cannot be reached"),
         (token.expect("a file"), wrong_token.path().to_str().expect("UTF-8"), "valid credential"),
     ] {
-        home.write(CLAUDE_FILE, &installed.replace(old, new));
+        home.write(CLAUDE_FILE, &installed.must_replace(old, new));
         let ran = status().await;
         assert!(ran.code == Some(1) && ran.out.contains(words), "{old}: {ran:?}");
     }

@@ -10,6 +10,7 @@ use tokio::process::Command;
 use super::hook::{refusal, server};
 use crate::{
     database::Database,
+    edit::Edit,
     fixture::Fixture,
     harness::Caller,
     hook::{HELD_MESSAGE, actions, hook, stdin, tool_call},
@@ -108,7 +109,7 @@ async fn wake_announces_an_approval_once_and_consumes_nothing() {
     assert!(is_silent(&session.wake("claude", "1h").await), "nothing is held");
     let id = session.hold(&shell("terraform destroy")).await;
     assert!(is_silent(&session.wake("claude", "0s").await), "nothing is decided");
-    let other = hook(session.command(&["wake", "claude"]), &STOP.replace("s1", "s2")).await;
+    let other = hook(session.command(&["wake", "claude"]), &STOP.must_replace("s1", "s2")).await;
     assert!(is_silent(&other), "another session does not wait");
 
     let (first, second, _) = tokio::join!(

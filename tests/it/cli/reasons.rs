@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, net::SocketAddr};
 use approval_client::proto::{self, ErrorReason, RequireApprovalRequest, WatchStart};
 
 use crate::{
+    edit::Edit,
     fixture::Fixture,
     harness::request,
     program::Person,
@@ -64,12 +65,9 @@ impl Runner {
 async fn each_error_reason_has_its_exit_code() {
     use ErrorReason as Reason;
     let policy = policy_text()
-        .replace("max_pending = 100", "max_pending = 1")
-        .replace(
-            "[actions.deprovision_workspace]",
-            "[actions.deprovision_workspace]\nconfirm = \"login\"",
-        )
-        .replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"")
+        .set("defaults.max_pending", 1)
+        .add_key("actions.deprovision_workspace.confirm", "login")
+        .set("unlisted_actions", "refuse")
         + "[[actions.delete_workspace.refuse]]\nwhen = \"workspace == 'prod'\"\nreason = \"never\"\n";
     let limits = "[limits]\nstreams_per_principal = 8\n";
     let Fixture { database, server, backend, alice, .. } =

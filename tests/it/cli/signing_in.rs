@@ -10,6 +10,7 @@ use tokio::process::Command;
 
 use crate::{
     database::Database,
+    edit::Edit,
     issuer::encoded,
     port::unused_host,
     program::{bare, run},
@@ -24,8 +25,7 @@ async fn serve(database: &Database) -> (Process, String, Arc<Provider>) {
     let provider = Provider::start().await;
     let binding = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:alice\"]\nworkspaces = [\"*\"]\n\
         actions = [\"*\"]\n";
-    let deprovision = "[actions.deprovision_workspace]";
-    let policy = policy_text().replace(deprovision, &format!("{deprovision}\nconfirm = \"login\""));
+    let policy = policy_text().add_key("actions.deprovision_workspace.confirm", "login");
     let process = ServerBuilder::new(&database.url)
         .policy(&(policy + binding))
         .config(&provider.config(address))

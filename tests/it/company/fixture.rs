@@ -10,6 +10,7 @@ use crate::{
     browser::Browser,
     database::Database,
     documents::read,
+    edit::Edit,
     harness::Caller,
     port::unused_host,
     program::Person,
@@ -71,7 +72,8 @@ impl Company {
         let database = Database::new().await;
         let provider = Provider::start().await;
         let inbox = unused_host();
-        let sign_on = provider.config(inbox).replace("[inbox]", "alias_claim = \"email\"\n[inbox]");
+        let sign_on =
+            provider.config(inbox).must_replace("[inbox]", "alias_claim = \"email\"\n[inbox]");
         let tokens = ["ops-agent", "support-agent", "directory-sync"].map(|subject| {
             tokens::entry(subject, &format!("{subject}-token-for-tests"), &[""; 0]).unwrap()
         });

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     browser::PHONE,
     documents::{read, section},
+    edit::Edit,
     fixture::Fixture,
     harness::{id, refusal, request},
     notify::Endpoint,
@@ -33,8 +34,8 @@ const INITECH: &str = "initech";
 fn platform_policy() -> String {
     let staff = "[[bindings]]\nrole = 'approver'\ngroups = ['corp:on-call']\nworkspaces = ['*']\nactions = ['*']";
     (policy() + staff + "\n")
-        .replace("\"refuse\"", "\"allow\"")
-        .replace("[[bindings]]", "[[bindings]]\nnamespaces = ['*']")
+        .set("unlisted_actions", "allow")
+        .must_replace("[[bindings]]", "[[bindings]]\nnamespaces = ['*']")
 }
 
 /// Somebody's shell, in which the server and their token are set.

@@ -9,6 +9,7 @@ use super::{
     week::{SUSPICIOUS_REASON, deploy, export, refund},
 };
 use crate::{
+    edit::Edit,
     export::rows,
     notify::{Endpoint, until_followed},
     program::Terminal,
@@ -80,7 +81,7 @@ async fn empty_answer_names_its_workspace() {
 
 #[tokio::test]
 async fn teams_approver_learns_which_role_resumes_a_wider_stop() {
-    let policy = policy().replace(r#"["grant_role", "export_customers"]"#, r#"["*"]"#);
+    let policy = policy().must_replace(r#"["grant_role", "export_customers"]"#, r#"["*"]"#);
     let company = Company::with(&policy, "").await;
     let stop = company.caller(SOFIA).await.stop("", "").await.unwrap();
     let priya = company.terminal(PRIYA);

@@ -7,7 +7,9 @@ use super::{
     fixture::{Company, DANA, SOFIA, policy},
     week::{deploy, export, grant, refund},
 };
-use crate::{documents::read, notify::until_followed, receiver::Receiver, samples::series::held};
+use crate::{
+    documents::read, edit::Edit, notify::until_followed, receiver::Receiver, samples::series::held,
+};
 
 const TEAMS: [&str; 3] = ["platform", "payments", "security"];
 
@@ -29,7 +31,7 @@ async fn each_team_hears_only_of_its_own_requests_and_of_stops() {
         std::fs::write(file, format!("http://{}", chat.address)).unwrap();
     }
     let in_directory = format!("url_file = \"{}/", directory.path().display());
-    let config = read("examples/company/notify.toml").replace("url_file = \"", &in_directory);
+    let config = read("examples/company/notify.toml").must_replace("url_file = \"", &in_directory);
     let mut company = Company::with(&policy(), &config).await;
     for team in TEAMS {
         until_followed(&company.database, team).await;
@@ -60,7 +62,7 @@ async fn each_team_hears_only_of_its_own_requests_and_of_stops() {
     messages_until(&mut security, "Stopped").await;
     assert!(!messages_until(&mut platform, "Stopped").await.contains("Grant"));
 
-    company.server.write("policy.toml", &policy().replace("corp:security", "corp:infosec"));
+    company.server.write("policy.toml", &policy().must_replace("corp:security", "corp:infosec"));
     company.server.signal(Signal::SIGHUP);
     company.server.logs("security: no approvers_from has the group corp:security").await;
 }

@@ -9,7 +9,10 @@ use super::{
     pages::assert_has,
     week::{export, migrate},
 };
-use crate::browser::{Browser, DESKTOP, PHONE};
+use crate::{
+    browser::{Browser, DESKTOP, PHONE},
+    edit::Edit,
+};
 
 const QUORUM: [Employee; 3] = [DANA, JONAS, LEILA];
 
@@ -154,7 +157,7 @@ async fn ticks_and_notes_follow_the_policy() {
     phone.picture("status-distrusted").await;
 
     // Jonas is trusted again, and security loses its binding for exports.
-    reload(&mut company, &policy().replace(r#", "export_customers"]"#, "]")).await;
+    reload(&mut company, &policy().must_replace(r#", "export_customers"]"#, "]")).await;
     assert_has(&open(&company, &mut phone, &id).await, &["One approver must approve again"]);
     assert_eq!(count(&mut phone, ".verdict.counts").await, 3);
     phone.picture("status-again").await;

@@ -4,7 +4,10 @@ use reqwest::{StatusCode, header::CACHE_CONTROL};
 use serde_json::json;
 
 use super::{Site, reading::Reader};
-use crate::browser::{Browser, PHONE};
+use crate::{
+    browser::{Browser, PHONE},
+    edit::Edit,
+};
 
 #[tokio::test]
 async fn file_is_cacheable_only_under_the_current_hash() {
@@ -14,7 +17,7 @@ async fn file_is_cacheable_only_under_the_current_hash() {
     let paths: Vec<&str> = page.split('"').filter(|text| text.starts_with("/static/")).collect();
     assert!(paths.len() > 5, "{page}");
     for path in paths {
-        let other_hash = path.replace("/static/", "/static/0");
+        let other_hash = path.must_replace("/static/", "/static/0");
         for (path, caching) in [(path, "max-age=31536000, immutable"), (&other_hash, "no-store")] {
             let response = alice.client.get(site.url(path)).send().await.unwrap();
             assert_eq!(response.status(), StatusCode::OK, "{path}");

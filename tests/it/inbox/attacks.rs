@@ -11,6 +11,7 @@ use super::Site;
 use crate::{
     browser::{Browser, PHONE},
     database::Database,
+    edit::Edit,
     port::unused_host,
     provider::{Provider, SECRET},
     server::{Process, ServerBuilder},
@@ -66,7 +67,7 @@ async fn cookies_belong_to_one_host_and_never_leave_over_plaintext() {
     let provider = Provider::start().await;
     let local = format!("http://{address}");
     let public = "https://approvals.example.com";
-    let config = provider.config(address).replace(&local, public);
+    let config = provider.config(address).must_replace(&local, public);
     let database = Database::new().await;
     let process = ServerBuilder::new(&database.url).config(&config).spawn().await;
     process.write("client-secret", &format!("{SECRET}\n"));

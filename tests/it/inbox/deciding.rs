@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     browser::{Browser, PHONE},
+    edit::Edit,
     harness::{id, request, request_with},
     program::Person,
     requests::for_person,
@@ -204,8 +205,8 @@ async fn page_does_not_promise_one_run_after_a_change_of_the_policy() {
     let approved = site.request("w2", "wipe").await;
     site.process.caller("bob").await.approve(&approved).await;
     let policy = std::fs::read_to_string(site.process.file("policy.toml")).unwrap();
-    let removed = policy.replace("[actions.wipe]", "");
-    let refused = removed.replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"");
+    let removed = policy.unset("actions.wipe");
+    let refused = removed.set("unlisted_actions", "refuse");
     for (policy, expected) in [
         (format!("{policy}approvals_required = 2\n"), "the policy became stricter"),
         (removed, "allows this operation without approval"),

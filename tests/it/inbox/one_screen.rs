@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     browser::Browser,
+    edit::Edit,
     harness::{id, request, request_with},
     program::Person,
     requests::{for_person, with_reason},
@@ -156,8 +157,8 @@ async fn change_of_money_does_not_rewrite_what_was_approved() {
     let approved = id(&site.ask(refund()).await);
     site.process.caller("bob").await.approve(&approved).await;
     let policy = std::fs::read_to_string(site.process.file("policy.toml")).unwrap();
-    let unrelated = policy.replace("max_pending = 100", "max_pending = 99");
-    let in_euros = policy.replace("decimals = { EUR = 2 }", "major_units = true");
+    let unrelated = policy.set("defaults.max_pending", 99);
+    let in_euros = policy.must_replace("decimals = { EUR = 2 }", "major_units = true");
     for (policy, shown, hidden) in
         [(unrelated, "500.00 EUR", "with raw values"), (in_euros, "with raw values", "50000 EUR")]
     {

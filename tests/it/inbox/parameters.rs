@@ -13,6 +13,7 @@ use crate::{
     backend::Backend,
     browser::{Browser, DESKTOP, PHONE},
     documents::recipe,
+    edit::Edit,
     envoy::Envoy,
     harness::{id, request_with},
     program::{Person, bare, run},
@@ -45,7 +46,7 @@ fn terraform_plan() -> RequireApprovalRequest {
 }
 
 fn scale_to(replicas: u32) -> RequireApprovalRequest {
-    let after = manifest().replace("replicas: 12", &format!("replicas: {replicas}"));
+    let after = manifest().must_replace("replicas: 12", &format!("replicas: {replicas}"));
     request_with("prod", "apply_manifest", json!({ "before": manifest(), "after": after }))
 }
 
@@ -134,13 +135,13 @@ async fn diff_is_only_a_view_of_both_values() {
     check(&show(&site, &[&held.id]).await, &changes, &[]);
 
     site.process.caller("bob").await.approve(&held.id).await;
-    let after = manifest().replace("replicas: 12", "replicas: 0");
+    let after = manifest().must_replace("replicas: 12", "replicas: 0");
     let other_claim = json!({ "before": after, "after": after });
     let other_claim = site.ask(request_with("prod", "apply_manifest", other_claim)).await;
     assert_eq!(other_claim.outcome(), Outcome::Pending);
 
     let policy = std::fs::read_to_string(site.process.file("policy.toml")).expect("the policy");
-    site.process.write("policy.toml", &policy.replace("diff = ", "# diff = "));
+    site.process.write("policy.toml", &policy.must_replace("diff = ", "# diff = "));
     site.process.signal(nix::sys::signal::Signal::SIGHUP);
     site.process.logs("reloaded the policy").await;
     check(&show(&site, &[&held.id]).await, &["after:", "before:"], &["claim"]);

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::Site;
 use crate::{
+    edit::Edit,
     evidence::new_key,
     harness::{context, id, request, request_with},
     notify::{Endpoint, until_followed},
@@ -213,7 +214,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
     let (_, page) = alice.send(alice.client.post(site.url("/decide")).body(form.clone())).await;
     check(&page, &["2 of 2 decisions recorded"], &[]);
     let (first, _) = form.rsplit_once('&').expect("two approvals");
-    let refused = first.replace("decision=approve", "decision=deny&reason=no");
+    let refused = first.must_replace("decision=approve", "decision=deny&reason=no");
     let (status, page) = alice.send(alice.client.post(site.url("/decide")).body(refused)).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
     check(&page, &["Your decision may have been recorded"], &["Something went wrong"]);

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     browser::{Browser, PHONE},
     documents::read,
+    edit::Edit,
     harness::{Caller, context, id, refusal, request},
     issuer::encoded,
     metrics::until_failing,
@@ -352,7 +353,7 @@ async fn offboarding_guide_closes_only_the_leavers_sessions() {
     check(&alice.read("/").await, &["Signed in as"], &[]);
     let guide = read("docs/guides/offboarding.md");
     let statement = guide.lines().find(|line| line.starts_with("DELETE FROM")).unwrap();
-    site.database.execute(&statement.replace("SUBJECT", "alice")).await;
+    site.database.execute(&statement.must_replace("SUBJECT", "alice")).await;
     check(&alice.send(alice.client.get(site.url("/"))).await.1, &[], &["Signed in as"]);
     check(&bob.read("/").await, &["Signed in as"], &[]);
 }

@@ -11,6 +11,7 @@ use crate::{
     browser::{Browser, PHONE},
     database::Database,
     documents::read,
+    edit::Edit,
     harness::{Caller, id, request_with},
     port::unused_host,
     program::Person,
@@ -117,7 +118,8 @@ impl Platform {
         let database = Database::new().await;
         let provider = Provider::start().await;
         let inbox = unused_host();
-        let sign_on = provider.config(inbox).replace("[inbox]", "alias_claim = \"email\"\n[inbox]");
+        let sign_on =
+            provider.config(inbox).must_replace("[inbox]", "alias_claim = \"email\"\n[inbox]");
         let policy = read("examples/platform/policy.toml")
             .replace("\"app:", "\"corp:")
             .replace("\"5s\"", "\"1h\"");

@@ -3,6 +3,7 @@
 pub mod certificates;
 pub mod database;
 pub mod documents;
+pub mod edit;
 pub mod evidence;
 pub mod export;
 pub mod fixture;

@@ -19,6 +19,7 @@ use uuid::Uuid;
 use crate::{
     certificates::{Authority, Certified, expired},
     database::{cluster_dir, connect, installation},
+    edit::Edit,
     program::{bare_server, run},
     server::{Process, write_deployment},
 };
@@ -180,7 +181,7 @@ async fn a_server_works_with_a_database_that_requires_tls() {
         format!("postgres://authority:{PASSWORD}@{NAME}/approvals?hostaddr={}", secured.address);
     let config = write_deployment(dir.path(), &url, "");
     let text = fs::read_to_string(&config).expect("text");
-    let trusting = text.replace("[database]", "[database]\nca = \"ca.pem\"");
+    let trusting = text.add_key("database.ca", "ca.pem");
     fs::write(&config, trusting).unwrap();
     let process = Process::of(dir).await;
     process.caller("backend").await.require("w1", "secret_write").await;
@@ -209,7 +210,7 @@ async fn new_connections_use_the_rotated_password_and_ca_or_the_last_good_ones()
 
     secured.admin().await.batch_execute("ALTER ROLE authority PASSWORD 'rotated'").await.unwrap();
     assert!(connect_again().await.unwrap_err().contains("the login was refused"));
-    fs::write(&url_file, url.replace(PASSWORD, "rotated") + "\n").unwrap();
+    fs::write(&url_file, url.must_replace(PASSWORD, "rotated") + "\n").unwrap();
     connect_again().await.unwrap();
 
     let next = Authority::new("the next CA");

@@ -5,6 +5,7 @@ use tokio_postgres::Client;
 
 use crate::{
     database::{Database, connect},
+    edit::Edit,
     fixture::Fixture,
     harness::id,
 };
@@ -148,8 +149,9 @@ async fn quorum_needs_a_verdict_from_each_required_group() {
         UPDATE approval_authority.approvals SET approvers_from = '["tokens:finance", "tokens:legal"]'"#;
     thief.database.execute(require).await;
     let approved = approval("w1", QUORUM, "now()", "now() + interval '1 minute'");
-    let in_groups =
-        |groups: &str| approved.replace(r#""reason""#, &format!(r#""groups":[{groups}],"reason""#));
+    let in_groups = |groups: &str| {
+        approved.must_replace(r#""reason""#, &format!(r#""groups":[{groups}],"reason""#))
+    };
     thief.assert_refused(&approved, "required group").await;
     thief.assert_refused(&in_groups(r#""tokens:finance""#), "required group").await;
     thief.assert_accepted(&in_groups(r#""tokens:legal", "tokens:finance""#)).await;
@@ -157,7 +159,7 @@ async fn quorum_needs_a_verdict_from_each_required_group() {
     for (approver, decision) in [("tokens:backend", "APPROVE"), ("tokens:carol", "DENY")] {
         let groups = ["tokens:finance", "tokens:legal"];
         let uncounted = json!({ "approver": approver, "decision": decision, "groups": groups });
-        let forged = approved.replace("verdicts = '[", &format!("verdicts = '[{uncounted},"));
+        let forged = approved.must_replace("verdicts = '[", &format!("verdicts = '[{uncounted},"));
         thief.assert_refused(&forged, "required group").await;
     }
 }

@@ -13,6 +13,7 @@ use tonic::{Code, Status, Streaming};
 
 use crate::{
     database::Database,
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, binding, id, refusal, request, request_with},
     requests::with_wait,
@@ -52,7 +53,8 @@ async fn stream_ends_as_soon_as_its_permission_is_removed() {
     let mut goes_on = watch(&alice).await.expect("one");
     let mut loses_its_token = watch(&admin).await.expect("one");
 
-    let without_the_admins = tokens_text().replace("subject = \"admin\"", "subject = \"nobody\"");
+    let without_the_admins =
+        tokens_text().must_replace("subject = \"admin\"", "subject = \"nobody\"");
     server.reload(&without("tokens:viewer"), &without_the_admins).await;
     let ended = next(&mut loses_its_role).await.expect_err("no role");
     assert_eq!(refusal(&ended), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
@@ -169,7 +171,7 @@ async fn waiting_call_is_reevaluated_under_the_new_policy() {
     let lagging = ServerBuilder::new(&database.url).start().await;
     let (held, call) = waiting(&backend).await;
     let (_, other) = waiting(&backend).await;
-    let stricter = policy_text().replace("approvals_required = 1", "approvals_required = 2");
+    let stricter = policy_text().set("defaults.approvals_required", 2);
     server.reload(&stricter, &tokens_text()).await;
     // A server that has not reloaded yet accepts the verdict, but no waiting call uses it.
     lagging.caller("alice").await.approve(&held).await;

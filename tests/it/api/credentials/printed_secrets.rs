@@ -27,6 +27,7 @@ use crate::{
     api::credentials::database_tls::{self, TlsDatabase},
     certificates::{Authority, Certified},
     collector::Collector,
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, context, id, request},
     issuer::{Key, published},
@@ -169,7 +170,7 @@ impl Deployment {
     async fn run_invalid_commands(&self) {
         let config = self.file("approval-authority.toml");
         let wrong = self.database.url(database_tls::NAME, "");
-        let wrong = wrong.replace(database_tls::PASSWORD, WRONG_PASSWORD);
+        let wrong = wrong.must_replace(database_tls::PASSWORD, WRONG_PASSWORD);
         for (key, value) in [
             ("DATABASE__URL", wrong.clone()),
             ("DATABASE__URL", format!("{wrong} sslmode=verify-ca")),
@@ -191,7 +192,7 @@ impl Deployment {
         }
         let entry = tokens::entry("ci", RAW_TOKEN, &[]).expect("a subject");
         let hash = entry.split('"').find(|text| text.len() == 64).expect("a hash");
-        fs::write(self.file("tokens.toml"), entry.replace(hash, RAW_TOKEN)).unwrap();
+        fs::write(self.file("tokens.toml"), entry.must_replace(hash, RAW_TOKEN)).unwrap();
         self.run(self.command(&["serve", "--config"], &config), false).await;
         fs::write(self.file("tokens.toml"), tokens_text()).unwrap();
     }
@@ -284,7 +285,7 @@ impl Deployment {
         let entry = |line: &str| format!("[[tokens]]\nsubject = \"ci\"\n{line}\n");
         let wrong = ["sha256 = \"RAW\"", "sha256 = RAW", "token = \"RAW\"", "expires = \"RAW\""];
         for (index, line) in wrong.iter().enumerate() {
-            let text = entry(&line.replace("RAW", RAW_TOKEN));
+            let text = entry(&line.must_replace("RAW", RAW_TOKEN));
             fs::write(self.file("tokens.toml"), text).unwrap();
             kill(server, Signal::SIGHUP).expect("signalled");
             self.transcript.until(stay, index + 1).await;
@@ -294,7 +295,7 @@ impl Deployment {
         self.transcript.until("reloaded the policy and the tokens", 1).await;
         let Certified { cert, key } = &self.shown;
         let stay = "kept the old certificates";
-        fs::write(self.file("server.key"), key.replace("PRIVATE KEY", "KEY")).unwrap();
+        fs::write(self.file("server.key"), key.must_replace("PRIVATE KEY", "KEY")).unwrap();
         self.transcript.until(stay, 1).await;
         fs::write(self.file("server.pem"), format!("{key}{cert}{key}")).unwrap();
         self.transcript.until(stay, 2).await;

@@ -11,6 +11,7 @@ use tonic::{Code, Request, codegen::http::uri::PathAndQuery, transport::Endpoint
 use tonic_types::StatusExt;
 
 use crate::{
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, context, id, request},
     server::{policy_text, tokens_text},
@@ -45,7 +46,7 @@ async fn removed_token_cannot_decide() {
         Caller::over(channel, Some("Bearer backend-token-for-tests".parse().expect("ASCII")));
     same_connection.approvals.clone().get_policy(GetPolicyRequest {}).await.expect("answered");
 
-    let without_alice = tokens_text().replace("subject = \"alice\"", "subject = \"alice-2\"");
+    let without_alice = tokens_text().must_replace("subject = \"alice\"", "subject = \"alice-2\"");
     server.reload(&policy_text(), &without_alice).await;
     let approve = DecideRequest {
         approval_id: pending.clone(),
@@ -110,10 +111,12 @@ async fn verdicts_are_counted_again_before_an_approval_is_consumed() {
 #[tokio::test]
 async fn request_that_misses_its_actions_requirements_is_refused() {
     let Fixture { server, backend, .. } = Fixture::new().await;
-    let rule = "[actions.secret_write]\nrequired_context = [\"name\", \"value\"]\nrequire_known_person = true\n\
-                require_reason = true\n";
     let people = "\n[[people]]\nname = \"sam\"\nprincipals = [\"corp:sam\"]\n";
-    let policy = policy_text().replace("[actions.secret_write]\n", rule) + people;
+    let policy = policy_text()
+        .add_key("actions.secret_write.required_context", inline("['name', 'value']"))
+        .add_key("actions.secret_write.require_known_person", true)
+        .add_key("actions.secret_write.require_reason", true)
+        + people;
     server.reload(&policy, &tokens_text()).await;
     let mut asked = request("w1", "secret_write");
     asked.context = Some(context(&[("value", 1.0)]));

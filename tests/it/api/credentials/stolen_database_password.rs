@@ -14,6 +14,7 @@ use tokio_postgres::{Client, error::SqlState};
 
 use crate::{
     database::{Database, cluster_dir, connect, installation, store},
+    edit::Edit,
     fixture::Fixture,
     harness::id,
     program::refuses,
@@ -280,7 +281,7 @@ async fn functions_that_run_as_their_owner_have_a_search_path_of_their_own() {
     let query = "SELECT count(*) FROM pg_proc AS p WHERE p.pronamespace = 'approval_authority'::regnamespace
         AND p.prosecdef AND p.proconfig[1] IS DISTINCT FROM 'search_path=pg_catalog, pg_temp'";
     assert_eq!(database.count(query).await, 0);
-    assert_eq!(database.count(&query.replace("IS DISTINCT FROM", "=")).await, 11);
+    assert_eq!(database.count(&query.must_replace("IS DISTINCT FROM", "=")).await, 11);
 }
 
 #[tokio::test]
@@ -291,7 +292,7 @@ async fn a_login_needs_the_role_and_extra_privileges_are_reported() {
     assert_eq!(owners, LogPrivileges::Rewrite("authority".to_owned()));
     let create = "CREATE ROLE stranger LOGIN";
     database.execute(create).await;
-    let stranger = store(&database.url.replace("user=service", "user=stranger"));
+    let stranger = store(&database.url.must_replace("user=service", "user=stranger"));
     let status = stranger.schema_status().await.expect("a status");
     assert_eq!(status, SchemaStatus::NotGranted("stranger".to_owned()));
 }
@@ -374,7 +375,7 @@ async fn serve_reports_what_is_wrong_with_its_database_login() {
     let create = "CREATE ROLE newcomer LOGIN";
     database.execute(create).await;
     let dir = tempfile::tempdir().expect("a directory");
-    write_deployment(dir.path(), &database.url.replace("user=service", "user=newcomer"), "");
+    write_deployment(dir.path(), &database.url.must_replace("user=service", "user=newcomer"), "");
     let why = refuses(dir.path()).await;
     assert!(why.contains("GRANT approval_authority_service TO newcomer"), "{why}");
 
@@ -382,7 +383,7 @@ async fn serve_reports_what_is_wrong_with_its_database_login() {
     database.execute(older).await;
     let config = write_deployment(dir.path(), &database.url, "");
     let text = std::fs::read_to_string(&config).expect("text");
-    let migrating = text.replace("[database]", "[database]\nmigrate_on_start = true");
+    let migrating = text.add_key("database.migrate_on_start", true);
     std::fs::write(&config, migrating).unwrap();
     let why = refuses(dir.path()).await;
     assert!(why.contains("permission denied") && why.contains("as the owner"), "{why}");

@@ -5,6 +5,7 @@ use approval_evidence::VerifyError;
 
 use super::{Site, limits::erase};
 use crate::{
+    edit::Edit,
     export::rows,
     harness::refusal,
     program::Person,
@@ -45,7 +46,7 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     assert!(PRIVATE_TEXTS.iter().chain(&public).all(|text| before.contains(text)), "{before}");
     let file = std::fs::read_to_string(site.file("before.json")).expect("a receipt");
     for (old, new) in [("A-17", "A-18"), ("refunds", "rebates")] {
-        std::fs::write(site.file("forged.json"), file.replace(old, new)).unwrap();
+        std::fs::write(site.file("forged.json"), file.must_replace(old, new)).unwrap();
         let checked = site.verify(&["forged.json", "--key", &site.key]).await;
         assert_eq!(checked.status.code(), Some(1), "{checked:?}");
     }
@@ -118,8 +119,7 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
 #[ignore = "slow"]
 async fn audit_reports_a_use_that_the_services_login_has_forged() {
     let site = Site::new().await;
-    let policy =
-        policy_text() + &REFUNDS.replace("[actions.refund]", "[actions.refund]\nconfirm = 'login'");
+    let policy = policy_text() + &REFUNDS.add_key("actions.refund.confirm", "login");
     std::fs::write(site.file("policy.toml"), &policy).unwrap();
     let server = site.server_with(&policy).await;
     use_budget(&server.caller("backend").await, refund("w1", "A-17", 20)).await;

@@ -8,6 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::Site;
 use crate::{
     database::Database,
+    edit::Edit,
     fixture::Fixture,
     harness::id,
     poll::Wait,
@@ -26,7 +27,7 @@ const TEXTS: [&str; 11] = [
 ];
 
 fn policy() -> String {
-    policy_text() + &REFUNDS.replace("series_key", "deny_cooldown = '10d'\nseries_key")
+    policy_text() + &REFUNDS.add_key("actions.refund.deny_cooldown", "10d")
 }
 
 /// Gives a tenant a budget use, a run, a lifted denial and a pending request.
@@ -241,7 +242,10 @@ async fn resumed_stop_keeps_its_names_until_it_is_swept_and_both_events_are_gone
 #[tokio::test]
 async fn cooldown_that_holds_back_retention_is_logged() {
     let database = Database::new().await;
-    let builder = || ServerBuilder::new(&database.url).policy(&policy().replace("10d", "300d"));
+    let builder = || {
+        ServerBuilder::new(&database.url)
+            .policy(&policy().set("actions.refund.deny_cooldown", "300d"))
+    };
     let server = builder().start().await;
     let denied = id(&server.caller("backend").await.ask(refund("w1", "A-17", 500)).await.unwrap());
     server.caller("alice").await.deny(&denied).await;

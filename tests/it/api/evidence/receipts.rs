@@ -8,6 +8,7 @@ use tokio::process::Command;
 use super::{Site, one_operation};
 use crate::{
     documents::recipe,
+    edit::Edit,
     evidence::new_key,
     harness::id,
     poll::eventually,
@@ -88,7 +89,7 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
     assert!(text.contains("tokens:alice: APPROVE as discussed"), "{text}");
 
     let receipt = std::fs::read_to_string(site.file("r.json")).expect("text");
-    let forged = receipt.replace("tokens:alice", "tokens:carol");
+    let forged = receipt.must_replace("tokens:alice", "tokens:carol");
     std::fs::write(site.file("r.json"), forged).unwrap();
     assert_eq!(code_and_output(&site.verify(&check).await).0, Some(1));
     assert_eq!(python().await.0, Some(1));

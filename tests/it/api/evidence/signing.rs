@@ -13,6 +13,7 @@ use tonic::Code;
 use super::{Site, one_operation, until_checkpoint};
 use crate::{
     database::{Database, connect},
+    edit::Edit,
     evidence::CONFIG,
     harness::{refusal, request},
     metrics::until_failing,
@@ -248,7 +249,7 @@ async fn restored_database_is_refused_with_a_new_key() {
     site.database = backup;
     let created = site.run(&["key", "new", "approvals.example.com", "second.key"]).await;
     assert!(created.status.success(), "{created:?}");
-    let config = CONFIG.replace("evidence.key", "second.key");
+    let config = CONFIG.set("evidence.key_file", "second.key");
     write_deployment(site.dir.path(), &site.database.url, &config);
     let why = refuses(site.dir.path()).await;
     assert!(why.contains("the database was restored"), "{why}");

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     documents::recipe,
+    edit::Edit,
     evidence::CONFIG,
     harness::id,
     samples::budgets::refund,
@@ -20,7 +21,10 @@ use crate::{
 
 async fn server(site: &Site) -> Process {
     // Uses outlive the events that retention deletes after a day.
-    site.server_with(&(policy_text() + &recipe("Budgets").replace("24h", "30d"))).await
+    site.server_with(
+        &(policy_text() + &recipe("Budgets").set("actions.refund.cases.0.budget.window", "30d")),
+    )
+    .await
 }
 
 /// Writes two rows to each table. One stop and one denial are lifted. Returns the other denial.

@@ -25,6 +25,7 @@ use tonic::Status;
 use super::calls;
 use crate::{
     database::Database,
+    edit::Edit,
     harness::{BINDINGS, Caller, TestServer, binding, context, id, refusal, request},
     server::{ACTIONS, ServerBuilder, tokens_text},
 };
@@ -232,8 +233,7 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
         })
         .collect();
     let tokens = format!("{}\n{}", tokens_text(), tokens.join("\n"));
-    let policy =
-        format!("{ACTIONS}{BINDINGS}{ROUTE}").replace("max_pending = 100", "max_pending = 1000");
+    let policy = format!("{ACTIONS}{BINDINGS}{ROUTE}").set("defaults.max_pending", 1000);
     let all_may_ask = "\n[[bindings]]\nrole = \"requester\"\ngroups = [\"tokens:everybody\"]\nworkspaces = [\"*\"]\n";
     let server = ServerBuilder::new(url).policy(&policy).start().await;
     server.reload(&format!("{policy}{all_may_ask}"), &tokens).await;

@@ -8,6 +8,7 @@ use tonic::Status;
 use crate::{
     database::Database,
     documents::read,
+    edit::Edit,
     harness::{Caller, TestServer, request},
     issuer::{Key, issuer, key_set},
     requests::{for_person, in_namespace},
@@ -34,7 +35,8 @@ struct Platform {
 
 impl Platform {
     async fn start(more_policy: &str) -> Self {
-        let policy = read("examples/platform/policy.toml").replace("workspace-server", "backend");
+        let policy =
+            read("examples/platform/policy.toml").must_replace("workspace-server", "backend");
         let key = Key::ed();
         let issuers =
             Issuers::from_iter([issuer("app", Keys::Static(key_set(&[key.jwk("1")]).into()))]);

@@ -6,6 +6,7 @@ use super::budgets::erase_and_cut;
 use crate::{
     database::Database,
     documents::recipe,
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, TestServer, id, refusal},
     program::Person,
@@ -25,7 +26,9 @@ struct SpentBudget {
 
 fn policy(window: &str) -> String {
     policy_text()
-        + &recipe("Budgets").replace("max_calls = 50", "max_calls = 1").replace("24h", window)
+        + &recipe("Budgets")
+            .set("actions.refund.cases.0.budget.max_calls", 1)
+            .set("actions.refund.cases.0.budget.window", window)
 }
 
 fn the_refund() -> RequireApprovalRequest {

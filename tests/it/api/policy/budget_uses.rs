@@ -10,6 +10,7 @@ use jiff::SignedDuration;
 
 use crate::{
     documents::recipe,
+    edit::Edit,
     fixture::Fixture,
     harness::{id, refusal},
     program::Person,
@@ -90,7 +91,10 @@ async fn policy_compare_reports_uses_that_would_need_approval() {
     use_budget(&backend, refund("w1", "small", 5)).await;
     use_budget(&backend, refund("w1", "large", 15)).await;
     let file = tempfile::NamedTempFile::new().expect("a file");
-    for stricter in [REFUNDS.replace("<= 20", "<= 10"), REFUNDS.replace("= 50", "= 10")] {
+    for stricter in [
+        REFUNDS.set("actions.refund.cases.0.when", "context.amount <= 10"),
+        REFUNDS.set("actions.refund.cases.0.budget.max_sum", 10),
+    ] {
         std::fs::write(&file, policy_text() + &stricter).unwrap();
         let compare = ["policy", "compare", file.path().to_str().expect("a path")];
         let out = Person::of("alice", server.address).runs(&compare).await.out;

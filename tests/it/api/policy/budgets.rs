@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use crate::{
     database::Database,
     documents::recipe,
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, id, refusal, request_with},
     program::{Person, bare, run},
@@ -77,7 +78,7 @@ async fn call_over_budget_needs_approval_and_shows_why() {
 #[tokio::test]
 async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
     let Fixture { database, backend, alice, .. } =
-        Fixture::with_policy(&policy().replace("window = \"24h\"", "window = \"5m\"")).await;
+        Fixture::with_policy(&policy().set("actions.refund.cases.0.budget.window", "5m")).await;
     use_190(&backend).await;
     let pending = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
     alice.deny(&id(&backend.ask(refund("w1", 16.0)).await.expect("held"))).await;
@@ -99,7 +100,7 @@ async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
 #[tokio::test]
 async fn a_key_counts_once_and_asking_counts_nothing() {
     let Fixture { database, server, backend, alice, .. } =
-        Fixture::with_policy(&policy().replace("max_calls = 50", "max_calls = 1")).await;
+        Fixture::with_policy(&policy().set("actions.refund.cases.0.budget.max_calls", 1)).await;
     let RequireApprovalRequest { workspace_id, action, context, .. } = refund("w1", 5.0);
     let asking = PrepareApprovalRequest { workspace_id, action, context, ..Default::default() };
     let ask = async || {
@@ -173,7 +174,7 @@ async fn cases_share_a_total_by_its_name_and_the_next_case_applies_beyond_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_calls_use_exactly_the_budget_while_one_of_two_servers_is_killed() {
     let database = Database::new().await;
-    let policy = policy().replace("max_calls = 50, ", "");
+    let policy = policy().unset("actions.refund.cases.0.budget.max_calls");
     let mut doomed = ServerBuilder::new(&database.url).policy(&policy).spawn().await;
     let other = ServerBuilder::new(&database.url).policy(&policy).spawn().await;
     let servers = [doomed.caller("backend").await, other.caller("backend").await];
@@ -224,7 +225,7 @@ async fn after_a_restore_each_budget_is_used_up_for_one_window() {
 #[tokio::test]
 async fn only_retention_deletes_a_use_and_only_after_its_window() {
     let Fixture { database, backend, .. } =
-        Fixture::with_policy(&policy().replace("window = \"24h\"", "window = \"7d\"")).await;
+        Fixture::with_policy(&policy().set("actions.refund.cases.0.budget.window", "7d")).await;
     use_190(&backend).await;
     let thief = crate::database::connect(&database.url).await;
     thief.batch_execute("DELETE FROM approval_authority.budget_uses").await.expect_err("no right");
@@ -270,7 +271,7 @@ fn each_budget_error_is_reported() {
         ("24h", "0s", "window must be"),
         ("[actions.refund]", other, "must have the same"),
     ] {
-        let problems = approval_policy::file::parse(&recipe("Budgets").replace(right, wrong))
+        let problems = approval_policy::file::parse(&recipe("Budgets").must_replace(right, wrong))
             .expect_err(problem);
         assert!(problems.iter().any(|one| one.message.contains(problem)), "{problems:?}");
     }

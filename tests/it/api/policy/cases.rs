@@ -6,6 +6,7 @@ use prost_types::{Value, value::Kind};
 use tonic::Code;
 
 use crate::{
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
     program::approvalctl,
@@ -96,7 +97,7 @@ async fn small_refund_with_undeclared_fields_is_held() {
     for name in ["amount_each", "Amount", "order"] {
         assert_eq!(ask(name).await, Outcome::Pending, "{name}");
     }
-    let others = policy.replace("allow = true", "allow = true\nextra_fields = [\"order\"]");
+    let others = policy.must_replace("allow = true", "allow = true\nextra_fields = [\"order\"]");
     server.reload(&others, &tokens_text()).await;
     assert_eq!(ask("order").await, Outcome::NotRequired);
     assert_eq!(ask("amount_each").await, Outcome::Pending);

@@ -4,7 +4,7 @@ use std::{path::Path, process::Output};
 
 use approval_policy::file;
 
-use crate::{program::approvalctl, server::ACTIONS, snapshot::assert_snapshot};
+use crate::{edit::Edit, program::approvalctl, server::ACTIONS, snapshot::assert_snapshot};
 
 async fn check(file: &Path) -> Output {
     approvalctl().args(["policy", "check"]).arg(file).output().await.expect("the program")
@@ -100,7 +100,8 @@ actions = ["*"]
     assert_snapshot!("check_impossible_quorum", printed.lines().last().expect("a warning"));
     assert!(printed.contains("must approve"), "{printed}");
     assert_eq!(code, Some(0));
-    let (_, printed, _) = check_text(two.replace("corp:bob", "corp:bob\", \"corp:carol")).await;
+    let (_, printed, _) =
+        check_text(two.must_replace("corp:bob", "corp:bob\", \"corp:carol")).await;
     assert!(!printed.contains("must approve"), "{printed}");
 }
 

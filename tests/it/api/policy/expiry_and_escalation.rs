@@ -9,6 +9,7 @@ use approval_core::{
 };
 
 use crate::{
+    edit::Edit,
     fixture::Fixture,
     harness::{BINDINGS, Caller, id, refusal},
     server::{ACTIONS, ServerBuilder},
@@ -62,7 +63,7 @@ async fn approvals_expire_while_nobody_calls() {
 /// the machine may be busy.
 #[tokio::test]
 async fn an_approval_expires_within_two_seconds_of_its_deadline() {
-    let hasty = ACTIONS.replace("pending_ttl = \"24h\"", "pending_ttl = \"1s\"");
+    let hasty = ACTIONS.set("defaults.pending_ttl", "1s");
     let Fixture { database, backend, viewer, .. } =
         Fixture::with_policy(&format!("{hasty}{BINDINGS}")).await;
     for number in 1..=3 {

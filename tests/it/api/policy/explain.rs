@@ -4,7 +4,7 @@ use std::path::Path;
 
 use approval_engine::auth::tokens;
 
-use crate::{program::approvalctl, snapshot::assert_snapshot};
+use crate::{edit::Edit, program::approvalctl, snapshot::assert_snapshot};
 
 /// Explains a request under the policy of the example.
 async fn explain(arguments: &[&str]) -> (Option<i32>, String) {
@@ -117,7 +117,7 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
     let dir = tempfile::tempdir().expect("a directory");
     let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/policy.toml");
     let plain = std::fs::read_to_string(example).expect("the example");
-    let hiding = plain.replace(
+    let hiding = plain.must_replace(
         "[[backends.api.tools]]",
         "[[backends.api.tools]]\nredact = [\"arguments:/password\"]",
     );

@@ -4,6 +4,7 @@ use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
 use futures_util::future::join_all;
 
 use crate::{
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
     program::Person,
@@ -59,9 +60,7 @@ async fn new_refusal_overrides_approvals_and_replays() {
 
 /// A backend whose policy gates every action, with two pending requests at most.
 async fn backend_with_limit() -> Caller {
-    let policy = policy_text()
-        .replace("max_pending = 100", "max_pending = 2")
-        .replace("unlisted_actions = \"allow\"", "unlisted_actions = \"gate\"");
+    let policy = policy_text().set("defaults.max_pending", 2).set("unlisted_actions", "gate");
     Fixture::with_policy(&policy).await.backend
 }
 

@@ -18,8 +18,9 @@ use tonic::Code;
 
 use crate::{
     database::Database,
+    edit::{Edit, inline},
     fixture::Fixture,
-    harness::{Caller, id, outcome_and_state, refusal},
+    harness::{Caller, binding, id, outcome_and_state, refusal},
     metrics::numbers,
     poll::Wait,
     program::{Dev, approvalctl},
@@ -36,13 +37,6 @@ const KEPT_OLD_MESSAGE: &str = "kept the old policy and tokens";
 
 fn digest(policy: &str) -> String {
     file::parse(policy).expect("a policy").digest().to_owned()
-}
-
-/// The tests' policy with one part of it replaced.
-fn policy_with(from: &str, to: &str) -> String {
-    let text = policy_text();
-    assert!(text.contains(from), "{from}");
-    text.replacen(from, to, 1)
 }
 
 fn tokens_with(subject: &str) -> String {
@@ -89,7 +83,7 @@ async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
     assert_eq!(refused.expect_err("unknown").code(), Code::Unauthenticated);
     assert_eq!(active_digest(&backend).await, digest(&policy_text()));
 
-    let new = policy_with("\"tokens:backend-2\"", "\"tokens:newcomer\"");
+    let new = policy_text().must_replace("\"tokens:backend-2\"", "\"tokens:newcomer\"");
     process.write("policy.toml", &new);
     process.write("tokens.toml", &tokens_with("newcomer"));
     assert_eq!(active_digest(&backend).await, digest(&policy_text()), "nobody has asked yet");
@@ -110,7 +104,7 @@ async fn request_keeps_its_terms_under_a_milder_policy() {
     assert_eq!((before.approvals_required, &before.policy_digest), (1, &digest(&policy_text())));
 
     let rule = "[actions.secret_write]\napprovals_required = 2\npending_ttl = \"5m\"";
-    let new = policy_with("[actions.secret_write]", rule);
+    let new = policy_text().must_replace("[actions.secret_write]", rule);
     process.write("policy.toml", &new);
     process.reload().await;
 
@@ -138,11 +132,12 @@ async fn approvers_need_their_role_when_they_decide() {
     }
 
     // Bob may decide about something else only, carol about nothing, and alice's token is gone.
-    let approvers = "groups = [\"tokens:approvers\"]\nnamespaces = [\"*\"]\nworkspaces = [\"*\"]\nactions = [\"*\"]";
-    let bindings = approvers
-        .replace("groups = [\"tokens:approvers\"]", "principals = [\"tokens:alice\"]")
-        + "\n\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"tokens:bob\"]\nworkspaces = [\"*\"]\nactions = [\"org_token_mint\"]";
-    process.write("policy.toml", &policy_with(approvers, &bindings));
+    let policy = policy_text()
+        .unset("bindings.1.groups")
+        .add_key("bindings.1.principals", inline("['tokens:alice']"))
+        + &binding("approver", "bob", "workspaces = ['*']")
+            .add_key("bindings.0.actions", inline("['org_token_mint']"));
+    process.write("policy.toml", &policy);
     process.write("tokens.toml", &tokens_without("alice"));
     process.reload().await;
 
@@ -170,9 +165,10 @@ async fn an_invalid_file_changes_nothing() {
     let newcomer = process.caller("newcomer").await;
     let admin = process.admin().await;
     let series = "approval_authority_failing{component=\"policy_reload\"}";
-    let good = policy_with("\"tokens:backend-2\"", "\"tokens:newcomer\"");
-    let bad = policy_with("approvals_required = 2", "approvals_required = 0")
-        .replace("max_pending = 100", "max_pending = 0");
+    let good = policy_text().must_replace("\"tokens:backend-2\"", "\"tokens:newcomer\"");
+    let bad = policy_text()
+        .set("actions.org_token_mint.approvals_required", 0)
+        .set("defaults.max_pending", 0);
     let line_of = |text: &str, words: &str| {
         let before = text.lines().position(|line| line.starts_with(words));
         before.expect("it is there") + 1
@@ -234,7 +230,7 @@ fn make_pipe(file: &Path) {
 #[tokio::test]
 async fn a_signal_during_a_reload_starts_another_one() {
     let Fixture { server: mut process, .. } = Fixture::spawn().await;
-    let [first, second] = ["6h", "7h"].map(|ttl| policy_with("\"24h\"", &format!("{ttl:?}")));
+    let [first, second] = ["6h", "7h"].map(|ttl| policy_text().set("defaults.pending_ttl", ttl));
     let tokens = process.file("tokens.toml");
     make_pipe(&tokens);
     let read_by_the_program = async || {
@@ -302,7 +298,7 @@ async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
         + "[backends.wiki]\nmode = \"observe\"\n\
            [[backends.shop.tools]]\ntool = \"*\"\nallow = true\n";
 
-    process.write("policy.toml", &new.replace("observe", "obsreve"));
+    process.write("policy.toml", &new.must_replace("observe", "obsreve"));
     let (is_success, text) = reload(&config).await;
     assert!(!is_success && text.contains("policy.toml: line "), "{text}");
 

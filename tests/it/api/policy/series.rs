@@ -10,6 +10,7 @@ use super::budgets::erase_and_cut;
 use crate::{
     database::Database,
     documents::recipe,
+    edit::Edit,
     harness::{Caller, TestServer, id, refusal, request},
     program::Person,
     samples::series::{
@@ -199,7 +200,7 @@ async fn new_request_continues_one_that_closed_within_a_day() {
 
 #[tokio::test]
 async fn no_budget_allows_a_stale_operation_even_after_erase() {
-    let series = Series::with(&BUDGET.replace("max_calls = 200", "max_calls = 1")).await;
+    let series = Series::with(&BUDGET.set("actions.deploy.cases.0.budget.max_calls", 1)).await;
     series.expect(100, Outcome::NotRequired).await;
     let over_budget = series.request(101).await.id;
     series.run(42).await;
@@ -304,7 +305,7 @@ async fn prompt_from_before_the_warning_cannot_approve() {
 
 #[tokio::test]
 async fn hotfix_revokes_an_approved_deploy_of_the_shared_series() {
-    let emergency = recipe("Emergency deployments").replace("confirm = ", "# confirm = ");
+    let emergency = recipe("Emergency deployments").unset("actions.emergency_deploy.confirm");
     let series = Series::with(&emergency).await;
     let old = series.request(41).await.id;
     series.alice.approve(&old).await;
@@ -328,7 +329,7 @@ fn actions_of_one_series_need_the_same_series_key() {
         ("series_key = [\"service\"]\n", "", "need the same series_key"),
         ("series_key = ", "# ", "needs series_key"),
     ] {
-        let errors = parse(&policy.replace(right, wrong)).expect_err(wrong);
+        let errors = parse(&policy.must_replace(right, wrong)).expect_err(wrong);
         assert!(errors.iter().any(|one| one.message.contains(error)), "{errors:?}");
     }
 }
@@ -337,7 +338,7 @@ fn actions_of_one_series_need_the_same_series_key() {
 async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_later_run() {
     let series = Series::with("").await;
     let with_series = policy_text() + &recipe(HEADING);
-    series.server.reload(&with_series.replace("series_key = ", "# "), &tokens_text()).await;
+    series.server.reload(&with_series.must_replace("series_key = ", "# "), &tokens_text()).await;
     let old = series.request(41).await.id;
     series.alice.approve(&old).await;
     series.server.reload(&with_series, &tokens_text()).await;
@@ -352,7 +353,10 @@ async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_late
 #[ignore = "slow"]
 async fn simultaneous_calls_of_one_series_all_get_an_answer_and_one_approval_runs() {
     const CALLS: usize = 128;
-    let more = format!("max_pending = 1000\n{}", BUDGET.replace(">= 100", ">= 1000"));
+    let more = format!(
+        "max_pending = 1000\n{}",
+        BUDGET.set("actions.deploy.cases.0.when", "context.version >= 1000")
+    );
     let series = Series::with(&more).await;
     let policy = policy_text() + &recipe(HEADING) + &more;
     let other = ServerBuilder::new(&series.database.url).policy(&policy).start().await;

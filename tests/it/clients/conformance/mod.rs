@@ -11,6 +11,7 @@ use crate::{
     certificates::Authority,
     database::Database,
     documents::read,
+    edit::Edit,
     fixture::Fixture,
     harness::binding,
     program::Token,
@@ -43,8 +44,7 @@ workspace_id = "arguments:/workspace"
 
 /// A server whose policy refuses unlisted actions, and lets `stranger` request in `acme` only.
 async fn strict_server() -> Fixture {
-    let policy =
-        policy_text().replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"");
+    let policy = policy_text().set("unlisted_actions", "refuse");
     let scope = "namespaces = [\"acme\"]\nworkspaces = [\"*\"]";
     let policy = policy + &binding("requester", "stranger", scope);
     Fixture::with_policy(&policy).await

@@ -13,7 +13,7 @@ use super::{
     endpoints::Endpoints,
     script::{GateCase, Gates, SubscriptionCase, Subscriptions, cases, message},
 };
-use crate::{documents::read, fixture::Fixture, gate::gate_of, program::Token};
+use crate::{documents::read, edit::Edit, fixture::Fixture, gate::gate_of, program::Token};
 
 fn operation(gates: &Gates, case: &GateCase) -> Operation {
     let of = |field: &str| case.operation.get(field).or_else(|| gates.operation.get(field));
@@ -160,8 +160,10 @@ async fn example(url: &str, token: &Path, delete: impl AsyncFn(&str) -> Result<(
 
 #[tokio::test]
 async fn readme_example_runs_unmodified() {
-    let readme = read("clients/rust/README.md")
-        .replace(r#""https://approvals.example.com:50051", "/run/secrets/token""#, "url, token");
+    let readme = read("clients/rust/README.md").must_replace(
+        r#""https://approvals.example.com:50051", "/run/secrets/token""#,
+        "url, token",
+    );
     let (_, shown) = readme.split_once("```rust\n").expect("an example");
     let (shown, _) = shown.split_once("```").expect("its end");
     let without_spaces = |text: &str| text.split_whitespace().collect::<String>();

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::{call_error, gate, operation, pending};
 use crate::{
     database::Database,
+    edit::Edit,
     fake::{Fake, approved_response},
     fixture::Fixture,
     gate::gate_of,
@@ -21,9 +22,8 @@ async fn error_of(server: SocketAddr, subject: &str, asked: Operation) -> Error 
 
 #[tokio::test]
 async fn refused_operations_are_held_with_their_reason() {
-    let policy =
-        policy_text().replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"");
-    let policy = policy.replace("max_pending = 100", "max_pending = 1");
+    let policy = policy_text().set("unlisted_actions", "refuse");
+    let policy = policy.set("defaults.max_pending", 1);
     let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     pending(gate(server.address).await.require(operation("w1")).await);
     for (subject, asked, reason) in [

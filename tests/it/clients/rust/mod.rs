@@ -10,6 +10,7 @@ use approval_client::{
 
 use crate::{
     database::Database,
+    edit::Edit,
     fixture::Fixture,
     gate::{gate_of, to},
     program::Token,
@@ -180,7 +181,7 @@ async fn the_next_call_uses_a_replaced_token() {
     let token = Token::of("backend");
     let gate = to(&[server.address], &token).connect().await.expect("a gate");
     pending(gate.require(operation("w1")).await);
-    let renewed = tokens_text().replace(
+    let renewed = tokens_text().must_replace(
         &sha256_of("backend-token-for-tests"),
         &sha256_of("the-next-token-of-the-backend"),
     );

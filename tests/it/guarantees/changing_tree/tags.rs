@@ -1,5 +1,6 @@
 use super::*;
 use crate::{
+    edit::Edit,
     program::{Person, bare, run},
     requests::for_person,
 };
@@ -145,7 +146,7 @@ async fn policy_compare_and_explain_read_tags() {
         transfer_for_alice(&tenant, workspace).await;
     }
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, policy_text() + &ACTIONS.replace("single-user", "solo")).unwrap();
+    std::fs::write(&file, policy_text() + &ACTIONS.must_replace("single-user", "solo")).unwrap();
     let policy = file.path().to_str().unwrap();
     let alice = Person::of("alice", tenant.server.address);
     let compared = alice.runs(&["policy", "compare", policy]).await;

@@ -6,6 +6,7 @@ use approval_client::proto::{ApprovalState, ListApprovalsRequest, OperationResul
 use futures_util::future::join_all;
 
 use crate::{
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, id, is_stopped, refusal, request},
     poll::eventually,
@@ -18,7 +19,7 @@ const TENANTS: [&str; 4] = ["acme", "globex", "initech", "hooli"];
 
 /// The backend keeps its admin role, as on a platform.
 fn emergency_policy() -> String {
-    policy_text().replace("role = \"requester\"", "role = \"admin\"")
+    policy_text().must_replace("role = \"requester\"", "role = \"admin\"")
 }
 
 async fn approved(backend: &Caller, approver: &Caller, tenant: &str) -> String {

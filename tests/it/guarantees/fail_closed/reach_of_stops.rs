@@ -19,6 +19,7 @@ use tonic::{Code, Status};
 use crate::{
     database::Database,
     documents::recipe,
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, TestServer, binding, id, is_stopped, refusal, request},
     issuer::{Key, issuer, key_set},
@@ -159,7 +160,7 @@ async fn a_stop_reaches_a_subject_with_colons_without_the_issuer_prefix() {
         alice.stop("", subject).await.expect("stopped");
         for action in ["delete_workspace", "unlisted"] {
             is_stopped(ask(&agent, action, "").await);
-            for other in [subject.replace("prod", "staging"), format!("{subject}/child")] {
+            for other in [subject.must_replace("prod", "staging"), format!("{subject}/child")] {
                 let other = corp.agent(&server, &other, None).await;
                 ask(&other, action, "").await.expect("another subject");
             }
@@ -214,7 +215,8 @@ async fn stop_recognises_requesters_that_have_only_used_budgets() {
 async fn warning_does_not_reveal_the_addresses_of_another_namespace() {
     let corp = Corp(Key::ec());
     let database = Database::new().await;
-    let in_acme = CORP_BINDINGS.replace("workspaces =", "namespaces = [\"acme\"]\nworkspaces =");
+    let in_acme =
+        CORP_BINDINGS.must_replace("workspaces =", "namespaces = [\"acme\"]\nworkspaces =");
     let server = corp.server(&database, &in_acme).await;
     let call = in_namespace("acme", request("w1", "delete_workspace"));
     corp.agent(&server, "7", Some("sam@corp.example")).await.ask(call).await.unwrap();

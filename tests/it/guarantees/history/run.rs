@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     database::deploy,
+    edit::Edit,
     harness::BINDINGS,
     history::{
         check::violations,
@@ -182,8 +183,8 @@ async fn alternate_policies(
     done: &CancellationToken,
 ) -> Vec<Range<Duration>> {
     let strict = lenient
-        .replace("approvals_required = 1", "approvals_required = 2")
-        .replace("self_approval = true", "");
+        .set("defaults.approvals_required", 2)
+        .unset("actions.delete_workspace.self_approval");
     let mut periods = Vec::new();
     while !done.is_cancelled() {
         tokio::time::sleep(POLICY_INTERVAL).await;

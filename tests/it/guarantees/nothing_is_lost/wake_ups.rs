@@ -8,6 +8,7 @@ use tonic::Streaming;
 use super::read_up_to;
 use crate::{
     database::Database,
+    edit::Edit,
     poll::eventually,
     relay::Relay,
     server::{Process, ServerBuilder},
@@ -59,7 +60,8 @@ impl Servers {
 
     /// Ends the sessions that listen.
     async fn end_listening(&self) {
-        let terminate = COUNT_LISTENERS.replace("count(*)", "count(pg_terminate_backend(pid))");
+        let terminate =
+            COUNT_LISTENERS.must_replace("count(*)", "count(pg_terminate_backend(pid))");
         assert_eq!(self.database.count(&terminate).await, 2);
     }
 

@@ -9,6 +9,7 @@ use tonic_types::StatusExt;
 
 use crate::{
     database::Database,
+    edit::Edit,
     harness::{Caller, id, outcome_and_state, refusal, request},
     relay::{CommitAction, Relay},
     requests::with_key,
@@ -174,8 +175,7 @@ async fn max_pending_is_exact_across_servers() {
     const MAX_PENDING: usize = 5;
     const CALLS: usize = 60;
     let database = Database::new().await;
-    let policy =
-        policy_text().replacen("max_pending = 100", &format!("max_pending = {MAX_PENDING}"), 1);
+    let policy = policy_text().set("defaults.max_pending", i64::try_from(MAX_PENDING).unwrap());
     let serve = || ServerBuilder::new(&database.url).policy(&policy).spawn();
     let (one, two) = tokio::join!(serve(), serve());
     let backends: [Caller; 2] = [one.caller("backend").await, two.caller("backend").await];

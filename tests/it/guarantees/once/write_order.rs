@@ -10,6 +10,7 @@ use approval_engine::executor::Executor;
 use crate::{
     database::store,
     documents::recipe,
+    edit::Edit,
     relay::Relay,
     service::{Service, call_under, principal},
 };
@@ -27,7 +28,7 @@ const WRITES: [&str; 8] = [
 
 /// Causes every kind of write. `before_batch` runs before each batch.
 async fn write_everything(service: &mut Service, before_batch: impl Fn(&mut Service)) {
-    let budget = recipe("Budgets").replace("max_calls = 50", "max_calls = 1");
+    let budget = recipe("Budgets").set("actions.refund.cases.0.budget.max_calls", 1);
     let refund = call_under(&budget, "refund", r#"{"amount":1,"currency":"EUR"}"#);
     let deploy = call_under(&recipe("Series"), "deploy", r#"{"service":"api","version":1}"#);
     for call in [deploy, refund.clone()] {

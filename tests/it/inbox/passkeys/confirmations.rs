@@ -5,7 +5,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 use super::{Fields, Site, answer, session_cookie};
-use crate::database::connect;
+use crate::{database::connect, edit::Edit};
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
@@ -73,7 +73,7 @@ async fn signature_confirms_only_its_own_decision() {
     let signed = answer(&mut phone, &site.prompt("/decide", &cookie, &deny).await).await;
     let other_approval = site.decision(&ids[1], "deny").await;
     let mut other_hash = deny.clone();
-    other_hash[0].1 = other_approval[0].1.replace(&ids[1], &ids[0]);
+    other_hash[0].1 = other_approval[0].1.must_replace(&ids[1], &ids[0]);
     let both = [deny.clone(), other_approval[..1].to_vec()].concat();
     let retry = site.decision(&ids[0], "retry").await;
     let mut other_reason = deny.clone();

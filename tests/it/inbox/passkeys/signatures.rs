@@ -19,6 +19,7 @@ use super::Site;
 use crate::{
     browser::Browser,
     database::{Database, connect},
+    edit::Edit,
     evidence::new_key,
     poll::eventually,
     program::approvalctl,
@@ -61,12 +62,14 @@ impl Site {
 fn forge(receipt: &str, key: &PrivateKey, (from, to): (&str, &str)) -> String {
     let receipt: Value = serde_json::from_str(receipt).expect("JSON");
     let events = receipt["events"].as_array().expect("events");
+    let mut private_parts = events.iter().filter_map(|event| event["private"].as_str());
+    assert!(private_parts.any(|part| part.contains(from)), "no event has {from:?}");
     let texts = events.iter().map(|event| {
         let old = event["private"].as_str().expect("a private part");
         let private = old.replace(from, to);
         let private_hash: [u8; 32] = Sha256::digest(&private).into();
         let leaf = event["leaf"].as_str().expect("a leaf");
-        let leaf = leaf.replace(&hex::encode(Sha256::digest(old)), &hex::encode(private_hash));
+        let leaf = leaf.must_replace(&hex::encode(Sha256::digest(old)), &hex::encode(private_hash));
         Texts { leaf, private: Some(private), private_hash }
     });
     let texts: Vec<Texts> = texts.collect();
@@ -181,7 +184,7 @@ async fn audit_reports_verdicts_forged_with_the_database_password() {
     for (list, expected, words) in [
         (exported.clone(), 0, counts),
         (empty.to_string(), 1, "is not in the list of passkeys"),
-        (exported.replace("passkeys:maria", "passkeys:noor"), 1, "is from a passkey of"),
+        (exported.must_replace("passkeys:maria", "passkeys:noor"), 1, "is from a passkey of"),
         ("{}".to_owned(), 2, "is not from `passkeys list --export`"),
     ] {
         fs::write(&file, list).unwrap();

@@ -19,6 +19,7 @@ use tokio::{
 use self::fixture::{Fixture, assert_success, run_in};
 use crate::{
     database::{Database, installation},
+    edit::Edit,
     hook::{TEAM_RULES, hook},
     program::{self, Token, bare, run},
 };
@@ -241,7 +242,7 @@ async fn receipt_verifies_unless_it_is_altered() {
         let key = fixture.read("evidence.pub");
         let dir = TempDir::new().expect("a directory");
         let file = dir.path().join("receipt.json");
-        for (text, code) in [(receipt.clone(), 0), (receipt.replace("orders", "users"), 1)] {
+        for (text, code) in [(receipt.clone(), 0), (receipt.must_replace("orders", "users"), 1)] {
             fs::write(&file, text).unwrap();
             let mut verify = bare(&["verify", "--key", key.trim(), "--passkeys"]);
             verify.arg(fixture.0.join("passkeys.json")).arg(&file);

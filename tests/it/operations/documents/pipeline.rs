@@ -10,6 +10,7 @@ use tokio::process::Command;
 
 use crate::{
     documents::{recipe, section},
+    edit::Edit,
     fixture::Fixture,
     harness::Caller,
     program::{self, CommandOutput, Person, Terminal, run},
@@ -109,7 +110,7 @@ async fn rerun_uses_a_late_approval_and_then_skips_the_empty_plan() {
     pipeline.exits_with(0).await;
     assert_eq!((pipeline.requests().await.len(), pipeline.provisioner_runs()), (1, 1));
 
-    pipeline.configure(&CONFIGURATION.replace("hunter22", "hunter23"));
+    pipeline.configure(&CONFIGURATION.must_replace("hunter22", "hunter23"));
     pipeline.exits_with(3).await;
     let id = pipeline.newest().await.id;
     let shown =
@@ -126,7 +127,7 @@ async fn denial_covers_a_rerun_but_not_a_changed_provisioner() {
     pipeline.exits_with(3).await;
     pipeline.alice.deny(&pipeline.newest().await.id).await;
     pipeline.exits_with(5).await;
-    pipeline.configure(&CONFIGURATION.replace("echo applied", "echo changed"));
+    pipeline.configure(&CONFIGURATION.must_replace("echo applied", "echo changed"));
     pipeline.exits_with(3).await;
     assert_eq!((pipeline.requests().await.len(), pipeline.provisioner_runs()), (2, 0));
 }
@@ -161,7 +162,7 @@ async fn signal_to_the_jobs_shell_ends_the_wait() {
 #[ignore = "needs OpenTofu"]
 async fn terminated_apply_has_an_unknown_result() {
     let endless = "echo half way | tr a-z A-Z; while test -e main.tf; do sleep 0.05; done";
-    let pipeline = Pipeline::new(&CONFIGURATION.replace("echo applied >>runs", endless)).await;
+    let pipeline = Pipeline::new(&CONFIGURATION.must_replace("echo applied >>runs", endless)).await;
     let mut job = Terminal::start(pipeline.job());
     job.shows("waiting: ").await;
     pipeline.alice.approve(&pipeline.newest().await.id).await;
@@ -178,7 +179,7 @@ async fn newer_deployment_makes_an_older_request_stale() {
     let pipeline = Pipeline::new(CONFIGURATION).await;
     pipeline.exits_with(3).await;
     let older = pipeline.newest().await;
-    pipeline.configure(&CONFIGURATION.replace("echo applied", "echo newer"));
+    pipeline.configure(&CONFIGURATION.must_replace("echo applied", "echo newer"));
     pipeline.exits_with(3).await;
     pipeline.alice.approve(&pipeline.newest().await.id).await;
     pipeline.exits_with(0).await;
@@ -189,7 +190,7 @@ async fn newer_deployment_makes_an_older_request_stale() {
 #[tokio::test]
 #[ignore = "needs OpenTofu"]
 async fn failed_apply_is_reported_and_needs_a_new_approval() {
-    let pipeline = Pipeline::new(&CONFIGURATION.replace(">>runs", ">>runs; false")).await;
+    let pipeline = Pipeline::new(&CONFIGURATION.must_replace(">>runs", ">>runs; false")).await;
     pipeline.exits_with(3).await;
     pipeline.alice.approve(&pipeline.newest().await.id).await;
     pipeline.exits_with(8).await;
@@ -314,7 +315,7 @@ async fn second_job_in_the_checkout_does_not_replace_the_approved_plan() {
         let mut job = Terminal::start(pipeline.job());
         job.shows("waiting: ").await;
         let seen = pipeline.newest().await;
-        pipeline.configure(&CONFIGURATION.replace("echo applied", "echo replaced"));
+        pipeline.configure(&CONFIGURATION.must_replace("echo applied", "echo replaced"));
         pipeline.exits_with(3).await;
 
         pipeline.alice.approve(&seen.id).await;

@@ -8,6 +8,7 @@ use tokio::process::Command;
 use super::{Receiver, check_signature};
 use crate::{
     database::Database,
+    edit::Edit,
     fixture::Fixture,
     notify::{Endpoint, KEYS, until_followed},
     program::refuses,
@@ -88,7 +89,7 @@ async fn renamed_endpoint_is_reported_with_the_replay_that_delivers_its_backlog(
     let mut server = renamed.server(&database.url).await;
     let warning = server.logs("no longer configured").await.pop().unwrap();
     assert!(warning.contains("the endpoint old has undelivered events"), "{warning}");
-    let command = warning.split('`').nth(1).unwrap().replace("NEW_NAME", "audit");
+    let command = warning.split('`').nth(1).unwrap().must_replace("NEW_NAME", "audit");
     assert_eq!(command, "approval-authority notify replay audit --namespace default --from 1");
     notify(&server, &Vec::from_iter(command.split(' ').skip(2))).await.unwrap();
     assert_eq!(receiver.next().await.json()["revision"], "1");

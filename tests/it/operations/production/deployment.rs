@@ -12,6 +12,7 @@ use tokio::{net::TcpListener, time::timeout};
 
 use crate::{
     database::Database,
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, id},
     port::unused_address,
@@ -97,7 +98,7 @@ async fn the_service_manager_is_notified_of_start_and_stop() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().expect("a directory");
     // Not there yet.
-    let later = database.url.replace("dbname=", "dbname=ready_");
+    let later = database.url.must_replace("dbname=", "dbname=ready_");
     let config = write_deployment(dir.path(), &later, "");
     let manager = ServiceManager::at(&dir.path().join("notify"));
     let mut command = program();
@@ -111,7 +112,7 @@ async fn the_service_manager_is_notified_of_start_and_stop() {
     assert!(manager.has_no_notification(), "it has no database");
     let name = later.rsplit('=').next().expect("a name");
     let old = database.url.rsplit('=').next().expect("a name");
-    let admin = crate::database::connect(&database.owner_url.replace(old, "postgres")).await;
+    let admin = crate::database::connect(&database.owner_url.must_replace(old, "postgres")).await;
     let create = format!("CREATE DATABASE {name} TEMPLATE {old}");
     admin.batch_execute(&create).await.expect("created");
     assert_eq!(manager.next_notification().await, "READY=1\n");

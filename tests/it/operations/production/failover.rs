@@ -11,6 +11,7 @@ use tonic_health::pb::{
 use super::load::Load;
 use crate::{
     database::service_url,
+    edit::Edit,
     history::record::{Answer, Ask},
     metrics::get,
     replication::Pair,
@@ -23,7 +24,7 @@ fn either(pair: &Pair) -> String {
     let host = |url: &str| url.split('\'').nth(1).expect("a host").to_owned();
     let one = host(&url);
     let two = host(&service_url(&pair.standby, "approvals"));
-    url.replace(&one, &format!("{one},{two}")) + " target_session_attrs=read-write"
+    url.must_replace(&one, &format!("{one},{two}")) + " target_session_attrs=read-write"
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

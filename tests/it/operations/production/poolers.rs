@@ -6,6 +6,7 @@ use tokio::process::Command;
 use crate::{
     database::Database,
     documents::section,
+    edit::Edit,
     metrics::until_failing,
     pooler::{Pooler, TRANSACTION_POOLING},
     program::refuses,
@@ -35,8 +36,7 @@ async fn server_refuses_a_pooler_that_loses_session_state() {
     let why = refuses(dir.path()).await;
     assert!(why.contains("set database.notify_url"), "{why}");
     let text = std::fs::read_to_string(&config).expect("text");
-    let notify_url = format!("[database]\nnotify_url = {}\n", toml::Value::from(&database.url[..]));
-    std::fs::write(&config, text.replace("[database]\n", &notify_url)).unwrap();
+    std::fs::write(&config, text.add_key("database.notify_url", &database.url)).unwrap();
     let why = refuses(dir.path()).await;
     assert!(why.contains("PgBouncer 1.21"), "{why}");
 
@@ -57,10 +57,10 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     until_failing(server.admin().await, "pooler_settings").await;
     let log = server.logs(LOST_SETTINGS_MESSAGE).await;
     let advice = log.last().and_then(|line| line.split_once("on the role: ")).expect("advice").1;
-    let guide = section("Use a connection pooler").replace("approvals_server", "service");
+    let guide = section("Use a connection pooler").must_replace("approvals_server", "service");
     assert!(advice.split("; ").all(|statement| guide.contains(statement)), "{advice}");
     // Other tests share the login.
-    let give = advice.replace(" SET ", &format!(" IN DATABASE {} SET ", database.name));
+    let give = advice.must_replace(" SET ", &format!(" IN DATABASE {} SET ", database.name));
     database.execute(&give).await;
 
     let pooler = Pooler::new(&pgbouncer, &database, TRANSACTION_POOLING).await;
@@ -80,7 +80,7 @@ async fn a_new_history_does_not_begin_behind_a_pooler() {
     let database = Database::new().await;
     let pooler = Pooler::new(&pgbouncer, &database, "pool_mode = transaction").await;
     let dir = tempfile::tempdir().expect("a directory");
-    let as_owner = pooler.url(&database).replace("user=service", "user=authority");
+    let as_owner = pooler.url(&database).must_replace("user=service", "user=authority");
     let config = write_deployment(dir.path(), &as_owner, "");
     let mut migrate = program();
     migrate.args(["migrate", "--new-history", "--config"]).arg(config);

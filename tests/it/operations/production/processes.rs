@@ -21,6 +21,7 @@ use tonic_reflection::pb::v1::{
 
 use crate::{
     database::Database,
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
     program::refuses,
@@ -129,7 +130,7 @@ async fn the_server_waits_for_its_database() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().expect("a directory");
     // A name that does not exist yet, on the same cluster.
-    let later = database.url.replace("dbname=", "dbname=later_");
+    let later = database.url.must_replace("dbname=", "dbname=later_");
     let config = write_deployment(dir.path(), &later, "");
     let mut command = program();
     command.env("RUST_LOG", "warn").arg("serve").arg("--config").arg(config);
@@ -140,7 +141,7 @@ async fn the_server_waits_for_its_database() {
     crate::server::until(&mut crate::server::log_of(&mut child), "does not exist").await;
     let name = later.rsplit('=').next().expect("a name");
     let old = database.url.rsplit('=').next().expect("a name");
-    let admin = crate::database::connect(&database.owner_url.replace(old, "postgres")).await;
+    let admin = crate::database::connect(&database.owner_url.must_replace(old, "postgres")).await;
     let create = format!("CREATE DATABASE {name} TEMPLATE {old}");
     admin.batch_execute(&create).await.expect("created");
     let mut lines = tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(stdout));

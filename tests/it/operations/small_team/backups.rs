@@ -8,6 +8,7 @@ use tempfile::TempDir;
 use super::{Installation, mode, private_database::terminate};
 use crate::{
     database::installation,
+    edit::Edit,
     envoy::etcd_descriptors,
     harness::id,
     poll::eventually,
@@ -218,7 +219,7 @@ async fn no_server_starts_before_a_restore_has_finished() {
 async fn file_outside_the_directory_is_saved_but_not_written_back() {
     let site = Installation::new(&[]).await;
     let config =
-        site.read("approval-authority.toml").replace("\"redaction-key", "\"../redaction-key");
+        site.read("approval-authority.toml").set("proxy.redaction_key_file", "../redaction-key");
     fs::write(site.dir.join("approval-authority.toml"), config).unwrap();
     let key = site.dir.join("../redaction-key");
     fs::rename(site.dir.join("redaction-key"), &key).expect("moved");
@@ -308,7 +309,7 @@ async fn restore_explains_older_data_and_tokens_that_were_deleted_by_hand() {
 async fn backup_after_a_rotation_can_be_checked_without_a_server() {
     let (old, held) = Installation::backed_up().await;
     let key = old.succeeds(&["key", "new", "approvals.example.com", "second.key"]).await;
-    let config = old.read("approval-authority.toml").replace("evidence.key", "second.key");
+    let config = old.read("approval-authority.toml").set("evidence.key_file", "second.key");
     fs::write(old.dir.join("approval-authority.toml"), config).unwrap();
     old.succeeds(&["backup", ARCHIVE]).await;
 
@@ -331,7 +332,7 @@ async fn backup_after_a_rotation_can_be_checked_without_a_server() {
 async fn restore_finds_the_checkpoints_of_a_key_with_another_name() {
     let (site, _) = Installation::backed_up().await;
     fs::rename(site.dir.join("evidence.key"), site.dir.join("second.key")).unwrap();
-    let config = site.read("approval-authority.toml").replace("evidence.key", "second.key");
+    let config = site.read("approval-authority.toml").set("evidence.key_file", "second.key");
     fs::write(site.dir.join("approval-authority.toml"), config).unwrap();
     site.succeeds(&["backup", ARCHIVE]).await;
 

@@ -10,6 +10,7 @@ use super::{private_home, shell::Shell};
 use crate::{
     database::installation,
     documents::read,
+    edit::Edit,
     gitea::Gitea,
     harness::{Caller, id, request},
     port::unused_address,
@@ -127,7 +128,7 @@ impl Reader<'_> {
             ['-', '+'].map(|mark| lines(mark).map(|line| format!("{line}\n")).collect::<String>());
         let policy = self.policy();
         assert_eq!(policy.matches(&old).count(), 1, "{old}");
-        fs::write(self.home.join("gate/policy.toml"), policy.replace(&old, &new)).unwrap();
+        fs::write(self.home.join("gate/policy.toml"), policy.must_replace(&old, &new)).unwrap();
     }
 
     fn policy(&self) -> String {
@@ -231,7 +232,7 @@ async fn owner_approves_a_drafted_request_of_the_agent_from_init() {
     // Alice approves with a passkey, for which a token stands in here.
     policy += "[[bindings]]\nrole = \"approver\"\nprincipals = [\"tokens:viewer\"]\n\
                workspaces = [\"*\"]\nactions = [\"*\"]\n";
-    policy = policy.replace("[\"passkeys:alice\"]", "[\"passkeys:alice\", \"tokens:viewer\"]");
+    policy = policy.must_replace("[\"passkeys:alice\"]", "[\"passkeys:alice\", \"tokens:viewer\"]");
     let draft = ["policy", "draft", "--backend", "shop", "--workspace", "alice", "--self-approval"];
     policy += &installation.ctl(&draft).await.out;
     policy += &installation.ctl(&["policy", "draft", "--backend", "billing"]).await.out;

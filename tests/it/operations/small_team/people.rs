@@ -19,6 +19,7 @@ use tonic::Code;
 
 use super::{Installation, URL, mode, private_database::terminate, private_home};
 use crate::{
+    edit::Edit,
     harness::{request, request_with},
     poll::eventually,
     port::unused_address,
@@ -84,7 +85,7 @@ async fn command_that_cannot_write_its_output_finishes_and_then_fails() {
 async fn person_add_changes_nothing_if_a_file_is_edited_meanwhile() {
     let installation = Installation::new(&["--ntfy", "http://127.0.0.1:1"]).await;
     // Replacing the topic of an earlier Carol would be recorded as a removal.
-    let topics = installation.read("ntfy-topics.toml").replace("\"bob\"", "\"carol\"");
+    let topics = installation.read("ntfy-topics.toml").must_replace("\"bob\"", "\"carol\"");
     fs::write(installation.dir.join("ntfy-topics.toml"), topics).unwrap();
     let contents = || FILES.map(|file| installation.read(file));
     let removals = || fs::read(installation.dir.join("removals.jsonl")).ok();
@@ -187,7 +188,7 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
 #[ignore = "slow"]
 async fn removal_is_not_confirmed_before_the_server_has_reloaded() {
     let installation = Installation::new(&["--ntfy", "http://127.0.0.1:1"]).await;
-    let topics = installation.read("ntfy-topics.toml").replace("\"bob\"", "\"passkeys:Bob\"");
+    let topics = installation.read("ntfy-topics.toml").must_replace("\"bob\"", "\"passkeys:Bob\"");
     fs::write(installation.dir.join("ntfy-topics.toml"), topics).unwrap();
     let admin = unused_address();
     let (_server, address) = start(with_admin(&installation, admin, &["serve"])).await;

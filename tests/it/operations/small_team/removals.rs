@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     database::FAIL_UPDATES,
+    edit::Edit,
     harness::{id, request},
     poll::eventually,
     port::unused_address,
@@ -76,7 +77,7 @@ async fn person_whom_a_quorum_needs_loses_all_credentials_and_requests() {
     succeeded(person("remove", "bob").await);
     assert!(!site.read("policy.toml").contains("bob"));
 
-    let with_login = site.read("policy.toml").replace("passkeys:carol", "corp:c");
+    let with_login = site.read("policy.toml").must_replace("passkeys:carol", "corp:c");
     fs::write(site.dir.join("policy.toml"), with_login).unwrap();
     assert_refused(&person("remove", "carol").await, "corp:c keeps the role approver");
     assert!(!site.read("tokens.toml").contains("carol"));
@@ -87,7 +88,7 @@ async fn person_whom_a_quorum_needs_loses_all_credentials_and_requests() {
 async fn restore_repeats_removals_and_erasures_and_warns_of_unrecorded_runs() {
     let old = Installation::new(&["--ntfy", "http://127.0.0.1:1"]).await;
     let policy =
-        old.read("policy.toml").replace("\"passkeys:bob\"", "\"passkeys:bob\", \"corp:bob\"");
+        old.read("policy.toml").must_replace("\"passkeys:bob\"", "\"passkeys:bob\", \"corp:bob\"");
     fs::write(old.dir.join("policy.toml"), policy).unwrap();
     let admin = unused_address();
     let (server, address) = start(with_admin(&old, admin, &["serve"])).await;

@@ -6,6 +6,7 @@ use approval_store::postgres::{Cluster, Keep};
 
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
+    edit::Edit,
     fixture::Fixture,
     harness::request,
     metrics::{numbers, until_failing},
@@ -46,7 +47,7 @@ async fn start_and_end_of_a_database_outage_are_logged() {
 async fn refused_database_login_is_reported_as_such() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().expect("a directory");
-    let url = database.url.replace("user=service", "user=mallory");
+    let url = database.url.must_replace("user=service", "user=mallory");
     let config = write_deployment(dir.path(), &url, "");
     let mut command = program();
     command.arg("serve").arg("--config").arg(config).env("RUST_LOG", "warn").stderr(Stdio::piped());

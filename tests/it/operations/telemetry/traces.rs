@@ -11,6 +11,7 @@ use super::SERVICE;
 use crate::{
     collector::{Collector, attribute, endpoint},
     database::Database,
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, context, id, request},
     server::ServerBuilder,
@@ -75,7 +76,7 @@ async fn the_span_of_a_call_is_a_child_of_its_callers_span() {
     assert_eq!(first.expect("held"), Outcome::Pending);
     let invalid = ask(&backend, request("", ""), &[("traceparent", parent(2))]).await;
     assert_eq!(invalid.expect_err("no names").code(), Code::InvalidArgument);
-    let unsampled = parent(3).replace("-01", "-00");
+    let unsampled = parent(3).must_replace("-01", "-00");
     ask(&backend, request("w", "delete_workspace"), &[("traceparent", unsampled)])
         .await
         .expect("held");
@@ -84,8 +85,8 @@ async fn the_span_of_a_call_is_a_child_of_its_callers_span() {
     let malformed = [
         "secret-for-tests".to_owned(),
         parent(4).to_uppercase(),
-        parent(4).replace(&trace(4), &"0".repeat(32)),
-        parent(4).replace("00-", "ff-"),
+        parent(4).must_replace(&trace(4), &"0".repeat(32)),
+        parent(4).must_replace("00-", "ff-"),
         format!("{}-00", parent(4)),
     ];
     for header in malformed.clone() {

@@ -6,6 +6,7 @@ use super::{GatedApi, HELD, with_each_front};
 use crate::{
     backend::Backend,
     database::Database,
+    edit::{Edit, inline},
     envoy::{Envoy, Front},
     fixture::Fixture,
     harness::request,
@@ -54,8 +55,8 @@ async fn a_small_refund_passes_if_the_route_names_all_of_it() {
 #[ignore = "needs Envoy"]
 async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
     let database = Database::new().await;
-    let budget = "allow = true\nbudget = { name = 'small', sum = 'amount', max_sum = 0.3, max_calls = 9, window = '1h' }";
-    let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
+    let budget = "{ name = 'small', sum = 'amount', max_sum = 0.3, max_calls = 9, window = '1h' }";
+    let policy = policy_text() + &REFUNDS.add_key("actions.refund.cases.0.budget", inline(budget));
     // The name sounds secret, and there is no redaction key.
     let config = "[proxy]\non_behalf_of = \"header:x-auth-request-user\"\n";
     let server = ServerBuilder::new(&database.url).policy(&policy).config(config).spawn().await;
@@ -85,9 +86,9 @@ async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn repeated_key_cannot_exceed_a_budget() {
-    let refunds = REFUNDS.replace(
-        "allow = true",
-        "allow = true\nbudget = { name = 'small', max_calls = 2, window = '1h' }",
+    let refunds = REFUNDS.add_key(
+        "actions.refund.cases.0.budget",
+        inline("{ name = 'small', max_calls = 2, window = '1h' }"),
     );
     let Fixture { server, .. } = Fixture::with_policy(&(policy_text() + &refunds)).await;
     let backend = Backend::start().await;
@@ -104,8 +105,8 @@ async fn repeated_key_cannot_exceed_a_budget() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn denial_blocks_the_budget_for_a_path_variant_of_the_request() {
-    let budget = "allow = true\nbudget = { name = 'small', max_calls = 1, window = '5m' }";
-    let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
+    let budget = "{ name = 'small', max_calls = 1, window = '5m' }";
+    let policy = policy_text() + &REFUNDS.add_key("actions.refund.cases.0.budget", inline(budget));
     let Fixture { database, server, alice, .. } = Fixture::with_policy(&policy).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
@@ -153,8 +154,8 @@ async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
-    let budget = "allow = true\nbudget = { name = 'small', max_calls = 9, window = '5m' }";
-    let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
+    let budget = "{ name = 'small', max_calls = 9, window = '5m' }";
+    let policy = policy_text() + &REFUNDS.add_key("actions.refund.cases.0.budget", inline(budget));
     let Fixture { database, server, alice, .. } = Fixture::with_policy(&policy).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
@@ -178,9 +179,8 @@ async fn refund(api: &GatedApi, target: &str) -> Answer {
 }
 
 fn with_budget(calls: u32) -> String {
-    let budget =
-        format!("allow = true\nbudget = {{ name = 'b', max_calls = {calls}, window = '5m' }}");
-    policy_text() + &REFUNDS.replace("allow = true", &budget)
+    let budget = format!("{{ name = 'b', max_calls = {calls}, window = '5m' }}");
+    policy_text() + &REFUNDS.add_key("actions.refund.cases.0.budget", inline(&budget))
 }
 
 async fn stop_refuses_path_variants_of_its_workspace(front: Front) {

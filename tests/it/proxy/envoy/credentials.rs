@@ -8,8 +8,8 @@ use tempfile::NamedTempFile;
 
 use super::{CONFIG, HELD, policy};
 use crate::{
-    backend::Backend, database::Database, envoy::Envoy, fixture::Fixture, harness::Caller,
-    raw_http::Answer, server::Process,
+    backend::Backend, database::Database, edit::Edit, envoy::Envoy, fixture::Fixture,
+    harness::Caller, raw_http::Answer, server::Process,
 };
 
 /// Every credential in these tests contains this string.
@@ -40,8 +40,11 @@ impl Deployment {
     async fn start() -> Self {
         let key = NamedTempFile::new().expect("a file");
         std::fs::write(&key, "k".repeat(32)).unwrap();
-        let section = format!("[proxy]\nredaction_key_file = {:?}", key.path());
-        Self::with(&CONFIG.replace("[proxy]", &section), Some(key)).await
+        Self::with(
+            &CONFIG.add_key("proxy.redaction_key_file", key.path().to_str().unwrap()),
+            Some(key),
+        )
+        .await
     }
 
     async fn without_redaction_key() -> Self {
@@ -117,7 +120,7 @@ async fn credentials_in_a_query_are_hidden_and_covered() {
     let query = shown["query"].as_str().expect("a query");
     assert!(query.starts_with(&format!("{visible}&token=hidden ")), "{query}");
     for field in &fields {
-        let other = target.replace(&format!("&{field}"), &format!("&{field}2"));
+        let other = target.must_replace(&format!("&{field}"), &format!("&{field}2"));
         assert_eq!(delete(&other).await.outcome(), HELD, "{field}");
     }
     assert_eq!(delete(&target).await.status, 200);

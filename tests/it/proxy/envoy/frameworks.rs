@@ -6,6 +6,7 @@ use tokio::process::{Child, Command};
 
 use super::{HELD, observed, policy, walkthrough::until_it_listens, with_each_front};
 use crate::{
+    edit::Edit,
     envoy::{Envoy, Front},
     fixture::Fixture,
     harness::{Caller, TestServer},
@@ -54,7 +55,7 @@ async fn observed_api(backend: SocketAddr, allowed: &[&str]) -> (TestServer, Env
         format!("\n[[backends.api.routes]]\nrequest = \"{request}\"\nallow = true\n")
     });
     let policy = observed(&(policy() + &allowed.collect::<String>()));
-    let policy = policy.replace("\"delete_database\"\nenforce = true", "\"delete_database\"");
+    let policy = policy.must_replace("\"delete_database\"\nenforce = true", "\"delete_database\"");
     let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     let envoy = Envoy::for_backend("api", server.address, backend).await;
     (server, envoy)

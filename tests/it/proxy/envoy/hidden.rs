@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{CONFIG, policy};
-use crate::{backend::Backend, envoy::Envoy, fixture::Fixture};
+use crate::{backend::Backend, edit::Edit, envoy::Envoy, fixture::Fixture};
 
 const SECRETS: &str = r#"
 [[backends.api.routes]]
@@ -24,8 +24,9 @@ redact = ["arguments:/password"]
 async fn a_hidden_value_is_bound_and_reaches_no_database_or_log() {
     let key = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&key, "k".repeat(32)).unwrap();
-    let keys = format!("[proxy]\npending_status = 423\nredaction_key_file = {:?}", key.path());
-    let config = CONFIG.replace("[proxy]", &keys);
+    let config = CONFIG
+        .add_key("proxy.pending_status", 423)
+        .add_key("proxy.redaction_key_file", key.path().to_str().unwrap());
     let Fixture { database, mut server, .. } =
         Fixture::spawn_with(|server| server.policy(&(policy() + SECRETS)).config(&config)).await;
     let backend = Backend::start().await;
@@ -77,8 +78,7 @@ ignore = ["header:x-shop-token"]
 "#;
     let key = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&key, "k".repeat(32)).unwrap();
-    let config =
-        CONFIG.replace("[proxy]", &format!("[proxy]\nredaction_key_file = {:?}", key.path()));
+    let config = CONFIG.add_key("proxy.redaction_key_file", key.path().to_str().unwrap());
     let Fixture { database, server, .. } =
         Fixture::spawn_with(|server| server.policy(&(policy() + REFUNDS)).config(&config)).await;
     let backend = Backend::start().await;

@@ -4,6 +4,7 @@
 use crate::{
     backend::Backend,
     database::Database,
+    edit::Edit,
     envoy::{Envoy, Front},
     fixture::Fixture,
     harness::{Caller, TestServer},
@@ -73,7 +74,7 @@ pub fn policy() -> String {
 /// A policy whose backend `api` is observed. Its gated routes and tools are enforced, so no way
 /// around them may open.
 pub fn observed(policy: &str) -> String {
-    policy.replace("\naction = ", "\nenforce = true\naction = ")
+    policy.must_replace("\naction = ", "\nenforce = true\naction = ")
         + "\n[backends.api]\nmode = \"observe\"\n"
 }
 

@@ -3,6 +3,7 @@
 use super::HELD;
 use crate::{
     backend::Backend,
+    edit::Edit,
     envoy::{Envoy, naming},
     fixture::Fixture,
     harness::{TestServer, binding},
@@ -32,8 +33,9 @@ budget = { name = "refunds", max_calls = 2, window = "1h" }
 
 /// The same routes for each backend. `settings` are further keys of the second.
 fn policy(settings: &str) -> String {
-    let routes =
-        |name| ROUTES.replace("[[backends.api.routes]]", &format!("[[backends.{name}.routes]]"));
+    let routes = |name| {
+        ROUTES.must_replace("[[backends.api.routes]]", &format!("[[backends.{name}.routes]]"))
+    };
     let blue = routes("blue");
     let green = routes("green");
     format!("{}{REFUND}{blue}[backends.green]\n{settings}\n{green}", policy_text())
@@ -107,7 +109,7 @@ async fn proxy_may_name_only_its_own_backends() {
     };
     reload(policy("namespace = \"acme\"")).await;
     assert_refused(&stranger, "not a requester in the namespace").await;
-    reload(policy("").replace("green", "red")).await;
+    reload(policy("").must_replace("green", "red")).await;
     assert_refused(&stranger, "the policy has no backend").await;
     assert_eq!(backends.backend.lines(), [] as [&str; 0]);
 

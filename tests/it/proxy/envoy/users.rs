@@ -9,6 +9,7 @@ use crate::{
     certificates::Authority,
     database::Database,
     documents::section,
+    edit::Edit,
     envoy::Envoy,
     fixture::Fixture,
     issuer::{Key, published},
@@ -44,7 +45,8 @@ async fn user_header_is_trusted_only_from_the_proxy() {
     let filter = documented.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
     // sam:secret
     let users = "inline_string: \"sam:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\"";
-    let filter = filter.expect("an example").replace("filename: /etc/envoy/users.htpasswd", users);
+    let filter =
+        filter.expect("an example").must_replace("filename: /etc/envoy/users.htpasswd", users);
     let (_database, server, backend, envoy) = gated_api("header:x-user", &filter).await;
     let headers = [("x-user", "admin"), ("authorization", "Basic c2FtOnNlY3JldA==")];
     let held = envoy.send("DELETE /workspaces/w1", &headers, "").await;
@@ -132,7 +134,7 @@ async fn proxy_can_authenticate_with_a_certificate() {
     for (name, text) in files {
         server.write(name, text);
         let file = server.file(name).display().to_string();
-        socket = socket.replace(&format!("/run/secrets/{name}"), &file);
+        socket = socket.must_replace(&format!("/run/secrets/{name}"), &file);
     }
     let edits = [
         ("  - name: authority\n", &*format!("  - name: authority\n    {socket}\n")),

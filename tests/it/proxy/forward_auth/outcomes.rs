@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{DELETE, GatedApi, ProxyKind, with_each_proxy};
-use crate::{database::Database, documents::section, port::unused_address};
+use crate::{database::Database, documents::section, edit::Edit, port::unused_address};
 
 with_each_proxy!(
     an_approved_request_passes_once,
@@ -140,9 +140,9 @@ async fn documented_sign_in_server_names_the_user() {
     let (_, block) = section.split_once("```nginx").expect("a block");
     let (outer, _) = block.split_once("```").expect("its end");
     let outer = outer
-        .replace("127.0.0.1:10000", &gate.to_string())
-        .replace("127.0.0.1:4180", &sign_in.to_string())
-        .replace("listen 8080", "listen 127.0.0.1:10000");
+        .must_replace("127.0.0.1:10000", &gate.to_string())
+        .must_replace("127.0.0.1:4180", &sign_in.to_string())
+        .must_replace("listen 8080", "listen 127.0.0.1:10000");
     let servers = format!(
         "{outer} server {{ listen {sign_in}; if ($cookie_user = '') {{ return 401; }}
          add_header X-Auth-Request-User $cookie_user; return 200; }} upstream backend"

@@ -6,6 +6,7 @@ use tokio::process::Command;
 
 use super::{GatedApi, passed, shows};
 use crate::{
+    edit::Edit,
     poll::eventually,
     port::unused_address,
     program::{bare, run},
@@ -22,8 +23,8 @@ allow = true
 fn reviewed(draft: &str) -> String {
     let keys = ["[[", "request =", "allow =", "ignore ="];
     let text =
-        keys.iter().fold(draft.to_owned(), |text, key| text.replace(&format!("# {key}"), key));
-    text.replace("mode = \"observe\"", "") + ALLOW_START
+        keys.iter().fold(draft.to_owned(), |text, key| text.must_replace(&format!("# {key}"), key));
+    text.must_replace("mode = \"observe\"", "") + ALLOW_START
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ use tokio::process::Command;
 use super::{GatedTools, Peer, call, text};
 use crate::{
     documents::{read, root},
+    edit::Edit,
     poll::until_some,
     tool::tool,
 };
@@ -20,8 +21,8 @@ fn client(tools: &GatedTools, server: &str, dir: &TempDir, options: &[&str]) -> 
     let page = read("docs/guides/mcp.md");
     let settings = page.split("```").find_map(|block| block.strip_prefix("json")).expect("a block");
     let settings = settings
-        .replace("127.0.0.1:50051", &tools.server.address.to_string())
-        .replace("/home/sam/.config/approvals/agent", &tools.token.path().to_string_lossy());
+        .must_replace("127.0.0.1:50051", &tools.server.address.to_string())
+        .must_replace("/home/sam/.config/approvals/agent", &tools.token.path().to_string_lossy());
     let settings: Value = serde_json::from_str(&settings).expect("JSON");
     let documented = settings["mcpServers"]["files"]["args"].as_array().expect("arguments");
     let documented = documented.iter().filter_map(Value::as_str).take_while(|word| *word != "--");

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::{GatedTools, Peer, call, text, wrapper};
 use crate::{
+    edit::Edit,
     poll::until_some,
     program::{Token, bare, run},
 };
@@ -33,10 +34,10 @@ async fn only_complete_single_messages_are_forwarded_byte_for_byte() {
         (format!("{read}{read}"), Value::Null),
         (format!("[{read}]"), Value::Null),
         (read.replace(',', ",\r"), json!(2)),
-        (read.replace("{}", r#"{"a":1,"a":2}"#), json!(2)),
-        (read.replace(r#""id":2,"#, ""), Value::Null),
+        (read.must_replace("{}", r#"{"a":1,"a":2}"#), json!(2)),
+        (read.must_replace(r#""id":2,"#, ""), Value::Null),
         // The id of the approved call, which has no response yet.
-        (read.replace(r#""id":2"#, r#""id":1"#), Value::Null),
+        (read.must_replace(r#""id":2"#, r#""id":1"#), Value::Null),
         (read[..20].to_owned(), Value::Null),
     ] {
         let refusal = client.exchange(&line).await;

@@ -9,7 +9,7 @@ use approval_service::proto::envoy::{
 };
 use tokio::net::TcpStream;
 
-use crate::{harness::Caller, raw_http::exchange, server::policy_text};
+use crate::{edit::Edit, harness::Caller, raw_http::exchange, server::policy_text};
 
 mod counts;
 mod mode;
@@ -61,7 +61,7 @@ fn observing() -> String {
 }
 
 pub(super) fn enforcing() -> String {
-    observing().replace("mode = \"observe\"", "")
+    observing().unset("backends.shop.mode")
 }
 
 pub(super) async fn check_with(

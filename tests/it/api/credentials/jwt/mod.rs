@@ -15,6 +15,7 @@ use tonic::Code;
 
 use crate::{
     database::Database,
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, id, outcome_and_state, refusal, request},
     issuer::{JwksServer, Key, issuer, key_set, published},
@@ -403,7 +404,7 @@ async fn a_withdrawn_key_ends_its_streams_and_calls_after_a_sighup() {
 async fn keys_from_localhost_come_from_127_0_0_1() {
     let key = Key::ec();
     let keys = JwksServer::new(&[key.jwk("k")]).await;
-    let url = keys.url.replace("127.0.0.1", "localhost");
+    let url = keys.url.must_replace("127.0.0.1", "localhost");
     let port = url.rsplit_once(':').and_then(|(_, rest)| rest.split('/').next()).expect("a port");
     let thief = tokio::net::TcpListener::bind(format!("[::1]:{port}")).await;
     let fetched = RemoteKeys::start("corp", url.parse().expect("a URL"), RefreshPolicy::default());

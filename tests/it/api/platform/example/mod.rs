@@ -10,6 +10,7 @@ use super::script::{Script, run_command};
 use crate::{
     browser::{Browser, DESKTOP},
     documents::{root, section},
+    edit::Edit,
     poll::until_some,
     port::free_port,
     tool::{listening, tool},
@@ -223,7 +224,7 @@ async fn tenant_signs_up_grows_and_is_erased() {
 
 /// Follows the guide, and checks that the strings in `private` disappear from the database.
 async fn export_and_erase(example: &Example, tenant: &str, private: &[&str]) {
-    let guide = section("When a tenant leaves").replace("acme", tenant);
+    let guide = section("When a tenant leaves").must_replace("acme", tenant);
     let (_, block) = guide.split_once("```sh\n").expect("a block");
     let script = format!("echo {tenant} | {{ {} }}", block.split("```").next().unwrap());
 

@@ -5,7 +5,9 @@ use std::{fs, net::SocketAddr, path::Path};
 use approval_client::proto::ApprovalState;
 
 use super::{private_home, shell::Shell};
-use crate::{database::installation, harness::Caller, port::unused_address, tool::tool};
+use crate::{
+    database::installation, edit::Edit, harness::Caller, port::unused_address, tool::tool,
+};
 
 const SCRIPTS: &str =
     concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/operations/small_team/sessions");
@@ -82,9 +84,9 @@ impl Session<'_> {
             ["[[", "request = ", "allow = "].iter().any(|start| line.starts_with(start))
         };
         let offered: Vec<&str> = offered.filter(is_route).collect();
-        let enforced = read("draft.toml").replace("mode = \"observe\"", "");
+        let enforced = read("draft.toml").must_replace("mode = \"observe\"", "");
         // The approver decides only after the client has returned.
-        let enforced = enforced.replace("wait = \"50s\"", "");
+        let enforced = enforced.must_replace("wait = \"50s\"", "");
         let reviewed = enforced + &offered.join("\n").replace("[[", "\n[[") + "\n";
         assert!(reviewed.lines().count() <= 150, "{reviewed}");
         fs::write(home.path().join("gate/policy.toml"), read("base.toml") + &reviewed).unwrap();

@@ -13,6 +13,7 @@ use super::with_each_front;
 use crate::{
     database::Database,
     documents::read,
+    edit::Edit,
     envoy::{Envoy, Front},
     gitea::Gitea,
     harness::Caller,
@@ -97,13 +98,15 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
     std::fs::write(&key, "k".repeat(32)).unwrap();
     let config =
         format!("[proxy]\non_behalf_of = \"nobody\"\nredaction_key_file = {:?}\n", key.path());
-    let policy = read("examples/backends/policy.toml").replace("workspace-server", "backend");
+    let policy = read("examples/backends/policy.toml").must_replace("workspace-server", "backend");
     // Only Envoy can tell the `POST`s of a multipart upload from others, by their query.
     let post = "request = \"POST /{bucket}/{key...}\"\n";
     let policy = match front {
         Front::Envoy => policy,
-        Front::Builtin => policy
-            .replace(&format!("{post}action = \"other_write\""), &format!("{post}allow = true")),
+        Front::Builtin => policy.must_replace(
+            &format!("{post}action = \"other_write\""),
+            &format!("{post}allow = true"),
+        ),
     };
     let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
     let alice = server.caller("alice").await;
