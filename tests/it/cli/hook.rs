@@ -348,7 +348,11 @@ async fn hook_test_explains_a_command_offline() {
 #[tokio::test]
 async fn model_reads_the_reason_of_a_refusal() {
     let Fixture { database, server, .. } = server().await;
-    let never = "[[actions.run_command.refuse]]\nwhen = \"true\"\nreason = \"use the pipeline\"\n";
+    let never = r#"
+        [[actions.run_command.refuse]]
+        when = "true"
+        reason = "use the pipeline"
+"#;
     let policy = format!("{}\n{}{never}", policy_text(), actions());
     server.reload(&policy, &crate::server::tokens_text()).await;
     let agent = Person::of("backend", server.address);

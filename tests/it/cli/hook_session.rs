@@ -397,7 +397,12 @@ async fn secrets_stay_on_the_laptop_and_each_needs_its_own_approval() {
 
 #[tokio::test]
 async fn agent_prompt_is_skipped_only_for_a_consumed_approval() {
-    let case = "[[actions.run_command.cases]]\nwhen = 'context.command == \"dropdb test\"'\nallow = true\nextra_fields = [\"tool\", \"cwd\"]";
+    let case = r#"
+        [[actions.run_command.cases]]
+        when = 'context.command == "dropdb test"'
+        allow = true
+        extra_fields = ["tool", "cwd"]
+"#;
     let policy = format!("{}\n{}\n{case}\n", policy_text(), actions());
     let Fixture { server, alice, .. } = Fixture::with_policy(&policy).await;
     let agent = Person::of("backend", server.address);

@@ -23,8 +23,13 @@ use crate::{
 async fn serve(database: &Database) -> (Process, String, Arc<Provider>) {
     let address = unused_host();
     let provider = Provider::start().await;
-    let binding = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:alice\"]\nworkspaces = [\"*\"]\n\
-        actions = [\"*\"]\n";
+    let binding = r#"
+        [[bindings]]
+        role = "approver"
+        principals = ["corp:alice"]
+        workspaces = ["*"]
+        actions = ["*"]
+"#;
     let policy = policy_text().add_key("actions.deprovision_workspace.confirm", "login");
     let process = ServerBuilder::new(&database.url)
         .policy(&(policy + binding))

@@ -32,7 +32,13 @@ const INITECH: &str = "initech";
 /// The company's roles in every namespace, and staff who can stop any tenant. Unlisted actions need
 /// no approval.
 fn platform_policy() -> String {
-    let staff = "[[bindings]]\nrole = 'approver'\ngroups = ['corp:on-call']\nworkspaces = ['*']\nactions = ['*']";
+    let staff = "
+        [[bindings]]
+        role = 'approver'
+        groups = ['corp:on-call']
+        workspaces = ['*']
+        actions = ['*']
+";
     (policy() + staff + "\n")
         .set("unlisted_actions", "allow")
         .must_replace("[[bindings]]", "[[bindings]]\nnamespaces = ['*']")
@@ -169,7 +175,12 @@ async fn command_from_a_chat_works_in_a_tenant() {
 async fn policy_check_notes_that_nobody_can_stop_a_namespace() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let of_tenants = read("examples/platform/policy.toml");
-    let of_workspaces = "[[bindings]]\nrole = 'approver'\ngroups = ['app:a/{namespace}/{workspace}']\nactions = ['*']";
+    let of_workspaces = "
+        [[bindings]]
+        role = 'approver'
+        groups = ['app:a/{namespace}/{workspace}']
+        actions = ['*']
+";
     for (policy, has_note) in [
         (policy(), true),
         (of_workspaces.to_owned(), true),

@@ -122,7 +122,11 @@ async fn request_that_a_newer_rule_refuses_can_only_be_denied() {
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let covered = id(&backend.require("w1", "delete_workspace").await);
     let other = id(&backend.require("w2", "delete_workspace").await);
-    let rule = "[[actions.delete_workspace.refuse]]\nwhen = \"workspace == 'w1'\"\nreason = 'legal hold'\n";
+    let rule = r#"
+        [[actions.delete_workspace.refuse]]
+        when = "workspace == 'w1'"
+        reason = 'legal hold'
+"#;
     server.reload(&(policy_text() + rule), &tokens_text()).await;
 
     let refused = alice.decide(&covered, Decision::Approve).await.unwrap_err();

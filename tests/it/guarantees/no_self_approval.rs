@@ -23,8 +23,11 @@ async fn the_person_a_request_names_can_deny_it_and_not_approve_it() {
 #[tokio::test]
 async fn two_principals_of_one_person_are_not_a_quorum() {
     let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
-    let people =
-        "\n[[people]]\nname = \"alice\"\nprincipals = [\"tokens:alice\", \"tokens:bob\"]\n";
+    let people = r#"
+        [[people]]
+        name = "alice"
+        principals = ["tokens:alice", "tokens:bob"]
+"#;
     server.reload(&(policy_text() + people), &tokens_text()).await;
     let minted = id(&backend.require("w1", "org_token_mint").await);
     alice.approve(&minted).await;

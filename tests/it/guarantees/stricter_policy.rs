@@ -61,7 +61,11 @@ async fn terms_that_depend_on_the_path_are_compared_with_it() {
     set_rule(&server, "").await;
     let kept = id(&backend.require("w1", "wipe").await);
     let outdated = id(&backend.require("w2", "wipe").await);
-    let case = "[[actions.wipe.cases]]\nwhen = \"'staging' in path\"\napprovals_required = 1";
+    let case = r#"
+        [[actions.wipe.cases]]
+        when = "'staging' in path"
+        approvals_required = 1
+"#;
     set_rule(&server, &format!("approvals_required = 2\n{case}")).await;
     for (id, expected) in [(kept, Eligibility::Allowed), (outdated, Eligibility::TermsOutdated)] {
         assert_eq!(alice.get(&id).await.unwrap().reader_view.unwrap().approve(), expected);
@@ -76,7 +80,11 @@ async fn call_that_needs_no_approval_cancels_nothing() {
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
     set_rule(&server, "self_approval = true").await;
     let held = id(&backend.require("w1", "wipe").await);
-    let case = "[[actions.wipe.cases]]\nwhen = \"workspace == 'w1'\"\nallow = true";
+    let case = r#"
+        [[actions.wipe.cases]]
+        when = "workspace == 'w1'"
+        allow = true
+"#;
     set_rule(&server, &format!("approvals_required = 2\n{case}")).await;
     assert_eq!(backend.require("w1", "wipe").await.outcome(), Outcome::NotRequired);
     alice.approve(&held).await;

@@ -21,7 +21,11 @@ fn for_sam(workspace: &str) -> RequireApprovalRequest {
 
 #[tokio::test]
 async fn approval_that_cannot_count_is_not_offered() {
-    let rule = "\n[actions.grant]\napprovals_required = 2\napprovers_from = [\"corp:security\"]\n";
+    let rule = r#"
+        [actions.grant]
+        approvals_required = 2
+        approvers_from = ["corp:security"]
+"#;
     let site = Site::with_policy(rule).await;
     let approval = site.request("w1", "grant").await;
     let page = format!("/approvals/{approval}");

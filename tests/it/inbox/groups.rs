@@ -312,8 +312,11 @@ async fn select_all_skips_large_amounts_and_amounts_that_the_title_cuts_off() {
 
 #[tokio::test]
 async fn group_shows_the_commands_that_a_title_leaves_out() {
-    let rules =
-        "[actions.run]\ntitle = '{command} in {workspace}'\nfields = { command = 'shell' }\n";
+    let rules = "
+        [actions.run]
+        title = '{command} in {workspace}'
+        fields = { command = 'shell' }
+";
     let site = Site::with_policy(rules).await;
     for command in ["rm -r notes", "rm -r old", "rm -r drafts && rm -rf Documents"] {
         site.ask(request_with("w1", "run", json!({ "command": command }))).await;

@@ -128,8 +128,13 @@ async fn unrelated_migration_is_shown_only_on_demand() {
 #[tokio::test]
 async fn policy_check_notes_a_diff_without_a_series() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    let policy =
-        "[actions.a]\ndiff = ['x', 'y']\n[actions.b]\ndiff = ['x', 'y']\nseries_key = []\n";
+    let policy = "
+        [actions.a]
+        diff = ['x', 'y']
+        [actions.b]
+        diff = ['x', 'y']
+        series_key = []
+";
     std::fs::write(&file, policy).unwrap();
     let checked = run(bare(&["policy", "check", file.path().to_str().unwrap()])).await;
     check(&checked.out, &["note: a has a diff but no series_key"], &["note: b"]);

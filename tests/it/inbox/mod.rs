@@ -40,7 +40,13 @@ use crate::{
 };
 
 /// Makes the approvers of the provider approvers of the service.
-const APPROVERS: &str = "\n[[bindings]]\nrole = \"approver\"\ngroups = [\"corp:approvers\"]\nworkspaces = [\"*\"]\nactions = [\"*\"]\n";
+const APPROVERS: &str = r#"
+[[bindings]]
+role = "approver"
+groups = ["corp:approvers"]
+workspaces = ["*"]
+actions = ["*"]
+"#;
 
 /// A server with the page, and the provider at which people log in.
 struct Site {

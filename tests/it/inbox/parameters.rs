@@ -153,8 +153,11 @@ async fn diff_is_only_a_view_of_both_values() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn request_is_compared_with_its_last_run_or_the_last_approved_request() {
-    let run =
-        "\n[actions.run]\ntitle = 'Run {command} on {workspace}'\nfields.command = 'string'\n";
+    let run = "
+        [actions.run]
+        title = 'Run {command} on {workspace}'
+        fields.command = 'string'
+";
     let site = Site::with_policy(&(recipe(HEADING) + run)).await;
     let bob = site.process.caller("bob").await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
@@ -246,8 +249,14 @@ redact = ["body:/before/password", "body:/after/password"]
 "#;
     let key = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&key, "k".repeat(32)).unwrap();
-    let config =
-        format!("[proxy]\non_behalf_of = \"nobody\"\nredaction_key_file = {:?}\n", key.path());
+    let config = format!(
+        r#"
+        [proxy]
+        on_behalf_of = "nobody"
+        redaction_key_file = {:?}
+"#,
+        key.path()
+    );
     let site = Site::with(ROUTE, &config).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(site.process.address, backend.address).await;

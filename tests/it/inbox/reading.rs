@@ -99,8 +99,11 @@ pub fn check(page: &str, shown: &[&str], hidden: &[&str]) {
 
 #[tokio::test]
 async fn group_shows_its_first_commands() {
-    let rule =
-        "\n[actions.run]\ntitle = 'Run {command} on {workspace}'\nfields.command = 'string'\n";
+    let rule = "
+        [actions.run]
+        title = 'Run {command} on {workspace}'
+        fields.command = 'string'
+";
     let site = Site::with_policy(rule).await;
     for command in ["one", "two", "<b>three", "four"] {
         site.ask(request_with("w1", "run", json!({ "command": command }))).await;
@@ -189,8 +192,14 @@ async fn line_breaks_are_kept_and_a_repeated_request_shows_the_earlier_run() {
 
 #[tokio::test]
 async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
-    let only_acme = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\", \"corp:alice\"]\nnamespaces = [\"acme\"]\n\
-        workspaces = [\"*\"]\nactions = [\"*\"]\n";
+    let only_acme = r#"
+        [[bindings]]
+        role = "approver"
+        principals = ["corp:carol", "corp:alice"]
+        namespaces = ["acme"]
+        workspaces = ["*"]
+        actions = ["*"]
+"#;
     let site = Site::with_policy(only_acme).await;
     let elsewhere = in_namespace("acme", request("w1", "delete_workspace"));
     site.ask(elsewhere).await;
@@ -236,7 +245,13 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     let key = tempfile::tempdir().expect("a directory");
     new_key(key.path()).await;
     let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
-    let payments = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\"]\nworkspaces = [\"payments\"]\nactions = [\"*\"]\n";
+    let payments = r#"
+        [[bindings]]
+        role = "approver"
+        principals = ["corp:carol"]
+        workspaces = ["payments"]
+        actions = ["*"]
+"#;
     let site = Site::with(payments, &format!("[evidence]\nkey_file = {file}\n")).await;
     let admin = site.process.caller("admin").await;
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
@@ -269,8 +284,12 @@ async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
     let key = tempfile::tempdir().expect("a directory");
     new_key(key.path()).await;
     let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
-    let lead =
-        "\n[[bindings]]\nrole = 'viewer'\nprincipals = ['corp:carol']\nworkspaces = ['org']\n";
+    let lead = "
+        [[bindings]]
+        role = 'viewer'
+        principals = ['corp:carol']
+        workspaces = ['org']
+";
     let site = Site::with(lead, &format!("[evidence]\nkey_file = {file}\n")).await;
     let admin = site.process.caller("admin").await;
     for (workspace, parent) in [("org", ""), ("staging", "org"), ("w1", "staging")] {
@@ -317,7 +336,13 @@ async fn late_decision_shows_the_current_state() {
 
 #[tokio::test]
 async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
-    let payments = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\"]\nworkspaces = [\"payments\"]\nactions = [\"*\"]\n";
+    let payments = r#"
+        [[bindings]]
+        role = "approver"
+        principals = ["corp:carol"]
+        workspaces = ["payments"]
+        actions = ["*"]
+"#;
     let site = Site::with_policy(payments).await;
     let admin = site.process.caller("admin").await;
     let bob = site.process.caller("bob").await;

@@ -39,8 +39,15 @@ const GROUPS: &str = "groups = ['tokens:finance', 'tokens:security']";
 
 fn policy(rule: &str, approvers: &str) -> String {
     format!(
-        "[actions.pay]\n{rule}\n{OTHER_ROLES}\
-         [[bindings]]\nrole = 'approver'\n{approvers}\nworkspaces = ['*']\nactions = ['*']\n"
+        "
+        [actions.pay]
+        {rule}
+        {OTHER_ROLES}[[bindings]]
+        role = 'approver'
+        {approvers}
+        workspaces = ['*']
+        actions = ['*']
+"
     )
 }
 

@@ -94,7 +94,14 @@ actions = ["secret_write"]
 
 /// A binding for one subject, to append to a policy. `rest` has its scope.
 pub fn binding(role: &str, subject: &str, rest: &str) -> String {
-    format!("\n[[bindings]]\nrole = \"{role}\"\nprincipals = [\"tokens:{subject}\"]\n{rest}\n")
+    format!(
+        r#"
+        [[bindings]]
+        role = "{role}"
+        principals = ["tokens:{subject}"]
+        {rest}
+"#
+    )
 }
 
 /// Adds a caller's credential to each call.

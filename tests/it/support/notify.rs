@@ -45,7 +45,13 @@ impl Endpoint {
         };
         let url = file("url");
         let config = format!(
-            "\n[[notify]]\nname = \"{name}\"\nkind = \"{kind}\"\nurl_file = {url}\n{keys}{more}\n"
+            r#"
+            [[notify]]
+            name = "{name}"
+            kind = "{kind}"
+            url_file = {url}
+            {keys}{more}
+"#
         );
         Self { name: name.to_owned(), _secrets: dir, config }
     }

@@ -461,8 +461,19 @@ pub fn write_deployment(dir: &Path, url: &str, more: &str) -> PathBuf {
     std::fs::write(dir.join("policy.toml"), policy_text()).unwrap();
     let url = toml::Value::from(url);
     let config = format!(
-        "[server]\nlisten = \"127.0.0.1:0\"\n[admin]\nlisten = \"127.0.0.1:0\"\n[database]\nurl = {url}\n\
-         [auth.tokens]\nfile = \"tokens.toml\"\n[policy]\nfile = \"policy.toml\"\n{more}"
+        r#"
+        [server]
+        listen = "127.0.0.1:0"
+        [admin]
+        listen = "127.0.0.1:0"
+        [database]
+        url = {url}
+        [auth.tokens]
+        file = "tokens.toml"
+        [policy]
+        file = "policy.toml"
+        {more}
+"#
     );
     let file = dir.join("approval-authority.toml");
     std::fs::write(&file, config).unwrap();

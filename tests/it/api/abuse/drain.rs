@@ -50,7 +50,11 @@ async fn drain_finishes_despite_silent_and_stalled_peers() {
 async fn drain_finishes_despite_an_unfinished_handshake() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().expect("a directory");
-    let tls = "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\n";
+    let tls = r#"
+        [server.tls]
+        cert = "server.pem"
+        key = "server.key"
+"#;
     write_deployment(dir.path(), &database.url, tls);
     Authority::new("servers").certify(&["authority.test"]).write(dir.path());
     let mut process = Process::of(dir).await;

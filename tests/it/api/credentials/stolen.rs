@@ -100,8 +100,11 @@ async fn verdicts_are_counted_again_before_an_approval_is_consumed() {
     for approver in ["alice", "bob"] {
         server.caller(approver).await.approve(&minted).await;
     }
-    let people =
-        "\n[[people]]\nname = \"alice\"\nprincipals = [\"tokens:alice\", \"tokens:bob\"]\n";
+    let people = r#"
+        [[people]]
+        name = "alice"
+        principals = ["tokens:alice", "tokens:bob"]
+"#;
     server.reload(&(policy_text() + people), &tokens_text()).await;
     let again = backend.require("w1", "org_token_mint").await;
     assert_eq!(outcome_and_is_new(&again, &minted), (Outcome::Pending, true));
@@ -111,7 +114,11 @@ async fn verdicts_are_counted_again_before_an_approval_is_consumed() {
 #[tokio::test]
 async fn request_that_misses_its_actions_requirements_is_refused() {
     let Fixture { server, backend, .. } = Fixture::new().await;
-    let people = "\n[[people]]\nname = \"sam\"\nprincipals = [\"corp:sam\"]\n";
+    let people = r#"
+        [[people]]
+        name = "sam"
+        principals = ["corp:sam"]
+"#;
     let policy = policy_text()
         .add_key("actions.secret_write.required_context", inline("['name', 'value']"))
         .add_key("actions.secret_write.require_known_person", true)

@@ -47,8 +47,14 @@ const KEPT_OLD_MESSAGE: &str = "kept the old certificates";
 
 fn mtls(subject: &str) -> String {
     format!(
-        "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\nclient_ca = \"clients.pem\"\n\
-         [auth.mtls]\nsubject = \"{subject}\"\n"
+        r#"
+        [server.tls]
+        cert = "server.pem"
+        key = "server.key"
+        client_ca = "clients.pem"
+        [auth.mtls]
+        subject = "{subject}"
+"#
     )
 }
 
@@ -87,9 +93,17 @@ fn deployment(database: &Database, more: &str) -> TempDir {
     let dir = tempfile::tempdir().expect("a directory");
     write_deployment(dir.path(), &database.url, more);
     let binding = format!(
-        "\n[[bindings]]\nrole = \"requester\"\n\
-         principals = [\"mtls:{BACKEND}\", \"mtls:{BACKEND_DNS}\"]\nworkspaces = [\"*\"]\n\
-         \n[[bindings]]\nrole = \"viewer\"\nprincipals = [\"mtls:{BACKEND}\"]\nworkspaces = [\"*\"]\n"
+        r#"
+        [[bindings]]
+        role = "requester"
+        principals = ["mtls:{BACKEND}", "mtls:{BACKEND_DNS}"]
+        workspaces = ["*"]
+
+        [[bindings]]
+        role = "viewer"
+        principals = ["mtls:{BACKEND}"]
+        workspaces = ["*"]
+"#
     );
     std::fs::write(dir.path().join("policy.toml"), policy_text() + &binding).unwrap();
     dir
@@ -411,7 +425,11 @@ async fn unfinished_handshakes_are_evicted_at_the_connection_limit() {
     const MAX_CONNECTIONS: usize = 20;
     let database = Database::new().await;
     let authority = Authority::new("servers");
-    let tls = "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\n";
+    let tls = r#"
+        [server.tls]
+        cert = "server.pem"
+        key = "server.key"
+"#;
     let dir = deployment(&database, &format!("{tls}[limits]\nconnections = {MAX_CONNECTIONS}\n"));
     authority.certify(&[SERVER_NAME]).write(dir.path());
     let process = Process::of(dir).await;

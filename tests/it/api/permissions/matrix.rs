@@ -62,8 +62,15 @@ pub(super) const CALLS: [&str; 27] = [
 ];
 
 /// The route and the tool that the checks ask about.
-pub(super) const ROUTE: &str = "\n[[backends.api.routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\n\
-     [[backends.files.tools]]\ntool = \"*\"\naction = \"delete_workspace\"\nworkspace_id = \"here\"\n";
+pub(super) const ROUTE: &str = r#"
+[[backends.api.routes]]
+request = "DELETE /{workspace_id}"
+action = "delete_workspace"
+[[backends.files.tools]]
+tool = "*"
+action = "delete_workspace"
+workspace_id = "here"
+"#;
 
 /// Where a role is bound, as seen from the workspace that a call is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -234,7 +241,12 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
         .collect();
     let tokens = format!("{}\n{}", tokens_text(), tokens.join("\n"));
     let policy = format!("{ACTIONS}{BINDINGS}{ROUTE}").set("defaults.max_pending", 1000);
-    let all_may_ask = "\n[[bindings]]\nrole = \"requester\"\ngroups = [\"tokens:everybody\"]\nworkspaces = [\"*\"]\n";
+    let all_may_ask = r#"
+        [[bindings]]
+        role = "requester"
+        groups = ["tokens:everybody"]
+        workspaces = ["*"]
+"#;
     let server = ServerBuilder::new(url).policy(&policy).start().await;
     server.reload(&format!("{policy}{all_may_ask}"), &tokens).await;
 

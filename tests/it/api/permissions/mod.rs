@@ -229,8 +229,12 @@ async fn a_role_is_limited_to_its_namespace_workspaces_and_actions() {
 #[tokio::test]
 async fn nobody_approves_their_own_request() {
     let database = crate::database::Database::new().await;
-    let both = "[[bindings]]\nrole = \"requester\"\nprincipals = [\"tokens:alice\"]\n\
-        workspaces = [\"*\"]\n";
+    let both = r#"
+        [[bindings]]
+        role = "requester"
+        principals = ["tokens:alice"]
+        workspaces = ["*"]
+"#;
     let server =
         ServerBuilder::new(&database.url).policy(&format!("{}{both}", policy_text())).start().await;
     let own = denied("SELF_APPROVAL");

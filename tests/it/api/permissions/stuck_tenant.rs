@@ -19,7 +19,12 @@ use crate::{
     server::{ServerBuilder, policy_text},
 };
 
-const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n[limits]\ncalls_per_principal = 64\n";
+const CONFIG: &str = r#"
+[proxy]
+on_behalf_of = "nobody"
+[limits]
+calls_per_principal = 64
+"#;
 
 /// A quarter of the principal's calls.
 const MAX_WAITING_CALLS: u8 = 16;

@@ -128,8 +128,14 @@ fn attempt(rpc: Rpc, id: &str) -> (Value, &'static str) {
 async fn every_role_in_one_tenant_gives_no_call_in_another() {
     let gated = format!("action = 'delete_workspace'\nnamespace = '{ACME}'\nworkspace_id = 'w1'");
     let mut policy = format!(
-        "[[backends.api.routes]]\nrequest = 'DELETE /w1'\n{gated}\n\
-         [[backends.files.tools]]\ntool = 'drop'\n{gated}\n"
+        "
+        [[backends.api.routes]]
+        request = 'DELETE /w1'
+        {gated}
+        [[backends.files.tools]]
+        tool = 'drop'
+        {gated}
+"
     );
     for role in ["requester", "viewer", "admin"] {
         policy += &format!(

@@ -260,7 +260,13 @@ async fn explain_and_compare_say_that_they_ignore_the_use_of_a_budget() {
 
 #[test]
 fn each_budget_error_is_reported() {
-    let other = "[[actions.tip.cases]]\nwhen = 'true'\nallow = true\nbudget = { name = 'small refunds', max_calls = 1, window = '1h' }\n[actions.refund]";
+    let other = "
+        [[actions.tip.cases]]
+        when = 'true'
+        allow = true
+        budget = { name = 'small refunds', max_calls = 1, window = '1h' }
+        [actions.refund]
+";
     for (right, wrong, problem) in [
         ("allow = true", "approvals_required = 1", "budget requires allow = true"),
         ("small refunds", "", "name must have"),

@@ -105,7 +105,11 @@ async fn small_refund_with_undeclared_fields_is_held() {
 
 #[tokio::test]
 async fn one_person_of_each_group_must_approve() {
-    let rule = "\n[actions.pay]\napprovals_required = 2\napprovers_from = [\"tokens:approvers\"]\n";
+    let rule = r#"
+        [actions.pay]
+        approvals_required = 2
+        approvers_from = ["tokens:approvers"]
+"#;
     let Fixture { server, backend, .. } =
         Fixture::with_policy(&format!("{}{rule}", policy_text())).await;
     let asked = id(&backend.require("tree", "pay").await);
@@ -155,8 +159,11 @@ async fn an_approver_counts_for_every_group_that_they_have_shown() {
     let tokens = [tokens_text(), token("dana", "finance"), token("dana", "security")];
     let tokens = tokens.join("\n") + "\n" + &token("erin", "security");
     let Fixture { server, .. } = Fixture::start_with(|server| server.tokens(&tokens)).await;
-    let groups = "\n[actions.refund]\napprovals_required = 2\n\
-        approvers_from = [\"tokens:finance\", \"tokens:security\"]\n";
+    let groups = r#"
+        [actions.refund]
+        approvals_required = 2
+        approvers_from = ["tokens:finance", "tokens:security"]
+"#;
     server.reload(&(policy_text() + groups), &tokens).await;
     let held = id(&server.caller("backend").await.require("w1", "refund").await);
     for (token, state) in [

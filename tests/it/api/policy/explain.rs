@@ -140,7 +140,12 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
         ),
     ] {
         std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
-        let files = "[policy]\nfile = \"policy.toml\"\n[auth.tokens]\nfile = \"tokens.toml\"\n";
+        let files = r#"
+            [policy]
+            file = "policy.toml"
+            [auth.tokens]
+            file = "tokens.toml"
+"#;
         std::fs::write(&config, format!("{files}{more}")).unwrap();
         let output =
             approvalctl().args(["policy", "check", "--config"]).arg(&config).output().await;
@@ -205,9 +210,15 @@ allow = true
 
 #[tokio::test]
 async fn backend_option_selects_the_routes() {
-    let policy = "[actions.delete_workspace]\n\
-                  [[backends.git.routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\n\
-                  [[backends.wiki.routes]]\nrequest = \"DELETE /{page}\"\nallow = true\n";
+    let policy = r#"
+        [actions.delete_workspace]
+        [[backends.git.routes]]
+        request = "DELETE /{workspace_id}"
+        action = "delete_workspace"
+        [[backends.wiki.routes]]
+        request = "DELETE /{page}"
+        allow = true
+"#;
     for (option, code, expected) in [
         (&["--backend", "git"][..], 0, r#""backend":"git""#),
         (&["--backend", "wiki"], 0, "allow: "),

@@ -103,7 +103,11 @@ async fn request_keeps_its_terms_under_a_milder_policy() {
     let before = backend.require("w1", "secret_write").await.approval.unwrap();
     assert_eq!((before.approvals_required, &before.policy_digest), (1, &digest(&policy_text())));
 
-    let rule = "[actions.secret_write]\napprovals_required = 2\npending_ttl = \"5m\"";
+    let rule = r#"
+        [actions.secret_write]
+        approvals_required = 2
+        pending_ttl = "5m"
+"#;
     let new = policy_text().must_replace("[actions.secret_write]", rule);
     process.write("policy.toml", &new);
     process.reload().await;
@@ -335,10 +339,17 @@ workspaces = ['*']
 [actions.deploy]
 approvers_from = ['idp:security']
 ";
-    let issuer = "[auth.jwt.sso]\nissuer = 'https://a.test'\naudience = 'a'\n\
-                  jwks = 'http://127.0.0.1:1/keys'\n\
-                  [auth.jwt.idp]\nissuer = 'https://b.test'\naudience = 'a'\n\
-                  jwks = 'http://127.0.0.1:1/keys'\ngroups_claim = 'groups'\n";
+    let issuer = "
+        [auth.jwt.sso]
+        issuer = 'https://a.test'
+        audience = 'a'
+        jwks = 'http://127.0.0.1:1/keys'
+        [auth.jwt.idp]
+        issuer = 'https://b.test'
+        audience = 'a'
+        jwks = 'http://127.0.0.1:1/keys'
+        groups_claim = 'groups'
+";
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).policy(policy).config(issuer).spawn().await;
     let admin = process.admin().await.to_string();

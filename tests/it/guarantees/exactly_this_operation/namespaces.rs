@@ -125,7 +125,12 @@ async fn a_call_whose_metadata_names_another_namespace_is_refused() {
 /// The route of a request names the namespace.
 #[tokio::test]
 async fn a_proxy_that_names_another_namespace_is_refused() {
-    let route = "\n[[backends.api.routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\nnamespace = \"acme\"\n";
+    let route = r#"
+        [[backends.api.routes]]
+        request = "DELETE /{workspace_id}"
+        action = "delete_workspace"
+        namespace = "acme"
+"#;
     let policy = policy_text() + route;
     let Fixture { mut backend, .. } = Fixture::with_policy(&policy).await;
     for (named, refused) in [("acme", false), ("globex", true)] {

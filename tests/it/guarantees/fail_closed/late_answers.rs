@@ -34,7 +34,11 @@ async fn check(proxy: Caller) -> i32 {
 /// Its cached stops are stale when it resumes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
-    let route = "\n[[backends.api.routes]]\nrequest = \"GET /{rest...}\"\nallow = true\n";
+    let route = r#"
+        [[backends.api.routes]]
+        request = "GET /{rest...}"
+        allow = true
+"#;
     let proxy = "[proxy]\non_behalf_of = \"nobody\"\n";
     let Fixture { database, server: here, .. } = Fixture::spawn().await;
     let there = ServerBuilder::new(&database.url)

@@ -98,7 +98,11 @@ async fn named_approval_decides_the_outcome_even_if_the_action_is_now_ungated() 
     let open = open.await.expect("asked").id;
     alice.approve(&used).await;
     assert_eq!(resume_with(&backend, "w1", &used).await, Ok(Outcome::Approved));
-    let none = "\n[[actions.delete_workspace.cases]]\nwhen = \"true\"\nallow = true\n";
+    let none = r#"
+        [[actions.delete_workspace.cases]]
+        when = "true"
+        allow = true
+"#;
     server.reload(&(policy_text() + none), &tokens_text()).await;
 
     let ended = refused(Code::FailedPrecondition, "NOT_APPROVED");

@@ -70,7 +70,13 @@ impl Site {
     async fn start(database: Database, more: &str) -> Self {
         let port = free_port();
         let config = format!(
-            "[inbox]\nlisten = '127.0.0.1:{port}'\npublic_url = 'http://localhost:{port}'\nlogin = 'passkeys'\n{more}"
+            "
+            [inbox]
+            listen = '127.0.0.1:{port}'
+            public_url = 'http://localhost:{port}'
+            login = 'passkeys'
+            {more}
+"
         );
         let process = ServerBuilder::new(&database.url)
             .policy(&(policy_text() + POLICY))

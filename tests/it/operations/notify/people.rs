@@ -115,8 +115,11 @@ async fn message_says_what_a_command_does_without_its_text() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
-    let action =
-        "\n[actions.run]\ntitle = '{command}, for {workspace}'\nfields = { command = 'shell' }\n";
+    let action = "
+        [actions.run]
+        title = '{command}, for {workspace}'
+        fields = { command = 'shell' }
+";
     let policy = policy_text() + action;
     let server =
         ServerBuilder::new(&database.url).policy(&policy).notify(&endpoint.config, SHORT_DELAYS);

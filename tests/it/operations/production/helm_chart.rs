@@ -133,8 +133,15 @@ async fn the_chart_serves_callers_and_the_page() {
     let certificate = tempfile::tempdir().expect("a directory");
     Authority::new("theirs").certify(&["authority.test"]).write(certificate.path());
     let certificate = |file| std::fs::read_to_string(certificate.path().join(file)).expect("text");
-    let config = "[auth.jwt.corp]\nissuer = \"https://login.test\"\naudience = \"a\"\njwks = \"/run/corp/keys\"\n\
-                  [inbox]\nlogin = \"corp\"\nclient_id = \"approvals\"\n";
+    let config = r#"
+        [auth.jwt.corp]
+        issuer = "https://login.test"
+        audience = "a"
+        jwks = "/run/corp/keys"
+        [inbox]
+        login = "corp"
+        client_id = "approvals"
+"#;
     let values = json!({
         "image": {"repository": "registry.test/approval-authority"},
         "policy": policy_text(),

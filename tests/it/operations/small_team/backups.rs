@@ -240,7 +240,11 @@ async fn file_outside_the_directory_is_saved_but_not_written_back() {
 #[ignore = "slow"]
 async fn descriptors_of_the_policy_are_audited_saved_and_restored() {
     let site = Installation::new(&[]).await;
-    let backend = "\n[backends.etcd]\nmode = 'observe'\ndescriptors = 'etcd.binpb'\n";
+    let backend = "
+        [backends.etcd]
+        mode = 'observe'
+        descriptors = 'etcd.binpb'
+";
     fs::write(site.dir.join("policy.toml"), site.read("policy.toml") + backend).unwrap();
     let file = site.dir.join("etcd.binpb");
     let descriptors = etcd_descriptors();

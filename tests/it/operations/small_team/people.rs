@@ -121,10 +121,22 @@ fn request_for(person: &str, action: &str) -> RequireApprovalRequest {
 async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     let mut ntfy = Receiver::new().await;
     let installation = Installation::new(&["--ntfy", &format!("http://{}", ntfy.address)]).await;
-    let actions = "[actions.own]\nself_approval = true\n\n\
-        [actions.covert]\nself_approval = true\nseverity = \"high\"\n\n\
-        [actions.shared]\nseverity = \"high\"\n\n\
-        [actions.slow]\nself_approval = true\nseverity = \"high\"\nescalate_after = [\"1s\"]\n";
+    let actions = r#"
+        [actions.own]
+        self_approval = true
+
+        [actions.covert]
+        self_approval = true
+        severity = "high"
+
+        [actions.shared]
+        severity = "high"
+
+        [actions.slow]
+        self_approval = true
+        severity = "high"
+        escalate_after = ["1s"]
+"#;
     let policy = format!("{}\n{actions}", installation.read("policy.toml"));
     fs::write(installation.dir.join("policy.toml"), policy).unwrap();
     let before = FILES.map(|file| installation.read(file));

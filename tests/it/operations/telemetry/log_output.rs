@@ -70,8 +70,11 @@ async fn server_works_while_its_log_cannot_be_written() {
 #[ignore = "slow"]
 async fn proxy_works_while_its_log_cannot_be_written() {
     let database = Database::new().await;
-    let route =
-        "[[backends.api.routes]]\nrequest = 'GET /{workspace_id}'\naction = 'delete_workspace'\n";
+    let route = "
+        [[backends.api.routes]]
+        request = 'GET /{workspace_id}'
+        action = 'delete_workspace'
+";
     let server = ServerBuilder::new(&database.url).policy(&(policy_text() + route)).spawn().await;
     server.write("token", "backend-token-for-tests");
     let listen = unused_address();

@@ -40,7 +40,13 @@ async fn backend(program: &str, arguments: &[&str]) -> (Child, SocketAddr) {
 async fn gated_api(front: Front, backend: SocketAddr, allowed: &[&str]) -> (TestServer, Envoy) {
     let allowed = allowed.iter().chain(&ALLOWED);
     let allowed = allowed.map(|request| {
-        format!("\n[[backends.api.routes]]\nrequest = \"{request}\"\nallow = true\n")
+        format!(
+            r#"
+            [[backends.api.routes]]
+            request = "{request}"
+            allow = true
+"#
+        )
     });
     let policy = policy() + &allowed.collect::<String>();
     let Fixture { server, .. } = Fixture::with_policy(&policy).await;
@@ -52,7 +58,13 @@ async fn gated_api(front: Front, backend: SocketAddr, allowed: &[&str]) -> (Test
 /// route there, and its tool stays observed, because an enforced tool would refuse more.
 async fn observed_api(backend: SocketAddr, allowed: &[&str]) -> (TestServer, Envoy) {
     let allowed = allowed.iter().map(|request| {
-        format!("\n[[backends.api.routes]]\nrequest = \"{request}\"\nallow = true\n")
+        format!(
+            r#"
+            [[backends.api.routes]]
+            request = "{request}"
+            allow = true
+"#
+        )
     });
     let policy = observed(&(policy() + &allowed.collect::<String>()));
     let policy = policy.must_replace("\"delete_database\"\nenforce = true", "\"delete_database\"");

@@ -121,7 +121,12 @@ async fn proxy_can_authenticate_with_a_certificate() {
     let requester = ("requester", "proxy.test");
     let mut server =
         ServerBuilder::new(&database.url).certificates(&shown, &clients, requester).spawn().await;
-    let binding = "\n[[bindings]]\nrole = \"requester\"\nprincipals = [\"mtls:proxy.test\"]\nworkspaces = [\"*\"]\n";
+    let binding = r#"
+        [[bindings]]
+        role = "requester"
+        principals = ["mtls:proxy.test"]
+        workspaces = ["*"]
+"#;
     server.write("policy.toml", &format!("{}{binding}", policy()));
     server.signal(Signal::SIGHUP);
     server.logs("reloaded the policy").await;

@@ -54,7 +54,11 @@ request = "DELETE /workspaces/{workspace_id}"
 action = "deprovision_workspace"
 "#;
 
-const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\nrequest_id = \"X-Request-Id\"\n";
+const CONFIG: &str = r#"
+[proxy]
+on_behalf_of = "nobody"
+request_id = "X-Request-Id"
+"#;
 
 const DELETE: &str = "DELETE /workspaces/w1";
 

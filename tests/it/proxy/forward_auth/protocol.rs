@@ -81,7 +81,12 @@ async fn a_proxy_with_a_certificate_passes_on_the_clients_token_and_body() {
     let role = ("requester", "proxy.test");
     let mut server =
         ServerBuilder::new(&database.url).certificates(&shown, &clients, role).spawn().await;
-    let binding = "[[bindings]]\nrole = \"requester\"\nprincipals = [\"mtls:proxy.test\"]\nworkspaces = [\"*\"]\n";
+    let binding = r#"
+        [[bindings]]
+        role = "requester"
+        principals = ["mtls:proxy.test"]
+        workspaces = ["*"]
+"#;
     server.write("policy.toml", &(policy() + binding));
     server.signal(Signal::SIGHUP);
     server.logs("reloaded the policy").await;

@@ -71,7 +71,13 @@ async fn deletion_is_held_with_its_id_and_runs_once() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().expect("a directory");
     let key = dir.path().join("key");
-    let config = format!("[proxy]\non_behalf_of = \"nobody\"\nredaction_key_file = {key:?}\n");
+    let config = format!(
+        r#"
+        [proxy]
+        on_behalf_of = "nobody"
+        redaction_key_file = {key:?}
+"#
+    );
     write_deployment(dir.path(), &database.url, &config);
     fs::write(&key, "k".repeat(32)).unwrap();
     fs::write(dir.path().join("policy.toml"), policy_text() + policy).unwrap();

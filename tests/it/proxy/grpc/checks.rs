@@ -119,8 +119,11 @@ async fn server_answers_v1alpha_reflection() {
 /// grpcurl tries the older reflection service only after this code.
 #[tokio::test]
 async fn method_that_the_descriptors_lack_is_unimplemented() {
-    let policy = "[backends.etcd]\ndescriptors = 'etcd.binpb'\n\
-        routes = [{ request = 'POST /{rest...}', action = 'secret_write', workspace_id = 'etcd' }]\n";
+    let policy = "
+        [backends.etcd]
+        descriptors = 'etcd.binpb'
+        routes = [{ request = 'POST /{rest...}', action = 'secret_write', workspace_id = 'etcd' }]
+";
     let api = GatedApi::new("etcd", policy, &etcd_descriptors()).await;
     let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
     let response = format!("{:?}", check(&api, reflection, "", Unread).await);

@@ -194,7 +194,12 @@ async fn result_is_reported_in_the_namespace_of_the_tool() {
 async fn approval_for_one_backend_does_not_work_for_another() {
     let rules = ["staging", "prod"].map(|name| {
         format!(
-            "[[backends.{name}.tools]]\ntool = \"*\"\naction = \"secret_write\"\nworkspace_id = \"shop\"\n"
+            r#"
+            [[backends.{name}.tools]]
+            tool = "*"
+            action = "secret_write"
+            workspace_id = "shop"
+"#
         )
     });
     let tools = GatedTools::with_policy(&(policy_text() + &rules.concat())).await;

@@ -55,8 +55,12 @@ async fn appending_the_output_of_observed_allows_reads_and_holds_writes() {
 
 #[tokio::test]
 async fn route_is_offered_for_a_held_request_until_it_is_denied() {
-    let fallback = "[[backends.shop.routes]]\nrequest = \"PATCH /{rest...}\"\n\
-                    action = \"secret_write\"\nworkspace_id = \"w1\"\n";
+    let fallback = r#"
+        [[backends.shop.routes]]
+        request = "PATCH /{rest...}"
+        action = "secret_write"
+        workspace_id = "w1"
+"#;
     let Fixture { server, backend: proxy, alice, .. } =
         Fixture::with_policy(&(enforcing() + fallback)).await;
     assert_eq!(check(&proxy, "PATCH /Pr1/merge").await, "pending_approval");

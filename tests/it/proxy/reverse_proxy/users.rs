@@ -79,8 +79,11 @@ async fn hash_of_a_secret_differs_between_senders_but_a_denial_covers_all() {
     let key = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&key, "0123456789abcdefghijklmnopqrstuvwxyz").unwrap();
     let config = format!("[proxy]\nredaction_key_file = '{}'\n", key.path().display());
-    let route =
-        "[[backends.api.routes]]\nrequest = 'PUT /{workspace_id}'\naction = 'secret_write'\n";
+    let route = "
+        [[backends.api.routes]]
+        request = 'PUT /{workspace_id}'
+        action = 'secret_write'
+";
     let api = GatedApi::with(&(crate::server::policy_text() + route), &config).await;
     let send = async |user| {
         let proxy = api.proxy_to(api.backend.address, &["--user", user]).await;

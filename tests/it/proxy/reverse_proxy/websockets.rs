@@ -6,8 +6,12 @@ use tokio::io::AsyncWriteExt;
 use super::{GatedApi, ROUTES, RawBackend, read_to_close, read_until, request};
 use crate::server::{policy_text, until};
 
-const SOCKET_ROUTE: &str =
-    "[[backends.api.routes]]\nrequest = \"GET /socket\"\nallow = true\nwebsocket = true\n";
+const SOCKET_ROUTE: &str = r#"
+[[backends.api.routes]]
+request = "GET /socket"
+allow = true
+websocket = true
+"#;
 
 fn upgrade(start: &str, protocol: &str) -> String {
     format!("{start}\r\nhost: api\r\nconnection: Upgrade\r\nupgrade: {protocol}\r\n\r\n")

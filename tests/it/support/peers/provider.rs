@@ -83,10 +83,19 @@ impl Provider {
 /// The same for any provider.
 pub fn config(issuer: &str, inbox: SocketAddr) -> String {
     format!(
-        "[auth.jwt.corp]\nissuer = \"{issuer}\"\naudience = \"approval-authority\"\njwks = \"{issuer}/keys\"\n\
-         groups_claim = \"groups\"\n\
-         [inbox]\nlisten = \"{inbox}\"\npublic_url = \"http://{inbox}\"\nlogin = \"corp\"\n\
-         client_id = \"{CLIENT}\"\nclient_secret_file = \"client-secret\"\n"
+        r#"
+        [auth.jwt.corp]
+        issuer = "{issuer}"
+        audience = "approval-authority"
+        jwks = "{issuer}/keys"
+        groups_claim = "groups"
+        [inbox]
+        listen = "{inbox}"
+        public_url = "http://{inbox}"
+        login = "corp"
+        client_id = "{CLIENT}"
+        client_secret_file = "client-secret"
+"#
     )
 }
 

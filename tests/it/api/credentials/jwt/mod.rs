@@ -47,8 +47,13 @@ fn policy() -> String {
 /// The table of an issuer.
 fn table(name: &str, jwks: &str) -> String {
     format!(
-        "[auth.jwt.{name}]\nissuer = \"https://{name}.example\"\naudience = \"approval-authority\"\n\
-         jwks = {jwks:?}\ngroups_claim = \"groups\"\n"
+        r#"
+        [auth.jwt.{name}]
+        issuer = "https://{name}.example"
+        audience = "approval-authority"
+        jwks = {jwks:?}
+        groups_claim = "groups"
+"#
     )
 }
 

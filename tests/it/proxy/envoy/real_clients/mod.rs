@@ -96,8 +96,14 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
 
     let key = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&key, "k".repeat(32)).unwrap();
-    let config =
-        format!("[proxy]\non_behalf_of = \"nobody\"\nredaction_key_file = {:?}\n", key.path());
+    let config = format!(
+        r#"
+        [proxy]
+        on_behalf_of = "nobody"
+        redaction_key_file = {:?}
+"#,
+        key.path()
+    );
     let policy = read("examples/backends/policy.toml").must_replace("workspace-server", "backend");
     // Only Envoy can tell the `POST`s of a multipart upload from others, by their query.
     let post = "request = \"POST /{bucket}/{key...}\"\n";
