@@ -3,7 +3,7 @@
 use reqwest::{StatusCode, header::CACHE_CONTROL};
 use serde_json::json;
 
-use super::{Site, reading::Reader};
+use super::{OidcInbox, reading::Reader};
 use crate::{
     browser::{Browser, PHONE},
     edit::Edit,
@@ -11,7 +11,7 @@ use crate::{
 
 #[tokio::test]
 async fn file_is_cacheable_only_under_the_current_hash() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read("/insights").await;
     let paths: Vec<&str> = page.split('"').filter(|text| text.starts_with("/static/")).collect();
@@ -30,7 +30,7 @@ async fn file_is_cacheable_only_under_the_current_hash() {
 #[ignore = "needs Chromium"]
 async fn repeated_view_loads_only_the_html() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let page = format!("/approvals/{}", site.request("w1", "delete_workspace").await);
     site.log_in(&mut phone, "alice", &page).await;
     phone.open(&site.url("/history")).await;

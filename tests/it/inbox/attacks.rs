@@ -7,7 +7,7 @@ use axum::{Router, response::Html, routing::get};
 use reqwest::{Client, StatusCode, header, redirect::Policy};
 use tokio::net::TcpListener;
 
-use super::Site;
+use super::OidcInbox;
 use crate::{
     browser::{Browser, PHONE},
     database::Database,
@@ -21,7 +21,7 @@ use crate::{
 #[ignore = "needs Chromium"]
 async fn cross_origin_form_changes_nothing() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let id = site.request("w1", "delete_workspace").await;
     let hash = site.backend.get(&id).await.expect("the approval").request_hash;
     site.log_in(&mut browser, "alice", "/").await;
@@ -56,7 +56,7 @@ fn ports(process: &Process) -> usize {
 
 #[tokio::test]
 async fn disabled_inbox_opens_no_port() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let without = ServerBuilder::new(&site.database.url).spawn().await;
     assert_eq!((ports(&site.process), ports(&without)), (3, 2));
 }
@@ -81,7 +81,7 @@ async fn cookies_belong_to_one_host_and_never_leave_over_plaintext() {
 
 #[tokio::test]
 async fn inbox_checks_the_host_and_sets_security_headers() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let client = Client::builder().redirect(Policy::none()).no_proxy().build().expect("a client");
     let get = |path: &str, host: &str| client.get(site.url(path)).header(header::HOST, host).send();
     let own = site.address.to_string();

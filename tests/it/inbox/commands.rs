@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{
-    Site,
+    OidcInbox,
     reading::{Reader, check},
 };
 use crate::{
@@ -25,7 +25,7 @@ fn run(command: &str) -> approval_client::proto::RequireApprovalRequest {
 
 #[tokio::test]
 async fn page_and_terminal_name_and_mark_the_dangerous_commands() {
-    let site = Site::with_policy(POLICY).await;
+    let site = OidcInbox::with_policy(POLICY).await;
     let held = site.ask(run("cd prod && terraform destroy -auto-approve; dropdb a; ls")).await;
     let title = "\"cd prod && terraform destroy -auto-approve; dropdb a; ls\", for w1";
     assert_eq!(held.approval.as_ref().expect("pending").title, title);
@@ -48,7 +48,7 @@ async fn page_and_terminal_name_and_mark_the_dangerous_commands() {
 
 #[tokio::test]
 async fn row_names_its_user_once() {
-    let site = Site::with_policy(POLICY).await;
+    let site = OidcInbox::with_policy(POLICY).await;
     for (workspace, user) in [("bob", "bob"), ("prod", "sam")] {
         let mut request = run("dropdb a");
         request.workspace_id = workspace.to_owned();
@@ -67,7 +67,7 @@ async fn row_names_its_user_once() {
 
 #[tokio::test]
 async fn insights_count_commands_by_rule() {
-    let site = Site::with_policy(POLICY).await;
+    let site = OidcInbox::with_policy(POLICY).await;
     let bob = site.process.caller("bob").await;
     for command in ["rm -r a", "rm -r b; rm -r c", "dropdb once", "uptime", "uptime"] {
         execute(&site.backend, &bob, run(command)).await;
@@ -86,7 +86,7 @@ async fn insights_count_commands_by_rule() {
 /// All commands are one action, so the previous request can be another command.
 #[tokio::test]
 async fn question_about_another_command_says_so() {
-    let site = Site::with_policy(POLICY).await;
+    let site = OidcInbox::with_policy(POLICY).await;
     let denied = site.ask(run("dropdb shop")).await.approval.expect("held");
     let deny = ["deny", &denied.id, "--request-hash", &denied.request_hash];
     let deny = [&deny[..], &["--allow-retry", "--reason", "back it up"]].concat();
@@ -100,7 +100,7 @@ async fn question_about_another_command_says_so() {
 #[ignore = "needs Chromium"]
 async fn buttons_of_a_group_follow_its_commands_and_their_warnings() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::with_policy(POLICY).await;
+    let site = OidcInbox::with_policy(POLICY).await;
     for command in ["rm -r", "git branch -D", "dropdb", "cd a\nterraform destroy -target"] {
         for target in ["one", "two", "three"] {
             site.ask(run(&format!("{command} {target}"))).await;

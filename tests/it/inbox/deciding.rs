@@ -4,7 +4,7 @@ use approval_client::proto::{Outcome, RequireApprovalRequest};
 use serde_json::json;
 
 use super::{
-    Site,
+    OidcInbox,
     reading::{Reader, check},
 };
 use crate::{
@@ -26,7 +26,7 @@ async fn approval_that_cannot_count_is_not_offered() {
         approvals_required = 2
         approvers_from = ["corp:security"]
 "#;
-    let site = Site::with_policy(rule).await;
+    let site = OidcInbox::with_policy(rule).await;
     let approval = site.request("w1", "grant").await;
     let page = format!("/approvals/{approval}");
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
@@ -53,7 +53,7 @@ async fn approval_that_cannot_count_is_not_offered() {
 
 #[tokio::test]
 async fn request_offers_both_stops_and_each_lists_what_it_ends() {
-    let site = Site::with_policy("[actions.run_command]\n").await;
+    let site = OidcInbox::with_policy("[actions.run_command]\n").await;
     let page = format!("/approvals/{}", id(&site.ask(for_sam("w1")).await));
     let other_bot = site.process.caller("backend-2").await.ask(for_sam("w2")).await;
     site.process.caller("bob").await.approve(&id(&other_bot.expect("held"))).await;
@@ -81,7 +81,7 @@ async fn request_offers_both_stops_and_each_lists_what_it_ends() {
 
 #[tokio::test]
 async fn search_finds_titles_and_parameters_but_no_hidden_values() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let hash = "0123456789abcdef".repeat(2);
     let context = json!({ "plan": { "table": "Invoices" }, "pin": format!("hidden {hash}") });
     let approval = id(&site.ask(request_with("w1", "secret_write", context)).await);
@@ -103,7 +103,7 @@ async fn search_finds_titles_and_parameters_but_no_hidden_values() {
 #[ignore = "needs Chromium"]
 async fn approver_asks_for_a_change_to_their_own_request() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::with_policy("\n[actions.run]\nself_approval = true\n").await;
+    let site = OidcInbox::with_policy("\n[actions.run]\nself_approval = true\n").await;
     let asked = for_person("alice", request("w1", "run"));
     let first = id(&site.ask(asked.clone()).await);
     site.log_in(&mut phone, "alice", &format!("/approvals/{first}")).await;
@@ -144,7 +144,7 @@ async fn approver_asks_for_a_change_to_their_own_request() {
 
 #[tokio::test]
 async fn lists_tell_equal_titles_apart_and_show_what_you_approved() {
-    let site = Site::with_policy("\n[actions.grant]\napprovals_required = 2\n").await;
+    let site = OidcInbox::with_policy("\n[actions.grant]\napprovals_required = 2\n").await;
     let bob = site.process.caller("bob").await;
     let mut ids = Vec::new();
     for role in ["reader", "<admin>"] {
@@ -177,7 +177,7 @@ async fn lists_tell_equal_titles_apart_and_show_what_you_approved() {
 
 #[tokio::test]
 async fn group_says_how_many_you_approved_and_the_requester_sees_the_progress() {
-    let site = Site::with_policy("\n[actions.grant]\napprovals_required = 2\n").await;
+    let site = OidcInbox::with_policy("\n[actions.grant]\napprovals_required = 2\n").await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let mut pages = Vec::new();
     for role in ["reader", "writer", "admin"] {
@@ -204,7 +204,7 @@ async fn group_says_how_many_you_approved_and_the_requester_sees_the_progress() 
 
 #[tokio::test]
 async fn page_does_not_promise_one_run_after_a_change_of_the_policy() {
-    let mut site = Site::with_policy("\n[actions.wipe]\n").await;
+    let mut site = OidcInbox::with_policy("\n[actions.wipe]\n").await;
     let pending = site.request("w1", "wipe").await;
     let approved = site.request("w2", "wipe").await;
     site.process.caller("bob").await.approve(&approved).await;

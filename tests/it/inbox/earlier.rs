@@ -5,7 +5,7 @@ use approval_client::proto::OperationResult;
 use serde_json::json;
 
 use super::{
-    Site,
+    OidcInbox,
     parameters::show,
     reading::{Reader, check},
     recipes::with_chat,
@@ -18,14 +18,14 @@ use crate::{
 };
 
 /// The page of an approval, and the output of `show`.
-pub(super) async fn views(site: &Site, id: &str) -> [String; 2] {
+pub(super) async fn views(site: &OidcInbox, id: &str) -> [String; 2] {
     let alice = Reader::new(site, "alice", &["approvers"]).await;
     [alice.read(&format!("/approvals/{id}")).await, show(site, &[id]).await]
 }
 
 #[tokio::test]
 async fn lists_tell_a_lifted_denial_from_one_that_stands() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let bob = site.process.caller("bob").await;
     let denied = bob.deny(&site.request("w1", "delete_workspace").await).await;
     let browser = Reader::new(&site, "alice", &["approvers"]).await;
@@ -40,7 +40,7 @@ async fn lists_tell_a_lifted_denial_from_one_that_stands() {
 
 #[tokio::test]
 async fn only_a_waived_cooldown_reads_as_a_request_for_a_change() {
-    let site = Site::with_policy("\n[actions.run]\ndeny_cooldown = '0s'\n").await;
+    let site = OidcInbox::with_policy("\n[actions.run]\ndeny_cooldown = '0s'\n").await;
     let bob = site.process.caller("bob").await;
     let denied = bob.deny(&site.request("w1", "run").await).await;
     let asked = bob.ask_for_change(&site.request("w1", "delete_workspace").await, "why?").await;
@@ -53,7 +53,7 @@ async fn only_a_waived_cooldown_reads_as_a_request_for_a_change() {
 
 #[tokio::test]
 async fn only_open_requests_have_a_severity() {
-    let site = Site::with_policy("\n[actions.wipe]\nseverity = 'high'\n").await;
+    let site = OidcInbox::with_policy("\n[actions.wipe]\nseverity = 'high'\n").await;
     let call = request_with("w1", "wipe", json!({}));
     let used = execute(&site.backend, &site.process.caller("bob").await, call.clone()).await;
     for view in views(&site, &used).await {
@@ -66,7 +66,7 @@ async fn only_open_requests_have_a_severity() {
 
 #[tokio::test]
 async fn line_that_the_requester_calls_unchanged_is_shown_with_a_warning() {
-    let site = Site::with_policy("\n[actions.edit]\ndiff = ['before', 'after']\n").await;
+    let site = OidcInbox::with_policy("\n[actions.edit]\ndiff = ['before', 'after']\n").await;
     let edit = |before: &str, after: &str| {
         request_with("w1", "edit", json!({ "before": before, "after": after }))
     };
@@ -121,7 +121,7 @@ async fn title_of_a_results_message_has_the_result() {
 
 #[tokio::test]
 async fn erased_approval_says_so_and_shows_no_placeholders() {
-    let site = Site::with_policy("\n[actions.pay]\n").await;
+    let site = OidcInbox::with_policy("\n[actions.pay]\n").await;
     let pay = request_with("w1", "pay", json!({ "invoice": 7 }));
     let used = id(&site.ask(pay.clone()).await);
     site.process.caller("bob").await.approve(&used).await;
@@ -143,7 +143,7 @@ async fn erased_approval_says_so_and_shows_no_placeholders() {
 
 #[tokio::test]
 async fn operation_that_already_ran_is_not_compared_with_another() {
-    let site = Site::with_policy("\n[actions.pay]\n").await;
+    let site = OidcInbox::with_policy("\n[actions.pay]\n").await;
     let pay = |order: u32| request_with("w1", "pay", json!({ "order": order }));
     let bob = site.process.caller("bob").await;
     for order in [1, 2] {

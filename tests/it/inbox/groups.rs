@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::{
-    Site,
+    OidcInbox,
     reading::{Reader, check},
 };
 use crate::{
@@ -34,17 +34,17 @@ fields = { key = "string" }
 
 const GROUP: &str = "Delete workspace 183 requests from cleanup-agent";
 
-async fn ask(site: &Site, agent: &str, reason: &str, asked: RequireApprovalRequest) -> String {
+async fn ask(site: &OidcInbox, agent: &str, reason: &str, asked: RequireApprovalRequest) -> String {
     id(&site.ask(for_person(agent, with_reason(reason, asked))).await)
 }
 
-async fn clean_up(site: &Site, workspace: &str) -> String {
+async fn clean_up(site: &OidcInbox, workspace: &str) -> String {
     let asked = request_with(workspace, "delete_workspace", json!({ "keep_backups": true }));
     ask(site, "cleanup-agent", "Its pull request was closed more than 30 days ago.", asked).await
 }
 
 /// Returns the id of the request for `payments-prod`.
-async fn fill(site: &Site) -> String {
+async fn fill(site: &OidcInbox) -> String {
     let previews = async |numbers: std::ops::Range<u32>| {
         join_all(numbers.map(async |number| clean_up(site, &format!("preview-{number}")).await))
             .await
@@ -114,7 +114,7 @@ async fn position(browser: &mut Browser, locator: &str) -> [f64; 3] {
     serde_json::from_value(browser.run(&script).await).expect("three numbers")
 }
 
-async fn count(site: &Site, state: &str) -> i64 {
+async fn count(site: &OidcInbox, state: &str) -> i64 {
     let query =
         format!("SELECT count(*) FROM approval_authority.approvals WHERE state = '{state}'");
     site.database.count(&query).await
@@ -124,7 +124,7 @@ async fn count(site: &Site, state: &str) -> i64 {
 #[ignore = "needs Chromium"]
 async fn odd_name_among_200_requests_is_visible_without_a_tap() {
     let mut browser = Browser::with(PHONE, json!({ "deviceScaleFactor": 2 })).await;
-    let site = Site::with_policy(ACTIONS).await;
+    let site = OidcInbox::with_policy(ACTIONS).await;
     fill(&site).await;
     site.log_in(&mut browser, "alice", "/").await;
     browser.see("200 requests to review").await;
@@ -185,7 +185,7 @@ async fn odd_name_among_200_requests_is_visible_without_a_tap() {
 async fn group_is_decided_in_one_step_without_javascript() {
     let settings = json!({ "javaScriptEnabled": false });
     let mut phone = Browser::with(PHONE, settings).await;
-    let site = Site::with_policy(ACTIONS).await;
+    let site = OidcInbox::with_policy(ACTIONS).await;
     let odd = fill(&site).await;
     let state = async |id: &str| site.backend.state(id).await;
     site.log_in(&mut phone, "alice", "/").await;
@@ -217,7 +217,7 @@ async fn group_is_decided_in_one_step_without_javascript() {
 #[ignore = "needs Chromium"]
 async fn enter_on_a_checkbox_decides_nothing() {
     let mut browser = Browser::new(DESKTOP).await;
-    let site = Site::with_policy(ACTIONS).await;
+    let site = OidcInbox::with_policy(ACTIONS).await;
     for workspace in ["preview-1", "preview-2", "preview-3"] {
         clean_up(&site, workspace).await;
     }
@@ -250,7 +250,7 @@ async fn select_all_skips_requests_that_need_a_closer_look() {
         [actions.guarded]
         confirm = "login"
 "#;
-    let site = Site::with_policy(rules).await;
+    let site = OidcInbox::with_policy(rules).await;
     let run = async |workspace: &str, command: &str| {
         site.ask(request_with(workspace, "run", json!({ "command": command }))).await
     };
@@ -295,7 +295,7 @@ async fn select_all_skips_large_amounts_and_amounts_that_the_title_cuts_off() {
         fields = { amount = "string", currency = "string" }
         money.amount = { currency = "currency", major_units = true }
 "#;
-    let site = Site::with_policy(rules).await;
+    let site = OidcInbox::with_policy(rules).await;
     let padded = format!("{}19.00", "0".repeat(24));
     let mut ids = Vec::new();
     for amount in ["10.00", "11.00", "12.00", "90000.00", &padded] {
@@ -317,7 +317,7 @@ async fn group_shows_the_commands_that_a_title_leaves_out() {
         title = '{command} in {workspace}'
         fields = { command = 'shell' }
 ";
-    let site = Site::with_policy(rules).await;
+    let site = OidcInbox::with_policy(rules).await;
     for command in ["rm -r notes", "rm -r old", "rm -r drafts && rm -rf Documents"] {
         site.ask(request_with("w1", "run", json!({ "command": command }))).await;
     }

@@ -6,7 +6,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 use super::{
-    Site,
+    OidcInbox,
     reading::{Reader, check},
 };
 use crate::{
@@ -32,7 +32,7 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
     let keys = tempfile::tempdir().expect("a directory");
     new_key(keys.path()).await;
     let config = format!("[evidence]\nkey_file = {:?}\n", keys.path().join("evidence.key"));
-    let site = Site::with(&format!("{REFUNDS}{CAROL}"), &config).await;
+    let site = OidcInbox::with(&format!("{REFUNDS}{CAROL}"), &config).await;
     let approver = site.process.caller("alice").await;
     use_budget(&site.backend, refund("w1", "<A-1>", 15)).await;
     approver.deny(&id(&site.ask(refund("w1", "A-2", 500)).await)).await;
@@ -80,7 +80,7 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
 #[ignore = "needs Chromium"]
 async fn browser_downloads_an_export_of_several_pages() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::with_policy(REFUNDS).await;
+    let site = OidcInbox::with_policy(REFUNDS).await;
     for n in 0..20 {
         use_budget(&site.backend, refund("w1", &format!("{n}-{}", "x".repeat(60_000)), 1)).await;
     }
@@ -103,7 +103,7 @@ async fn browser_downloads_an_export_of_several_pages() {
 #[ignore = "needs Chromium"]
 async fn browser_groups_the_history_by_the_readers_days() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let bob = site.process.caller("bob").await;
     let first = Timestamp::now().to_zoned_datetime(TimeZone::UTC).date() - 3.days();
     let second = first + 1.days();

@@ -1,6 +1,6 @@
 //! Proxied requests, as approvers see them.
 
-use super::{Site, reading::check};
+use super::{OidcInbox, reading::check};
 use crate::{
     backend::Backend,
     browser::{Browser, PHONE},
@@ -22,7 +22,7 @@ reason = "header:x-reason"
 #[ignore = "needs Chromium"]
 async fn http_request_is_shown_once_with_its_headers_and_body() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::with_policy(POLICY).await;
+    let site = OidcInbox::with_policy(POLICY).await;
     let backend = Backend::start().await;
     let proxy = ReverseProxy::start(site.process.address, backend.address).await;
     site.log_in(&mut phone, "alice", "/").await;

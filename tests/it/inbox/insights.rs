@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::Site;
+use super::OidcInbox;
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
     samples::history::fill,
@@ -12,7 +12,7 @@ use crate::{
 #[ignore = "needs Chromium"]
 async fn insights_are_accessible_on_a_phone_and_a_desktop_in_light_and_dark() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     site.log_in(&mut browser, "alice", "/insights").await;
     browser.see("No requests in this period.").await;
     browser.check().await;
@@ -43,7 +43,7 @@ async fn insights_are_accessible_on_a_phone_and_a_desktop_in_light_and_dark() {
 #[ignore = "needs Chromium"]
 async fn insights_work_without_javascript() {
     let mut browser = Browser::with(PHONE, json!({"javaScriptEnabled": false})).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     fill(&site.database, 90).await;
     site.log_in(&mut browser, "alice", "/insights").await;
     browser.see("30 % expire undecided").await;
@@ -77,7 +77,7 @@ async fn insights_work_without_javascript() {
 #[ignore = "needs Chromium"]
 async fn insights_count_decided_requests_and_use_the_colours_of_the_inbox() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let bob = site.process.caller("bob").await;
     bob.approve(&site.request("w1", "delete_workspace").await).await;
     bob.deny(&site.request("w2", "delete_workspace").await).await;

@@ -4,7 +4,7 @@ use approval_display::summary::MAX_FIELDS;
 use serde_json::{Value, json};
 
 use super::{
-    Site,
+    OidcInbox,
     reading::{Reader, check},
 };
 use crate::harness::{id, request_with};
@@ -18,7 +18,7 @@ fn fields(count: usize) -> Value {
 #[tokio::test]
 async fn select_all_skips_requests_with_too_many_fields() {
     for (count, is_skipped) in [(MAX_FIELDS, false), (MAX_FIELDS + 1, true)] {
-        let site = Site::new().await;
+        let site = OidcInbox::new().await;
         for workspace in ["w1", "w2", "w3"] {
             site.ask(request_with(workspace, "delete_workspace", fields(count))).await;
         }
@@ -30,7 +30,7 @@ async fn select_all_skips_requests_with_too_many_fields() {
 
 #[tokio::test]
 async fn row_does_not_call_a_field_beyond_the_limit_missing() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let usual = json!({ "force": false });
     let padded = json!({ "a": fields(MAX_FIELDS), "force": true });
     for (workspace, context) in [("w1", usual.clone()), ("w2", usual), ("w3", padded)] {
@@ -42,7 +42,7 @@ async fn row_does_not_call_a_field_beyond_the_limit_missing() {
 
 #[tokio::test]
 async fn search_covers_long_lists_and_fields_beyond_the_limit() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let body = json!({ "ids": [vec![1; 1_000], { "path": "C:\\Payments" }] }).to_string();
     let context = json!({ "a": fields(MAX_FIELDS), "request": { "body": body } });
     let held = id(&site.ask(request_with("w1", "delete_workspace", context)).await);

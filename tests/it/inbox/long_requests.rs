@@ -4,7 +4,7 @@ use approval_client::proto::RequireApprovalRequest;
 use serde_json::{Value, json};
 
 use super::{
-    Site,
+    OidcInbox,
     earlier::views,
     parameters::{DIFFS, show},
     reading::{Reader, check},
@@ -64,7 +64,7 @@ fn statements(denied: &[&str]) -> Value {
 
 #[tokio::test]
 async fn long_diff_shows_what_each_change_belongs_to() {
-    let site = Site::with_policy(&recipe(DIFFS)).await;
+    let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     for (before, after, shown) in [
         (accounts(100), accounts(0), ["person-6", "balance: ", "person-7"]),
         (settings(8), settings(0), ["[staging]", "[production]", "workers = "]),
@@ -82,7 +82,7 @@ async fn long_diff_shows_what_each_change_belongs_to() {
 
 #[tokio::test]
 async fn terminal_prints_the_changes_after_the_reader_quits_the_pager() {
-    let site = Site::with_policy(&recipe(DIFFS)).await;
+    let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     let held = id(&site.ask(apply(settings(8), settings(0))).await);
     check(&show(&site, &[&held]).await, &["   63 | [production]", "+ 124 | workers = 0"], &[]);
     let alice = Person::of("alice", site.process.address);
@@ -106,7 +106,7 @@ async fn terminal_prints_the_changes_after_the_reader_quits_the_pager() {
 
 #[tokio::test]
 async fn summary_of_a_diff_says_that_the_old_value_is_a_claim() {
-    let site = Site::with_policy(&recipe(DIFFS)).await;
+    let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     let [page, _] = views(&site, &id(&site.ask(apply(settings(8), settings(0))).await)).await;
     let (_, summary) = page.split_once("change-summary").unwrap();
     let (summary, _) = summary.split_once("</div>").unwrap();
@@ -115,7 +115,7 @@ async fn summary_of_a_diff_says_that_the_old_value_is_a_claim() {
 
 #[tokio::test]
 async fn unrelated_migration_is_shown_only_on_demand() {
-    let site = Site::with_policy(&recipe(DIFFS)).await;
+    let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     execute(&site.backend, &site.process.caller("bob").await, long_migration()).await;
     let held = id(&site.ask(migrate("ANALYZE visits;")).await);
     let [page, terminal] = views(&site, &held).await;
@@ -144,7 +144,7 @@ async fn policy_check_notes_a_diff_without_a_series() {
 #[ignore = "needs Chromium"]
 async fn migration_of_300_lines_can_be_read_on_a_phone() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::with_policy(&recipe(DIFFS)).await;
+    let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     execute(&site.backend, &site.process.caller("bob").await, long_migration()).await;
     let held = id(&site.ask(long_migration()).await);
     site.log_in(&mut phone, "alice", &format!("/approvals/{held}")).await;
@@ -174,7 +174,8 @@ async fn migration_of_300_lines_can_be_read_on_a_phone() {
 async fn largest_contexts_leave_the_pages_usable() {
     let mut phone = Browser::new(PHONE).await;
     let site =
-        Site::with_policy("\n[actions.migrate]\nhighlight = ['DROP ']\nmax_pending = 20\n").await;
+        OidcInbox::with_policy("\n[actions.migrate]\nhighlight = ['DROP ']\nmax_pending = 20\n")
+            .await;
     let mut ids = Vec::new();
     for number in 0..20 {
         let sql = match number % 4 {

@@ -49,7 +49,7 @@ actions = ["*"]
 "#;
 
 /// A server with the page, and the provider at which people log in.
-struct Site {
+struct OidcInbox {
     address: SocketAddr,
     process: Process,
     provider: Arc<Provider>,
@@ -57,7 +57,7 @@ struct Site {
     database: Database,
 }
 
-impl Site {
+impl OidcInbox {
     async fn new() -> Self {
         Self::with_policy("").await
     }

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::{
-    Site,
+    OidcInbox,
     reading::{Reader, check},
 };
 use crate::{
@@ -77,7 +77,7 @@ fn migration() -> Value {
 }
 
 /// Fills a site, and returns the pages of some requests.
-async fn bad_night(site: &Site) -> Vec<String> {
+async fn bad_night(site: &OidcInbox) -> Vec<String> {
     let ask = async |asked: RequireApprovalRequest| {
         format!("/approvals/{}", id(&site.backend.ask(asked).await.expect("held")))
     };
@@ -142,7 +142,7 @@ async fn assert_fits_screen(browser: &mut Browser, what: &str) {
 #[ignore = "needs Chromium"]
 async fn every_page_fits_its_screen() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::with_policy(ACTIONS).await;
+    let site = OidcInbox::with_policy(ACTIONS).await;
     let mut pages = bad_night(&site).await;
     let namespace = "an-organisation-with-a-long-name";
     pages.extend([
@@ -177,7 +177,7 @@ async fn every_page_fits_its_screen() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn request_page_shows_the_summary_before_the_details() {
-    let site = Site::with_policy(ACTIONS).await;
+    let site = OidcInbox::with_policy(ACTIONS).await;
     let pages = bad_night(&site).await;
     let alice = Reader::new(&site, "alice", &["approvers", "finance"]).await;
     let link = "<a href=\"https://git.example.com/infra/pull/812\"";
@@ -237,7 +237,7 @@ async fn request_page_shows_the_summary_before_the_details() {
 #[ignore = "needs Chromium"]
 async fn the_right_request_among_196_is_three_taps_away() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::with_policy(ACTIONS).await;
+    let site = OidcInbox::with_policy(ACTIONS).await;
     bad_night(&site).await;
     site.log_in(&mut phone, "alice", "/").await;
     phone.see("194 requests to review").await;
@@ -255,7 +255,7 @@ async fn the_right_request_among_196_is_three_taps_away() {
 #[ignore = "needs Chromium"]
 async fn refresh_does_not_move_tap_targets() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let first = site.request("w1", "delete_workspace").await;
     site.request("w2", "secret_write").await;
     site.log_in(&mut phone, "alice", "/").await;
@@ -282,7 +282,7 @@ async fn refresh_does_not_move_tap_targets() {
 #[ignore = "needs Chromium"]
 async fn two_workspaces_never_look_the_same() {
     let mut browser = Browser::new(DESKTOP).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     site.log_in(&mut browser, "alice", "/").await;
     for pair in [["1א", "א1"], ["a א", "א a"], ["a\u{a0}b", "a b"], ["می\u{200c}رود", "میرود"]]
     {
@@ -302,7 +302,7 @@ async fn two_workspaces_never_look_the_same() {
 #[ignore = "needs Chromium"]
 async fn stop_targets_the_requester_shown_in_the_form() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let for_bot = for_person("infra-bot", request("w1", "delete_workspace"));
     let own = id(&site.ask(for_bot.clone()).await);
     let other = site.request("w2", "delete_workspace").await;

@@ -5,7 +5,7 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 
 use super::{
-    Site,
+    OidcInbox,
     reading::{Reader, check},
 };
 use crate::{
@@ -52,7 +52,7 @@ fn refund() -> RequireApprovalRequest {
 #[ignore = "needs Chromium"]
 async fn short_request_fits_on_a_phone_with_its_buttons() {
     let mut phone = Browser::new(VISIBLE_AREA).await;
-    let site = Site::with_policy(POLICY).await;
+    let site = OidcInbox::with_policy(POLICY).await;
     let bob = site.process.caller("bob").await;
     let routine = run("helm uninstall shop --namespace staging", "alice");
     for _ in 0..2 {
@@ -105,7 +105,7 @@ async fn short_request_fits_on_a_phone_with_its_buttons() {
 
 #[tokio::test]
 async fn title_with_its_own_wording_stays_the_heading() {
-    let site = Site::with_policy(POLICY).await;
+    let site = OidcInbox::with_policy(POLICY).await;
     let held = id(&site.ask(request_with("w1", "as_root", json!({ "command": "dropdb a" }))).await);
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read(&format!("/approvals/{held}")).await;
@@ -114,7 +114,7 @@ async fn title_with_its_own_wording_stays_the_heading() {
 
 #[tokio::test]
 async fn requests_of_the_readers_own_agent_come_first_with_commands_as_code() {
-    let site = Site::with_policy(POLICY).await;
+    let site = OidcInbox::with_policy(POLICY).await;
     let older = id(&site.ask(run("dropdb a", "bob")).await);
     let own = id(&site.ask(run("dropdb \"b\"", "alice")).await);
     let list = Reader::new(&site, "alice", &["approvers"]).await.read("/").await;
@@ -125,7 +125,7 @@ async fn requests_of_the_readers_own_agent_come_first_with_commands_as_code() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn large_requests_push_no_other_out_of_the_inbox_or_its_search() {
-    let site = Site::with_policy(POLICY).await;
+    let site = OidcInbox::with_policy(POLICY).await;
     let urgent = site.request("payments", "delete_workspace").await;
     let mut last = String::new();
     for number in 0..40 {
@@ -153,7 +153,7 @@ async fn large_requests_push_no_other_out_of_the_inbox_or_its_search() {
 
 #[tokio::test]
 async fn change_of_money_does_not_rewrite_what_was_approved() {
-    let mut site = Site::with_policy(POLICY).await;
+    let mut site = OidcInbox::with_policy(POLICY).await;
     let approved = id(&site.ask(refund()).await);
     site.process.caller("bob").await.approve(&approved).await;
     let policy = std::fs::read_to_string(site.process.file("policy.toml")).unwrap();
@@ -178,7 +178,7 @@ async fn change_of_money_does_not_rewrite_what_was_approved() {
 
 #[tokio::test]
 async fn note_is_no_condition_and_reaches_the_requester() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let held = site.ask(request("w1", "delete_workspace")).await.approval.unwrap();
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     check(&alice.read(&format!("/approvals/{}", held.id)).await, &["not a condition"], &[]);

@@ -6,7 +6,7 @@ use approval_client::proto::{
 };
 use serde_json::json;
 
-use super::Site;
+use super::OidcInbox;
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
     evidence::new_key,
@@ -18,7 +18,7 @@ use crate::{
 #[ignore = "needs Chromium"]
 async fn an_approver_decides_on_a_phone() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let asked = RequireApprovalRequest {
         context: Some(context(&[("replicas", 3.0)])),
         on_behalf_of: "agent-7".to_owned(),
@@ -60,7 +60,7 @@ async fn an_approver_decides_on_a_phone() {
 #[ignore = "needs Chromium"]
 async fn list_names_the_backends_that_are_only_observed() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::with_policy("[backends.shop]\nmode = \"observe\"\n").await;
+    let site = OidcInbox::with_policy("[backends.shop]\nmode = \"observe\"\n").await;
     site.log_in(&mut phone, "alice", "/").await;
     phone.see("Only observed: shop").await;
 }
@@ -69,7 +69,7 @@ async fn list_names_the_backends_that_are_only_observed() {
 #[ignore = "needs Chromium"]
 async fn several_are_decided_at_once_and_each_has_its_own_result() {
     let mut browser = Browser::new(DESKTOP).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let mut ids = Vec::new();
     for workspace in ["w1", "w2", "w3"] {
         ids.push(site.request(workspace, "secret_write").await);
@@ -94,7 +94,7 @@ async fn several_are_decided_at_once_and_each_has_its_own_result() {
 #[ignore = "needs Chromium"]
 async fn open_page_updates_live() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     site.log_in(&mut browser, "alice", "/").await;
     // It listens again after a proxy has failed.
     let failure = "
@@ -126,7 +126,7 @@ async fn open_page_updates_live() {
 async fn everything_works_without_scripts_and_with_the_keyboard() {
     let settings = json!({ "javaScriptEnabled": false });
     let mut browser = Browser::with(DESKTOP, settings).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", "/").await;
     let tab_to = |selector: &str| {
@@ -171,7 +171,7 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
 #[ignore = "needs Chromium"]
 async fn the_history_says_who_decided_what_when_and_why() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let bob = site.process.caller("bob").await;
     let denied = site.request("w1", "delete_workspace").await;
     bob.decide(&denied, Decision::Deny).await.expect("denied");
@@ -195,7 +195,7 @@ async fn the_history_says_who_decided_what_when_and_why() {
 #[ignore = "needs Chromium"]
 async fn approver_revokes_an_approval() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", &format!("/approvals/{approval}")).await;
     browser.press("button", "Approve once").await;
@@ -214,7 +214,7 @@ async fn approver_revokes_an_approval() {
 #[ignore = "needs Chromium"]
 async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let denied = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", &format!("/approvals/{denied}")).await;
     browser.start_denial("the wrong one").await;
@@ -249,7 +249,7 @@ async fn every_page_is_accessible() {
     for scheme in ["light", "dark"] {
         let settings = json!({ "colorScheme": scheme });
         let mut browser = Browser::with(PHONE, settings).await;
-        let site = Site::new().await;
+        let site = OidcInbox::new().await;
         let bob = site.process.caller("bob").await;
         let old = RequireApprovalRequest {
             context: Some(context(&[("a", 1.0)])),
@@ -278,7 +278,7 @@ async fn a_person_downloads_the_receipt_of_an_approval() {
     let key = tempfile::tempdir().expect("a directory");
     new_key(key.path()).await;
     let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
-    let site = Site::with("", &format!("[evidence]\nkey_file = {file}\n")).await;
+    let site = OidcInbox::with("", &format!("[evidence]\nkey_file = {file}\n")).await;
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", &format!("/approvals/{approval}")).await;
     browser.press("button", "Approve once").await;
@@ -297,7 +297,7 @@ async fn a_person_downloads_the_receipt_of_an_approval() {
 #[ignore = "needs Chromium"]
 async fn approver_stops_and_resumes_everything() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     site.request("w1", "delete_workspace").await;
     site.log_in(&mut phone, "alice", "/").await;
     phone.press("link", "Stop").await;
@@ -333,7 +333,7 @@ async fn approver_stops_and_resumes_everything() {
 #[ignore = "needs Chromium"]
 async fn page_offers_no_resume_during_a_restore() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let owner = Principal::parse("database:authority").unwrap();
     let reason = Text::parse("restored").unwrap();
     let store = site.database.owners_store();
@@ -348,7 +348,7 @@ async fn page_offers_no_resume_during_a_restore() {
 #[ignore = "needs Chromium"]
 async fn long_title_of_a_row_starts_on_the_line_of_its_first_words() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     site.request("a-workspace-whose-name-needs-more-than-one-line-on-a-phone", "delete_workspace")
         .await;
     site.log_in(&mut phone, "alice", "/").await;

@@ -5,7 +5,7 @@ use approval_client::proto::{Outcome, RequireApprovalRequest};
 use serde_json::{Value, json};
 
 use super::{
-    Site,
+    OidcInbox,
     reading::{Reader, check},
     recipes::with_chat,
 };
@@ -50,7 +50,7 @@ fn scale_to(replicas: u32) -> RequireApprovalRequest {
     request_with("prod", "apply_manifest", json!({ "before": manifest(), "after": after }))
 }
 
-pub(super) async fn show(site: &Site, arguments: &[&str]) -> String {
+pub(super) async fn show(site: &OidcInbox, arguments: &[&str]) -> String {
     let alice = Person::of("alice", site.process.address);
     let shown = alice.runs(&[&["show"][..], arguments].concat()).await;
     assert_eq!(shown.code, Some(0), "{shown:?}");
@@ -71,7 +71,7 @@ const COLLAPSED_INDENTS: &str = "return await page.locator('.indent').evaluateAl
 #[ignore = "needs Chromium"]
 async fn dangerous_line_is_visible_without_a_tap() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::with_policy(&recipe(DIFFS)).await;
+    let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     site.log_in(&mut browser, "alice", "/").await;
     // The manifest is also compared with this one.
     execute(&site.backend, &site.process.caller("bob").await, scale_to(14)).await;
@@ -129,7 +129,7 @@ async fn highlights_are_counted_on_the_page_in_the_terminal_and_in_messages() {
 
 #[tokio::test]
 async fn diff_is_only_a_view_of_both_values() {
-    let mut site = Site::with_policy(&recipe(DIFFS)).await;
+    let mut site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     let held = site.ask(scale_to(0)).await.approval.expect("held");
     let changes = ["requester's claim", "|   replicas: 12", "|   replicas: 0", "readinessProbe"];
     check(&show(&site, &[&held.id]).await, &changes, &[]);
@@ -158,7 +158,7 @@ async fn request_is_compared_with_its_last_run_or_the_last_approved_request() {
         title = 'Run {command} on {workspace}'
         fields.command = 'string'
 ";
-    let site = Site::with_policy(&(recipe(HEADING) + run)).await;
+    let site = OidcInbox::with_policy(&(recipe(HEADING) + run)).await;
     let bob = site.process.caller("bob").await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let views = async |asked| {
@@ -194,7 +194,7 @@ async fn request_is_compared_with_its_last_run_or_the_last_approved_request() {
 
 #[tokio::test]
 async fn terminal_compares_with_the_last_approved_request_but_in_a_series_only_with_a_run() {
-    let site = Site::with_policy("\n[actions.run]\n[actions.resize]\nseries_key = []\n").await;
+    let site = OidcInbox::with_policy("\n[actions.run]\n[actions.resize]\nseries_key = []\n").await;
     let bob = site.process.caller("bob").await;
     for (action, expected) in [("run", [true, true]), ("resize", [false, false])] {
         let hold = async |size: u32| {
@@ -211,7 +211,7 @@ async fn terminal_compares_with_the_last_approved_request_but_in_a_series_only_w
 
 #[tokio::test]
 async fn gate_response_omits_highlights() {
-    let site = Site::with_policy(&recipe(DIFFS)).await;
+    let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     let held = site.ask(migration()).await.approval.expect("an approval");
     assert_eq!(held.highlights(), []);
     assert_eq!(site.backend.get(&held.id).await.expect("held").highlights().len(), 2);
@@ -219,9 +219,10 @@ async fn gate_response_omits_highlights() {
 
 #[tokio::test]
 async fn highlight_in_a_diff_is_counted_on_each_side() {
-    let site =
-        Site::with_policy("\n[actions.role]\ndiff = ['before', 'after']\nhighlight = ['delete']\n")
-            .await;
+    let site = OidcInbox::with_policy(
+        "\n[actions.role]\ndiff = ['before', 'after']\nhighlight = ['delete']\n",
+    )
+    .await;
     for (after, note, warning) in [
         (4, "", "\"delete\": 3 before, 4 after"),
         (3, "", "\"delete\": 3 before, 3 after"),
@@ -257,7 +258,7 @@ redact = ["body:/before/password", "body:/after/password"]
 "#,
         key.path()
     );
-    let site = Site::with(ROUTE, &config).await;
+    let site = OidcInbox::with(ROUTE, &config).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(site.process.address, backend.address).await;
     let body = json!({ "before": { "password": "hunter1" }, "after": { "password": "hunter2" } });

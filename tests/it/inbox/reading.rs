@@ -6,7 +6,7 @@ use jiff::{Timestamp, ToSpan, tz::TimeZone};
 use reqwest::{Client, RequestBuilder, Response, StatusCode, header, redirect::Policy};
 use serde_json::{Value, json};
 
-use super::Site;
+use super::OidcInbox;
 use crate::{
     edit::Edit,
     evidence::new_key,
@@ -20,7 +20,7 @@ use crate::{
 
 /// Somebody who is signed in, without a browser.
 pub struct Reader<'a> {
-    site: &'a Site,
+    site: &'a OidcInbox,
     pub client: Client,
     /// The cookie of the session.
     session: String,
@@ -43,24 +43,24 @@ fn client() -> Client {
 
 impl<'a> Reader<'a> {
     /// Logs in at the provider, in these groups.
-    pub async fn new(site: &'a Site, name: &str, groups: &[&str]) -> Self {
+    pub async fn new(site: &'a OidcInbox, name: &str, groups: &[&str]) -> Self {
         let session = cookie(&Self::logs_in(site, name, &json!({ "groups": groups })).await);
         Self { site, client: client(), session }
     }
 
     /// Logs in without a role, which only works on the way to an approval's page.
-    pub async fn without_role(site: &'a Site, name: &str, page: &str) -> Self {
+    pub async fn without_role(site: &'a OidcInbox, name: &str, page: &str) -> Self {
         let login = format!("/login?next={page}");
         let session = cookie(&Self::logs_in_at(site, &login, name, &json!({ "groups": [] })).await);
         Self { site, client: client(), session }
     }
 
     /// Logs in with these claims. The response of the page to which the provider leads back.
-    async fn logs_in(site: &Site, name: &str, claims: &Value) -> Response {
+    async fn logs_in(site: &OidcInbox, name: &str, claims: &Value) -> Response {
         Self::logs_in_at(site, "/login", name, claims).await
     }
 
-    async fn logs_in_at(site: &Site, login: &str, name: &str, claims: &Value) -> Response {
+    async fn logs_in_at(site: &OidcInbox, login: &str, name: &str, claims: &Value) -> Response {
         *site.provider.forged.lock() = claims.clone();
         let client = client();
         let see = async |url: &str, cookie: &str| {
@@ -104,7 +104,7 @@ async fn group_shows_its_first_commands() {
         title = 'Run {command} on {workspace}'
         fields.command = 'string'
 ";
-    let site = Site::with_policy(rule).await;
+    let site = OidcInbox::with_policy(rule).await;
     for command in ["one", "two", "<b>three", "four"] {
         site.ask(request_with("w1", "run", json!({ "command": command }))).await;
     }
@@ -118,7 +118,7 @@ async fn group_shows_its_first_commands() {
 
 #[tokio::test]
 async fn page_warns_of_grpc_content_that_it_cannot_show() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     for (unknown, warning) in
         [("the message", "has no descriptors"), ("field 7 of A", "Part of the gRPC message")]
@@ -133,7 +133,7 @@ async fn page_warns_of_grpc_content_that_it_cannot_show() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn long_list_is_sorted_by_expiry_and_a_truncated_selection_is_reported() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let oldest = site.request("oldest", "delete_workspace").await;
     let others = join_all(
         (0..100).map(async |number| site.request(&format!("w{number}"), "delete_workspace").await),
@@ -157,7 +157,7 @@ async fn long_list_is_sorted_by_expiry_and_a_truncated_selection_is_reported() {
 
 #[tokio::test]
 async fn line_breaks_are_kept_and_a_repeated_request_shows_the_earlier_run() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let text = |text: &str| prost_types::Value::from(text.to_owned());
     let steps: Vec<_> = (1..=12).map(|step| text(&format!("{step}. {}", "x".repeat(9)))).collect();
     let fields = [
@@ -200,7 +200,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
         workspaces = ["*"]
         actions = ["*"]
 "#;
-    let site = Site::with_policy(only_acme).await;
+    let site = OidcInbox::with_policy(only_acme).await;
     let elsewhere = in_namespace("acme", request("w1", "delete_workspace"));
     site.ask(elsewhere).await;
     let mut chosen = form_urlencoded::Serializer::new("decision=approve".to_owned());
@@ -252,7 +252,7 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
         workspaces = ["payments"]
         actions = ["*"]
 "#;
-    let site = Site::with(payments, &format!("[evidence]\nkey_file = {file}\n")).await;
+    let site = OidcInbox::with(payments, &format!("[evidence]\nkey_file = {file}\n")).await;
     let admin = site.process.caller("admin").await;
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
         admin.put_workspace(workspace, parent).await.expect("put");
@@ -290,7 +290,7 @@ async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
         principals = ['corp:carol']
         workspaces = ['org']
 ";
-    let site = Site::with(lead, &format!("[evidence]\nkey_file = {file}\n")).await;
+    let site = OidcInbox::with(lead, &format!("[evidence]\nkey_file = {file}\n")).await;
     let admin = site.process.caller("admin").await;
     for (workspace, parent) in [("org", ""), ("staging", "org"), ("w1", "staging")] {
         admin.put_workspace(workspace, parent).await.expect("put");
@@ -310,7 +310,7 @@ async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
 
 #[tokio::test]
 async fn late_decision_shows_the_current_state() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let approval = site.backend.require("w1", "delete_workspace").await.approval;
     let approval = approval.expect("an approval");
     let page = site.url(&format!("/approvals/{}", approval.id));
@@ -343,7 +343,7 @@ async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
         workspaces = ["payments"]
         actions = ["*"]
 "#;
-    let site = Site::with_policy(payments).await;
+    let site = OidcInbox::with_policy(payments).await;
     let admin = site.process.caller("admin").await;
     let bob = site.process.caller("bob").await;
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
@@ -412,7 +412,7 @@ actions = ["*"]
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/services/T0/B0/x", phone.address);
     let team = Endpoint::new("team", "slack", &url, "");
-    let mut site = Site::with("", &team.config).await;
+    let mut site = OidcInbox::with("", &team.config).await;
     site.process.write("policy.toml", &format!("{ACTIONS}{POLICY}"));
     site.process.signal(nix::sys::signal::Signal::SIGHUP);
     site.process.logs("reloaded the policy").await;
@@ -438,7 +438,7 @@ actions = ["*"]
 /// Entra ID sends no groups to somebody who is in more than 200.
 #[tokio::test]
 async fn a_login_without_groups_says_so_on_the_page_and_in_the_log() {
-    let mut site = Site::new().await;
+    let mut site = OidcInbox::new().await;
     let too_many = json!({ "groups": null, "_claim_names": { "groups": "src1" } });
     let page = Reader::logs_in(&site, "alice", &too_many).await.text().await.expect("a page");
     let why = "the provider omitted the claim";
@@ -450,7 +450,7 @@ async fn a_login_without_groups_says_so_on_the_page_and_in_the_log() {
 
 #[tokio::test]
 async fn a_session_ends_after_eight_hours() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let database = site.database.connect().await;
     for (age, shown) in
@@ -467,7 +467,7 @@ async fn a_session_ends_after_eight_hours() {
 /// Some providers name groups only there (OpenID Connect Core 1.0, section 5.3).
 #[tokio::test]
 async fn groups_can_come_from_the_userinfo() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let userinfo = json!({ "sub": "alice", "groups": ["approvers"] });
     *site.provider.userinfo.lock() = userinfo;
     let page = async |name| Reader::logs_in(&site, name, &json!({ "groups": null })).await;
@@ -478,7 +478,7 @@ async fn groups_can_come_from_the_userinfo() {
 
 #[tokio::test]
 async fn requests_expire_by_the_clock_of_the_database() {
-    let site = Site::with_policy("\n[actions.wipe]\npending_ttl = \"20m\"\n").await;
+    let site = OidcInbox::with_policy("\n[actions.wipe]\npending_ttl = \"20m\"\n").await;
     // The server's clock is ahead.
     site.database.move_clock("-25 minutes").await;
     let page = format!("/approvals/{}", site.request("w1", "wipe").await);
@@ -495,7 +495,7 @@ async fn requester_who_sees_only_their_own_requests_gets_no_receipt() {
     let file = toml::Value::from(key.path().join("evidence.key").to_str().unwrap());
     let roles = "[[bindings]]\nrole = 'requester'\nprincipals = ['corp:carol']\nworkspaces = ['*']
         [[bindings]]\nrole = 'viewer'\nprincipals = ['corp:carol']\nworkspaces = ['own']\n";
-    let site = Site::with(roles, &format!("[evidence]\nkey_file = {file}\n")).await;
+    let site = OidcInbox::with(roles, &format!("[evidence]\nkey_file = {file}\n")).await;
     let token = site.provider.api_token(json!({ "sub": "carol" }));
     let requester = crate::harness::Caller::with_token(site.process.address, &token).await;
     let carol = Reader::new(&site, "carol", &[]).await;

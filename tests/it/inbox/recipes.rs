@@ -3,7 +3,7 @@
 use approval_client::proto::{Decision, OperationResult, Outcome, RequireApprovalRequest};
 use serde_json::json;
 
-use super::Site;
+use super::OidcInbox;
 use crate::{
     browser::{Browser, PHONE},
     documents::recipe,
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// A site that sends one type of event to a chat.
-pub(super) async fn with_chat(policy: &str, event: &str) -> (Site, Receiver, Endpoint) {
+pub(super) async fn with_chat(policy: &str, event: &str) -> (OidcInbox, Receiver, Endpoint) {
     let chat = Receiver::new().await;
     let endpoint = Endpoint::new(
         "team",
@@ -26,7 +26,7 @@ pub(super) async fn with_chat(policy: &str, event: &str) -> (Site, Receiver, End
         &format!("http://{}/", chat.address),
         &format!("events = [{event:?}]"),
     );
-    let site = Site::with(policy, &endpoint.config).await;
+    let site = OidcInbox::with(policy, &endpoint.config).await;
     until_followed(&site.database, "team").await;
     (site, chat, endpoint)
 }
@@ -62,7 +62,7 @@ async fn page_says_first_that_a_request_is_stale_or_over_budget() {
 #[ignore = "needs Chromium"]
 async fn page_that_refreshes_itself_does_not_confirm_a_run_for_the_approver() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::with(&recipe(HEADING), "").await;
+    let site = OidcInbox::with(&recipe(HEADING), "").await;
     let older = id(&site.ask(deploy("api", 41)).await);
     site.log_in(&mut browser, "bob", &format!("/approvals/{older}")).await;
     execute(&site.backend, &site.process.caller("alice").await, deploy("api", 42)).await;

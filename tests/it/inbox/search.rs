@@ -4,13 +4,13 @@ use approval_client::proto::Outcome;
 use futures_util::future::join_all;
 
 use super::{
-    Site,
+    OidcInbox,
     reading::{Reader, check},
 };
 use crate::{poll::eventually, samples::history::fill};
 
 /// The path of a search for one approval of the second batch, and the link that it should find.
-async fn search_for_old_approval(site: &Site) -> (String, String) {
+async fn search_for_old_approval(site: &OidcInbox) -> (String, String) {
     let query =
         "SELECT id::text FROM approval_authority.approvals ORDER BY id DESC OFFSET 505 LIMIT 1";
     let id: String = site.database.connect().await.query_one(query, &[]).await.unwrap().get(0);
@@ -19,7 +19,7 @@ async fn search_for_old_approval(site: &Site) -> (String, String) {
 
 #[tokio::test]
 async fn search_continues_until_its_page_is_full() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     fill(&site.database, 0).await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let (search, link) = search_for_old_approval(&site).await;
@@ -34,7 +34,7 @@ async fn search_continues_until_its_page_is_full() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn gate_and_stop_page_answer_beside_ten_searches() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     fill(&site.database, 5_000).await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let bob = Reader::new(&site, "bob", &["approvers"]).await;
@@ -56,7 +56,7 @@ async fn gate_and_stop_page_answer_beside_ten_searches() {
 
 #[tokio::test]
 async fn retention_is_mentioned_only_for_a_period_and_at_the_end_of_the_list() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     site.request("w1", "delete_workspace").await;
     fill(&site.database, 0).await;
     site.database.execute("UPDATE approval_authority.logs SET floor_time = '2020-06-01'").await;

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use tonic::Code;
 
 use super::{
-    APPROVERS, Site,
+    APPROVERS, OidcInbox,
     reading::{Reader, check},
 };
 use crate::{
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Replaces the policy, and waits until it is active.
-async fn reload(site: &mut Site, policy: &str) {
+async fn reload(site: &mut OidcInbox, policy: &str) {
     site.process.write("policy.toml", policy);
     site.process.signal(Signal::SIGHUP);
     site.process.logs("reloaded the policy").await;
@@ -34,7 +34,7 @@ async fn reload(site: &mut Site, policy: &str) {
 #[ignore = "needs Chromium"]
 async fn session_ends_when_a_reload_removes_its_roles() {
     let mut browser = Browser::new(PHONE).await;
-    let mut site = Site::new().await;
+    let mut site = OidcInbox::new().await;
     site.log_in(&mut browser, "alice", "/").await;
     let policy = policy_text();
     reload(&mut site, &policy).await;
@@ -49,7 +49,7 @@ async fn session_ends_when_a_reload_removes_its_roles() {
 #[ignore = "needs Chromium"]
 async fn a_person_without_a_role_sees_nothing() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     *site.provider.forged.lock() = json!({ "groups": [] });
     browser.open(&site.url("/")).await;
     browser.press("link", "Log in as nobody").await;
@@ -60,7 +60,7 @@ async fn a_person_without_a_role_sees_nothing() {
 #[ignore = "needs Chromium"]
 async fn on_behalf_of_person_sees_only_the_state() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::with_policy(
+    let site = OidcInbox::with_policy(
         "\n[actions.wipe]\ntitle = 'Wipe {disk} in {workspace}'\nfields = { disk = 'number' }\n",
     )
     .await;
@@ -101,7 +101,7 @@ async fn on_behalf_of_person_sees_only_the_state() {
 #[ignore = "needs Chromium"]
 async fn signing_out_ends_the_session() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     site.log_in(&mut browser, "alice", "/").await;
     let cookie =
         browser.run("return (await context.cookies()).find((one) => one.name === 'session')").await;
@@ -120,7 +120,7 @@ async fn signing_out_ends_the_session() {
 async fn an_action_can_need_a_fresh_login_for_each_decision() {
     let mut browser = Browser::new(PHONE).await;
     let rule = "\n[actions.wipe]\nconfirm = \"login\"\n";
-    let site = Site::with_policy(rule).await;
+    let site = OidcInbox::with_policy(rule).await;
     let first = site.request("w1", "wipe").await;
     let second = site.request("w2", "wipe").await;
     let refused = site
@@ -163,7 +163,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
 #[ignore = "needs Chromium"]
 async fn login_with_invalid_id_token_claims_is_rejected() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     for forged in [
         json!({ "nonce": "another" }),
         json!({ "aud": "approval-authority" }),
@@ -186,7 +186,7 @@ async fn login_with_invalid_id_token_claims_is_rejected() {
 #[ignore = "needs Chromium"]
 async fn a_client_secret_that_the_provider_refuses_raises_an_alert() {
     let mut browser = Browser::new(PHONE).await;
-    let mut site = Site::new().await;
+    let mut site = OidcInbox::new().await;
     site.process.write("client-secret", "expired\n");
     browser.open(&site.url("/")).await;
     browser.press("link", "Log in as alice").await;
@@ -216,7 +216,7 @@ async fn the_link_of_dev_signs_in_once() {
 #[ignore = "needs Chromium"]
 async fn resuming_a_stop_can_need_a_fresh_login() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::with_policy("\n[actions.wipe]\nconfirm = \"login\"\n").await;
+    let site = OidcInbox::with_policy("\n[actions.wipe]\nconfirm = \"login\"\n").await;
     site.request("w1", "wipe").await;
     site.log_in(&mut browser, "alice", "/").await;
     browser.open(&site.url("/stop")).await;
@@ -235,7 +235,7 @@ async fn resuming_a_stop_can_need_a_fresh_login() {
 #[ignore = "needs Chromium"]
 async fn a_silent_login_is_not_a_fresh_one() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::with_policy("\n[actions.wipe]\nconfirm = \"login\"\n").await;
+    let site = OidcInbox::with_policy("\n[actions.wipe]\nconfirm = \"login\"\n").await;
     let approval = site.request("w1", "wipe").await;
     // The provider recognises the person, and asks for no password.
     let earlier = jiff::Timestamp::now().as_second() - 100;
@@ -248,7 +248,7 @@ async fn a_silent_login_is_not_a_fresh_one() {
 #[ignore = "needs Chromium"]
 async fn a_terminal_gets_a_token_only_after_the_person_has_agreed() {
     let mut browser = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let verifier = "a-verifier-that-only-the-terminal-knows-0123456";
     let challenge = encoded(Sha256::digest(verifier));
     browser.open(&site.url(&format!("/terminal?port=9&challenge={challenge}"))).await;
@@ -280,7 +280,7 @@ async fn a_terminal_gets_a_token_only_after_the_person_has_agreed() {
 #[ignore = "needs Chromium"]
 async fn failed_form_submission_keeps_the_typed_reason() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut phone, "alice", &format!("/approvals/{approval}")).await;
     let database = site.database.connect().await;
@@ -314,7 +314,7 @@ async fn failed_form_submission_keeps_the_typed_reason() {
 #[ignore = "needs Chromium"]
 async fn two_links_can_be_opened_before_the_login() {
     let mut phone = Browser::new(PHONE).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let mut urls = Vec::new();
     for workspace in ["w1", "w2", "w3"] {
         let id = site.request(workspace, "delete_workspace").await;
@@ -347,7 +347,7 @@ async fn two_links_can_be_opened_before_the_login() {
 
 #[tokio::test]
 async fn offboarding_guide_closes_only_the_leavers_sessions() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let bob = Reader::new(&site, "bob", &["approvers"]).await;
     check(&alice.read("/").await, &["Signed in as"], &[]);

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{
-    Site,
+    OidcInbox,
     reading::{Reader, check},
 };
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
 const PAYMENTS: &str = "0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a4";
 const SEARCH: &str = "0193b6f2-7c1f-7a02-8c3b-91d47be06f13";
 
-async fn name(site: &Site, id: &str, display_name: &str) {
+async fn name(site: &OidcInbox, id: &str, display_name: &str) {
     site.process.caller("admin").await.put_named(id, "", display_name).await;
 }
 
@@ -28,7 +28,7 @@ fn selected(page: &str, ids: &[String]) -> Vec<bool> {
 
 #[tokio::test]
 async fn search_finds_the_name_and_the_whole_id() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     name(&site, PAYMENTS, "Payments").await;
     name(&site, SEARCH, "Search").await;
     let held = site.request(PAYMENTS, "delete_workspace").await;
@@ -49,7 +49,7 @@ async fn search_finds_the_name_and_the_whole_id() {
 
 #[tokio::test]
 async fn workspace_that_imitates_another_is_listed_with_its_whole_id() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let imitation = "11111111-1111-7111-9111-11115c21d8a4";
     for workspace in [PAYMENTS, imitation] {
         name(&site, workspace, "Payments").await;
@@ -69,7 +69,7 @@ async fn workspace_that_imitates_another_is_listed_with_its_whole_id() {
 
 #[tokio::test]
 async fn select_all_leaves_out_the_workspace_with_an_odd_name() {
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     let mut ids = Vec::new();
     for (number, shown) in ["preview-1", "preview-2", "payments-prod"].into_iter().enumerate() {
         let workspace = format!("0193b6f2-7c1e-7d40-9a55-3e0f5c21d8a{number}");
@@ -84,7 +84,7 @@ async fn select_all_leaves_out_the_workspace_with_an_odd_name() {
 /// Only a request's own page warns if its diff starts from a state that nobody approved.
 #[tokio::test]
 async fn select_all_leaves_out_requests_with_a_diff() {
-    let site = Site::with_policy("[actions.scale]\ndiff = ['before', 'after']\n").await;
+    let site = OidcInbox::with_policy("[actions.scale]\ndiff = ['before', 'after']\n").await;
     let mut ids = Vec::new();
     for after in 2..5 {
         let context = json!({ "before": 1, "after": after });
@@ -102,7 +102,7 @@ async fn shortened_id_is_not_taken_for_a_cut_amount() {
         title = "Refund {amount} in {workspace}"
         fields = { amount = "string" }
 "#;
-    let site = Site::with_policy(rules).await;
+    let site = OidcInbox::with_policy(rules).await;
     name(&site, PAYMENTS, "Payments").await;
     let padded = format!("{}19", "0".repeat(70));
     let mut ids = Vec::new();
@@ -120,7 +120,7 @@ async fn shortened_id_is_not_taken_for_a_cut_amount() {
 #[ignore = "needs Chromium"]
 async fn heading_with_a_uuid_takes_two_lines_of_a_phone() {
     let mut phone = Browser::with(PHONE, json!({ "deviceScaleFactor": 2 })).await;
-    let site = Site::new().await;
+    let site = OidcInbox::new().await;
     name(&site, PAYMENTS, "Payments").await;
     let reason = "Its services have moved to the new cluster.";
     let held = id(&site.ask(with_reason(reason, request(PAYMENTS, "delete_workspace"))).await);

@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use regex::Regex;
 use tempfile::TempDir;
 
-use super::{Site, reading::Reader};
+use super::{OidcInbox, reading::Reader};
 use crate::{
     evidence::new_key,
     export::rows,
@@ -63,7 +63,7 @@ fn tokens_text() -> String {
 
 /// One request, and what people have read about it so far.
 struct Scene {
-    site: Site,
+    site: OidcInbox,
     /// A second server, whose notifications have no delay.
     notifier: Option<TestServer>,
     chat: Receiver,
@@ -79,7 +79,7 @@ impl Scene {
         let dir = tempfile::tempdir().unwrap();
         let public_key = new_key(dir.path()).await;
         let key_file = toml::Value::from(dir.path().join("evidence.key").to_str().unwrap());
-        let site = Site::with("", &format!("[evidence]\nkey_file = {key_file}\n")).await;
+        let site = OidcInbox::with("", &format!("[evidence]\nkey_file = {key_file}\n")).await;
         let chat = Receiver::new().await;
         let events = "events = ['ESCALATED', 'REVIEWED', 'EXPIRED', 'CANCELLED']";
         let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/", chat.address), events);

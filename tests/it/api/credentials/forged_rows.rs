@@ -28,13 +28,13 @@ const NEXT_REVISION: &str = "(SELECT max(revision) + 1 FROM approval_authority.e
 const NEXT_YEAR: &str = "now() + interval '1 year'";
 
 /// A database whose servers are stopped. Its only approval is a pending request for w1.
-struct Site {
+struct StoppedDeployment {
     database: Database,
     dir: TempDir,
     pending: String,
 }
 
-impl Site {
+impl StoppedDeployment {
     async fn new() -> Self {
         let Fixture { database, server, backend, .. } = Fixture::new().await;
         let pending = id(&backend.require("w1", "delete_workspace").await);
@@ -140,7 +140,7 @@ fn assert_names(warnings: &str, ids: &[String]) {
 
 #[tokio::test]
 async fn new_history_cancels_an_approval_whose_next_event_is_forged() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     site.forge_event(&site.pending, 2, "now()", "NULL").await;
     let warnings = site.begin_history().await;
     assert_eq!(
@@ -157,7 +157,7 @@ async fn new_history_cancels_an_approval_whose_next_event_is_forged() {
 
 #[tokio::test]
 async fn only_the_owner_cancels_without_an_event() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     let cancel = |cause: &str| {
         format!(
             "UPDATE approval_authority.approvals
@@ -173,7 +173,7 @@ async fn only_the_owner_cancels_without_an_event() {
 
 #[tokio::test]
 async fn new_history_cancels_approvals_that_the_rules_cannot_read_or_change() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     let mut forged = Vec::new();
     for values in [
         "'version', 2147483647",
@@ -206,7 +206,7 @@ async fn new_history_cancels_approvals_that_the_rules_cannot_read_or_change() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn new_history_cancels_the_other_approvals_normally_on_every_page() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     site.forge(
         "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context,
             request_hash, requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms,
@@ -223,7 +223,7 @@ async fn new_history_cancels_the_other_approvals_normally_on_every_page() {
 /// A retry with the key of a forged use is allowed without any approver.
 #[tokio::test]
 async fn new_history_ends_the_keys_of_uses_that_are_dated_in_the_future() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     let consumed = site.forge_postdated_use("w2").await;
 
     let policy = policy_text() + &recipe("Budgets");
@@ -257,7 +257,7 @@ async fn new_history_ends_the_keys_of_uses_that_are_dated_in_the_future() {
 /// A thief can make retention delete the last event of an approval whose row stays.
 #[tokio::test]
 async fn new_history_ends_the_key_of_a_use_that_has_lost_its_event() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     let consumed = site.forge_postdated_use("w2").await;
     let delete = "SET session_replication_role = replica;
         DELETE FROM approval_authority.events WHERE type = 'CONSUMED'";
@@ -269,7 +269,7 @@ async fn new_history_ends_the_key_of_a_use_that_has_lost_its_event() {
 /// A stop takes its time from the newest approval, and ends the keys of all earlier calls.
 #[tokio::test]
 async fn postdated_request_ends_no_keys_after_a_new_history() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     let newest = Uuid::max();
     let times = format!("'create_time', {NEXT_YEAR}, 'expire_time', {NEXT_YEAR} + '1 hour'");
     site.forge_request("w2", &format!("'id', '{newest}', {times}")).await;
@@ -301,7 +301,7 @@ async fn postdated_request_ends_no_keys_after_a_new_history() {
 /// The new primary's clock is behind, so real uses are dated in its future.
 #[tokio::test]
 async fn new_history_changes_no_real_use_after_the_clock_has_stepped_back() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     let policy = policy_text() + &recipe("Budgets");
     let server = ServerBuilder::new(&site.database.url).policy(&policy).start().await;
     let backend = server.caller("backend").await;
@@ -337,7 +337,7 @@ fn forged_stop(id: Uuid, stopped_by: &str, aliases: &str) -> String {
 
 #[tokio::test]
 async fn new_history_replaces_a_stop_that_cannot_be_read() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     let unreadable = Uuid::new_v4();
     let readable = Uuid::new_v4();
     site.forge(&forged_stop(unreadable, "no principal", "{}")).await;
@@ -357,7 +357,7 @@ async fn new_history_replaces_a_stop_that_cannot_be_read() {
 /// The command would add no stop of its own, and this one is too old to end any key.
 #[tokio::test]
 async fn stop_of_a_restore_cannot_be_forged() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     let forgery = forged_stop(Uuid::new_v4(), "database:authority", "{}");
     let refused = connect(&site.database.url).await.batch_execute(&forgery).await.unwrap_err();
     assert!(format!("{refused:?}").contains("the stop of a restore"), "{refused:?}");
@@ -367,7 +367,7 @@ async fn stop_of_a_restore_cannot_be_forged() {
 #[tokio::test]
 async fn new_history_finishes_despite_forged_rows_in_an_erased_namespace() {
     for (time, cancellation) in [("'infinity'", "NULL"), ("now()", r#"'{"cause": "NEW"}'"#)] {
-        let site = Site::new().await;
+        let site = StoppedDeployment::new().await;
         site.run(&["erase", "--namespace", "default", "--all", "--yes"]).await;
         let open = "'state', 'PENDING'";
         site.forge_request("w2", &format!("{open}, 'version', 2147483647")).await;
@@ -382,7 +382,7 @@ async fn new_history_finishes_despite_forged_rows_in_an_erased_namespace() {
 /// The service writes the verdict back without its extra field, and the schema refuses that change.
 #[tokio::test]
 async fn approval_that_the_schema_keeps_open_does_not_cost_others_their_events() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     let forged = site.forge_request("w2", "'reason', ''").await;
     let approve = format!(
         "SET session_replication_role = replica;
@@ -409,7 +409,7 @@ async fn approval_that_the_schema_keeps_open_does_not_cost_others_their_events()
 #[tokio::test]
 #[ignore = "slow"]
 async fn locked_approval_fails_a_new_history_instead_of_counting_as_forged() {
-    let site = Site::new().await;
+    let site = StoppedDeployment::new().await;
     let holder = site.database.connect().await;
     holder
         .batch_execute("BEGIN; SELECT FROM approval_authority.approvals FOR UPDATE")

@@ -4,7 +4,7 @@ use approval_evidence::VerifyError;
 use approval_store::evidence::trees::Tree;
 use tokio_postgres::Client;
 
-use super::{Site, one_operation, until_checkpoint};
+use super::{SigningDeployment, one_operation, until_checkpoint};
 use crate::{
     documents::recipe,
     program::refuses,
@@ -58,7 +58,7 @@ pub(super) async fn columns(client: &Client, table: &str) -> Vec<(String, String
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
@@ -133,7 +133,7 @@ const ROW_ALTERATIONS: &[(&str, &str)] = &[
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_audit_names_the_first_row_that_is_missing_added_or_moved() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
     one_operation(&server, "w2").await;
@@ -151,7 +151,7 @@ async fn an_audit_names_the_first_row_that_is_missing_added_or_moved() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_audit_names_a_column_that_does_not_belong_in_its_event() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let admin = server.caller("admin").await;
     // A new root has no event, so the first event is about "w1".
@@ -176,7 +176,7 @@ async fn an_audit_names_a_column_that_does_not_belong_in_its_event() {
 }
 
 /// Makes each change to the only event. The audit reports it.
-async fn reports_each(site: &Site, server: Process, changes: &[&str]) {
+async fn reports_each(site: &SigningDeployment, server: Process, changes: &[&str]) {
     let tree = site.until_signed().await;
     drop(server);
     site.database.execute(DISABLE_PROTECTIONS).await;
@@ -194,7 +194,7 @@ async fn reports_each(site: &Site, server: Process, changes: &[&str]) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_audit_checks_who_moved_a_workspace() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let admin = server.caller("admin").await;
     for (workspace, parent) in [("team", ""), ("w1", "team")] {
@@ -219,7 +219,7 @@ async fn an_audit_checks_who_moved_a_workspace() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_audit_checks_who_stopped_what() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     server.caller("alice").await.stop("", "sam").await.expect("stopped");
     reports_each(
@@ -240,7 +240,7 @@ async fn an_audit_checks_who_stopped_what() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_log_that_was_emptied_is_noticed() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
     site.until_signed().await;
@@ -264,7 +264,7 @@ async fn an_audit_finds_an_approval_that_was_consumed_and_that_nobody_approved()
         ("'CONSUMED'", "CONSUMED, cannot follow"),
         ("'APPROVED', 'CONSUMED'", "with too few verdicts"),
     ] {
-        let site = Site::new().await;
+        let site = SigningDeployment::new().await;
         let server = site.server().await;
         server.caller("backend").await.require("w1", "delete_workspace").await;
         server.stop().await;
@@ -292,7 +292,7 @@ async fn an_audit_finds_an_approval_that_was_consumed_and_that_nobody_approved()
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     server.caller("backend").await.require("w1", "delete_workspace").await;
     let store = site.database.store();
@@ -320,7 +320,7 @@ async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn flipping_any_bit_of_a_checkpoint_is_detected() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
@@ -339,7 +339,7 @@ async fn flipping_any_bit_of_a_checkpoint_is_detected() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn audit_covers_budgets_and_stale_requests() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server_with(&(policy_text() + &recipe("Budgets") + &recipe(HEADING))).await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
@@ -365,7 +365,7 @@ async fn audit_covers_budgets_and_stale_requests() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_audit_compares_the_tags_of_workspaces_with_their_events() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let admin = server.caller("admin").await;
     for (workspace, tags) in [("plain", &[][..]), ("w1", &["a"]), ("w1", &["b"]), ("gone", &["a"])]

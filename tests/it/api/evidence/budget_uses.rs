@@ -3,7 +3,7 @@
 use approval_client::proto::Outcome;
 use approval_evidence::VerifyError;
 
-use super::{Site, limits::erase};
+use super::{SigningDeployment, limits::erase};
 use crate::{
     edit::Edit,
     export::rows,
@@ -17,7 +17,7 @@ use crate::{
 const PRIVATE_TEXTS: [&str; 3] = ["A-17", "sam", "arrived broken"];
 
 /// Writes a receipt and checks it. Returns what the check prints.
-async fn receipt(site: &Site, id: &str, file: &str) -> String {
+async fn receipt(site: &SigningDeployment, id: &str, file: &str) -> String {
     let written = site.run(&["receipt", id, "--output", file]).await;
     assert!(written.status.success(), "{written:?}");
     let checked = site.verify(&[file, "--key", &site.key]).await;
@@ -32,7 +32,7 @@ async fn receipt(site: &Site, id: &str, file: &str) -> String {
 #[tokio::test]
 #[ignore = "slow"]
 async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server_with(&(policy_text() + REFUNDS)).await;
     let backend = server.caller("backend").await;
     let viewer = server.caller("viewer").await;
@@ -118,7 +118,7 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn audit_reports_a_use_that_the_services_login_has_forged() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let policy = policy_text() + &REFUNDS.add_key("actions.refund.confirm", "login");
     std::fs::write(site.file("policy.toml"), &policy).unwrap();
     let server = site.server_with(&policy).await;

@@ -7,7 +7,7 @@ use approval_client::proto::{ApprovalState, Outcome};
 use approval_core::approval::stop::Stop;
 use jiff::SignedDuration;
 
-use super::{Site, one_operation};
+use super::{SigningDeployment, one_operation};
 use crate::{
     database::{FAIL_UPDATES, connect},
     harness::{id, refusal, request},
@@ -35,7 +35,7 @@ const PRIVATE_TEXTS: [&str; 11] = [
 ];
 
 struct Tenant {
-    site: Site,
+    site: SigningDeployment,
     server: Process,
     denied: String,
     open: String,
@@ -45,7 +45,7 @@ struct Tenant {
 
 impl Tenant {
     async fn new() -> Self {
-        let site = Site::new().await;
+        let site = SigningDeployment::new().await;
         let server = site.server_with(&(policy_text() + REFUNDS)).await;
         let backend = server.caller("backend").await;
         let alice = server.caller("alice").await;
@@ -76,7 +76,7 @@ impl Tenant {
     }
 }
 
-impl Site {
+impl SigningDeployment {
     fn owner_command(&self, arguments: &[&str]) -> tokio::process::Command {
         std::fs::write(self.file("owner_url"), &self.database.owner_url).unwrap();
         let mut command = program();
@@ -270,7 +270,7 @@ async fn restore_repeats_the_erasure_and_the_stop() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn restore_skips_an_erasure_only_if_its_data_is_damaged() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let damaged = one_operation(&server, "w1").await;
     let intact = in_namespace("acme", request("w1", "delete_workspace"));
@@ -369,7 +369,7 @@ async fn audit_reports_a_stop_that_was_erased_without_its_namespace() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn repeated_erasure_of_one_approval_is_recorded_once() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let approval = one_operation(&site.server().await, "w1").await;
     let erase = ["erase", &approval];
     site.run_as_owner(&erase).await;

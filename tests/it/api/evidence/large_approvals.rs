@@ -5,7 +5,7 @@ use approval_client::proto::{ApprovalState, RequireApprovalRequest};
 use approval_store::postgres::{Cluster, Keep};
 use serde_json::json;
 
-use super::Site;
+use super::SigningDeployment;
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
     harness::{Caller, id, request_with},
@@ -31,7 +31,7 @@ async fn large_requests_are_audited_in_chunks() {
     let cluster =
         Cluster::start(&installation(), &cluster_dir(), &settings, Keep::Nothing).await.unwrap();
     deploy(&cluster, "approvals").await;
-    let site = Site::on(Database::of(&cluster, "approvals")).await;
+    let site = SigningDeployment::on(Database::of(&cluster, "approvals")).await;
     let database = &site.database;
     database.execute("CREATE EXTENSION pg_stat_statements").await;
     let server = site.server().await;
@@ -47,7 +47,7 @@ async fn large_requests_are_audited_in_chunks() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn large_requests_are_erased_in_chunks() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = ServerBuilder::new(&site.database.url).start().await;
     make_large_requests(server.caller("backend").await).await;
     site.run_as_owner(ERASE_ALL).await;
@@ -58,7 +58,7 @@ async fn large_requests_are_erased_in_chunks() {
 
 #[tokio::test]
 async fn request_that_a_denial_has_cancelled_is_audited_and_erased_like_any_other() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let backend = server.caller("backend").await;
     let call = request_with("w1", "delete_workspace", json!({ "mood": "👍" }));

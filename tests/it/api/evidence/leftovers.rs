@@ -5,7 +5,7 @@ use approval_client::proto::{self, Decision, RequireApprovalRequest};
 use approval_core::traffic::{Count, FieldNames, Group, TrafficOutcome};
 use jiff::{SignedDuration, Timestamp};
 
-use super::Site;
+use super::SigningDeployment;
 use crate::{
     database::Database,
     edit::Edit,
@@ -136,7 +136,7 @@ async fn prune_after(database: &Database, interval: &str) {
     store.delete_old_request_groups(DAY).await.unwrap();
 }
 
-impl Site {
+impl SigningDeployment {
     /// Which of a tenant's [`TEXTS`] are anywhere in the database.
     async fn texts_of(&self, tenant: &str) -> Vec<String> {
         let found = self.stored_among(&TEXTS.map(|text| format!("{tenant}-{text}"))).await;
@@ -162,7 +162,7 @@ impl Site {
 #[tokio::test]
 #[ignore = "slow"]
 async fn erasure_and_retention_leave_only_what_the_docs_list() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let database = &site.database;
     let server = site.server_with(&policy()).await;
     for tenant in ["gone", "quiet"] {
@@ -259,7 +259,7 @@ async fn cooldown_that_holds_back_retention_is_logged() {
 
 #[tokio::test]
 async fn aliases_of_a_stop_do_not_outlive_its_events() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let _server = site.server().await;
     site.stop_and_resume_with_aliases().await;
     site.database.until_swept().await;

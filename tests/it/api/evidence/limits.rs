@@ -3,7 +3,7 @@
 
 use approval_evidence::VerifyError;
 
-use super::{Site, one_operation};
+use super::{SigningDeployment, one_operation};
 use crate::{
     evidence::CONFIG,
     harness::id,
@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Runs `erase` as the owner. Returns the exit code and the errors.
-pub(super) async fn erase(site: &Site, approval: &str) -> (Option<i32>, String) {
+pub(super) async fn erase(site: &SigningDeployment, approval: &str) -> (Option<i32>, String) {
     let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), &site.database.owner_url, CONFIG);
     let mut erase = program();
@@ -23,7 +23,7 @@ pub(super) async fn erase(site: &Site, approval: &str) -> (Option<i32>, String) 
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_erased_approval_names_nobody_and_its_proofs_stay_valid() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let approval = one_operation(&server, "w1").await;
     let open = id(&server.caller("backend").await.require("w2", "delete_workspace").await);
@@ -73,7 +73,7 @@ async fn an_erased_approval_names_nobody_and_its_proofs_stay_valid() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let old = one_operation(&server, "w1").await;
     site.until_signed().await;
@@ -113,7 +113,7 @@ async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn events_left_unsigned_too_long_make_the_audit_incomplete() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
@@ -132,7 +132,7 @@ async fn events_left_unsigned_too_long_make_the_audit_incomplete() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn events_from_before_the_proofs_are_counted_and_not_verified() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(2), "there is nothing to verify");
     let without = ServerBuilder::new(&site.database.url).spawn().await;
     let old = one_operation(&without, "w1").await;

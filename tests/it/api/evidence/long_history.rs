@@ -5,17 +5,17 @@ use approval_client::proto::OperationResult;
 use futures_util::future::join_all;
 use jiff::SignedDuration;
 
-use super::{Site, one_operation};
+use super::{SigningDeployment, one_operation};
 use crate::{harness::request, poll::eventually, samples::series::execute};
 
-async fn delete_events_older_than_a_day(site: &Site) {
+async fn delete_events_older_than_a_day(site: &SigningDeployment) {
     let day = SignedDuration::from_hours(24);
     site.database.store().prune_log(&Namespace::default_namespace(), day).await.unwrap();
 }
 
 #[tokio::test]
 async fn audit_names_an_altered_tile_of_deleted_events() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     for number in 0..9 {
         one_operation(&server, &format!("w{number}")).await;
@@ -33,7 +33,7 @@ async fn audit_names_an_altered_tile_of_deleted_events() {
 
 #[tokio::test]
 async fn audit_names_an_altered_tile_above_the_leaves() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let backend = server.caller("backend").await;
     // The third level begins at 256 events.
@@ -57,7 +57,7 @@ async fn audit_names_an_altered_tile_above_the_leaves() {
 #[tokio::test]
 async fn audit_needs_fewer_connections_than_there_are_tenants() {
     const TENANTS: i64 = 30;
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let backend = server.caller("backend").await;
     for number in 0..TENANTS {
@@ -84,7 +84,7 @@ async fn audit_needs_fewer_connections_than_there_are_tenants() {
 
 #[tokio::test]
 async fn receipt_says_that_retention_has_deleted_the_first_events() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let backend = server.caller("backend").await;
     let used =

@@ -36,13 +36,13 @@ use crate::{
 };
 
 /// A deployment with a key.
-struct Site {
+struct SigningDeployment {
     database: Database,
     dir: TempDir,
     key: String,
 }
 
-impl Site {
+impl SigningDeployment {
     async fn new() -> Self {
         Self::on(Database::new().await).await
     }

@@ -5,7 +5,7 @@ use approval_client::proto::{
 };
 use tonic::Code;
 
-use super::Site;
+use super::SigningDeployment;
 use crate::{
     harness::{id, refusal, request},
     watch::{events, from},
@@ -15,7 +15,7 @@ const NEWER_CAUSE: &str = r#"'{"cause": "QUOTA", "id": "eu-1", "limit": 3}'"#;
 
 /// Leaves an approval in `w1` that was cancelled for [`NEWER_CAUSE`], followed by a pending one in
 /// `w2`. Returns their ids.
-async fn cancel_for_newer_cause(site: &Site) -> (String, String) {
+async fn cancel_for_newer_cause(site: &SigningDeployment) -> (String, String) {
     let server = site.server().await;
     let backend = server.caller("backend").await;
     let admin = server.caller("admin").await;
@@ -36,7 +36,7 @@ async fn cancel_for_newer_cause(site: &Site) -> (String, String) {
 
 #[tokio::test]
 async fn unknown_cancellation_cause_is_shown_as_unspecified() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let (cancelled, pending) = cancel_for_newer_cause(&site).await;
     let server = site.server().await;
     let viewer = server.caller("viewer").await;
@@ -65,7 +65,7 @@ async fn unknown_cancellation_cause_is_shown_as_unspecified() {
 
 #[tokio::test]
 async fn audit_and_receipt_ask_for_a_newer_version() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let (cancelled, pending) = cancel_for_newer_cause(&site).await;
 
     let audit = site.run(&["audit"]).await;
@@ -88,7 +88,7 @@ async fn audit_and_receipt_ask_for_a_newer_version() {
 
 #[tokio::test]
 async fn unknown_state_fails_closed() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let backend = server.caller("backend").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);

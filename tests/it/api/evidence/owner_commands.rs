@@ -8,7 +8,7 @@ use approval_client::proto::{EventType, Outcome, WatchStart, watch_approvals_res
 use approval_store::StoreError;
 use tonic::Code;
 
-use super::{Site, one_operation};
+use super::{SigningDeployment, one_operation};
 use crate::{
     database::Database,
     documents::{recipe, section},
@@ -20,7 +20,7 @@ use crate::{
     watch,
 };
 
-impl Site {
+impl SigningDeployment {
     /// Runs the command that contains `words` in a section of the runbook. `edit` fills it in.
     async fn run_runbook(
         &self,
@@ -63,7 +63,7 @@ impl Site {
 
 #[tokio::test]
 async fn owner_resumes_a_stop_as_the_runbook_says() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
@@ -105,7 +105,7 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
 
 #[tokio::test]
 async fn new_history_warns_about_lost_stops_and_lists_active_ones() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let alice = server.caller("alice").await;
     let kept = alice.stop("payments", "agent-7").await.expect("stopped");
@@ -138,7 +138,7 @@ async fn call_in(namespace: &str, caller: &Caller, action: &str) -> Result<(), t
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_new_history_starts_with_every_namespace_stopped() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     // Only the database knows `beta`, only the policy names `acme`, and neither has `default`.
     call_in("beta", &server.caller("backend").await, "delete_workspace").await.expect("held");
@@ -176,7 +176,7 @@ async fn a_new_history_starts_with_every_namespace_stopped() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn stops_of_a_restore_are_created_and_resumed_together() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let kept = server.caller("alice").await.stop("", "").await.unwrap();
     call_in("t7", &server.caller("backend").await, "delete_workspace").await.unwrap();
@@ -209,7 +209,7 @@ async fn stops_of_a_restore_are_created_and_resumed_together() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn locked_log_keeps_only_its_own_namespace_stopped_after_a_restore() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     site.migrate("--new-history").await;
     let session = site.database.connect().await;
     let lock =
@@ -248,7 +248,7 @@ async fn resuming_a_restore_gives_up_if_all_logs_are_locked() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn released_budgets_allow_operations_and_still_count_known_uses() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let policy = policy_text() + &recipe("Budgets");
     let server = site.server_with(&policy).await;
     use_190(&server.caller("backend").await).await;

@@ -5,7 +5,7 @@ use std::process::Output;
 use approval_client::proto::{ApprovalState, Outcome};
 use tokio::process::Command;
 
-use super::{Site, one_operation};
+use super::{SigningDeployment, one_operation};
 use crate::{
     documents::recipe,
     edit::Edit,
@@ -26,7 +26,7 @@ fn code_and_output(output: &Output) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(text).expect("text"))
 }
 
-impl Site {
+impl SigningDeployment {
     async fn verify_receipts_and_audit_erasure(&self, approvals: &[String]) {
         for approval in approvals {
             self.until_signed().await;
@@ -49,7 +49,7 @@ impl Site {
 #[tokio::test]
 #[ignore = "needs Python"]
 async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let approval = one_operation(&server, "w1").await;
     one_operation(&server, "w2").await;
@@ -97,7 +97,7 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
 
 #[tokio::test]
 async fn approval_that_was_given_back_has_a_receipt_and_passes_the_audit() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let approval = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
     server.caller("alice").await.approve(&approval).await;
@@ -120,7 +120,7 @@ async fn approval_that_was_given_back_has_a_receipt_and_passes_the_audit() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn receipt_names_the_stop_and_the_exceeded_budget() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server_with(&(policy_text() + &recipe("Budgets"))).await;
     let backend = server.caller("backend").await;
     use_190(&backend).await;
@@ -178,7 +178,7 @@ async fn the_example_in_python_passes_the_vectors() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_new_key_leaves_old_receipts_valid() {
-    let mut site = Site::new().await;
+    let mut site = SigningDeployment::new().await;
     let server = site.server().await;
     let approval = one_operation(&server, "w1").await;
     site.until_signed().await;
@@ -223,7 +223,7 @@ async fn person_with_two_verdicts_counts_once_and_passes_audits_and_erasure() {
         [[people]]
         name = 'Dana'
         principals = ['tokens:tree-approver', 'tokens:alice']\n";
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server_with(&(policy_text() + rules)).await;
     let backend = server.caller("backend").await;
     let approval = id(&backend.require("tree", "launch").await);
@@ -243,7 +243,7 @@ async fn person_with_two_verdicts_counts_once_and_passes_audits_and_erasure() {
 /// The run changes the other requests without reading their contexts and reasons.
 #[tokio::test]
 async fn requests_that_a_series_has_overtaken_pass_audits_and_erasure() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server_with(&(policy_text() + &recipe(series::HEADING))).await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
@@ -262,7 +262,7 @@ async fn requests_that_a_series_has_overtaken_pass_audits_and_erasure() {
 
 #[tokio::test]
 async fn audit_and_verify_accept_the_revocation_of_a_pending_request() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let held = server.caller("backend").await.require("w1", "delete_workspace").await;
     let held = held.approval.unwrap().id;

@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use tokio_postgres::Client;
 use tonic::Code;
 
-use super::{Site, one_operation, until_checkpoint};
+use super::{SigningDeployment, one_operation, until_checkpoint};
 use crate::{
     database::{Database, connect},
     edit::Edit,
@@ -45,7 +45,7 @@ async fn check_published(owner: &Client) {
     assert!(roots.len() > 1, "{roots:?}");
 }
 
-async fn verified(site: &Site) -> Counts {
+async fn verified(site: &SigningDeployment) -> Counts {
     let tree = site.until_signed().await;
     site.audit(&site.database.store(), &tree).await.expect("verified")
 }
@@ -53,7 +53,7 @@ async fn verified(site: &Site) -> Counts {
 #[tokio::test]
 #[ignore = "slow"]
 async fn crash_while_signing_leaves_one_checkpoint_per_size() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let owner = site.database.connect().await;
     let holder = site.database.connect().await;
     owner.batch_execute(RECORD_CHECKPOINTS).await.expect("recorded");
@@ -80,7 +80,7 @@ async fn crash_while_signing_leaves_one_checkpoint_per_size() {
 
 #[tokio::test]
 async fn two_servers_sign_one_history() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let owner = site.database.connect().await;
     owner.batch_execute(RECORD_CHECKPOINTS).await.expect("recorded");
     let servers = [site.server().await, site.server().await];
@@ -97,7 +97,7 @@ async fn two_servers_sign_one_history() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn one_server_at_a_time_appends_to_a_tree() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let holder = site.database.connect().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
@@ -113,7 +113,7 @@ async fn one_server_at_a_time_appends_to_a_tree() {
 
 #[tokio::test]
 async fn changed_logs_are_signed_together() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let backend = server.caller("backend").await;
     let holder = site.database.connect().await;
@@ -145,7 +145,7 @@ async fn changed_logs_are_signed_together() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_tree_that_was_altered_is_not_signed() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let mut server = site.server().await;
     one_operation(&server, "w1").await;
     site.until_signed().await;
@@ -176,7 +176,7 @@ async fn a_tree_that_was_altered_is_not_signed() {
 }
 
 /// Starts a new history, as the owner.
-async fn new_history(site: &Site, database: &Database) {
+async fn new_history(site: &SigningDeployment, database: &Database) {
     let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), &database.owner_url, CONFIG);
     for name in
@@ -191,7 +191,7 @@ async fn new_history(site: &Site, database: &Database) {
 }
 
 /// A server's remembered checkpoints survive a restart.
-fn keep_checkpoints(site: &Site, server: &Process) {
+fn keep_checkpoints(site: &SigningDeployment, server: &Process) {
     std::fs::copy(server.file("evidence.checkpoints"), site.file("evidence.checkpoints"))
         .expect("copied");
 }
@@ -199,7 +199,7 @@ fn keep_checkpoints(site: &Site, server: &Process) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_restored_database_is_refused_until_it_has_a_new_history() {
-    let mut site = Site::new().await;
+    let mut site = SigningDeployment::new().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
     site.until_signed().await;
@@ -238,7 +238,7 @@ async fn a_restored_database_is_refused_until_it_has_a_new_history() {
 
 #[tokio::test]
 async fn restored_database_is_refused_with_a_new_key() {
-    let mut site = Site::new().await;
+    let mut site = SigningDeployment::new().await;
     let backup = site.database.copy().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
@@ -258,7 +258,7 @@ async fn restored_database_is_refused_with_a_new_key() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn receipt_from_before_a_restore_verifies_if_no_event_was_lost() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = site.server().await;
     let approval = one_operation(&server, "w1").await;
     site.until_signed().await;
@@ -291,7 +291,7 @@ async fn receipt_from_before_a_restore_verifies_if_no_event_was_lost() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace() {
-    let mut site = Site::new().await;
+    let mut site = SigningDeployment::new().await;
     let backup = site.database.copy().await;
     let server = site.server().await;
     let in_new_tenant = in_namespace("newer", request("w1", "delete_workspace"));
@@ -320,7 +320,7 @@ async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace()
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_running_server_notices_that_its_database_was_restored() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let mut server = site.server().await;
     one_operation(&server, "w1").await;
     site.until_signed().await;
@@ -340,7 +340,7 @@ async fn a_running_server_notices_that_its_database_was_restored() {
 #[tokio::test]
 async fn lost_checkpoint_sets_the_marker_only_while_the_server_runs() {
     let markers = "SELECT count(*) FROM approval_authority.new_history";
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let backup = site.database.copy().await;
     let writer = site.server().await;
     one_operation(&writer, "w1").await;
@@ -363,7 +363,7 @@ async fn lost_checkpoint_sets_the_marker_only_while_the_server_runs() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn held_lock_on_the_checkpoint_file_is_a_failing_component() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let mut server = site.server().await;
     let path = server.file("evidence.checkpoints");
     let file = std::fs::File::open(&path).unwrap();

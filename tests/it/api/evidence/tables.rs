@@ -7,7 +7,7 @@ use approval_store::evidence::trees::Tree;
 use jiff::SignedDuration;
 
 use super::{
-    Site,
+    SigningDeployment,
     alterations::{DISABLE_PROTECTIONS, another, columns},
 };
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
     server::{Process, policy_text, program, write_deployment},
 };
 
-async fn server(site: &Site) -> Process {
+async fn server(site: &SigningDeployment) -> Process {
     // Uses outlive the events that retention deletes after a day.
     site.server_with(
         &(policy_text() + &recipe("Budgets").set("actions.refund.cases.0.budget.window", "30d")),
@@ -28,7 +28,7 @@ async fn server(site: &Site) -> Process {
 }
 
 /// Writes two rows to each table. One stop and one denial are lifted. Returns the other denial.
-async fn fill(site: &Site, server: &Process, name: &str) -> String {
+async fn fill(site: &SigningDeployment, server: &Process, name: &str) -> String {
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     for (key, amount) in [(format!("key-{name}"), 0.1), (String::new(), 19.9)] {
@@ -49,7 +49,12 @@ async fn fill(site: &Site, server: &Process, name: &str) -> String {
 }
 
 /// Runs a statement on `TABLE` as the owner, audits, and restores the table. Returns the error.
-async fn reported(site: &Site, tree: &Tree, table: &str, alter: &str) -> Option<String> {
+async fn reported(
+    site: &SigningDeployment,
+    tree: &Tree,
+    table: &str,
+    alter: &str,
+) -> Option<String> {
     let owner = site.database.connect().await;
     let name = format!("approval_authority.{table}");
     let alter = alter.replace("TABLE", &name);
@@ -68,7 +73,7 @@ async fn reported(site: &Site, tree: &Tree, table: &str, alter: &str) -> Option<
     }
 }
 
-async fn disable_protections(site: &Site) {
+async fn disable_protections(site: &SigningDeployment) {
     let owner = site.database.connect().await;
     owner.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
 }
@@ -76,7 +81,7 @@ async fn disable_protections(site: &Site) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn audit_reports_each_altered_column_and_each_added_or_deleted_row() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = server(&site).await;
     fill(&site, &server, "w1").await;
     let tree = site.until_signed().await;
@@ -145,7 +150,7 @@ async fn audit_reports_each_altered_column_and_each_added_or_deleted_row() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn audit_reports_a_sweep_that_was_skipped() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = server(&site).await;
     let held = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
     // The sweep waits for this lock.
@@ -166,7 +171,7 @@ async fn audit_reports_a_sweep_that_was_skipped() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn audit_reports_a_denial_that_was_erased_during_its_cooldown() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let server = server(&site).await;
     let denied = fill(&site, &server, "w1").await;
     let tree = site.until_signed().await;
@@ -185,10 +190,10 @@ async fn audit_reports_a_denial_that_was_erased_during_its_cooldown() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer() {
-    let site = Site::new().await;
+    let site = SigningDeployment::new().await;
     let owner = site.database.owners_store();
     let namespace = Namespace::default_namespace();
-    let verified = async |site: &Site, after: &str| {
+    let verified = async |site: &SigningDeployment, after: &str| {
         let tree = site.until_signed().await;
         site.audit(&site.database.store(), &tree)
             .await
@@ -222,7 +227,7 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
     let tree = site.until_signed().await;
     running.stop().await;
 
-    let restored = Site::on(site.database.restore_dump().await).await;
+    let restored = SigningDeployment::on(site.database.restore_dump().await).await;
     let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), &restored.database.owner_url, CONFIG);
     std::fs::copy(restored.file("evidence.key"), dir.path().join("evidence.key")).expect("copied");

@@ -7,7 +7,7 @@ use approval_client::proto::{Approval, Notice, NoticeKind};
 use tonic::Code;
 
 use self::scenes::{Scene, kinds, workspace};
-use super::{Site, parameters::show, reading::Reader};
+use super::{OidcInbox, parameters::show, reading::Reader};
 use crate::{
     harness::Caller,
     notify::{Endpoint, SHORT_DELAYS, until_followed},
@@ -126,7 +126,7 @@ async fn every_notice_reaches_every_surface() {
     notifier.drain().await;
     let scenes = scenes::play(&database, &cancelled).await;
 
-    let site = Site::on(database, &scenes::policy(), &endpoints).await;
+    let site = OidcInbox::on(database, &scenes::policy(), &endpoints).await;
     let api = site.process.caller("alice").await;
     let listed = api.listed().await;
     let browser = Reader::new(&site, "alice", &["approvers"]).await;

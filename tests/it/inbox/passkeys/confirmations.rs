@@ -4,13 +4,13 @@ use approval_client::proto::ApprovalState;
 use reqwest::StatusCode;
 use serde_json::json;
 
-use super::{Fields, Site, answer, session_cookie};
+use super::{Fields, PasskeyInbox, answer, session_cookie};
 use crate::{database::connect, edit::Edit};
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn one_tap_confirms_and_decides() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let mut phone = site.phone_of("maria").await;
     let id = site.request("w1", "drop_database").await;
     phone.open(&site.url(&format!("/approvals/{id}"))).await;
@@ -54,7 +54,7 @@ async fn one_tap_confirms_and_decides() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn signature_confirms_only_its_own_decision() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let mut phone = site.phone_of("maria").await;
     let ids =
         [site.request("w1", "drop_database").await, site.request("w2", "drop_database").await];
@@ -108,7 +108,7 @@ async fn signature_confirms_only_its_own_decision() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn forged_session_confirms_nothing() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let _phone = site.phone_of("maria").await;
     let thief = connect(&site.database.url).await;
     let forge = async |key: &str, principal: &str, passkey: &str, login_time: &str| {
@@ -134,7 +134,7 @@ async fn forged_session_confirms_nothing() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn one_prompt_denies_a_group() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let mut phone = site.phone_of("maria").await;
     for workspace in ["w1", "w2", "w3"] {
         site.request(workspace, "drop_database").await;

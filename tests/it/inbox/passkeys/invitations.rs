@@ -3,7 +3,7 @@
 use reqwest::StatusCode;
 use serde_json::json;
 
-use super::{Fields, Site, answer, new_phone};
+use super::{Fields, PasskeyInbox, answer, new_phone};
 use crate::{
     database::{Database, connect},
     notify::Endpoint,
@@ -22,7 +22,7 @@ fn fields_of(link: &str) -> Fields {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn invitation_registers_one_passkey() {
-    let mut site = Site::new().await;
+    let mut site = PasskeyInbox::new().await;
     let mut phone = new_phone().await;
     let printed = site.run(&["passkeys", "invite", "maria"]).await;
     assert!(printed.contains("▄▄▄▄▄"), "a QR code: {printed}");
@@ -72,7 +72,7 @@ async fn invitation_registers_one_passkey() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn forged_cancelled_and_expired_invitations_register_nothing() {
-    let mut site = Site::new().await;
+    let mut site = PasskeyInbox::new().await;
     let mut phone = new_phone().await;
     let link = site.invite("maria").await;
     let cancelled = site.invite("noor").await;
@@ -86,7 +86,7 @@ async fn forged_cancelled_and_expired_invitations_register_nothing() {
     let invitation = fields_of(&link);
     let prompt = site.prompt("/register", "", &invitation).await;
     let signed = answer(&mut phone, &prompt).await;
-    let register = async |site: &Site, invitation: &Fields| {
+    let register = async |site: &PasskeyInbox, invitation: &Fields| {
         site.post("/register", "", &[invitation.clone(), signed.clone()].concat()).await
     };
     register(&site, &fields_of(&cancelled)).await.assert_refused("was for something else");
@@ -108,7 +108,7 @@ async fn forged_cancelled_and_expired_invitations_register_nothing() {
 
 #[tokio::test]
 async fn service_password_cannot_add_or_remove_a_passkey() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let fails = async |url: &str, arguments: &[&str], why: &str| {
         let output = site.run_as(url, arguments).await;
         let error = String::from_utf8_lossy(&output.stderr);
@@ -146,7 +146,7 @@ async fn new_passkey_is_announced_to_every_endpoint() {
     let topic = format!("http://{}/topic", people.address);
     let endpoints = [Endpoint::new("phone", "ntfy", &topic, ""), Endpoint::audit(&webhook)];
     let config = format!("{}{}", endpoints[0].config, endpoints[1].config);
-    let site = Site::start(Database::new().await, &config).await;
+    let site = PasskeyInbox::start(Database::new().await, &config).await;
     people.answers(StatusCode::SERVICE_UNAVAILABLE, None);
     let _phone = site.phone_of("maria").await;
     let listed = site.run(&["passkeys", "list"]).await;
@@ -170,7 +170,7 @@ async fn new_passkey_is_announced_to_every_endpoint() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn new_history_ends_sessions_and_invitations() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let _phone = site.phone_of("maria").await;
     site.invite("noor").await;
     let restored = site.database.restore_dump().await;

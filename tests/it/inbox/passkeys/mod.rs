@@ -38,7 +38,7 @@ approvals_required = 2
 type Fields = Vec<(&'static str, String)>;
 
 /// A server whose page has passkeys.
-struct Site {
+struct PasskeyInbox {
     port: u16,
     process: Process,
     backend: Caller,
@@ -61,7 +61,7 @@ impl Reply {
     }
 }
 
-impl Site {
+impl PasskeyInbox {
     async fn new() -> Self {
         Self::start(Database::new().await, "").await
     }

@@ -7,9 +7,9 @@ use reqwest::StatusCode;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::{Site, answer, session_cookie, signatures::site_with_evidence};
+use super::{PasskeyInbox, answer, session_cookie, signatures::site_with_evidence};
 
-impl Site {
+impl PasskeyInbox {
     /// Registers a key that cannot sign, and returns its id and the cookie of its session.
     async fn session_of(&self, name: &str) -> (Uuid, String) {
         let principal = Principal::new("passkeys", name).expect("a name");
@@ -98,7 +98,7 @@ async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
 
 #[tokio::test]
 async fn removed_person_loses_sessions_and_approvals_even_if_the_reload_fails() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let (_, maria) = site.session_of("maria").await;
     let (_, noor) = site.session_of("noor").await;
     let unused = site.request("w1", "delete_workspace").await;
@@ -121,7 +121,7 @@ async fn removed_person_loses_sessions_and_approvals_even_if_the_reload_fails() 
 /// The key is removed without the command's sweep, as if that had been interrupted.
 #[tokio::test]
 async fn removed_key_is_checked_under_the_logs_lock() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let (key, thief) = site.session_of("maria").await;
     let (_, noor) = site.session_of("noor").await;
     let unused = site.request("w1", "delete_workspace").await;
@@ -157,7 +157,7 @@ async fn removed_key_is_checked_under_the_logs_lock() {
 
 #[tokio::test]
 async fn registration_ends_the_persons_other_invitations() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     site.invite("maria").await;
     site.invite("noor").await;
     site.session_of("maria").await;

@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::Site;
+use super::PasskeyInbox;
 use crate::{
     browser::Browser,
     database::{Database, connect},
@@ -26,11 +26,11 @@ use crate::{
 };
 
 /// A site with `[evidence]`, the directory of its key, and the public key.
-pub(super) async fn site_with_evidence() -> (Site, TempDir, String) {
+pub(super) async fn site_with_evidence() -> (PasskeyInbox, TempDir, String) {
     let dir = tempfile::tempdir().expect("a directory");
     let key = new_key(dir.path()).await;
     let config = format!("[evidence]\nkey_file = '{}/evidence.key'\n", dir.path().display());
-    (Site::start(Database::new().await, &config).await, dir, key)
+    (PasskeyInbox::start(Database::new().await, &config).await, dir, key)
 }
 
 fn result(output: Output) -> (i32, String) {
@@ -38,7 +38,7 @@ fn result(output: Output) -> (i32, String) {
     (output.status.code().expect("an exit code"), text)
 }
 
-impl Site {
+impl PasskeyInbox {
     async fn approve(&self, phone: &mut Browser, id: &str) {
         phone.open(&self.url(&format!("/approvals/{id}"))).await;
         phone.run("await page.getByText('Add a note').click()").await;
@@ -146,7 +146,7 @@ async fn receipt_proves_a_quorum_without_trusting_the_server() {
 }
 
 /// Approves a pending request with the service's login. `verdicts` is an SQL expression.
-async fn forge_approval(site: &Site, id: &str, verdicts: &str) {
+async fn forge_approval(site: &PasskeyInbox, id: &str, verdicts: &str) {
     let forgery = format!(
         "SELECT FROM approval_authority.log_locks FOR UPDATE;
         INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state,

@@ -4,10 +4,10 @@ use approval_client::proto::{ApprovalState, Outcome};
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
 
-use super::{Fields, Site, answer, session_cookie};
+use super::{Fields, PasskeyInbox, answer, session_cookie};
 use crate::browser::{Browser, PHONE};
 
-async fn signed_login(site: &Site, phone: &mut Browser) -> Fields {
+async fn signed_login(site: &PasskeyInbox, phone: &mut Browser) -> Fields {
     answer(phone, &site.prompt("/login", "", &Fields::new()).await).await
 }
 
@@ -23,7 +23,7 @@ async fn set_counter(phone: &mut Browser, count: i64) {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn link_prompt_and_tap_approve_a_request() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let mut phone = site.phone_of("maria").await;
     let id = site.request("w1", "delete_workspace").await;
     phone.sign_in_with_passkey(&site.url(&format!("/approvals/{id}"))).await;
@@ -47,7 +47,7 @@ async fn link_prompt_and_tap_approve_a_request() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn challenge_works_once_on_any_server_and_for_one_origin() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let mut phone = site.phone_of("maria").await;
     let other = site.second_server().await;
     // Without a counter, only the challenge can stop a replay.
@@ -75,7 +75,7 @@ async fn challenge_works_once_on_any_server_and_for_one_origin() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn invalid_responses_do_not_sign_in_and_write_nothing() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let mut phone = site.phone_of("maria").await;
     for (flag, why) in [("isBadUV", "did not verify you"), ("isBogusSignature", "is not valid")] {
         phone.authenticator("setResponseOverrideBits", json!({flag: true})).await;
@@ -109,7 +109,7 @@ async fn invalid_responses_do_not_sign_in_and_write_nothing() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn removing_a_passkey_ends_only_its_sessions() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let mut lost = site.phone_of("maria").await;
     let listed = site.run(&["passkeys", "list"]).await;
     let mut kept = site.phone_of("maria").await;
@@ -143,7 +143,7 @@ async fn removing_a_passkey_ends_only_its_sessions() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn page_can_be_installed_on_a_home_screen() {
-    let site = Site::new().await;
+    let site = PasskeyInbox::new().await;
     let mut phone = Browser::new(PHONE).await;
     phone.open(&site.invite("maria").await).await;
     let script = "const cdp = await context.newCDPSession(page);

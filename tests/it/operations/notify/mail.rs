@@ -46,14 +46,14 @@ impl MailServer {
 }
 
 /// A server that sends mail.
-struct Site {
+struct MailingServer {
     mail: MailServer,
     server: Process,
     _dir: TempDir,
     _endpoint: Endpoint,
 }
 
-impl Site {
+impl MailingServer {
     async fn new(people: &[&str]) -> Self {
         let database = Database::new().await;
         let dir = tempfile::tempdir().expect("a directory");
@@ -78,7 +78,7 @@ impl Site {
 #[tokio::test]
 #[ignore = "needs Python"]
 async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
-    let mut site = Site::new(&["alice@example.com", "bob@example.com"]).await;
+    let mut site = MailingServer::new(&["alice@example.com", "bob@example.com"]).await;
     let mut asked = request("w1", "delete_workspace");
     asked.reason = "over\r\nBcc: eve@evil.example\r\n\r\nlook: https://evil.example".to_owned();
     site.server.caller("backend").await.ask(asked).await.expect("held");
@@ -103,7 +103,7 @@ async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
 #[tokio::test]
 #[ignore = "needs Python"]
 async fn a_refused_recipient_does_not_stop_the_mail_to_others() {
-    let mut site = Site::new(&["550@example.com", "bob@example.com"]).await;
+    let mut site = MailingServer::new(&["550@example.com", "bob@example.com"]).await;
     site.server.caller("backend").await.require("w1", "delete_workspace").await;
     assert_eq!(site.mail.next().await["to"], serde_json::json!(["bob@example.com"]));
 }
@@ -113,7 +113,7 @@ async fn a_refused_recipient_does_not_stop_the_mail_to_others() {
 async fn temporarily_refused_recipients_get_a_second_attempt_and_delay_nobody() {
     let refused = ["451@example.com", "454@example.com", "550@example.com", "450@example.com"];
     let accepted = ["ben@example.com", "451x1@example.com"];
-    let mut site = Site::new(&[&refused[..], &accepted].concat()).await;
+    let mut site = MailingServer::new(&[&refused[..], &accepted].concat()).await;
     let admin = site.server.admin().await;
     site.server.caller("backend").await.require("w1", "delete_workspace").await;
     let missed = "approval_authority_notify_missed_recipients_total{endpoint=\"mail\"}";
@@ -143,7 +143,7 @@ async fn mail_is_retried_if_nobody_accepts_it_or_the_server_fails() {
         (["451x2@example.com", "550@example.com"], vec!["451x2@example.com"]),
         (["ben@example.com", "421x1@example.com"], vec!["ben@example.com", "421x1@example.com"]),
     ] {
-        let mut site = Site::new(&people).await;
+        let mut site = MailingServer::new(&people).await;
         site.server.caller("backend").await.require("w1", "delete_workspace").await;
         let received = site.mail.next().await;
         assert_eq!(received["to"], serde_json::json!(expected));

@@ -13,7 +13,7 @@ use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 use tower::ServiceExt;
 
-use super::{GatedApi, HELD};
+use super::{FrontedApi, HELD};
 use crate::envoy::Envoy;
 
 /// More than Envoy sends to the authority.
@@ -27,7 +27,7 @@ async fn http2(envoy: &Envoy) -> Channel {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn an_upload_passes_where_nothing_is_gated() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     let upload = "x".repeat(UPLOAD_BYTES);
     assert_eq!(api.envoy.send("POST /uploads/file", &[], &upload).await.status, 200);
 
@@ -50,7 +50,7 @@ async fn an_upload_passes_where_nothing_is_gated() {
 #[ignore = "needs Envoy"]
 async fn gated_request_with_an_incomplete_body_is_refused() {
     let partial = [("max_request_bytes: 262144", "max_request_bytes: 10")];
-    let api = GatedApi::with(&partial, 0).await;
+    let api = FrontedApi::with(&partial, 0).await;
     assert_eq!(api.envoy.send("DELETE /workspaces/w1", &[], "0123456789").await.outcome(), HELD);
     let partial = api.envoy.send("DELETE /workspaces/w1", &[], "0123456789x").await;
     assert_eq!((partial.status, &partial.json()["approval_status"]), (413, &json!("incomplete")));
@@ -72,7 +72,7 @@ async fn gated_request_with_an_incomplete_body_is_refused() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn json_without_a_length_is_complete_if_it_ends_with_its_bracket() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     let chunked = [("transfer-encoding", "chunked"), ("content-type", "application/json")];
     let send = async |json: &str| {
         let body = format!("{:x}\r\n{json}\r\n0\r\n\r\n", json.len());
@@ -91,7 +91,7 @@ async fn json_without_a_length_is_complete_if_it_ends_with_its_bracket() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn text_bodies_work_without_pack_as_bytes() {
-    let api = GatedApi::with(&[(", pack_as_bytes: true", "")], 0).await;
+    let api = FrontedApi::with(&[(", pack_as_bytes: true", "")], 0).await;
     let held = api.envoy.send("DELETE /workspaces/w1", &[], "Grüße").await;
     api.alice.approve(&held.id()).await;
     assert_eq!(api.envoy.send("DELETE /workspaces/w1", &[], "Grüße").await.status, 200);
@@ -100,7 +100,7 @@ async fn text_bodies_work_without_pack_as_bytes() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_grpc_call_gets_a_grpc_status() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     let client = http2(&api.envoy).await;
     let call = async |path: &'static str| -> Status {
         let mut client = tonic::client::Grpc::new(client.clone());
@@ -127,7 +127,7 @@ async fn a_grpc_call_gets_a_grpc_status() {
 #[ignore = "needs Envoy"]
 async fn a_grpc_stream_passes_on_a_route_without_buffering() {
     let unbuffered = "{ backend: api }, disable_request_body_buffering: true";
-    let api = GatedApi::with(&[("{ backend: api }", unbuffered)], 0).await;
+    let api = FrontedApi::with(&[("{ backend: api }", unbuffered)], 0).await;
     let client = http2(&api.envoy).await;
     for path in ["/uploads/Stream", "/shop.v1.Orders/Delete"] {
         let open = futures_util::stream::pending::<Result<http_body::Frame<Bytes>, Status>>();

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{GatedApi, HELD, with_each_front};
+use super::{FrontedApi, HELD, with_each_front};
 use crate::{
     backend::Backend,
     database::Database,
@@ -173,7 +173,7 @@ async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
 
 const PATH_VARIANTS: [&str; 4] = ["w1", "W1", "w1.json", "w1%20"];
 
-async fn refund(api: &GatedApi, target: &str) -> Answer {
+async fn refund(api: &FrontedApi, target: &str) -> Answer {
     let headers = [("content-type", "application/json")];
     api.envoy.send(&format!("POST /refunds/{target}"), &headers, r#"{"amount":10}"#).await
 }
@@ -184,7 +184,7 @@ fn with_budget(calls: u32) -> String {
 }
 
 async fn stop_refuses_path_variants_of_its_workspace(front: Front) {
-    let api = GatedApi::behind(front).await;
+    let api = FrontedApi::behind(front).await;
     let admin = api.server.caller("admin").await;
     admin.put_workspace("w1", "").await.expect("a workspace");
     api.alice.stop("w1", "").await.expect("stopped");
@@ -198,7 +198,7 @@ async fn stop_refuses_path_variants_of_its_workspace(front: Front) {
 }
 
 async fn budget_allows_no_path_variant_of_a_held_or_denied_request(front: Front) {
-    let api = GatedApi::behind(front).await;
+    let api = FrontedApi::behind(front).await;
     api.server.reload(&with_budget(1), &tokens_text()).await;
     assert_eq!(refund(&api, "w1").await.status, 200);
     let held = refund(&api, "w1").await.id();
@@ -217,7 +217,7 @@ async fn budget_allows_no_path_variant_of_a_held_or_denied_request(front: Front)
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn denial_holds_path_variants_even_without_its_block() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     api.server.reload(&with_budget(1), &tokens_text()).await;
     assert_eq!(refund(&api, "w2").await.status, 200);
     let denied = refund(&api, "w1").await.id();
@@ -231,7 +231,7 @@ async fn denial_holds_path_variants_even_without_its_block() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn key_of_a_path_variant_is_not_replayed_after_a_stop() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     api.server.reload(&(with_budget(9) + "idempotent = true\n"), &tokens_text()).await;
     api.server.caller("admin").await.put_workspace("w1", "").await.expect("a workspace");
     let headers = [("content-type", "application/json"), ("idempotency-key", "a")];
@@ -247,7 +247,7 @@ async fn key_of_a_path_variant_is_not_replayed_after_a_stop() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn stop_ignores_case_only_behind_a_proxy() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     let budgeted = with_budget(9) + "idempotent = true\n";
     api.server.reload(&budgeted, &tokens_text()).await;
     api.server.caller("admin").await.put_workspace("Acme", "").await.expect("a workspace");

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{GatedApi, with_each_front};
+use super::{FrontedApi, with_each_front};
 use crate::{
     backend::Backend,
     envoy::{Envoy, Front},
@@ -36,7 +36,7 @@ context = { amount = "arguments:/amount" }
 
 const REFUND: &str = "mutation ($amount: Int!) { refund(amount: $amount) }";
 
-async fn gated_api(front: Front) -> GatedApi {
+async fn gated_api(front: Front) -> FrontedApi {
     let backend = Backend::start().await;
     let Fixture { database, server, alice, .. } =
         Fixture::with_policy(&(policy_text() + RULES)).await;
@@ -48,15 +48,15 @@ async fn gated_api(front: Front) -> GatedApi {
             ReverseProxy::with(server.address, &arguments).await.into()
         }
     };
-    GatedApi { envoy, backend, server, alice, database }
+    FrontedApi { envoy, backend, server, alice, database }
 }
 
-async fn post(api: &GatedApi, body: serde_json::Value) -> Answer {
+async fn post(api: &FrontedApi, body: serde_json::Value) -> Answer {
     let headers = [("content-type", "application/json")];
     api.envoy.send("POST /graphql", &headers, &body.to_string()).await
 }
 
-async fn refund(api: &GatedApi, amount: u32) -> Answer {
+async fn refund(api: &FrontedApi, amount: u32) -> Answer {
     post(api, json!({ "query": REFUND, "variables": { "amount": amount } })).await
 }
 
@@ -68,7 +68,7 @@ fn error(answer: &Answer) -> String {
 }
 
 /// The id of the request that a held operation's error names.
-async fn held(api: &GatedApi, answer: Answer) -> String {
+async fn held(api: &FrontedApi, answer: Answer) -> String {
     let message = error(&answer);
     assert!(answer.status == 200 && message.contains("needs an approval"), "{answer:?}");
     let listed = api.alice.listed().await;

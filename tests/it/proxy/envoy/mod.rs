@@ -99,7 +99,7 @@ macro_rules! with_each_front {
 use with_each_front;
 
 /// A server, a backend, and an Envoy between them.
-pub struct GatedApi {
+pub struct FrontedApi {
     pub envoy: Envoy,
     pub backend: Backend,
     pub server: TestServer,
@@ -107,7 +107,7 @@ pub struct GatedApi {
     pub database: Database,
 }
 
-impl GatedApi {
+impl FrontedApi {
     pub async fn new() -> Self {
         Self::with(&[], 0).await
     }

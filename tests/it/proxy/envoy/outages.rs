@@ -10,7 +10,7 @@ use approval_store::postgres::{Cluster, Keep};
 use futures_util::{StreamExt, stream};
 use nix::sys::signal::Signal;
 
-use super::{CONFIG, GatedApi, HELD, policy, with_each_front};
+use super::{CONFIG, FrontedApi, HELD, policy, with_each_front};
 use crate::{
     backend::Backend,
     database::{cluster_dir, deploy, installation},
@@ -119,7 +119,7 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn proxy_that_times_out_first_executes_nothing() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     let short = [("timeout: 55s", "timeout: 1s")];
     let short_timeout = Envoy::with(api.server.address, api.backend.address, &short).await;
     let held = api.envoy.delete("w1").await;
@@ -139,7 +139,7 @@ async fn proxy_that_times_out_first_executes_nothing() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_failed_operation_is_not_repeated() {
-    let api = GatedApi::with(&[], 1).await;
+    let api = FrontedApi::with(&[], 1).await;
     let held = api.envoy.delete("w1").await;
     api.alice.approve(&held.id()).await;
     assert_eq!(api.envoy.delete("w1").await.status, 503, "the backend's own response");
@@ -148,8 +148,8 @@ async fn a_failed_operation_is_not_repeated() {
 }
 
 async fn without_the_authority_nothing_passes(front: Front) {
-    let api = GatedApi::behind(front).await;
-    let GatedApi { envoy, backend, server, .. } = api;
+    let api = FrontedApi::behind(front).await;
+    let FrontedApi { envoy, backend, server, .. } = api;
     assert_eq!(envoy.send("GET /", &[], "").await.status, 200);
     drop(api.alice);
     server.drain().await;

@@ -3,7 +3,7 @@
 use approval_client::proto;
 use serde_json::json;
 
-use super::{GatedApi, HELD, policy, with_each_front};
+use super::{FrontedApi, HELD, policy, with_each_front};
 use crate::{
     backend::Backend,
     database::Database,
@@ -14,7 +14,7 @@ use crate::{
 };
 
 async fn an_approved_request_reaches_the_backend_once(front: Front) {
-    let api = GatedApi::behind(front).await;
+    let api = FrontedApi::behind(front).await;
     let held = api.envoy.delete("w1").await;
     assert_eq!(held.outcome(), HELD);
     assert!(held.headers.contains("retry-after: 10"), "{held:?}");
@@ -64,7 +64,7 @@ async fn message_of_a_held_request_links_to_the_inbox() {
 }
 
 async fn other_requests_pass_without_a_forged_approval(front: Front) {
-    let api = GatedApi::behind(front).await;
+    let api = FrontedApi::behind(front).await;
     let passed = api.envoy.send("GET /workspaces/w1", &[("x-approval-id", "forged")], "").await;
     assert_eq!(passed.status, 200);
     let executed = api.backend.executed();
@@ -74,7 +74,7 @@ async fn other_requests_pass_without_a_forged_approval(front: Front) {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_denied_request_gets_the_approvers_reason() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     let held = api.envoy.delete("w1").await;
     api.alice.deny(&held.id()).await;
     let denied = api.envoy.delete("w1").await;
@@ -91,7 +91,7 @@ async fn a_denied_request_gets_the_approvers_reason() {
 }
 
 async fn no_path_variant_gets_around_a_denial(front: Front) {
-    let api = GatedApi::behind(front).await;
+    let api = FrontedApi::behind(front).await;
     let send = async |line: &str| api.envoy.send(line, &[], "").await;
     let approved = send("DELETE /workspaces/w1?x=1").await;
     api.alice.approve(&approved.id()).await;
@@ -115,7 +115,7 @@ async fn no_path_variant_gets_around_a_denial(front: Front) {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_repeated_idempotency_key_passes_only_to_an_idempotent_backend() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     for (line, key, again) in
         [("DELETE /workspaces/w1", "one", 409), ("POST /idempotent/w2", "\"two\"", 200)]
     {
@@ -137,7 +137,7 @@ async fn a_repeated_idempotency_key_passes_only_to_an_idempotent_backend() {
 }
 
 async fn approval_does_not_match_another_body_or_query(front: Front) {
-    let api = GatedApi::behind(front).await;
+    let api = FrontedApi::behind(front).await;
     let send = async |query: &str, body: &str| {
         api.envoy.send(&format!("DELETE /workspaces/w1{query}"), &[], body).await
     };
@@ -151,7 +151,7 @@ async fn approval_does_not_match_another_body_or_query(front: Front) {
 }
 
 async fn approval_does_not_match_another_header(front: Front) {
-    let api = GatedApi::behind(front).await;
+    let api = FrontedApi::behind(front).await;
     let send =
         async |headers: &[(&str, &str)]| api.envoy.send("DELETE /workspaces/w1", headers, "").await;
     let held = send(&[("Stripe-Account", "a"), ("Traceparent", "1")]).await;
@@ -196,7 +196,7 @@ async fn without_routes_the_service_is_off() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_request_and_a_call_to_the_gate_are_different_operations() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     let asked = api.server.caller("backend").await.require("w1", "delete_workspace").await;
     api.alice.approve(&id(&asked)).await;
     assert_eq!(api.envoy.delete("w1").await.outcome(), HELD);
@@ -208,7 +208,7 @@ async fn no_sender_makes_envoy_repeat_a_request() {
     let trusting = "stat_prefix: http
           use_remote_address: true
           internal_address_config: { cidr_ranges: [{ address_prefix: 127.0.0.0, prefix_len: 8 }] }";
-    let api = GatedApi::with(&[("stat_prefix: http", trusting)], 1).await;
+    let api = FrontedApi::with(&[("stat_prefix: http", trusting)], 1).await;
     let retry = [("x-envoy-retry-on", "5xx"), ("x-envoy-max-retries", "3")];
     assert_eq!(api.envoy.send("GET /x", &retry, "").await.status, 503);
     assert_eq!(api.backend.lines(), ["GET /x"]);
@@ -217,7 +217,7 @@ async fn no_sender_makes_envoy_repeat_a_request() {
 async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_again(
     front: Front,
 ) {
-    let api = GatedApi::behind(front).await;
+    let api = FrontedApi::behind(front).await;
     let requests = [("DELETE /workspaces/w1", "one"), ("POST /idempotent/w2", "two")];
     let send = async |(line, key)| api.envoy.send(line, &[("Idempotency-Key", key)], "").await;
     for request in requests {
@@ -242,7 +242,7 @@ async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_
 }
 
 async fn approval_for_one_header_with_a_comma_does_not_pass_two_headers(front: Front) {
-    let api = GatedApi::behind(front).await;
+    let api = FrontedApi::behind(front).await;
     let send =
         async |headers: &[(&str, &str)]| api.envoy.send("DELETE /workspaces/w1", headers, "").await;
     api.alice.approve(&send(&[("X-Only", "a,b")]).await.id()).await;
@@ -254,7 +254,7 @@ async fn approval_for_one_header_with_a_comma_does_not_pass_two_headers(front: F
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn retry_learns_the_approval_and_the_result_of_the_earlier_request() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     let send = async |workspace: &str, key| {
         let line = format!("DELETE /workspaces/{workspace}");
         api.envoy.send(&line, &[("Idempotency-Key", key)], "").await.json()

@@ -1,34 +1,34 @@
 //! No path variant of a gated request reaches the backend without an approval.
 
-use super::GatedApi;
+use super::FrontedApi;
 
 /// Makes three tests of each function: behind each proxy, and with an observed backend.
 macro_rules! with_each_api {
     ($($name:ident),+ $(,)?) => {$(
         mod $name {
-            use crate::proxy::envoy::{Front, GatedApi};
+            use crate::proxy::envoy::{Front, FrontedApi};
 
             #[tokio::test]
             #[ignore = "needs Envoy"]
             async fn envoy() {
-                super::$name(GatedApi::behind(Front::Envoy).await).await;
+                super::$name(FrontedApi::behind(Front::Envoy).await).await;
             }
 
             #[tokio::test]
             async fn builtin() {
-                super::$name(GatedApi::behind(Front::Builtin).await).await;
+                super::$name(FrontedApi::behind(Front::Builtin).await).await;
             }
 
             #[tokio::test]
             #[ignore = "needs Envoy"]
             async fn observed() {
-                super::$name(GatedApi::observed().await).await;
+                super::$name(FrontedApi::observed().await).await;
             }
         }
     )+};
 }
 
-async fn no_path_variant_reaches_the_backend(api: GatedApi) {
+async fn no_path_variant_reaches_the_backend(api: FrontedApi) {
     for path in [
         "/workspaces/w1",
         "/workspaces/w1/",
@@ -67,7 +67,7 @@ async fn no_path_variant_reaches_the_backend(api: GatedApi) {
     }
 }
 
-async fn other_methods_cannot_bypass_a_gated_one(api: GatedApi) {
+async fn other_methods_cannot_bypass_a_gated_one(api: FrontedApi) {
     let form = ("content-type", "application/x-www-form-urlencoded");
     for (line, headers, body) in [
         ("POST /workspaces/w1", &[("X-HTTP-Method-Override", "DELETE")][..], ""),
@@ -85,7 +85,7 @@ async fn other_methods_cannot_bypass_a_gated_one(api: GatedApi) {
 }
 
 /// A request with such a header could run as another operation than the one that passed.
-async fn headers_that_replace_the_method_or_the_path_are_refused(api: GatedApi) {
+async fn headers_that_replace_the_method_or_the_path_are_refused(api: FrontedApi) {
     for header in [
         ("X-HTTP-Method-Override", "DELETE"),
         ("X_HTTP_Method", "DELETE"),

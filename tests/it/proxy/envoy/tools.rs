@@ -9,7 +9,7 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::{GatedApi, policy, with_each_front};
+use super::{FrontedApi, policy, with_each_front};
 use crate::{
     database::Database,
     envoy::{Envoy, Front},
@@ -70,7 +70,7 @@ async fn client_output(python: &str, envoy: &Envoy) -> String {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_model_reads_that_a_call_waits_for_an_approval() {
-    let api = GatedApi::new().await;
+    let api = FrontedApi::new().await;
     let python = tool("python-tests");
     let mut server = McpServer::start(&python, EXAMPLE).await;
     let envoy = Envoy::start(api.server.address, server.address).await;
@@ -129,7 +129,7 @@ async fn a_client_shows_the_page_of_the_approval_and_repeats_the_call() {
 }
 
 async fn a_call_without_a_client_gets_json_rpc(front: Front) {
-    let api = GatedApi::behind(front).await;
+    let api = FrontedApi::behind(front).await;
     let call = json!({
         "jsonrpc": "2.0",
         "id": "a-1",

@@ -86,13 +86,13 @@ impl Proxy {
 }
 
 /// A server and a backend.
-struct GatedApi {
+struct ForwardAuthApi {
     backend: Backend,
     server: Process,
     alice: Caller,
 }
 
-impl GatedApi {
+impl ForwardAuthApi {
     async fn new() -> (Database, Self) {
         let database = Database::new().await;
         let api = Self::on(&database.url, CONFIG).await;

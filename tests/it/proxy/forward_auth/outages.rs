@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::{CONFIG, DELETE, GatedApi, ProxyKind, with_each_proxy};
+use super::{CONFIG, DELETE, ForwardAuthApi, ProxyKind, with_each_proxy};
 use crate::{database::Database, relay::Relay};
 
 with_each_proxy!(nothing_gated_passes_while_the_authority_fails, a_failed_request_is_not_repeated);
@@ -12,7 +12,7 @@ with_each_proxy!(nothing_gated_passes_while_the_authority_fails, a_failed_reques
 async fn nothing_gated_passes_while_the_authority_fails(kind: ProxyKind) {
     let database = Database::new().await;
     let link = Relay::to_database(&database.url).await;
-    let mut api = GatedApi::on(&link.url, CONFIG).await;
+    let mut api = ForwardAuthApi::on(&link.url, CONFIG).await;
     let proxy = api.proxy(kind, &[]).await;
     api.approve(&proxy, DELETE, &[]).await;
 
@@ -32,7 +32,7 @@ async fn nothing_gated_passes_while_the_authority_fails(kind: ProxyKind) {
 }
 
 async fn a_failed_request_is_not_repeated(kind: ProxyKind) {
-    let (_database, api) = GatedApi::new().await;
+    let (_database, api) = ForwardAuthApi::new().await;
     let two_backends = match kind {
         ProxyKind::Nginx => "127.0.0.1:8081; server 127.0.0.1:8081",
         ProxyKind::Caddy => "127.0.0.1:8081 127.0.0.1:8081",
@@ -51,7 +51,7 @@ async fn a_failed_request_is_not_repeated(kind: ProxyKind) {
 #[tokio::test]
 #[ignore = "needs nginx and Caddy"]
 async fn nginx_recovers_a_lost_allow_response_from_the_next_server() {
-    let (database, api) = GatedApi::new().await;
+    let (database, api) = ForwardAuthApi::new().await;
     api.approve(&api.proxy(ProxyKind::Nginx, &[]).await, DELETE, &[]).await;
     let first = Relay::new(api.server.address, Duration::ZERO).await;
     first.pause(true);

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{DELETE, GatedApi, ProxyKind, with_each_proxy};
+use super::{DELETE, ForwardAuthApi, ProxyKind, with_each_proxy};
 use crate::{database::Database, documents::section, edit::Edit, port::unused_address};
 
 with_each_proxy!(
@@ -14,7 +14,7 @@ with_each_proxy!(
 );
 
 async fn an_approved_request_passes_once(kind: ProxyKind) {
-    let (_database, api) = GatedApi::new().await;
+    let (_database, api) = ForwardAuthApi::new().await;
     let proxy = api.proxy(kind, &[]).await;
     let line = "DELETE /workspaces/w1?note=a%20b";
     let held = proxy.send(line, &[], "").await;
@@ -55,7 +55,7 @@ async fn an_approved_request_passes_once(kind: ProxyKind) {
 }
 
 async fn client_cannot_impersonate_the_proxy(kind: ProxyKind) {
-    let (_database, api) = GatedApi::new().await;
+    let (_database, api) = ForwardAuthApi::new().await;
     let proxy = api.proxy(kind, &[]).await;
     let own = [
         ("x-forwarded-method", "GET"),
@@ -83,7 +83,7 @@ async fn client_cannot_impersonate_the_proxy(kind: ProxyKind) {
 }
 
 async fn no_unseen_body_reaches_a_gated_route(kind: ProxyKind) {
-    let (_database, api) = GatedApi::new().await;
+    let (_database, api) = ForwardAuthApi::new().await;
     let proxy = api.proxy(kind, &[]).await;
     assert_eq!(proxy.send("POST /uploads", &[], "a=1").await.status, 200);
     assert_eq!(api.backend.last().body(), "a=1");
@@ -106,14 +106,14 @@ async fn no_unseen_body_reaches_a_gated_route(kind: ProxyKind) {
 }
 
 async fn large_upload_passes(kind: ProxyKind) {
-    let (_database, api) = GatedApi::new().await;
+    let (_database, api) = ForwardAuthApi::new().await;
     let upload = "x".repeat(2 << 20);
     let answer = api.proxy(kind, &[]).await.send("POST /uploads", &[], &upload).await;
     assert_eq!((answer.status, api.backend.last().body().len()), (200, upload.len()));
 }
 
 async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
-    let (_database, api) = GatedApi::new().await;
+    let (_database, api) = ForwardAuthApi::new().await;
     let proxy = api.proxy(kind, &[("/check/api", "/check/files")]).await;
     let id = api.approve(&proxy, "DELETE /workspaces/w1?backend=other", &[]).await;
     let approval = api.alice.get(&id).await.expect("the approval");
@@ -133,7 +133,8 @@ async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
 #[ignore = "needs nginx and Caddy"]
 async fn documented_sign_in_server_names_the_user() {
     let database = Database::new().await;
-    let api = GatedApi::on(&database.url, "[proxy]\non_behalf_of = \"header:x-user\"\n").await;
+    let api =
+        ForwardAuthApi::on(&database.url, "[proxy]\non_behalf_of = \"header:x-user\"\n").await;
     let gate = unused_address();
     let sign_in = unused_address();
     let section = section("nginx");

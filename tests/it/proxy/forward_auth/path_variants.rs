@@ -1,6 +1,6 @@
 //! nginx and Caddy decode paths for their own routing, but must report them as they were sent.
 
-use super::{DELETE, GatedApi, ProxyKind, with_each_proxy};
+use super::{DELETE, ForwardAuthApi, ProxyKind, with_each_proxy};
 
 with_each_proxy!(
     escapes_pass_except_on_the_way_to_a_gated_route,
@@ -9,7 +9,7 @@ with_each_proxy!(
 );
 
 async fn two_headers_differ_from_one_with_a_comma(kind: ProxyKind) {
-    let (_database, api) = GatedApi::new().await;
+    let (_database, api) = ForwardAuthApi::new().await;
     let proxy = api.proxy(kind, &[]).await;
     let one = [("x-only", "a,b")];
     let two = [("x-only", "a"), ("x-only", "b")];
@@ -19,7 +19,7 @@ async fn two_headers_differ_from_one_with_a_comma(kind: ProxyKind) {
 }
 
 async fn stop_refuses_a_path_variant_of_its_workspace(kind: ProxyKind) {
-    let (_database, api) = GatedApi::new().await;
+    let (_database, api) = ForwardAuthApi::new().await;
     let proxy = api.proxy(kind, &[]).await;
     api.approve(&proxy, DELETE, &[]).await;
     api.alice.stop("w1", "").await.expect("stopped");
@@ -27,7 +27,7 @@ async fn stop_refuses_a_path_variant_of_its_workspace(kind: ProxyKind) {
 }
 
 async fn escapes_pass_except_on_the_way_to_a_gated_route(kind: ProxyKind) {
-    let (_database, api) = GatedApi::new().await;
+    let (_database, api) = ForwardAuthApi::new().await;
     let proxy = api.proxy(kind, &[]).await;
     api.approve(&proxy, DELETE, &[]).await;
     for line in [

@@ -5,7 +5,7 @@ use reqwest::{Certificate, Client, Identity};
 use serde_json::Value;
 use tokio::net::TcpStream;
 
-use super::{GatedApi, policy};
+use super::{ForwardAuthApi, policy};
 use crate::{
     certificates::Authority,
     database::Database,
@@ -25,7 +25,7 @@ const CHECK: [(&str, &str); 6] = [
 const USERS: &str = "[proxy]\non_behalf_of = \"header:x-user\"\n";
 
 /// Sends [`CHECK`] with some headers replaced or added.
-async fn check(api: &GatedApi, changed: &[(&str, &str)]) -> Answer {
+async fn check(api: &ForwardAuthApi, changed: &[(&str, &str)]) -> Answer {
     let kept = CHECK.iter().filter(|(name, _)| changed.iter().all(|(other, _)| name != other));
     let headers: Vec<_> = kept.chain(changed).copied().collect();
     let connection = TcpStream::connect(api.server.address).await.expect("a server");
@@ -35,7 +35,7 @@ async fn check(api: &GatedApi, changed: &[(&str, &str)]) -> Answer {
 #[tokio::test]
 async fn only_a_proxy_may_ask_and_every_error_is_403() {
     let database = Database::new().await;
-    let api = GatedApi::on(&database.url, USERS).await;
+    let api = ForwardAuthApi::on(&database.url, USERS).await;
     api.alice.approve(&check(&api, &[]).await.id()).await;
     for (changed, expected) in [
         (&[("authorization", "")][..], "403 unavailable"),
@@ -59,7 +59,7 @@ async fn only_a_proxy_may_ask_and_every_error_is_403() {
 #[tokio::test]
 async fn request_id_replays_the_allow_response_only_for_the_same_request() {
     let database = Database::new().await;
-    let api = GatedApi::on(&database.url, &format!("{USERS}request_id = \"x-hop\"\n")).await;
+    let api = ForwardAuthApi::on(&database.url, &format!("{USERS}request_id = \"x-hop\"\n")).await;
     api.alice.approve(&check(&api, &[("x-hop", "1")]).await.id()).await;
     for (changed, expected) in [
         (&[("x-hop", "2")][..], "200"),

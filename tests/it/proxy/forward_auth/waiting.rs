@@ -2,11 +2,11 @@
 
 use nix::sys::signal::Signal;
 
-use super::{DELETE, GatedApi, ProxyKind, policy, with_each_proxy};
+use super::{DELETE, ForwardAuthApi, ProxyKind, policy, with_each_proxy};
 use crate::{edit::Edit, metrics::until_waiting};
 
 async fn waiter_passes_once_and_only_while_its_client_is_connected(kind: ProxyKind) {
-    let (_database, mut api) = GatedApi::new().await;
+    let (_database, mut api) = ForwardAuthApi::new().await;
     let admin = api.server.admin().await;
     let route = "request = \"DELETE /workspaces/{workspace_id}\"\n";
     api.server

@@ -9,7 +9,7 @@ use approval_client::proto::{
 };
 use nix::sys::signal::Signal;
 
-use super::GatedApi;
+use super::GrpcApi;
 use crate::{
     documents::read,
     envoy::etcd_descriptors,
@@ -19,12 +19,12 @@ use crate::{
 
 const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
 
-async fn gated_api() -> GatedApi {
-    GatedApi::new("etcd", &read("examples/envoy/etcd.toml"), &etcd_descriptors()).await
+async fn gated_api() -> GrpcApi {
+    GrpcApi::new("etcd", &read("examples/envoy/etcd.toml"), &etcd_descriptors()).await
 }
 
 /// Checks a call whose message has only a short `key`. The body is sent even if it is `Unread`.
-async fn check(api: &GatedApi, path: &str, key: &str, extent: BodyExtent) -> Answer {
+async fn check(api: &GrpcApi, path: &str, key: &str, extent: BodyExtent) -> Answer {
     let length = key.len() as u8;
     let request = CheckHttpRequestRequest {
         backend: "etcd".to_owned(),
@@ -124,7 +124,7 @@ async fn method_that_the_descriptors_lack_is_unimplemented() {
         descriptors = 'etcd.binpb'
         routes = [{ request = 'POST /{rest...}', action = 'secret_write', workspace_id = 'etcd' }]
 ";
-    let api = GatedApi::new("etcd", policy, &etcd_descriptors()).await;
+    let api = GrpcApi::new("etcd", policy, &etcd_descriptors()).await;
     let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
     let response = format!("{:?}", check(&api, reflection, "", Unread).await);
     assert!(response.contains(r#""grpc-status", value: b"12""#), "{response}");

@@ -8,7 +8,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-use super::{GatedApi, passed, shows};
+use super::{GrpcApi, passed, shows};
 use crate::{
     documents::read,
     envoy::{Envoy, etcd_descriptors},
@@ -25,7 +25,7 @@ struct Etcd {
 }
 
 impl Etcd {
-    async fn start() -> (Self, GatedApi) {
+    async fn start() -> (Self, GrpcApi) {
         let etcdctl = tool("etcdctl");
         let dir = tempfile::tempdir().expect("a directory");
         let address = unused_address();
@@ -36,7 +36,7 @@ impl Etcd {
         command.args(["--listen-peer-urls", &peers]);
         let child = listening(&mut command, address).await;
         let api =
-            GatedApi::new("etcd", &read("examples/envoy/etcd.toml"), &etcd_descriptors()).await;
+            GrpcApi::new("etcd", &read("examples/envoy/etcd.toml"), &etcd_descriptors()).await;
         (Self { address, etcdctl, _child: child, _dir: dir }, api)
     }
 
@@ -47,7 +47,7 @@ impl Etcd {
         command
     }
 
-    async fn assert_gated(&self, api: &GatedApi, proxy: SocketAddr) {
+    async fn assert_gated(&self, api: &GrpcApi, proxy: SocketAddr) {
         let etcdctl = async |line: &str| run(self.command(proxy, line)).await;
         passed(run(self.command(self.address, "put /prod/a 1")).await);
         for line in ["put /prod/b 2", "put /lock 3"] {

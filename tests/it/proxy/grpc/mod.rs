@@ -18,13 +18,13 @@ mod etcd;
 mod temporal;
 
 /// An authority with one gRPC backend.
-struct GatedApi {
+struct GrpcApi {
     backend: &'static str,
     server: Process,
     alice: Caller,
 }
 
-impl GatedApi {
+impl GrpcApi {
     /// `policy` is appended to that of the tests, and names the descriptors as `BACKEND.binpb`.
     async fn new(backend: &'static str, policy: &str, descriptors: &[u8]) -> Self {
         let database = Database::new().await;

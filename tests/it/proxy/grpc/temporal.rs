@@ -4,7 +4,7 @@ use std::{fs, net::SocketAddr, process::Stdio};
 
 use tokio::process::Command;
 
-use super::{GatedApi, passed, shows};
+use super::{GrpcApi, passed, shows};
 use crate::{
     edit::Edit,
     poll::eventually,
@@ -52,7 +52,7 @@ async fn cancellation_is_held_with_its_id_and_runs_once_despite_a_new_request_id
     draft.arg(address.to_string()).current_dir(dir.path());
     let policy = reviewed(&passed(run(draft).await));
     let descriptors = fs::read(dir.path().join("temporal.binpb")).expect("saved");
-    let api = GatedApi::new("temporal", &policy, &descriptors).await;
+    let api = GrpcApi::new("temporal", &policy, &descriptors).await;
     let proxy = api.proxy(address).await;
     let workflow = async |line: &str| temporal(proxy.address, &format!("workflow {line}")).await;
 

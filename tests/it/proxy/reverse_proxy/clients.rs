@@ -61,7 +61,7 @@ async fn prints_the_hold_and_then_passes(command: impl Fn(SocketAddr) -> Command
     let key = home.path().join("key");
     std::fs::write(&key, "k".repeat(32)).unwrap();
     let config = format!("[proxy]\nredaction_key_file = {key:?}\n");
-    let api = GatedApi::with(&(policy_text() + POLICY), &config).await;
+    let api = ReverseProxyApi::with(&(policy_text() + POLICY), &config).await;
     let (backend, _serving) = backend().await;
     let proxy = api.proxy_to(backend, &["--user", "agent"]).await;
     let run = async || {
@@ -118,7 +118,7 @@ async fn vault_cli_prints_why_a_deletion_is_held() {
 
 #[tokio::test]
 async fn npm_gets_an_id_that_it_prints_and_that_approvers_can_use() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     let head = "HTTP/1.1\r\nhost: api\r\nuser-agent: npm/11.19.1\r\nconnection: close\r\n\r\n";
     let response =

@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
-use super::{DELETE, GatedApi};
+use super::{DELETE, ReverseProxyApi};
 use crate::{
     metrics::until_waiting, program::approvalctl, raw_http::send, reverse_proxy::ReverseProxy,
     server::until,
@@ -32,7 +32,7 @@ impl Files {
         self.0.path().join(name).display().to_string()
     }
 
-    async fn proxy(&self, api: &GatedApi) -> ReverseProxy {
+    async fn proxy(&self, api: &ReverseProxyApi) -> ReverseProxy {
         let headers = self.path("headers");
         let token = self.path("token");
         let arguments =
@@ -43,7 +43,7 @@ impl Files {
 
 #[tokio::test]
 async fn only_the_backend_gets_its_credential() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let files = Files::new();
     let mut proxy = files.proxy(&api).await;
     let own = [
@@ -76,7 +76,7 @@ async fn only_the_backend_gets_its_credential() {
 
 #[tokio::test]
 async fn request_without_the_client_token_gets_401_and_is_not_checked() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let files = Files::new();
     let proxy = files.proxy(&api).await;
     let basic = |pair: &str| format!("Basic {}", STANDARD.encode(pair));
@@ -106,7 +106,7 @@ async fn request_without_the_client_token_gets_401_and_is_not_checked() {
 
 #[tokio::test]
 async fn sighup_reloads_both_files_also_for_waiting_requests() {
-    let mut api = GatedApi::new().await;
+    let mut api = ReverseProxyApi::new().await;
     let files = Files::new();
     let admin = api.server.admin().await;
     let mut proxy = files.proxy(&api).await;

@@ -3,7 +3,7 @@
 use approval_client::proto;
 use tokio::{io::AsyncWriteExt, net::TcpListener};
 
-use super::{DELETE, GatedApi, RawBackend, read_to_close, read_until, request};
+use super::{DELETE, RawBackend, ReverseProxyApi, read_to_close, read_until, request};
 use crate::proxy::envoy::HELD;
 
 /// The most that the proxy sends to the authority.
@@ -17,7 +17,7 @@ fn chunks(body: &str) -> String {
 
 #[tokio::test]
 async fn path_is_kept_and_only_hop_by_hop_and_host_headers_are_changed() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     for target in ["/files/a%20b/%7e%2b~+(1)/c/?b=%2f&a='", "/files/a?"] {
         let headers = [
@@ -53,7 +53,7 @@ async fn path_is_kept_and_only_hop_by_hop_and_host_headers_are_changed() {
 /// Otherwise a client could have a header approved, and then keep it from the backend.
 #[tokio::test]
 async fn authority_sees_the_headers_and_the_host_that_the_backend_gets() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let hosts = ["--user", "agent", "--keep-host", "api", "--keep-host", "other"];
     let proxy = api.proxy_to(api.backend.address, &hosts).await;
     let dry_run = ("x-dry-run", "true");
@@ -72,7 +72,7 @@ async fn authority_sees_the_headers_and_the_host_that_the_backend_gets() {
 
 #[tokio::test]
 async fn client_can_choose_only_among_the_kept_hosts() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     let held = proxy.send("DELETE http://other/workspaces/w1", &[], "").await;
     api.alice.approve(&held.id()).await;
@@ -99,7 +99,7 @@ async fn client_can_choose_only_among_the_kept_hosts() {
 /// A backend that does not read a body would take it for the next request on its connection.
 #[tokio::test]
 async fn connection_is_closed_after_a_body_unless_the_backend_reads_bodies() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let put = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 4\r\n\r\ntext";
     for option in [&[][..], &["--backend-reads-bodies"]] {
@@ -122,7 +122,7 @@ async fn connection_is_closed_after_a_body_unless_the_backend_reads_bodies() {
 
 #[tokio::test]
 async fn tunnels_and_ambiguous_requests_are_refused() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     for (line, headers, body) in [
         ("CONNECT api:443", &[][..], ""),
@@ -145,7 +145,7 @@ async fn tunnels_and_ambiguous_requests_are_refused() {
 
 #[tokio::test]
 async fn gated_body_must_be_complete_and_other_uploads_are_streamed() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     let longest = "x".repeat(CHECKED_BYTES);
     let held = proxy.send(DELETE, &[CHUNKED], &chunks(&longest)).await;
@@ -184,7 +184,7 @@ async fn gated_body_must_be_complete_and_other_uploads_are_streamed() {
 
 #[tokio::test]
 async fn upload_and_response_flow_before_they_end() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let proxy = api.proxy_to(backend.local_addr().expect("a port"), &["--user", "agent"]).await;
     let head = "PUT /files/a HTTP/1.1\r\nhost: api\r\nexpect: 100-continue\r\n";
@@ -206,7 +206,7 @@ async fn upload_and_response_flow_before_they_end() {
 
 #[tokio::test]
 async fn result_is_reported_by_status_and_nothing_is_sent_twice() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     for (workspace, status, result) in [
         ("204", 204, proto::OperationResult::Succeeded),

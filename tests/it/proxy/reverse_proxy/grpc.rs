@@ -25,7 +25,7 @@ use tonic::{
 use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 
-use super::{GatedApi, RawBackend, http2::Http2};
+use super::{RawBackend, ReverseProxyApi, http2::Http2};
 use crate::{
     certificates::Authority, metrics::until_waiting, reverse_proxy::ReverseProxy,
     server::policy_text,
@@ -169,7 +169,7 @@ impl Client {
     }
 
     /// Makes a call that is held, and approves it.
-    async fn approve(&self, api: &GatedApi, method: &'static str, message: &str) -> String {
+    async fn approve(&self, api: &ReverseProxyApi, method: &'static str, message: &str) -> String {
         let held = self.call(method, message).await.expect_err("held");
         assert_eq!(held.code(), Code::FailedPrecondition, "{held:?}");
         let about = held.get_details_error_info().expect("details");
@@ -177,12 +177,12 @@ impl Client {
     }
 }
 
-async fn gated_api() -> GatedApi {
-    GatedApi::with(&(policy_text() + ROUTES), "").await
+async fn gated_api() -> ReverseProxyApi {
+    ReverseProxyApi::with(&(policy_text() + ROUTES), "").await
 }
 
 /// With a backend, a proxy and a client that use no TLS.
-async fn cleartext() -> (GatedApi, Echo, ReverseProxy, Client) {
+async fn cleartext() -> (ReverseProxyApi, Echo, ReverseProxy, Client) {
     let api = gated_api().await;
     let backend = Echo::start(None);
     let proxy = api.proxy_to(backend.address, &["--user", "agent"]).await;

@@ -15,7 +15,7 @@ use tokio::{
 };
 use tonic::codegen::Bytes;
 
-use super::{DELETE, GatedApi, RawBackend};
+use super::{DELETE, RawBackend, ReverseProxyApi};
 use crate::{reverse_proxy::ReverseProxy, server::until};
 
 /// A client that sends whatever a test says, with the `:authority` `api`.
@@ -70,7 +70,7 @@ impl Http2 {
 
 #[tokio::test]
 async fn approved_request_runs_once_with_exactly_its_body() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     let client = Http2::connect(&proxy).await;
     let held = client.send(DELETE, &[], b"one").await;
@@ -101,7 +101,7 @@ async fn approved_request_runs_once_with_exactly_its_body() {
 
 #[tokio::test]
 async fn authority_follows_the_rule_for_host_and_headers_get_their_http1_form() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let fixed = api.proxy().await;
     let to = api.backend.address;
     Http2::connect(&fixed).await.send("GET http://other/", &[("host", "third")], b"").await;
@@ -135,7 +135,7 @@ async fn authority_follows_the_rule_for_host_and_headers_get_their_http1_form() 
 
 #[tokio::test]
 async fn body_of_a_reset_stream_is_never_complete() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let mut proxy = api.proxy().await;
     let client = Http2::connect(&proxy).await;
     for reason in [Reason::CANCEL, Reason::NO_ERROR] {
@@ -152,7 +152,7 @@ async fn body_of_a_reset_stream_is_never_complete() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn streams_and_headers_are_limited_and_http1_clients_still_pass() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     let client = Http2::connect(&proxy).await;
     assert_eq!(client.send("GET /", &[], b"").await.status(), 200);
@@ -179,7 +179,7 @@ async fn streams_and_headers_are_limited_and_http1_clients_still_pass() {
 
 #[tokio::test]
 async fn to_http2_sends_all_requests_over_one_connection() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let arguments = ["--user", "agent", "--to-http2", "--keep-host", "api"];
     let proxy = api.proxy_to(backend.address(), &arguments).await;
@@ -221,7 +221,7 @@ async fn respond_after_goaway(backend: &RawBackend, count: usize) -> Vec<SendStr
 
 #[tokio::test]
 async fn open_streams_finish_after_goaway_and_later_requests_get_a_new_connection() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let proxy = api.proxy_to(backend.address(), &["--user", "agent", "--to-http2"]).await;
     let client = Http2::connect(&proxy).await;
@@ -256,7 +256,7 @@ async fn get(client: &Http2, number: usize) -> RecvStream {
 #[tokio::test]
 async fn approved_request_is_not_sent_again_after_goaway() {
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let proxy = api.proxy_to(backend.address(), &["--user", "agent", "--to-http2"]).await;
     // With 0, the backend claims that it has not processed the request, which invites a retry.

@@ -12,7 +12,7 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-use super::{DELETE, GatedApi, RawBackend, read_to_close, read_until, request};
+use super::{DELETE, RawBackend, ReverseProxyApi, read_to_close, read_until, request};
 use crate::{
     certificates::Authority,
     metrics::{get, numbers},
@@ -25,7 +25,7 @@ use crate::{
 
 #[tokio::test]
 async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let authority = Authority::new("servers");
     let dir = tempfile::tempdir().expect("a directory");
     let certified = authority.certify(&["localhost"]);
@@ -63,7 +63,7 @@ async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
 
 #[tokio::test]
 async fn nothing_passes_with_a_refused_token_until_its_file_is_replaced() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let mut proxy = api.proxy().await;
     let token = proxy.dir.path().join("token");
     std::fs::write(&token, "revoked").unwrap();
@@ -81,7 +81,7 @@ async fn nothing_passes_with_a_refused_token_until_its_file_is_replaced() {
 
 #[tokio::test]
 async fn shutdown_waits_for_open_requests_and_for_the_result_of_an_abandoned_one() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = backend.local_addr().expect("an address");
     let mut proxy = api.proxy_to(address, &["--user", "agent"]).await;
@@ -111,7 +111,7 @@ async fn shutdown_waits_for_open_requests_and_for_the_result_of_an_abandoned_one
 
 #[tokio::test]
 async fn shutdown_ends_streams_and_reports_unanswered_requests_after_the_grace_period() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let arguments = ["--user", "agent", "--drain-grace", "100ms"];
     let mut proxy = api.proxy_to(backend.address(), &arguments).await;
@@ -130,7 +130,7 @@ async fn shutdown_ends_streams_and_reports_unanswered_requests_after_the_grace_p
 
 #[tokio::test]
 async fn requests_are_logged_and_counted_and_sighup_does_not_end_the_proxy() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let arguments = ["--user", "agent", "--admin-listen", "127.0.0.1:0", "--drain-grace", "1h"];
     let mut proxy = api.proxy_to(backend.address(), &arguments).await;

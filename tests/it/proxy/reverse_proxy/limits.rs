@@ -3,12 +3,14 @@
 use approval_client::proto::ApprovalState;
 use tokio::{io::AsyncWriteExt, process::Command, task::JoinSet};
 
-use super::{DELETE, GatedApi, RawBackend, http2::Http2, read_to_close, read_until, request};
+use super::{
+    DELETE, RawBackend, ReverseProxyApi, http2::Http2, read_to_close, read_until, request,
+};
 use crate::{poll::eventually, reverse_proxy::ReverseProxy};
 
 const UPLOAD: &str = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 250000\r\n\r\n";
 
-async fn proxy_with_few_files(api: &GatedApi, backend: &RawBackend) -> ReverseProxy {
+async fn proxy_with_few_files(api: &ReverseProxyApi, backend: &RawBackend) -> ReverseProxy {
     // This leaves room for 16 connections and 8 requests.
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh"]);
@@ -20,7 +22,7 @@ async fn proxy_with_few_files(api: &GatedApi, backend: &RawBackend) -> ReversePr
 
 #[tokio::test]
 async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let proxy = proxy_with_few_files(&api, &backend).await;
     let mut client = proxy.open(&request("GET /events")).await;
@@ -48,7 +50,7 @@ async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
 
 #[tokio::test]
 async fn large_bodies_share_a_memory_limit_that_small_ones_do_not_need() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     let unfinished = UPLOAD.to_owned() + &"x".repeat(249_999);
     let mut uploads = JoinSet::new();
@@ -70,7 +72,7 @@ async fn large_bodies_share_a_memory_limit_that_small_ones_do_not_need() {
 
 #[tokio::test]
 async fn approval_is_not_spent_without_room_for_a_connection_to_the_backend() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let id =
         api.approve(&api.proxy_to(backend.address(), &["--user", "agent"]).await, DELETE).await;
@@ -86,7 +88,7 @@ async fn approval_is_not_spent_without_room_for_a_connection_to_the_backend() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn unread_http2_response_ends_but_an_idle_one_stays() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let proxy = api.proxy_to(backend.address(), &["--user", "agent"]).await;
     let open = async || {
@@ -107,7 +109,7 @@ async fn unread_http2_response_ends_but_an_idle_one_stays() {
 
 #[tokio::test]
 async fn header_that_changes_with_each_attempt_opens_only_five_requests() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     let attempt =
         async |number: u8| proxy.send(DELETE, &[("X-Attempt", &number.to_string())], "").await;

@@ -115,14 +115,14 @@ async fn read_to_close(connection: &mut TcpStream) -> String {
 }
 
 /// An authority without `proxy.on_behalf_of`, and a backend.
-struct GatedApi {
+struct ReverseProxyApi {
     server: Process,
     backend: Backend,
     alice: Caller,
     database: Database,
 }
 
-impl GatedApi {
+impl ReverseProxyApi {
     async fn new() -> Self {
         Self::with(&(policy_text() + ROUTES), "").await
     }

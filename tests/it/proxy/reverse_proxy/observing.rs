@@ -1,6 +1,6 @@
 //! The proxy and `wait` in front of a backend that is only observed.
 
-use super::{DELETE, GatedApi};
+use super::{DELETE, ReverseProxyApi};
 use crate::{metrics::until_waiting, server::policy_text};
 
 const OBSERVED: &str = r#"
@@ -20,7 +20,7 @@ action = "delete_workspace"
 
 #[tokio::test]
 async fn only_enforced_routes_wait_and_nothing_passes_without_the_authority() {
-    let mut api = GatedApi::with(&(policy_text() + OBSERVED), "").await;
+    let mut api = ReverseProxyApi::with(&(policy_text() + OBSERVED), "").await;
     let admin = api.server.admin().await;
     let proxy = api.proxy().await;
     let headers = [("content-type", "application/octet-stream"), ("x-approval-id", "forged")];
@@ -47,7 +47,7 @@ async fn only_enforced_routes_wait_and_nothing_passes_without_the_authority() {
 
 #[tokio::test]
 async fn stop_refuses_observed_requests_in_either_case() {
-    let api = GatedApi::with(&(policy_text() + OBSERVED), "").await;
+    let api = ReverseProxyApi::with(&(policy_text() + OBSERVED), "").await;
     let proxy = api.proxy().await;
     api.server.caller("admin").await.put_workspace("Acme", "").await.expect("a workspace");
     api.alice.stop("Acme", "").await.expect("stopped");

@@ -7,7 +7,7 @@ use approval_runtime::tls;
 use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 
-use super::{DELETE, GatedApi, ROUTES, RawBackend, read_until};
+use super::{DELETE, ROUTES, RawBackend, ReverseProxyApi, read_until};
 use crate::{
     certificates::Authority,
     database::Database,
@@ -24,7 +24,7 @@ use crate::{
 const KEY: (&str, &str) = ("idempotency-key", "k1");
 
 /// A proxy whose checks pass through a relay.
-async fn relayed(api: &GatedApi) -> (ReverseProxy, Relay) {
+async fn relayed(api: &ReverseProxyApi) -> (ReverseProxy, Relay) {
     let relay = Relay::new(api.server.address, Default::default()).await;
     let to = format!("http://{}", api.backend.address);
     let arguments = ["--backend", "api", "--to", &to, "--user", "agent"];
@@ -33,7 +33,7 @@ async fn relayed(api: &GatedApi) -> (ReverseProxy, Relay) {
 
 /// Sends an approved request, and returns when the relay holds back the response to its check.
 async fn consume(
-    api: &GatedApi,
+    api: &ReverseProxyApi,
     (proxy, relay): &(ReverseProxy, Relay),
     ending: &str,
 ) -> (TcpStream, String) {
@@ -47,7 +47,7 @@ async fn consume(
     (client, id)
 }
 
-async fn assert_not_sent(api: &GatedApi, id: &str) {
+async fn assert_not_sent(api: &ReverseProxyApi, id: &str) {
     assert_eq!(api.alice.until_reported(id).await, proto::OperationResult::Failed);
     let notes = "SELECT count(*) FROM approval_authority.events WHERE note LIKE 'not sent: %'";
     assert_eq!(api.database.count(&format!("{notes} AND approval_id = '{id}'")).await, 1);
@@ -55,7 +55,7 @@ async fn assert_not_sent(api: &GatedApi, id: &str) {
 
 #[tokio::test]
 async fn approval_that_is_consumed_as_its_client_disconnects_is_reported_as_not_sent() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let mut relayed = relayed(&api).await;
     for ending in ["\r\n", "\r\n\r\n"] {
         let (mut client, id) = consume(&api, &relayed, ending).await;
@@ -69,7 +69,7 @@ async fn approval_that_is_consumed_as_its_client_disconnects_is_reported_as_not_
 
 #[tokio::test]
 async fn check_is_retried_after_a_lost_response_and_the_request_runs_at_most_once() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let mut relayed = relayed(&api).await;
     let (mut client, id) = consume(&api, &relayed, "x-request-id: 1\r\n\r\n").await;
     relayed.1.cut();
@@ -97,7 +97,7 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
     let admin = server.admin().await;
     let backend = Backend::start(None).await;
     let alice = server.caller("alice").await;
-    let api = GatedApi { server, backend, alice, database };
+    let api = ReverseProxyApi { server, backend, alice, database };
     let relayed = relayed(&api).await;
     let unknown = async || numbers(admin).await["approval_authority_unknown_outcomes_total"];
     let recover_after = async |earlier: f64| {
@@ -134,7 +134,7 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
 
 #[tokio::test]
 async fn untrusted_certificate_is_reported_as_not_sent() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let dir = tempfile::tempdir().expect("a directory");
     let certified = Authority::new("servers").certify(&["localhost"]);
     let config = tls::server(certified.cert.as_bytes(), certified.key.as_bytes(), None);
@@ -153,7 +153,7 @@ async fn untrusted_certificate_is_reported_as_not_sent() {
 
 #[tokio::test]
 async fn refused_connection_is_reported_as_not_sent_unless_another_request_can_pass() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let arguments = ["--user", "agent", "--admin-listen", "127.0.0.1:0"];
     let mut proxy = api.proxy_to(unused_address(), &arguments).await;
     let admin = admin_of(&mut proxy.log).await;
@@ -175,7 +175,7 @@ async fn refused_connection_is_reported_as_not_sent_unless_another_request_can_p
 
 #[tokio::test]
 async fn refused_duplicate_does_not_hide_the_success_of_the_request_with_its_key() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let proxy = api.proxy_to(backend.address(), &["--user", "agent"]).await;
     let line = "DELETE /idempotent/w1";
@@ -198,7 +198,7 @@ async fn refused_duplicate_does_not_hide_the_success_of_the_request_with_its_key
 
 #[tokio::test]
 async fn success_reads_as_the_backends_answer_and_a_location_around_the_proxy_is_logged() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let backend = RawBackend::start().await;
     let mut proxy = api.proxy_to(backend.address(), &["--user", "agent"]).await;
     let id = api.approve(&proxy, DELETE).await;
@@ -223,7 +223,7 @@ async fn tool_call_never_succeeds_by_its_http_status() {
         tool = "wipe"
         action = "delete_workspace"
         workspace_id = "w1""#;
-    let api = GatedApi::with(&(policy_text() + tools + "\n"), "").await;
+    let api = ReverseProxyApi::with(&(policy_text() + tools + "\n"), "").await;
     let backend = RawBackend::start().await;
     let proxy = api.proxy_to(backend.address(), &["--user", "agent"]).await;
     let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"wipe"}}"#;
@@ -256,7 +256,7 @@ async fn tool_call_never_succeeds_by_its_http_status() {
 
 #[tokio::test]
 async fn retry_after_a_502_is_told_only_that_this_attempt_did_not_run() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     let line = "DELETE /workspaces/502";
     api.approve(&proxy, line).await;
@@ -270,7 +270,7 @@ async fn retry_after_a_502_is_told_only_that_this_attempt_did_not_run() {
 #[tokio::test]
 async fn connect_stream_and_cancelled_call_have_an_unknown_result() {
     use proto::OperationResult::{Failed, Succeeded, Unknown};
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy().await;
     for (content_type, status, expected) in [
         ("application/connect+proto", 200, Unknown),

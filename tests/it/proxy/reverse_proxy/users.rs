@@ -1,6 +1,6 @@
 //! `--user` and `--user-header`.
 
-use super::{DELETE, GatedApi, ROUTES};
+use super::{DELETE, ROUTES, ReverseProxyApi};
 use crate::{program::approvalctl, proxy::envoy::HELD, server::policy_text};
 
 /// Its name sounds secret, and the authority has no redaction key.
@@ -9,7 +9,7 @@ const HEADER: &str = "x-auth-request-user";
 #[tokio::test]
 async fn client_cannot_choose_another_user_than_the_fixed_one() {
     let config = "[proxy]\non_behalf_of = \"header:x-user\"\n";
-    let api = GatedApi::with(&(policy_text() + ROUTES), config).await;
+    let api = ReverseProxyApi::with(&(policy_text() + ROUTES), config).await;
     let proxy = api.proxy().await;
     let held = proxy.send(DELETE, &[("x-user", "admin")], "").await;
     assert_eq!(api.alice.get(&held.id()).await.unwrap().on_behalf_of, "agent");
@@ -29,7 +29,7 @@ async fn client_cannot_choose_another_user_than_the_fixed_one() {
 
 #[tokio::test]
 async fn approval_belongs_to_the_user_in_the_header() {
-    let api = GatedApi::new().await;
+    let api = ReverseProxyApi::new().await;
     let proxy = api.proxy_to(api.backend.address, &["--user-header", HEADER]).await;
     let sam = (HEADER, "sam");
     let kim = (HEADER, "kim");
@@ -84,7 +84,7 @@ async fn hash_of_a_secret_differs_between_senders_but_a_denial_covers_all() {
         request = 'PUT /{workspace_id}'
         action = 'secret_write'
 ";
-    let api = GatedApi::with(&(crate::server::policy_text() + route), &config).await;
+    let api = ReverseProxyApi::with(&(crate::server::policy_text() + route), &config).await;
     let send = async |user| {
         let proxy = api.proxy_to(api.backend.address, &["--user", user]).await;
         proxy

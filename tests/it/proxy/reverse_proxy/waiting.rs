@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{DELETE, GatedApi, read_to_close, request};
+use super::{DELETE, ReverseProxyApi, read_to_close, request};
 use crate::{
     certificates::{Authority, ending_in},
     envoy::{Envoy, Front},
@@ -62,8 +62,8 @@ const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n\
     [limits]\ncalls_per_principal = 8\n";
 
 /// A gated API, and the address of its metrics.
-async fn gated_api() -> (GatedApi, SocketAddr) {
-    let mut api = GatedApi::with(&(policy_text() + ROUTES), CONFIG).await;
+async fn gated_api() -> (ReverseProxyApi, SocketAddr) {
+    let mut api = ReverseProxyApi::with(&(policy_text() + ROUTES), CONFIG).await;
     let admin = api.server.admin().await;
     (api, admin)
 }

@@ -3,7 +3,7 @@
 use nix::sys::signal::Signal;
 use tokio::io::AsyncWriteExt;
 
-use super::{GatedApi, ROUTES, RawBackend, read_to_close, read_until, request};
+use super::{ROUTES, RawBackend, ReverseProxyApi, read_to_close, read_until, request};
 use crate::server::{policy_text, until};
 
 const SOCKET_ROUTE: &str = r#"
@@ -21,15 +21,18 @@ fn switch(protocol: &str) -> String {
     upgrade("HTTP/1.1 101 Switching Protocols", protocol)
 }
 
-async fn gated_api() -> (GatedApi, RawBackend) {
-    (GatedApi::with(&(policy_text() + SOCKET_ROUTE + ROUTES), "").await, RawBackend::start().await)
+async fn gated_api() -> (ReverseProxyApi, RawBackend) {
+    (
+        ReverseProxyApi::with(&(policy_text() + SOCKET_ROUTE + ROUTES), "").await,
+        RawBackend::start().await,
+    )
 }
 
 #[tokio::test]
 async fn websocket_is_tunnelled_until_the_grace_period_ends() {
     let (api, backend) = gated_api().await;
     let observed = policy_text() + "[backends.api]\nmode = \"observe\"\n";
-    for api in [api, GatedApi::with(&observed, "").await] {
+    for api in [api, ReverseProxyApi::with(&observed, "").await] {
         let arguments = ["--user", "agent", "--drain-grace", "100ms"];
         let mut proxy = api.proxy_to(backend.address(), &arguments).await;
         let mut client = proxy.open(&upgrade("GET /socket HTTP/1.1", "WebSocket")).await;
