@@ -16,6 +16,7 @@ mod hook_branch;
 mod hook_install;
 mod hook_session;
 mod identifying;
+mod policy;
 mod printing;
 mod reaching;
 mod reasons;

@@ -1,0 +1,5 @@
+//! The subcommands of `approvalctl policy` that need no server.
+
+mod check;
+mod draft;
+mod explain;
