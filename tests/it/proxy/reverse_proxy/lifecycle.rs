@@ -12,15 +12,17 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-use super::{DELETE, RawBackend, ReverseProxyApi, read_to_close, read_until, request};
+use super::{DELETE, ROUTES, RawBackend, ReverseProxyApi, read_to_close, read_until, request};
 use crate::{
     certificates::Authority,
+    database::Database,
     metrics::{get, numbers},
     poll::eventually,
-    proxy::http_backend::Backend,
+    port::unused_address,
+    proxy::{envoy::HELD, http_backend::Backend},
     raw_http::exchange,
     reverse_proxy::ReverseProxy,
-    server::{admin_of, until},
+    server::{ServerBuilder, admin_of, policy_text, until},
 };
 
 #[tokio::test]
@@ -169,4 +171,30 @@ async fn requests_are_logged_and_counted_and_sighup_does_not_end_the_proxy() {
     proxy.signal(Signal::SIGTERM);
     until(&mut proxy.log, "draining").await;
     assert_eq!((get(admin, "/readyz").await.0, get(admin, "/livez").await.0), (503, 200));
+}
+
+#[tokio::test]
+async fn approval_works_once_across_a_restart_of_the_authority() {
+    let database = Database::new().await;
+    let address = unused_address();
+    let start = || {
+        ServerBuilder::new(&database.url)
+            .policy(&(policy_text() + ROUTES))
+            .settings(&[("SERVER__LISTEN", &address.to_string())])
+            .spawn()
+    };
+    let mut server = start().await;
+    let backend = Backend::start(None).await;
+    let proxy = ReverseProxy::start(address, backend.address).await;
+    let held = proxy.send(DELETE, &[], "").await;
+    server.caller("alice").await.approve(&held.id()).await;
+
+    server.child.kill().await.unwrap();
+    assert_eq!(proxy.send(DELETE, &[], "").await.status, 503);
+    assert_eq!(backend.count(), 0);
+
+    let _restarted = start().await;
+    assert_eq!(proxy.send(DELETE, &[], "").await.status, 200);
+    assert_eq!(proxy.send(DELETE, &[], "").await.outcome(), HELD);
+    assert_eq!(backend.count(), 1);
 }
