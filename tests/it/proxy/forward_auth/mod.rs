@@ -12,7 +12,6 @@ use tokio::{
 use crate::{
     database::Database,
     documents::read,
-    edit::Edit,
     harness::Caller,
     proxy::http_backend::Backend,
     raw_http::{Answer, exchange},
@@ -123,7 +122,7 @@ impl ForwardAuthApi {
             files.iter().map(|file| read(&format!("examples/{name}/{file}"))).collect();
         assert!(edits.iter().all(|(from, _)| texts.concat().contains(from)), "{edits:?}");
         for (file, text) in files.iter().zip(texts) {
-            let text = edits.iter().fold(text, |text, (from, to)| text.must_replace(from, to));
+            let text = edits.iter().fold(text, |text, (from, to)| text.replace(from, to));
             let text = text
                 .replace("listen 127.0.0.1:10000", &format!("listen unix:{socket}"))
                 .replace("bind 127.0.0.1", &format!("bind unix/{socket}"))
