@@ -462,17 +462,17 @@ pub fn write_deployment(dir: &Path, url: &str, more: &str) -> PathBuf {
     let url = toml::Value::from(url);
     let config = format!(
         r#"
-        [server]
-        listen = "127.0.0.1:0"
-        [admin]
-        listen = "127.0.0.1:0"
-        [database]
-        url = {url}
-        [auth.tokens]
-        file = "tokens.toml"
-        [policy]
-        file = "policy.toml"
-        {more}
+[server]
+listen = "127.0.0.1:0"
+[admin]
+listen = "127.0.0.1:0"
+[database]
+url = {url}
+[auth.tokens]
+file = "tokens.toml"
+[policy]
+file = "policy.toml"
+{more}
 "#
     );
     let file = dir.join("approval-authority.toml");
