@@ -1,0 +1,301 @@
+//! The content of notifications: who wants what, where and why, how much time is left, and where to
+//! decide. Neither a message nor opening its link decides anything.
+
+use std::collections::HashSet;
+
+use approval_api::{
+    names::{Alias, Namespace},
+    proto::{Approval, ApprovalState},
+    selector::Selector,
+};
+use approval_core::approval::stop::StopEvent;
+use approval_display::{self as display, groups};
+use approval_service::{
+    extension::logins::PasskeyRecord,
+    proto::{convert, links::link},
+    urls::PublicUrl,
+};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+pub(crate) use self::notice::Notice;
+use super::escape::{escape, escape_lines};
+
+mod notice;
+
+/// How many titles or namespaces one list in a message has.
+const MAX_LIST_ITEMS: usize = 3;
+
+/// One message to a channel of people.
+#[derive(Clone, Debug)]
+pub struct Message {
+    /// The first line.
+    pub(crate) subject: String,
+    /// The subject without requester input.
+    fixed_subject: String,
+    /// Details that do not belong to an approval.
+    details: LabeledFields,
+    /// One for each approval or group, by priority and then by age.
+    pub(crate) notices: Vec<Notice>,
+    /// What became of the requests of earlier messages. Empty if there is no news.
+    decisions: String,
+    /// The page with all of them. `None` if there is no inbox page.
+    pub(crate) link: Option<String>,
+    /// Whether it is about a request of high severity, and should ring loudest.
+    pub(crate) is_severe: bool,
+    /// Identifies it, so that it can be cleared later. Set if it only asks for decisions.
+    pub(crate) sequence_id: Option<Uuid>,
+}
+
+type LabeledFields = Vec<(&'static str, String)>;
+
+/// How text is formatted for one kind of receiver.
+pub(crate) struct Style {
+    /// Escapes requester input, and truncates it to the given number of bytes.
+    pub(crate) escape: fn(&str, usize) -> String,
+    /// Formats a link. Returns `None` if the message body has no links.
+    pub(crate) link: fn(&str) -> Option<String>,
+    /// Whether the receiver accepts a message of this length.
+    pub(crate) is_within_limit: fn(&str) -> bool,
+    /// Says when an approval expires, given the current time.
+    pub(crate) expiry: fn(&Approval, Timestamp) -> String,
+}
+
+/// Byte limits for each value in a message. If the message is too long for its receiver, the next
+/// smaller limit applies. The page shows the complete values.
+const TRUNCATION_LIMITS: [usize; 4] = [400, 200, 100, 50];
+
+impl Style {
+    /// A line by itself, such as the subject.
+    pub(crate) fn line(&self, text: &str) -> String {
+        (self.escape)(text, TRUNCATION_LIMITS[0])
+    }
+}
+
+/// The first items, one on each line, and the number of the others.
+fn abridged(mut items: Vec<String>) -> String {
+    if items.len() > MAX_LIST_ITEMS {
+        let others = items.split_off(MAX_LIST_ITEMS).len();
+        items.push(format!("and {others} more"));
+    }
+    items.join("\n")
+}
+
+fn detail_lines(details: &LabeledFields, style: &Style, max_bytes: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (label, text) in details.iter().filter(|(_, text)| !text.is_empty()) {
+        if !text.contains('\n') {
+            lines.push(format!("{label}: {}", (style.escape)(text, max_bytes)));
+            continue;
+        }
+        // Each line gets a quote mark, so that none can be mistaken for ours.
+        lines.push(format!("{label}:"));
+        lines.extend(text.lines().map(|line| format!("> {}", (style.escape)(line, max_bytes))));
+    }
+    lines
+}
+
+impl Message {
+    /// A message about some approvals, at least one. The most important come first.
+    pub(crate) fn about(mut notices: Vec<Notice>, public_url: Option<&PublicUrl>) -> Self {
+        notices.sort_by_key(Notice::priority);
+        let waiting = notices.iter().filter(|notice| notice.is_pending()).count();
+        let fixed_subject = match (waiting, notices.len()) {
+            (0, 1) => "1 approval has changed".to_owned(),
+            (0, all) => format!("{all} approvals have changed"),
+            (1, _) => "1 request is waiting for a decision".to_owned(),
+            (waiting, _) => format!("{waiting} requests are waiting for a decision"),
+        };
+        let subject = match &notices[..] {
+            [one] => one.heading.clone(),
+            _ => fixed_subject.clone(),
+        };
+        let link = match &notices[..] {
+            [one] => one.link.clone(),
+            [first, ..] => public_url.map(|url| url.join(&link("/", &first.namespace, &[]))),
+            [] => None,
+        };
+        let severe = notices.iter().filter(|notice| notice.is_severe).count();
+        let subject = match notices.len() {
+            2.. if severe > 0 => format!("{subject}, {severe} of high severity"),
+            _ => subject,
+        };
+        let sequence_id = (waiting == notices.len()).then(Uuid::new_v4);
+        let groups = groups::group(notices, |notice| &notice.approval).into_iter();
+        let notices = groups.flat_map(|group| Notice::of_group(group, public_url)).collect();
+        Self {
+            subject,
+            fixed_subject,
+            details: Vec::new(),
+            decisions: String::new(),
+            notices,
+            link,
+            is_severe: severe > 0,
+            sequence_id,
+        }
+    }
+
+    /// A message about some approvals that also says what became of earlier requests. It leaves out
+    /// those with the title or the operation of a new request, which would seem to be decided.
+    /// Revocations always stay, and come first, because the chat may last have read "Approved".
+    pub(crate) fn with_decisions(
+        notices: Vec<Notice>,
+        decisions: &[Notice],
+        public_url: Option<&PublicUrl>,
+    ) -> Self {
+        let titles: HashSet<&String> = notices.iter().map(|new| &new.approval.title).collect();
+        let hashes: HashSet<_> = notices.iter().map(|new| &new.approval.request_hash).collect();
+        let mut revocations = Vec::new();
+        let mut others = Vec::new();
+        for Notice { approval, heading, .. } in decisions {
+            // A request of an earlier message may have the same title, and still be waiting.
+            let id = display::short_id(&approval.id);
+            if approval.state() == ApprovalState::Revoked {
+                revocations
+                    .push(format!("Earlier request {id} revoked: {}", escape(&approval.title)));
+            } else if !titles.contains(&approval.title) && !hashes.contains(&approval.request_hash)
+            {
+                others.push(format!("{id} {heading}"));
+            }
+        }
+        let decisions = abridged([revocations, others].concat());
+        Self { decisions, ..Self::about(notices, public_url) }
+    }
+
+    /// Shorter versions for a receiver that rejects it: without earlier requests, without requester
+    /// input, and then also without the link, which contains a namespace's name.
+    pub(crate) fn fallbacks(&self) -> Vec<Self> {
+        let fixed = Self {
+            subject: self.fixed_subject.clone(),
+            details: Vec::new(),
+            decisions: String::new(),
+            notices: Vec::new(),
+            ..self.clone()
+        };
+        let alone =
+            (!self.decisions.is_empty()).then(|| Self { decisions: String::new(), ..self.clone() });
+        let without_link = self.link.as_ref().map(|_| Self { link: None, ..fixed.clone() });
+        alone.into_iter().chain([fixed]).chain(without_link).collect()
+    }
+
+    /// A test message.
+    pub(crate) fn test(endpoint: &str) -> Self {
+        let subject = format!("Test: approvals will be announced here ({endpoint})");
+        let fixed_subject = subject.clone();
+        Self {
+            subject,
+            fixed_subject,
+            details: Vec::new(),
+            decisions: String::new(),
+            notices: Vec::new(),
+            link: None,
+            is_severe: false,
+            sequence_id: None,
+        }
+    }
+
+    /// Announces that an invitation was used.
+    pub(crate) fn of_passkey(key: &PasskeyRecord) -> Self {
+        let time = key.register_time.unwrap_or_default().strftime("%-d %b %Y, %H:%M UTC");
+        let details = vec![
+            ("Registered", time.to_string()),
+            ("If this is unexpected", format!("approval-authority passkeys remove {}", key.id)),
+        ];
+        Self {
+            subject: format!("New passkey for {}", escape(key.principal.subject())),
+            fixed_subject: "New passkey".to_owned(),
+            details,
+            decisions: String::new(),
+            notices: Vec::new(),
+            link: None,
+            is_severe: false,
+            sequence_id: None,
+        }
+    }
+
+    /// Announces a stop or a resume that is the same in each of the namespaces. `followed` are all
+    /// namespaces of the endpoint.
+    pub(crate) fn of_stop(
+        event: &StopEvent,
+        namespaces: &[Namespace],
+        followed: &Selector<Namespace>,
+        public_url: Option<&PublicUrl>,
+    ) -> Self {
+        let stop = convert::stop_of_event(&Namespace::default_namespace(), event);
+        let namespace = match namespaces {
+            [only] if followed.selects_other_than(only) => Some(only.as_str()),
+            _ => None,
+        };
+        let what = display::StopScope { namespace, ..display::StopScope::of(&stop) }.to_string();
+        let (word, fixed_subject) = if event.resumes {
+            // Another stop may still cover the same operations.
+            ("One stop ended", "One stop ended")
+        } else {
+            ("Stopped", "Operations are stopped")
+        };
+        let (scope, names, link) = match namespaces {
+            [namespace] => {
+                let is_default = *namespace == Namespace::default_namespace();
+                let name = if is_default { String::new() } else { escape(namespace.as_str()) };
+                let link = public_url.map(|url| url.join(&link("/stop", namespace, &[])));
+                (String::new(), ("Namespace", name), link)
+            }
+            many => {
+                let names = many.iter().map(|namespace| escape(namespace.as_str())).collect();
+                (format!(" in {} namespaces", many.len()), ("Namespaces", abridged(names)), None)
+            }
+        };
+        let alias = event.actor_alias.as_ref().map_or("", Alias::as_str);
+        let actor = display::Actor::new(event.actor.as_str(), alias);
+        let details =
+            vec![names, ("By", escape(actor.name())), ("Why", escape_lines(event.reason.as_str()))];
+        let subject = format!("{word}{scope}: {}", escape(&what));
+        let fixed_subject = format!("{fixed_subject}{scope}");
+        Self {
+            subject,
+            fixed_subject,
+            details,
+            decisions: String::new(),
+            notices: Vec::new(),
+            link,
+            is_severe: false,
+            sequence_id: None,
+        }
+    }
+
+    /// The text below the subject. It has as many approvals as fit, then the number of the others
+    /// and a link to all.
+    pub(crate) fn text(&self, now: Timestamp, style: &Style) -> String {
+        let mut texts =
+            TRUNCATION_LIMITS.iter().map(|max_bytes| self.truncated_text(now, style, *max_bytes));
+        texts.find(|text| (style.is_within_limit)(text)).unwrap_or_default()
+    }
+
+    fn truncated_text(&self, now: Timestamp, style: &Style, max_bytes: usize) -> String {
+        let size = |notices: &[Notice]| notices.iter().map(|notice| notice.size).sum::<usize>();
+        let several = size(&self.notices) > 1;
+        let link = self.link.as_deref().and_then(style.link);
+        let mut lines = detail_lines(&self.details, style, max_bytes);
+        lines.extend(link.clone().filter(|_| self.notices.is_empty()));
+        let mut text = lines.join("\n");
+        for (shown, notice) in self.notices.iter().enumerate() {
+            let next = notice.text(several, now, style, max_bytes);
+            if shown > 0 {
+                text.push_str("\n\n");
+                let mut rest = format!("and {} more", size(&self.notices[shown..]));
+                if let Some(link) = &link {
+                    rest = rest + "\n" + link;
+                }
+                if !(style.is_within_limit)(&format!("{text}{next}\n\n{rest}")) {
+                    text.push_str(&rest);
+                    break;
+                }
+            }
+            text.push_str(&next);
+        }
+        let decisions = vec![("Earlier requests", self.decisions.clone())];
+        let decisions = detail_lines(&decisions, style, max_bytes).join("\n");
+        let both = format!("{text}\n\n{decisions}");
+        if !decisions.is_empty() && (style.is_within_limit)(&both) { both } else { text }
+    }
+}

@@ -1,0 +1,334 @@
+//! The part of a message that is about one approval, or about one group of requests.
+
+use std::sync::Arc;
+
+use approval_api::{
+    escape::quoted,
+    names::{Namespace, Principal, Text},
+    proto::{ActionPolicy, Approval, ApprovalState, OperationResult},
+};
+use approval_core::approval::{self, Annotations, CancelCause, Event, EventKind};
+use approval_display::{
+    self as display, capitalised, groups,
+    notices::{BLOCKED_LABEL, is_blocked},
+    summary::Summary,
+};
+use approval_policy::Policy;
+use approval_service::{
+    proto::{
+        convert,
+        links::{group_page, page_of},
+        notices::{Background, add_notices},
+    },
+    urls::PublicUrl,
+};
+use jiff::{SignedDuration, Timestamp};
+
+use super::{LabeledFields, Style, abridged, detail_lines};
+use crate::formats::escape::{escape, escape_lines};
+
+/// A request that escalates later than this was not decided by its first approvers.
+const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
+
+const WARNING_LABEL: &str = "Warning";
+
+/// The notice about one approval. Its strings have passed [`escape`], but not the receiver's own
+/// escaping.
+#[derive(Clone, Debug)]
+pub(crate) struct Notice {
+    /// Such as "Approval wanted: Delete workspace w1".
+    pub(super) heading: String,
+    details: LabeledFields,
+    /// Whether the request has high severity and is still undecided.
+    pub(crate) is_severe: bool,
+    /// Without its context.
+    pub(super) approval: Approval,
+    /// For finding the outliers in a group. `None` if it is not pending, or the digest had no room.
+    parameters: Option<Arc<Summary>>,
+    /// How many requests it stands for.
+    pub(super) size: usize,
+    /// Its page.
+    pub(super) link: Option<String>,
+    pub(super) namespace: Namespace,
+}
+
+/// The order of a message's notices. A message that is too long loses the last ones.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Priority {
+    HighSeverity,
+    Pending,
+    Failure,
+    Other,
+    Success,
+}
+
+/// An approval as a message may show it.
+fn summary(
+    approval: &approval::Approval,
+    annotations: &Annotations,
+    background: &Background<'_>,
+    workspace_name: &str,
+    policy: &Policy,
+) -> Approval {
+    let description = policy.describe(&approval.request.operation);
+    let mut summary = convert::described(approval, annotations, policy, &description);
+    summary.title = description.message_title(workspace_name);
+    summary.reader_view.get_or_insert_default().workspace_display_name = workspace_name.to_owned();
+    // A command can contain a secret that the hook did not recognise.
+    let shown = summary.display_hints.iter_mut().flat_map(|hints| &mut hints.shell_warnings);
+    for (shown, warning) in shown.zip(description.shell_warnings()) {
+        shown.command.clone_from(&warning.words);
+    }
+    add_notices(&mut summary, approval, background, policy);
+    summary
+}
+
+/// A line for each of the approval's warnings and notes.
+fn warnings_and_notes(approval: &Approval) -> LabeledFields {
+    let mut lines = Vec::new();
+    for notice in approval.notices() {
+        lines.push((if notice.warning { WARNING_LABEL } else { "Note" }, escape(&notice.message)));
+    }
+    lines
+}
+
+/// A long line is truncated. So after an alias, which the requester may have chosen, the person
+/// for whom it asks gets a separate line.
+fn requester_and_person(approval: &Approval) -> (String, String) {
+    let Approval { requested_by, requester_alias, on_behalf_of, .. } = approval;
+    if requester_alias.is_empty() {
+        return (display::requester(approval), String::new());
+    }
+    (display::join_names(requested_by, requester_alias, "", quoted), quoted(on_behalf_of))
+}
+
+/// Who caused an event. A request is approved by its whole quorum, not only by the last approver.
+fn actors(event: &Event, approval: &Approval) -> String {
+    if event.kind == EventKind::Approved {
+        return display::approvers(approval);
+    }
+    // The stop's own message names the person.
+    if display::was_stopped(approval) {
+        return String::new();
+    }
+    let principal = event.actor.as_ref().map_or("", Principal::as_str);
+    display::Actor::of(approval, principal).name().to_owned()
+}
+
+impl Notice {
+    /// The notice for an event. `breadcrumbs` has the names of the workspace and its ancestors,
+    /// from the root.
+    pub(crate) fn new(
+        event: &Event,
+        annotations: &Annotations,
+        background: &Background<'_>,
+        breadcrumbs: &[String],
+        policy: &Policy,
+        public_url: Option<&PublicUrl>,
+    ) -> Self {
+        let request = &event.approval.request;
+        let workspace_name = breadcrumbs.last().map_or("", String::as_str);
+        let approval = summary(&event.approval, annotations, background, workspace_name, policy);
+        let link = public_url.map(|url| url.join(&page_of(&request.namespace, &[request.id])));
+        // Until it is decided, the requester's reason matters.
+        let (by, why) = match approval.state() {
+            ApprovalState::Pending => (String::new(), Some(&request.reason)),
+            _ => (actors(event, &approval), event.reason()),
+        };
+        let more = match link {
+            Some(_) => String::new(),
+            None => {
+                display::suggested_command(&approval.namespace, &format!("show {}", request.id))
+            }
+        };
+        let (requester, person) = requester_and_person(&approval);
+        let mut details = warnings_and_notes(&approval);
+        details.extend([
+            ("Requested by", escape(&requester)),
+            ("For", escape(&person)),
+            ("Where", escape(&breadcrumbs.join(" / "))),
+            ("Namespace", escape(display::namespace(&approval))),
+            ("By", escape(&by)),
+            ("Why", escape_lines(why.map_or("", Text::as_str))),
+            ("Progress", escape(&display::quorum::sentences(&approval, quoted))),
+            ("More", more),
+        ]);
+        let is_severe = approval.state() == ApprovalState::Pending && approval.has_high_severity();
+        let severity = if is_severe { " (high severity)" } else { "" };
+        let heading = if is_blocked(&approval) {
+            BLOCKED_LABEL.to_owned()
+        } else {
+            heading(event, &approval)
+        };
+        let parameters = match approval.state() {
+            ApprovalState::Pending => {
+                Some(Summary::new(&request.operation.context, &ActionPolicy::default()))
+            }
+            _ => None,
+        };
+        Self {
+            heading: format!("{heading}{severity}: {}", escape(&approval.title)),
+            details,
+            is_severe,
+            approval,
+            parameters: parameters.map(Arc::new),
+            size: 1,
+            link,
+            namespace: request.namespace.clone(),
+        }
+    }
+
+    /// A short notice for the approvers that a request was decided or closed.
+    pub(crate) fn of_decision(
+        event: &Event,
+        annotations: &Annotations,
+        workspace_name: &str,
+        policy: &Policy,
+    ) -> Self {
+        let approval =
+            summary(&event.approval, annotations, &Background::default(), workspace_name, policy);
+        let mut details = warnings_and_notes(&approval);
+        details.retain(|(label, _)| *label == WARNING_LABEL);
+        details.push(("By", escape(&actors(event, &approval))));
+        details.push(("Request", display::short_id(&approval.id).into()));
+        Self {
+            heading: format!("{}: {}", heading(event, &approval), escape(&approval.title)),
+            details,
+            is_severe: false,
+            approval,
+            parameters: None,
+            size: 1,
+            link: None,
+            namespace: event.approval.request.namespace.clone(),
+        }
+    }
+
+    /// One notice for a [group](groups::group), which names the requests that are unlike the rest.
+    /// Requests with a warning keep their own notices, which follow it.
+    pub(super) fn of_group(notices: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
+        let [first, _, ..] = &notices[..] else { return notices };
+        let mut common = first.details.clone();
+        common.retain(|detail| notices.iter().all(|one| one.details.contains(detail)));
+        let mut details = group_titles(&notices);
+        if notices.iter().any(|one| one.approval.requester_alias != first.approval.requester_alias)
+        {
+            details.push(("Requested by", escape(&quoted(&first.approval.requested_by))));
+        }
+        details.extend(common.iter().cloned());
+        if public_url.is_none() {
+            let Approval { namespace, action, .. } = &first.approval;
+            let command =
+                display::suggested_command(namespace, &format!("pending --action {action}"));
+            details.push(("More", command));
+        }
+        let has_own_warning = |one: &&Self| {
+            // The details start with a line for each of the approval's notices.
+            let mut lines = one.approval.notices().iter().zip(&one.details);
+            lines.any(|(notice, line)| {
+                (notice.warning || !notice.label.is_empty()) && !common.contains(line)
+            })
+        };
+        let warned: Vec<Self> = notices.iter().filter(has_own_warning).cloned().collect();
+        let group = Self {
+            heading: escape(&groups::heading(&first.approval, notices.len(), quoted)),
+            details,
+            size: notices.len() - warned.len(),
+            link: public_url.map(|url| url.join(&group_page(&first.approval, &first.namespace))),
+            ..first.clone()
+        };
+        [vec![group], warned].concat()
+    }
+
+    pub(crate) fn approval_id(&self) -> &str {
+        &self.approval.id
+    }
+
+    pub(crate) fn parameter_bytes(&self) -> usize {
+        self.parameters.as_deref().map_or(0, Summary::bytes)
+    }
+
+    pub(crate) fn forget_parameters(&mut self) {
+        self.parameters = None;
+    }
+
+    pub(super) fn priority(&self) -> Priority {
+        match self.approval.result() {
+            _ if self.is_severe => Priority::HighSeverity,
+            _ if self.is_pending() => Priority::Pending,
+            OperationResult::Failed | OperationResult::Unknown => Priority::Failure,
+            OperationResult::Unspecified => Priority::Other,
+            OperationResult::Succeeded => Priority::Success,
+        }
+    }
+
+    /// Whether it asks for a decision.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.approval.state() == ApprovalState::Pending
+    }
+
+    pub(super) fn text(
+        &self,
+        with_heading: bool,
+        now: Timestamp,
+        style: &Style,
+        max_bytes: usize,
+    ) -> String {
+        let mut lines = Vec::new();
+        if with_heading {
+            lines.push((style.escape)(&self.heading, max_bytes));
+        }
+        lines.extend(detail_lines(&self.details, style, max_bytes));
+        let expiry = (style.expiry)(&self.approval, now);
+        // The details have a pending request's progress, whose group names need escaping.
+        let state = if self.is_pending() {
+            capitalised(&expiry)
+        } else {
+            capitalised(&display::state_with_expiry(&self.approval, expiry).note)
+        };
+        lines.extend(Some(state).filter(|state| !state.is_empty()));
+        lines.extend(self.link.as_deref().and_then(style.link));
+        lines.join("\n")
+    }
+}
+
+/// The titles of a group's requests, with the outliers first.
+fn group_titles(notices: &[Notice]) -> LabeledFields {
+    let mut compared = Vec::new();
+    let mut too_large = Vec::new();
+    for Notice { approval, parameters, .. } in notices {
+        match parameters.as_deref() {
+            Some(parameters) => compared.push((approval, parameters)),
+            None => too_large.push(escape(&approval.title)),
+        }
+    }
+    let marks = groups::unusual(compared.iter().copied());
+    let mut unusual = Vec::new();
+    let mut ordinary = Vec::new();
+    for ((approval, _), is_unusual) in compared.into_iter().zip(marks) {
+        let titles = if is_unusual { &mut unusual } else { &mut ordinary };
+        titles.push(escape(&approval.title));
+    }
+    vec![
+        (groups::UNUSUAL, abridged(unusual)),
+        ("Too large to compare", abridged(too_large)),
+        ("Requests", abridged(ordinary)),
+    ]
+}
+
+/// The heading that describes an event to its recipients.
+fn heading(event: &Event, approval: &Approval) -> String {
+    let age = event.time.duration_since(event.approval.request.create_time);
+    match event.kind {
+        EventKind::Escalated if age > STILL_WAITING_THRESHOLD => {
+            "Still waiting for approval".to_owned()
+        }
+        EventKind::Denied => capitalised(display::outcome_word(approval)),
+        EventKind::ResultReported => display::result_heading(approval),
+        EventKind::Cancelled
+            if matches!(event.approval.cancellation(), Some(CancelCause::Stop(_))) =>
+        {
+            "Cancelled by a stop".to_owned()
+        }
+        kind => kind.heading().to_owned(),
+    }
+}
