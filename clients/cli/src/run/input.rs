@@ -72,12 +72,20 @@ impl Input {
         }
     }
 
+    /// Whether bytes are waiting that the command did not get.
+    pub(super) fn has_unread_data(&self) -> bool {
+        match self {
+            Self::Captured { .. } => false,
+            Self::Unread(input) => matches!(State::of(input), Ok(State::Waiting)),
+        }
+    }
+
     /// The stream for a command that starts now. Fails if bytes have arrived during the wait,
     /// because `sh` and some other programs exit with 0 even after a failed read.
-    pub(super) fn into_stdio(self) -> io::Result<Stdio> {
+    pub(super) fn to_stdio(&self) -> io::Result<Stdio> {
         match self {
-            Self::Captured { copy, .. } => Ok(copy.into()),
-            Self::Unread(input) => match State::of(&input)? {
+            Self::Captured { copy, .. } => Ok(copy.try_clone()?.into()),
+            Self::Unread(input) => match State::of(input)? {
                 State::Terminal => Ok(Stdio::inherit()),
                 State::Ended => Ok(Stdio::null()),
                 // As under `nohup`, a read fails and doesn't look like empty input.

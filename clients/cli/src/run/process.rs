@@ -176,7 +176,7 @@ pub(super) async fn run(mut command: Command, input: Input, signals: &mut Signal
     if let Some(&signal) = signals.received().await.first() {
         return Ending::interrupted(signal);
     }
-    let mut child = match input.into_stdio().and_then(|stdin| command.stdin(stdin).spawn()) {
+    let mut child = match input.to_stdio().and_then(|stdin| command.stdin(stdin).spawn()) {
         Ok(child) => child,
         Err(error) => return Ending::NotStarted(format!("the command did not run: {error}")),
     };
@@ -187,7 +187,13 @@ pub(super) async fn run(mut command: Command, input: Input, signals: &mut Signal
         }
     };
     match status {
-        Ok(status) => Ending::of(status, signals.received().await),
+        Ok(status) => match Ending::of(status, signals.received().await) {
+            Ending::Succeeded if input.has_unread_data() => {
+                let why = "data arrived on standard input, and the command did not get it";
+                Ending::Unknown(why.to_owned())
+            }
+            ending => ending,
+        },
         Err(error) => Ending::Unknown(format!("cannot wait for the command: {error}")),
     }
 }

@@ -115,6 +115,19 @@ async fn silent_input_fails_only_a_command_that_reads_it() {
 }
 
 #[tokio::test]
+async fn bytes_that_arrive_after_the_start_make_the_result_unknown() {
+    let Fixture { server, alice, .. } = Fixture::new().await;
+    let (reader, _writer) = pipe("");
+    // The command plays the slow producer, by writing to the pipe of `run`.
+    let argv = ["sh", "-c", "echo late >/proc/$PPID/fd/0"];
+    let job = tokio::spawn(run_with(job(server.address, WAITING, &argv), reader));
+    eventually("the request", async || !alice.listed().await.is_empty()).await;
+    alice.approve(&alice.newest().await.id).await;
+    assert_ne!(job.await.unwrap().code, Some(0));
+    assert_eq!(alice.newest().await.result(), OperationResult::Unknown);
+}
+
+#[tokio::test]
 async fn bytes_that_arrive_during_the_wait_prevent_the_start() {
     let Fixture { server, alice, .. } = Fixture::new().await;
     let (reader, writer) = pipe("");
