@@ -47,7 +47,14 @@ pub(super) async fn page(
         return None;
     }
     let page = ChooseWorkspacePage {
-        layout: user.layout("Which workspace?", ""),
+        layout: user.layout(
+            if path.starts_with("/stop") {
+                "Which workspace should stop?"
+            } else {
+                "Which workspace?"
+            },
+            "",
+        ),
         method,
         path,
         typed,
