@@ -1473,29 +1473,29 @@ type DisplayHints struct {
 	// Its severity. Show requests of high severity first.
 	Severity Severity `protobuf:"varint,1,opt,name=severity,proto3,enum=approvals.v1.Severity" json:"severity,omitempty"`
 	// The strings of ActionPolicy.highlight that the context contains.
-	Highlights []*Highlight `protobuf:"bytes,2,rep,name=highlights,proto3" json:"highlights,omitempty"`
+	Highlights []*Highlight `protobuf:"bytes,11,rep,name=highlights,proto3" json:"highlights,omitempty"`
 	// The shell rules that match its fields of the type "shell".
-	ShellWarnings []*ShellWarning `protobuf:"bytes,3,rep,name=shell_warnings,json=shellWarnings,proto3" json:"shell_warnings,omitempty"`
+	ShellWarnings []*ShellWarning `protobuf:"bytes,4,rep,name=shell_warnings,json=shellWarnings,proto3" json:"shell_warnings,omitempty"`
 	// The action's title, money or diff has changed since the request. Show the
 	// context as it is, without ActionPolicy.money and ActionPolicy.diff.
-	RawValues bool `protobuf:"varint,4,opt,name=raw_values,json=rawValues,proto3" json:"raw_values,omitempty"`
+	RawValues bool `protobuf:"varint,5,opt,name=raw_values,json=rawValues,proto3" json:"raw_values,omitempty"`
 	// It is a request that a proxy held. The result SUCCEEDED then says only that
 	// the backend answered OK: the response may still contain an error.
-	Proxied bool `protobuf:"varint,5,opt,name=proxied,proto3" json:"proxied,omitempty"`
+	Proxied bool `protobuf:"varint,6,opt,name=proxied,proto3" json:"proxied,omitempty"`
 	// Set on a pending, approved, denied or revoked approval if a newer policy
 	// changes the effect of its decision. This is best effort: the gate's responses
 	// omit it, and only GetApproval and ListApprovals evaluate conditions on the tree.
-	PolicyChange PolicyChange `protobuf:"varint,6,opt,name=policy_change,json=policyChange,proto3,enum=approvals.v1.PolicyChange" json:"policy_change,omitempty"`
+	PolicyChange PolicyChange `protobuf:"varint,7,opt,name=policy_change,json=policyChange,proto3,enum=approvals.v1.PolicyChange" json:"policy_change,omitempty"`
 	// How many more people must approve a pending request under the current
 	// policy. Don't count the verdicts: two of them can be from one person.
-	MissingApprovers int32 `protobuf:"varint,7,opt,name=missing_approvers,json=missingApprovers,proto3" json:"missing_approvers,omitempty"`
+	MissingApprovers int32 `protobuf:"varint,8,opt,name=missing_approvers,json=missingApprovers,proto3" json:"missing_approvers,omitempty"`
 	// The groups of approvers_from in which another approver would help a pending
 	// request, sorted. A group appears once for each further member who would help.
-	MissingGroups []string `protobuf:"bytes,8,rep,name=missing_groups,json=missingGroups,proto3" json:"missing_groups,omitempty"`
+	MissingGroups []string `protobuf:"bytes,9,rep,name=missing_groups,json=missingGroups,proto3" json:"missing_groups,omitempty"`
 	// How many of the missing approvers must come from missing_groups. If that is
 	// the length of the list, the list has exactly the missing places. It is less if
 	// somebody who has approved may count for either of two groups.
-	MissingGroupApprovers int32 `protobuf:"varint,9,opt,name=missing_group_approvers,json=missingGroupApprovers,proto3" json:"missing_group_approvers,omitempty"`
+	MissingGroupApprovers int32 `protobuf:"varint,10,opt,name=missing_group_approvers,json=missingGroupApprovers,proto3" json:"missing_group_approvers,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -1681,14 +1681,14 @@ type ReaderView struct {
 	// Show these above the buttons, in this order.
 	Notices []*Notice `protobuf:"bytes,4,rep,name=notices,proto3" json:"notices,omitempty"`
 	// Only from GetApproval: the stop that cancelled it, even if that was resumed.
-	Stop *Stop `protobuf:"bytes,5,opt,name=stop,proto3" json:"stop,omitempty"`
+	Stop *Stop `protobuf:"bytes,6,opt,name=stop,proto3" json:"stop,omitempty"`
 	// Only from GetApproval: the approval to compare it with. That is the last run of
 	// its series, or else the request for the same workspace and action that was most
 	// recently approved or used. Empty if there is none that the caller may read.
-	ComparedApprovalId string `protobuf:"bytes,6,opt,name=compared_approval_id,json=comparedApprovalId,proto3" json:"compared_approval_id,omitempty"`
+	ComparedApprovalId string `protobuf:"bytes,8,opt,name=compared_approval_id,json=comparedApprovalId,proto3" json:"compared_approval_id,omitempty"`
 	// Whether on_behalf_of is exactly one of the caller's names, so that you can
 	// show "for you". The rule against self-approval also matches similar names.
-	OnBehalfOfCaller bool `protobuf:"varint,7,opt,name=on_behalf_of_caller,json=onBehalfOfCaller,proto3" json:"on_behalf_of_caller,omitempty"`
+	OnBehalfOfCaller bool `protobuf:"varint,9,opt,name=on_behalf_of_caller,json=onBehalfOfCaller,proto3" json:"on_behalf_of_caller,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2036,35 +2036,36 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\vapproval_id\x18\x04 \x01(\tR\n" +
 	"approvalId\x125\n" +
 	"\x06result\x18\x05 \x01(\x0e2\x1d.approvals.v1.OperationResultR\x06result\x12%\n" +
-	"\x0esame_operation\x18\x06 \x01(\bR\rsameOperation\"\xc4\x03\n" +
+	"\x0esame_operation\x18\x06 \x01(\bR\rsameOperation\"\xd0\x03\n" +
 	"\fDisplayHints\x122\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x16.approvals.v1.SeverityR\bseverity\x127\n" +
 	"\n" +
-	"highlights\x18\x02 \x03(\v2\x17.approvals.v1.HighlightR\n" +
+	"highlights\x18\v \x03(\v2\x17.approvals.v1.HighlightR\n" +
 	"highlights\x12A\n" +
-	"\x0eshell_warnings\x18\x03 \x03(\v2\x1a.approvals.v1.ShellWarningR\rshellWarnings\x12\x1d\n" +
+	"\x0eshell_warnings\x18\x04 \x03(\v2\x1a.approvals.v1.ShellWarningR\rshellWarnings\x12\x1d\n" +
 	"\n" +
-	"raw_values\x18\x04 \x01(\bR\trawValues\x12\x18\n" +
-	"\aproxied\x18\x05 \x01(\bR\aproxied\x12?\n" +
-	"\rpolicy_change\x18\x06 \x01(\x0e2\x1a.approvals.v1.PolicyChangeR\fpolicyChange\x12+\n" +
-	"\x11missing_approvers\x18\a \x01(\x05R\x10missingApprovers\x12%\n" +
-	"\x0emissing_groups\x18\b \x03(\tR\rmissingGroups\x126\n" +
-	"\x17missing_group_approvers\x18\t \x01(\x05R\x15missingGroupApprovers\"\x7f\n" +
+	"raw_values\x18\x05 \x01(\bR\trawValues\x12\x18\n" +
+	"\aproxied\x18\x06 \x01(\bR\aproxied\x12?\n" +
+	"\rpolicy_change\x18\a \x01(\x0e2\x1a.approvals.v1.PolicyChangeR\fpolicyChange\x12+\n" +
+	"\x11missing_approvers\x18\b \x01(\x05R\x10missingApprovers\x12%\n" +
+	"\x0emissing_groups\x18\t \x03(\tR\rmissingGroups\x126\n" +
+	"\x17missing_group_approvers\x18\n" +
+	" \x01(\x05R\x15missingGroupApproversJ\x04\b\x02\x10\x03J\x04\b\x03\x10\x04\"\x7f\n" +
 	"\tHighlight\x12\x18\n" +
 	"\apattern\x18\x01 \x01(\tR\apattern\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x05R\x05count\x12!\n" +
 	"\fbefore_count\x18\x03 \x01(\x05R\vbeforeCount\x12\x1f\n" +
 	"\vafter_count\x18\x04 \x01(\x05R\n" +
-	"afterCount\"\xdf\x02\n" +
+	"afterCount\"\xeb\x02\n" +
 	"\n" +
 	"ReaderView\x123\n" +
 	"\aapprove\x18\x01 \x01(\x0e2\x19.approvals.v1.EligibilityR\aapprove\x12-\n" +
 	"\x04deny\x18\x02 \x01(\x0e2\x19.approvals.v1.EligibilityR\x04deny\x124\n" +
 	"\x16workspace_display_name\x18\x03 \x01(\tR\x14workspaceDisplayName\x12.\n" +
 	"\anotices\x18\x04 \x03(\v2\x14.approvals.v1.NoticeR\anotices\x12&\n" +
-	"\x04stop\x18\x05 \x01(\v2\x12.approvals.v1.StopR\x04stop\x120\n" +
-	"\x14compared_approval_id\x18\x06 \x01(\tR\x12comparedApprovalId\x12-\n" +
-	"\x13on_behalf_of_caller\x18\a \x01(\bR\x10onBehalfOfCaller\"\xe7\x01\n" +
+	"\x04stop\x18\x06 \x01(\v2\x12.approvals.v1.StopR\x04stop\x120\n" +
+	"\x14compared_approval_id\x18\b \x01(\tR\x12comparedApprovalId\x12-\n" +
+	"\x13on_behalf_of_caller\x18\t \x01(\bR\x10onBehalfOfCallerJ\x04\b\x05\x10\x06J\x04\b\a\x10\b\"\xe7\x01\n" +
 	"\x06Notice\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.approvals.v1.NoticeKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x18\n" +
