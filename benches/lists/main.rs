@@ -275,7 +275,7 @@ fn print_ratio(what: &str, measured: Duration, reference: Duration) {
     println!("  {what:28} {ratio:6.2} = {measured:.1?} / {reference:.1?}");
 }
 
-/// One build, with its inbox page and its callers.
+/// One running build, with an inbox page and API clients.
 struct Server {
     bench: Bench,
     inbox: Inbox,

@@ -1,4 +1,4 @@
-//! Resolves a reference to an approval: its id, a part of its id, its link or its workspace.
+//! Finds an approval by id, partial id, link or workspace.
 
 use approval_api::{
     escape::quoted,

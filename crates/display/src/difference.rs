@@ -14,9 +14,9 @@ use super::{
     summary::{Fields, OTHER_FIELDS, Summary, Value},
 };
 
-/// For each request, the first parameter that differs among those with its title, on one line:
-/// `role: admin (+2 more)`. Empty if the title is unique, if the operations are the same, or if the
-/// approval was erased. The workspace comes first, because a title can shorten its id.
+/// For each request, the first parameter that differs among requests with the same title, on one
+/// line: `role: admin (+2 more)`. Empty if the title is unique, if the operations are the same, or
+/// if the approval was erased. The workspace id comes first, because a title can shorten that id.
 ///
 /// `isolate` wraps each piece of the requester's text, which is already escaped.
 pub fn differences(requests: &[(&Approval, &Summary)], isolate: fn(&str) -> String) -> Vec<String> {

@@ -137,7 +137,7 @@ fn with_workspace((approval, summary): (&Approval, &Summary)) -> Fields {
     fields
 }
 
-/// One field in the operations that have it: each operation's index, and its value.
+/// One field's values, as (operation index, value). Omits operations without the field.
 pub(crate) type Column<'a> = Vec<(usize, &'a Value)>;
 
 /// The columns of some operations, by the field's path.

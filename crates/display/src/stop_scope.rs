@@ -1,4 +1,4 @@
-//! The words for what a stop covers.
+//! Describes the scope of a stop.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Lays out one request in full: its parameters as lines, its diff, and its comparison with an
+//! Lays out one request in full: the parameters as lines, the diff, and the comparison with an
 //! earlier request.
 //!
 //! A requester can make that take megabytes of memory and a large part of a second. So only a

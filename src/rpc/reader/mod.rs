@@ -87,12 +87,13 @@ impl ApprovalService {
             .flat_map(|placement| placement.path.iter().take(2))
             .cloned()
             .collect();
+        let with_parents: Vec<_> = with_parents.into_iter().collect();
         let reader = Reader {
             caller,
             now,
             scope,
             placements,
-            names: store.registered_names(namespace, &Vec::from_iter(with_parents)).await?,
+            names: store.registered_names(namespace, &with_parents).await?,
             history,
             stop: None,
             compared: None,

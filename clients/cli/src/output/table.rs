@@ -40,7 +40,7 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
         table.trim_fmt() + "\n"
     }
 
-    /// A paragraph for each row, with a line for each cell that is not empty.
+    /// Formats each row as a paragraph, with one line per non-empty cell.
     fn as_records(&self) -> String {
         let width = self.headings.iter().map(String::len).max().unwrap_or_default();
         let mut records = Vec::new();

@@ -34,8 +34,8 @@ pub(super) enum Input {
 }
 
 impl Input {
-    /// Reads standard input to its end. Fails if it is not UTF-8, or as soon as it exceeds the size
-    /// of a context.
+    /// Reads all of standard input. Fails on invalid UTF-8, or as soon as the input exceeds the
+    /// context size limit.
     pub(super) fn capture() -> Result<Self, CommandFailure> {
         let mut bytes = Vec::new();
         standard_input()

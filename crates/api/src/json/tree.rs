@@ -33,7 +33,7 @@ pub enum Children<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lists {
     Split,
-    /// A list has only its text, and takes no memory for its items.
+    /// A list stays as text, so the items take no memory.
     Skip,
 }
 

@@ -25,7 +25,7 @@ impl Approval {
         self.series.as_ref()?.last_run.as_ref()
     }
 
-    /// What an approver should read first. Only `GetApproval` and `ListApprovals` return these.
+    /// The notices for the approver. Only `GetApproval` and `ListApprovals` return these.
     pub fn notices(&self) -> &[Notice] {
         self.reader_view.as_ref().map_or(&[], |view| &view.notices)
     }

@@ -1,4 +1,4 @@
-//! What became of the requests before a pending one. Approvers read this, and the gate does not.
+//! The outcomes of earlier requests. Approvers read this history, and the gate does not.
 
 use approval_api::names::WorkspaceId;
 use jiff::Timestamp;

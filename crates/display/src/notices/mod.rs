@@ -1,6 +1,6 @@
-//! What an approver should read before deciding.
+//! Builds the notices that an approver reads before deciding.
 //!
-//! The server builds one list with [`notices`], and every surface only iterates over it. Rows show
+//! The server builds one list with [`notices`], and every surface displays that list. Rows show
 //! the labels, messages show the sentences, and pages add the quotations and the links.
 
 use approval_api::{
@@ -32,7 +32,7 @@ pub const BLOCKED_LABEL: &str = "Cannot be approved";
 /// The label of a notice that is no reason to single out a request in a list.
 const NO_LABEL: &str = "";
 
-/// What the notices need beyond the approval's own message.
+/// The inputs to [`notices`] besides the approval itself.
 #[derive(Default)]
 pub struct Facts<'a> {
     /// The endings of earlier requests, as far as the reader may know them.

@@ -24,7 +24,7 @@ mod group;
 mod grpc_method;
 mod path_template;
 
-/// What a backend does with a request. A stop can still refuse a request that would pass.
+/// Tells a backend how to handle a request. A stop can still refuse a request that would pass.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decision {
     /// It passes.
@@ -36,7 +36,7 @@ pub enum Decision {
     Observe(Waived, Upgrade),
 }
 
-/// What enforce mode would have done with an observed request.
+/// The decision that enforce mode would have made for an observed request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Waived {
     Gate(Box<GatedRequest>),
@@ -71,7 +71,7 @@ pub struct Routed {
 }
 
 impl Decision {
-    /// What the routes say about the request, which is the same in both modes.
+    /// Returns the request's treatment, which is the same in observe and enforce mode.
     pub fn to_treatment(&self) -> Treatment {
         match self.clone() {
             Self::Allow(_) => Treatment::Ungated,

@@ -26,7 +26,7 @@ use crate::{
 ///   was approved after it. No index has the result, because reports would no longer be HOT
 ///   updates, so a failure is looked for among the last [`MAX_COUNT`] runs.
 /// - The action's endings skip the requests that the operation's endings name.
-/// - An erased request counts only for its action. Otherwise it would reveal its operation.
+/// - An erased request counts only among the action's endings, so the operation stays hidden.
 const HISTORY: &str = "\
 SELECT /* history() */ q.ordinal, e.kind, e.time, e.count::integer, e.id, a.workspace_id, a.result,
     coalesce(a.request_hash <> q.request_hash AND a.erase_time IS NULL, false) AS is_other,

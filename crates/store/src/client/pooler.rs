@@ -62,8 +62,8 @@ impl Store {
         Ok(missing.map_or(SessionMode::Pooled, SessionMode::WithoutSettings))
     }
 
-    /// Whether the listening connection receives a notification from another one. If none can be
-    /// sent, it is enough that the connection keeps its session, and with it the server lock.
+    /// Whether the listening connection receives a notification from another connection. If no
+    /// notification can be sent, checks only for a stable session, which the server lock needs.
     async fn receives_notifications(&self) -> Result<bool, StoreError> {
         let channel = format!("approval_authority_{}", Uuid::new_v4().simple());
         let (listener, mut messages) = self.listener.connect_unchecked().await?;

@@ -31,7 +31,7 @@ const MAX_ATTEMPTS: usize = 10;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Overrides the defaults of the login, because another migration can take any time. But a
-/// migration never pauses between its statements, so an idle one is frozen and must lose its lock.
+/// migration never pauses between statements, so an idle session is frozen and must lose the lock.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; \
     SET LOCAL statement_timeout = 0; \
     SET LOCAL lock_timeout = 0; \

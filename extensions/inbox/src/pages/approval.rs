@@ -131,7 +131,7 @@ pub(crate) async fn render_page(
 }
 
 /// Whether the person has just approved, denied or revoked the request, or lifted its denial.
-/// Anybody else came to read it, and the link to the next one would cover its parameters.
+/// Anybody else came to read the parameters, which the "Next request" link would cover.
 fn has_just_decided(user: &CurrentUser, approval: &proto::Approval) -> bool {
     let verdicts = approval.verdicts.iter().map(|verdict| (&verdict.approver, verdict.time));
     let follow_up = approval.follow_up.iter().map(|change| (&change.actor, change.time));

@@ -234,7 +234,8 @@ fn make_pipe(file: &Path) {
 #[tokio::test]
 async fn a_signal_during_a_reload_starts_another_one() {
     let Fixture { server: mut process, .. } = Fixture::spawn().await;
-    let [first, second] = ["6h", "7h"].map(|ttl| policy_text().set("defaults.pending_ttl", ttl));
+    let first = policy_text().set("defaults.pending_ttl", "6h");
+    let second = policy_text().set("defaults.pending_ttl", "7h");
     let tokens = process.file("tokens.toml");
     make_pipe(&tokens);
     let read_by_the_program = async || {
