@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use crate::{
     file,
-    test_util::{POLICY, call, decide, decide_with, enforcing, policy},
+    test_util::{POLICY, backend, call, decide, decide_with, enforcing, policy},
 };
 
 mod websockets;
@@ -245,4 +245,17 @@ fn observed_route_below_a_prefix_hides_no_enforced_route() {
         let policy = policy(&(POLICY.replace("#delete", "enforce = true") + &more));
         assert_eq!(decide(&policy, line).decision.is_waived(), is_waived, "{request}");
     }
+}
+
+#[test]
+fn warning_about_an_observed_backend_counts_its_enforced_routes() {
+    assert!(backend(&policy(POLICY)).observed_warning().ends_with("without an approval"));
+    assert!(backend(&enforcing("#delete")).observed_warning().ends_with("enforce = true (1)"));
+}
+
+#[test]
+fn backend_has_a_workspace_only_if_all_its_gates_share_it() {
+    assert_eq!(backend(&policy(POLICY)).only_workspace().unwrap().as_str(), "git");
+    let mixed = POLICY.replacen(r#"workspace_id = "git""#, r#"workspace_id = "other""#, 1);
+    assert_eq!(backend(&policy(&mixed)).only_workspace(), None);
 }

@@ -42,3 +42,11 @@ fn only_an_allowed_get_route_can_pass_websockets() {
         assert!(format!("{:?}", file::parse(&text).err()).contains("websocket"), "{text}");
     }
 }
+
+#[test]
+fn only_a_handshake_without_a_websocket_route_is_counted_as_unlisted() {
+    let policy = policy(&(POLICY.to_owned() + SOCKETS));
+    let rule = |line| decide_with(&policy, line, &[("upgrade", "websocket")], "").group.rule;
+    assert_eq!(rule("GET /events/a"), None);
+    assert_eq!(rule("GET /other"), Some(RefusalRule::UnlistedWebsocket));
+}
