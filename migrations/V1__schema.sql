@@ -173,6 +173,7 @@ CREATE TABLE approval_authority.approvals (
     result             text,
     close_time         timestamptz,
     closed_by          text,
+    closed_by_alias    text,
     close_reason       text,
     cancellation       jsonb,
     stale_time         timestamptz,
@@ -211,6 +212,8 @@ CREATE TABLE approval_authority.approvals (
         CHECK (state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') OR close_time IS NULL),
     CONSTRAINT approvals_cancellation_check
         CHECK ((state = 'CANCELLED') = (cancellation IS NOT NULL)),
+    CONSTRAINT approvals_closed_by_alias_check
+        CHECK (closed_by IS NOT NULL OR closed_by_alias IS NULL),
     CONSTRAINT approvals_close_time_check
         CHECK (close_time IS NOT NULL OR closed_by IS NULL AND close_reason IS NULL)
 );
@@ -292,6 +295,8 @@ COMMENT ON COLUMN approval_authority.approvals.close_time IS
 COMMENT ON COLUMN approval_authority.approvals.closed_by IS
     'The principal that withdrew or revoked it, or caused its cancellation; '
     'null: the service itself';
+COMMENT ON COLUMN approval_authority.approvals.closed_by_alias IS
+    'The name that its issuer vouches for; null: none, or the requester withdrew it';
 COMMENT ON COLUMN approval_authority.approvals.close_reason IS 'That principal''s reason';
 COMMENT ON COLUMN approval_authority.approvals.cancellation IS
     'Once CANCELLED: the cause, with the id of its stop or denial';
@@ -624,7 +629,8 @@ COMMENT ON COLUMN approval_authority.events.result IS 'As in approvals, after th
 COMMENT ON COLUMN approval_authority.events.actor IS
     'The principal that caused it; null: the service itself';
 COMMENT ON COLUMN approval_authority.events.actor_alias IS
-    'For STOPPED and RESUMED: the name that the actor''s issuer vouches for; null: none';
+    'For stops and approvals: the name that the actor''s issuer vouches for; '
+    'null: none, or a verdict or the request holds it';
 COMMENT ON COLUMN approval_authority.events.note IS
     'The actor''s reason, where no verdict holds it';
 COMMENT ON COLUMN approval_authority.events.passkeys IS

@@ -31,8 +31,8 @@ GRANT SELECT,
         approvers_from, tags, condition, state, version, expire_time, escalated_to, escalate_time,
         denial_hash, series_hash, first_request_time, budget_excess, stale_time, display_digest),
     UPDATE (state, version, verdicts, additional_reasons, expire_time, decide_time, consume_time,
-        consumed_by, consumed_key, cooldown_end, result, close_time, closed_by, close_reason,
-        cancellation, escalated_to, escalate_time, stale_time)
+        consumed_by, consumed_key, cooldown_end, result, close_time, closed_by, closed_by_alias,
+        close_reason, cancellation, escalated_to, escalate_time, stale_time)
     ON approval_authority.approvals TO approval_authority_service;
 GRANT SELECT
     ON approval_authority.denials, approval_authority.budget_uses, approval_authority.restores

@@ -135,6 +135,7 @@ fn without_highlights(
         title,
         close_time: closing.as_ref().map(|closing| timestamp(closing.time)),
         closed_by: name(closing.as_ref().and_then(|closing| closing.by.as_ref())),
+        closed_by_alias: name(closing.as_ref().and_then(|closing| closing.alias.as_ref())),
         close_reason: name(closing.as_ref().and_then(|closing| closing.reason.as_ref())),
         cancellation: cancellation(approval),
         additional_reasons: approval.additional_reasons.iter().map(ToString::to_string).collect(),
@@ -161,6 +162,7 @@ fn without_highlights(
         erase_time: approval.erase_time.map(timestamp),
         follow_up: annotations.follow_up.as_ref().map(|follow_up| proto::FollowUp {
             actor: follow_up.actor.to_string(),
+            actor_alias: name(follow_up.actor_alias.as_ref()),
             time: Some(timestamp(follow_up.time)),
             note: name(follow_up.note.as_ref()),
         }),
@@ -225,6 +227,10 @@ pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal) {
 pub(crate) fn hide_aliases(approval: &mut proto::Approval) {
     // The gate can answer with the denial of another requester's request.
     approval.requester_alias.clear();
+    approval.closed_by_alias.clear();
+    if let Some(follow_up) = &mut approval.follow_up {
+        follow_up.actor_alias.clear();
+    }
     for verdict in &mut approval.verdicts {
         verdict.approver_alias.clear();
     }
@@ -258,6 +264,7 @@ pub fn event(
     let (actor, note, subject) = match entry {
         Entry::Approval(event) => {
             let subject = Subject::Approval(approval(&event.approval, annotations, policy)?);
+            actor_alias = name(event.alias());
             (name(event.actor.as_ref()), name(event.reason()), subject)
         }
         Entry::BudgetUsed(event) => {

@@ -118,7 +118,7 @@ impl ApprovalService {
         result: OperationResult,
         detail: Text,
     ) -> Result<proto::Approval, Error> {
-        let command = Command::Report { reporter: caller.principal().clone(), result, detail };
+        let command = Command::Report { reporter: caller.actor(), result, detail };
         self.command(caller, Rpc::ReportResult, namespace, id, |_| command.clone()).await
     }
 

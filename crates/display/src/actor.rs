@@ -24,18 +24,13 @@ pub struct Actor {
 }
 
 impl Actor {
-    /// A principal, with the alias from their verdict on this approval, if there is one. The
-    /// requester gets no alias, because it may have chosen it. Empty if the approval was erased.
-    pub fn of(approval: &Approval, principal: &str) -> Self {
+    /// Somebody who has acted on this approval. The requester gets no alias, because it may have
+    /// chosen it. Empty if the approval was erased.
+    pub fn of(approval: &Approval, principal: &str, alias: &str) -> Self {
         if approval.erase_time.is_some() {
             return Self::default();
         }
-        match approval.verdicts.iter().rfind(|verdict| verdict.approver == principal) {
-            Some(verdict) if principal != approval.requested_by => {
-                Self::new(principal, &verdict.approver_alias)
-            }
-            Some(_) | None => Self::new(principal, ""),
-        }
+        Self::new(principal, if principal == approval.requested_by { "" } else { alias })
     }
 
     /// The creator of a stop.
@@ -178,15 +173,9 @@ mod tests {
 
     #[test]
     fn alias_is_quoted_and_never_replaces_the_requester() {
-        let verdict = Verdict {
-            approver: "corp:00u1".to_owned(),
-            approver_alias: "sam, kim".to_owned(),
-            ..Default::default()
-        };
-        let mut approval = Approval { verdicts: vec![verdict], ..Default::default() };
-        assert_eq!(Actor::of(&approval, "corp:00u1").name(), "\"sam, kim\"");
-        assert_eq!(Actor::of(&approval, "corp:00u2").name(), "corp:00u2");
-        approval.requested_by = "corp:00u1".to_owned();
-        assert_eq!(Actor::of(&approval, "corp:00u1").name(), "corp:00u1");
+        let approval = Approval { requested_by: "corp:00u3".to_owned(), ..Default::default() };
+        assert_eq!(Actor::of(&approval, "corp:00u1", "sam, kim").name(), "\"sam, kim\"");
+        assert_eq!(Actor::of(&approval, "corp:00u2", "").name(), "corp:00u2");
+        assert_eq!(Actor::of(&approval, "corp:00u3", "sam").name(), "corp:00u3");
     }
 }

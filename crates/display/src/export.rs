@@ -72,6 +72,21 @@ fn writer() -> csv::Writer<Vec<u8>> {
     builder.quote_style(QuoteStyle::Always).terminator(Terminator::CRLF).from_writer(Vec::new())
 }
 
+/// `PRINCIPAL: ALIAS` for everybody who gave a verdict, closed the approval or changed it later.
+fn approver_aliases(approval: &Approval) -> Vec<String> {
+    let approvers = approval.verdicts.iter().map(|one| (&one.approver, &one.approver_alias));
+    let closer = (&approval.closed_by, &approval.closed_by_alias);
+    let follow_up = approval.follow_up.iter().map(|change| (&change.actor, &change.actor_alias));
+    let mut entries = Vec::new();
+    for (principal, alias) in approvers.chain([closer]).chain(follow_up) {
+        let entry = format!("{}: {}", quoted(principal), quoted(alias));
+        if !alias.is_empty() && !entries.contains(&entry) {
+            entries.push(entry);
+        }
+    }
+    entries
+}
+
 fn approval_row(approval: &Approval) -> Result<Row, String> {
     let approving = || approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
     let approvers: Vec<String> = approving().map(|verdict| quoted(&verdict.approver)).collect();
@@ -79,15 +94,6 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
     let approver_reasons: Vec<String> = approving()
         .filter(|verdict| !verdict.reason.is_empty())
         .map(|verdict| format!("{}: {}", quoted(&verdict.approver), quoted(&verdict.reason)))
-        .collect();
-    // This includes whoever denied, whose principal is in `closed_by`.
-    let approver_aliases: Vec<String> = approval
-        .verdicts
-        .iter()
-        .filter(|verdict| !verdict.approver_alias.is_empty())
-        .map(|verdict| {
-            format!("{}: {}", quoted(&verdict.approver), quoted(&verdict.approver_alias))
-        })
         .collect();
     let mut approver_groups = Vec::new();
     for verdict in &approval.verdicts {
@@ -115,7 +121,7 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         reason: super::reasons(approval).collect::<Vec<_>>().join("\n"),
         approvers: approvers.join(", "),
         approver_reasons: approver_reasons.join(", "),
-        approver_aliases: approver_aliases.join(", "),
+        approver_aliases: approver_aliases(approval).join(", "),
         approver_groups: approver_groups.join(", "),
         requester_alias: approval.requester_alias.clone(),
         outcome: name(approval.state().as_str_name(), "APPROVAL_STATE_"),

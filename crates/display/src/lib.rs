@@ -152,7 +152,7 @@ pub fn state_with_expiry(approval: &Approval, left: String) -> StatusLine {
     };
     StatusLine {
         word: outcome_word(approval),
-        by: Actor::of(approval, &approval.closed_by),
+        by: Actor::of(approval, &approval.closed_by, &approval.closed_by_alias),
         time: close_time(approval),
         note,
         reason: approval.close_reason.clone(),
@@ -204,7 +204,7 @@ pub fn state_word(state: ApprovalState) -> &'static str {
 
 /// The change after the final state: a lifted denial, or a result that was reported with a detail.
 pub fn follow_up(approval: &Approval) -> Option<StatusLine> {
-    let FollowUp { actor: by, time, note } = approval.follow_up.as_ref()?;
+    let FollowUp { actor, actor_alias, time, note } = approval.follow_up.as_ref()?;
     let word = match approval.state() {
         ApprovalState::Denied => "lifted",
         _ if note.is_empty() => return None,
@@ -212,7 +212,7 @@ pub fn follow_up(approval: &Approval) -> Option<StatusLine> {
     };
     Some(StatusLine {
         word,
-        by: Actor::of(approval, by),
+        by: Actor::of(approval, actor, actor_alias),
         time: *time,
         note: String::new(),
         reason: note.clone(),
@@ -314,7 +314,7 @@ pub fn approvals(approval: &Approval) -> impl Iterator<Item = StatusLine> {
     let given = approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
     given.map(|verdict| StatusLine {
         word: "approved",
-        by: Actor::of(approval, &verdict.approver),
+        by: Actor::of(approval, &verdict.approver, &verdict.approver_alias),
         time: verdict.time,
         note: if verdict.signed_with_passkey { SIGNED.to_owned() } else { String::new() },
         reason: verdict.reason.clone(),

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use approval_api::names::{Principal, Text, WorkspaceId};
+use approval_api::names::{Alias, Principal, Text, WorkspaceId};
 use approval_core::approval::{
     Approval, ApprovalStatus, Decision, EventKind, State, places_by_group,
 };
@@ -471,6 +471,8 @@ fn difference(
         close_time: closing.map(|end| end.time.as_microsecond()), closes.then_some(leaf.event_time);
         closed_by: closing.and_then(|end| end.by.as_ref()).map(Principal::as_str),
             private.actor.as_deref().filter(|_| closes);
+        closed_by_alias: closing.and_then(|end| end.alias.as_ref()).map(Alias::as_str),
+            private.actor_alias.as_deref().filter(|_| closes);
         close_reason: closing.and_then(|end| end.reason.as_ref()).map(Text::as_str),
             private.note.as_deref().filter(|_| closes);
         cancellation: closing.and_then(|end| end.cancellation), leaf.cancellation;

@@ -144,6 +144,9 @@ pub struct Private<'a> {
     /// The principal that caused the event. None: the authority did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actor: Option<Cow<'a, str>>,
+    /// The name that the actor's issuer vouched for, unless a verdict or the request holds it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub actor_alias: Option<Cow<'a, str>>,
     /// The actor's reason, where no verdict holds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<Cow<'a, str>>,
@@ -168,10 +171,20 @@ impl Private<'_> {
     /// Whether every field is as `erase` leaves it.
     pub fn is_erased(&self) -> bool {
         let is_erased = |name: &str| name.starts_with(ERASED);
-        let Self { salt, actor, note, passkeys, consumed_by, consumed_key, verdicts, request } =
-            self;
+        let Self {
+            salt,
+            actor,
+            actor_alias,
+            note,
+            passkeys,
+            consumed_by,
+            consumed_key,
+            verdicts,
+            request,
+        } = self;
         let names = [actor, consumed_by].into_iter().flatten();
         salt.is_none()
+            && actor_alias.is_none()
             && note.is_none()
             && passkeys.is_empty()
             && consumed_key.is_none()
@@ -279,6 +292,7 @@ impl<'a> PlainLeaf<'a> {
         };
         match entry {
             Entry::Approval(event) => Self {
+                actor_alias: event.actor_alias.as_ref().map(Alias::as_str),
                 note: event.note.as_ref().map(Text::as_str),
                 passkeys: Some(event.passkeys.clone()).filter(|ids| !ids.is_empty()),
                 ..plain(event.kind.as_str(), event.actor.as_ref(), event.time)
@@ -401,6 +415,7 @@ fn private<'a>(
     Private {
         salt: Some(Hex(*salt)),
         actor: event.actor.as_ref().map(|actor| actor.as_str().into()),
+        actor_alias: event.actor_alias.as_ref().map(|alias| alias.as_str().into()),
         note: event.note.as_ref().map(|note| note.as_str().into()),
         passkeys: event.passkeys.clone(),
         consumed_by: consumption.map(|by| by.by.as_str().into()),

@@ -159,6 +159,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
     } = leaf;
     let mut lines = Vec::new();
     if let Some(Private {
+        actor_alias,
         consumed_key,
         passkeys,
         request,
@@ -169,6 +170,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         verdicts: _,
     }) = private
     {
+        lines.extend(actor_alias.iter().map(|alias| format!("also known as {}", quoted(alias))));
         lines.extend(request.iter().flat_map(operation_details));
         lines.extend(consumed_key.iter().map(|key| format!("idempotency key: {}", quoted(key))));
         lines.extend(passkeys.iter().map(|id| format!("passkey: {id}")));

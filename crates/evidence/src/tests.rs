@@ -92,6 +92,7 @@ fn events() -> Vec<Event> {
             erase_time: None,
         },
         actor: Some(principal(actor)),
+        actor_alias: None,
         note: None,
         passkeys: Vec::new(),
         time: at(seconds),

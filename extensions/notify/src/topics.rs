@@ -211,6 +211,7 @@ mod tests {
                 time: approval.request.create_time,
                 approval,
                 actor: None,
+                actor_alias: None,
                 note: None,
                 passkeys: Vec::new(),
             };

@@ -108,9 +108,13 @@ impl Update {
     /// Removes what a requester must not learn from its own request.
     fn redact(&self, approval: &mut proto::Approval) {
         convert::hide_last_run(approval, &self.subscriber);
-        if approval.requested_by == self.subscriber.as_str() && !self.may_list {
+        if self.hides_aliases(approval) {
             convert::hide_aliases(approval);
         }
+    }
+
+    fn hides_aliases(&self, approval: &proto::Approval) -> bool {
+        approval.requested_by == self.subscriber.as_str() && !self.may_list
     }
 
     /// The approximate size of the message in memory.
@@ -145,6 +149,9 @@ impl Update {
                 )?;
                 if let Some(Subject::Approval(approval)) = &mut event.subject {
                     self.redact(approval);
+                    if self.hides_aliases(approval) {
+                        event.actor_alias.clear();
+                    }
                 }
                 Message::Event(event)
             }

@@ -1,11 +1,11 @@
 //! Approvers revoke or stop an operation, and the agent asks again.
 
-use approval_client::proto::{ApprovalState, WatchStart};
+use approval_client::proto::{ApprovalState, OperationResult, WatchStart};
 use approval_display::short_id;
 
 use super::{
     fixture::{Company, DANA, JONAS, policy},
-    week::migrate,
+    week::{deploy, migrate},
 };
 use crate::{
     browser::PHONE,
@@ -41,6 +41,42 @@ async fn first_of_three_approvers_revokes_on_the_page() {
     dana.picture("company-revoked-before").await;
     dana.press("link", "See that request").await;
     dana.see("Revoked by").await;
+}
+
+#[tokio::test]
+async fn approvers_learn_who_revoked_lifted_or_settled_but_the_agent_does_not() {
+    let mut chat = Receiver::new().await;
+    let url = format!("http://{}/x", chat.address);
+    let endpoint = Endpoint::new("chat", "slack", &url, "events = ['REVOKED']");
+    let company = Company::with(&policy(), &endpoint.config).await;
+    until_followed(&company.database, "chat").await;
+    let agent = &company.ops_agent;
+    let dana = company.caller(DANA).await;
+    let jonas = company.caller(JONAS).await;
+    let call = |service| deploy(service, "v1", "A test");
+
+    let revoked = company.request(agent, call("search"), &[JONAS]).await;
+    dana.revoke(&revoked, "Not now").await.unwrap();
+    let lifted = jonas.deny(&company.request(agent, call("cart"), &[]).await).await.id;
+    dana.lift(&lifted).await.unwrap();
+    let settled = company.request(agent, call("shop"), &[JONAS]).await;
+    agent.ask(call("shop")).await.unwrap();
+    agent.report(&settled, OperationResult::Unknown, "").await.unwrap();
+    dana.report(&settled, OperationResult::Failed, "I checked").await.unwrap();
+
+    let terminal = company.terminal(JONAS);
+    for id in [revoked, lifted, settled] {
+        let shown = terminal.runs(&["show", &id]).await;
+        assert!(shown.out.contains(&DANA.address()), "{shown:?}");
+        let own_request = agent.get(&id).await.unwrap();
+        assert!(!format!("{own_request:?}").contains(DANA.name), "{own_request:?}");
+    }
+    let export = terminal.runs(&["list", "-o", "csv"]).await.out;
+    assert_eq!(export.matches(&DANA.address()).count(), 3, "{export}");
+    while !chat.next().await.json().to_string().contains("`dana[.]okafor@") {}
+    let events = watch::events(agent, watch::from(WatchStart::Oldest), 11).await;
+    let seen = format!("{events:?}");
+    assert!(seen.contains("I checked") && !seen.contains(DANA.name), "{seen}");
 }
 
 #[tokio::test]

@@ -186,7 +186,7 @@ fn allowed_line(event: &Event, used: &BudgetUse) -> String {
 }
 
 fn approval_line(event: &Event, approval: &Approval) -> String {
-    let by = after("by ", Actor::of(approval, &event.actor).name());
+    let by = after("by ", Actor::of(approval, &event.actor, &event.actor_alias).name());
     let details = match event.r#type() {
         EventType::Requested => requested(approval),
         EventType::Escalated => format!("to {}", quoted(&event.workspace_id)),

@@ -111,7 +111,11 @@ impl Stop {
 
     /// The command that cancels an approval for it.
     pub fn cancel_command(&self) -> Command {
-        Command::Cancel { cause: CancelCause::Stop(self.id), by: Some(self.stopped_by.clone()) }
+        Command::Cancel { cause: CancelCause::Stop(self.id), by: Some(self.creator()) }
+    }
+
+    pub(super) fn creator(&self) -> Actor {
+        Actor { principal: self.stopped_by.clone(), alias: self.stopped_by_alias.clone() }
     }
 
     /// Whether it began after the request. Any approval consumed since then is newer, because the

@@ -186,6 +186,8 @@ pub struct Closing {
     pub time: Timestamp,
     /// The principal that closed it, or `None` for the authority itself.
     pub by: Option<Principal>,
+    /// The name that the principal's issuer vouched for. `None` after a use or a withdrawal.
+    pub alias: Option<Alias>,
     /// That principal's reason.
     pub reason: Option<Text>,
     /// Set if it was cancelled.
@@ -291,12 +293,14 @@ impl Approval {
             State::Denied => self.status.verdicts.last().map(|denial| Closing {
                 time: denial.time,
                 by: Some(denial.approver.clone()),
+                alias: denial.alias.clone(),
                 reason: Some(denial.reason.clone()),
                 cancellation: None,
             }),
             State::Consumed => self.status.consumption.as_ref().map(|consumption| Closing {
                 time: consumption.time,
                 by: Some(consumption.by.clone()),
+                alias: None,
                 reason: None,
                 cancellation: None,
             }),

@@ -1,6 +1,6 @@
 //! Events: the entries of a log.
 
-use approval_api::names::{Principal, Text, WorkspaceId};
+use approval_api::names::{Alias, Principal, Text, WorkspaceId};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use strum::{EnumString, IntoStaticStr, VariantArray};
@@ -127,6 +127,8 @@ pub struct Event<A = Approval> {
     pub approval: A,
     /// The principal that caused it, or `None` for the authority itself.
     pub actor: Option<Principal>,
+    /// The name that the actor's issuer vouched for, unless a verdict or the request holds it.
+    pub actor_alias: Option<Alias>,
     /// The actor's reason, if no verdict holds it.
     pub note: Option<Text>,
     /// The passkeys with which a denial was lifted, or whose removal caused the event.
@@ -141,8 +143,17 @@ impl<A> Event<A> {
     }
 
     pub(crate) fn map_approval<B>(self, convert: impl FnOnce(A) -> B) -> Event<B> {
-        let Self { kind, workspace_id, approval, actor, note, passkeys, time } = self;
-        Event { kind, workspace_id, approval: convert(approval), actor, note, passkeys, time }
+        let Self { kind, workspace_id, approval, actor, actor_alias, note, passkeys, time } = self;
+        Event {
+            kind,
+            workspace_id,
+            approval: convert(approval),
+            actor,
+            actor_alias,
+            note,
+            passkeys,
+            time,
+        }
     }
 }
 
@@ -166,6 +177,11 @@ impl Event {
             | EventKind::MarkedStale
             | EventKind::VerdictVoided => None,
         }
+    }
+
+    /// The actor's alias. The requester's is in the request instead.
+    pub fn alias(&self) -> Option<&Alias> {
+        self.actor_alias.as_ref().or_else(|| self.verdict()?.alias.as_ref())
     }
 
     /// The actor's reason.

@@ -53,6 +53,7 @@ pub struct LiftedDenial {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
 pub struct FollowUp {
     pub actor: Principal,
+    pub actor_alias: Option<Alias>,
     pub time: Timestamp,
     pub note: Option<Text>,
 }

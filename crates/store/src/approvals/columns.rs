@@ -134,6 +134,12 @@ static COLUMNS: &[Column] = &[
         each!(|a| Some(a.status.closing.as_ref()?.by.as_ref()?.as_str())),
     ),
     status(
+        "closed_by_alias",
+        "text",
+        InEvents::IfClosed("actor_alias"),
+        each!(|a| Some(a.status.closing.as_ref()?.alias.as_ref()?.as_str())),
+    ),
+    status(
         "close_reason",
         "text",
         InEvents::IfClosed("note"),
@@ -329,7 +335,7 @@ macro_rules! erased {
         "context = '{}', request_hash = decode(repeat('00', 32), 'hex'), denial_hash = NULL,
     series_hash = NULL, budget_excess = NULL, requested_by = 'erased:erased',
     requester_alias = NULL, on_behalf_of = '', reason = '', additional_reasons = '[]',
-    consumed_key = NULL, close_reason = NULL,
+    consumed_key = NULL, closed_by_alias = NULL, close_reason = NULL,
     consumed_by = CASE WHEN a.consumed_by IS NOT NULL THEN 'erased:erased' END,
     closed_by = CASE WHEN a.closed_by IS NOT NULL THEN 'erased:erased' END"
     };

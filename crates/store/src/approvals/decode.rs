@@ -112,6 +112,10 @@ fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
     let result = columns.parse_optional("result", str::parse::<OperationResult>)?;
     let close_time: Option<Timestamp> = columns.get("close_time")?;
     let by = columns.parse_optional("closed_by", Principal::parse)?;
+    let alias = columns.parse_optional("closed_by_alias", Alias::parse)?;
+    if alias.is_some() && by.is_none() {
+        return Err(StoreError::corrupt("closed_by_alias without closed_by"));
+    }
     let reason = columns.parse_optional("close_reason", Text::parse)?;
     let cancellation = cancellation(columns)?;
     if close_time.is_none() && (by.is_some() || reason.is_some() || cancellation.is_some()) {
@@ -128,7 +132,7 @@ fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
         consumption,
         cooldown_end,
         result,
-        closing: close_time.map(|time| Box::new(Closing { time, by, reason, cancellation })),
+        closing: close_time.map(|time| Box::new(Closing { time, by, alias, reason, cancellation })),
         escalated_to: columns.parse_optional("escalated_to", WorkspaceId::parse)?,
         escalate_time: columns.get("escalate_time")?,
         stale_time: columns.get("stale_time")?,

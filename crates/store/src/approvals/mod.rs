@@ -42,8 +42,9 @@ pub(crate) static READ: LazyLock<String> = LazyLock::new(|| {
         "\
 SELECT /* read_approvals() */ {approval}, {lifted}, {series_status},
     CASE WHEN a.result IS NOT NULL OR a.state = 'DENIED' THEN (
-        SELECT CASE WHEN e.type IN ('RESULT_REPORTED', 'DENIAL_LIFTED')
-            THEN jsonb_build_object('actor', e.actor, 'time', e.event_time, 'note', e.note) END
+        SELECT CASE WHEN e.type IN ('RESULT_REPORTED', 'DENIAL_LIFTED') THEN jsonb_build_object(
+            'actor', e.actor, 'actor_alias', e.actor_alias, 'time', e.event_time, 'note', e.note
+        ) END
         FROM approval_authority.events AS e
         WHERE e.namespace = a.namespace AND e.approval_id = a.id AND e.version = a.version
     ) END AS follow_up

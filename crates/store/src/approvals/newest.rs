@@ -28,7 +28,7 @@ macro_rules! listed {
             " AS text_bytes, CASE WHEN ",
             $with_names,
             " THEN concat_ws(
-        chr(10), a.requested_by, a.requester_alias, a.on_behalf_of, a.closed_by,
+        chr(10), a.requested_by, a.requester_alias, a.on_behalf_of, a.closed_by, a.closed_by_alias,
         (
             SELECT string_agg(
                 concat_ws(chr(10), v.verdict ->> 'approver', v.verdict ->> 'alias'), chr(10)

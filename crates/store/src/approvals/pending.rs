@@ -75,7 +75,8 @@ CROSS JOIN LATERAL (
     WHERE a.namespace = $1 AND a.id = q.id OFFSET 0
 ) AS a
 CROSS JOIN LATERAL (
-    SELECT e.event_time, e.actor, e.note, {copied} FROM approval_authority.events AS e
+    SELECT e.event_time, e.actor, e.actor_alias, e.note, {copied}
+    FROM approval_authority.events AS e
     WHERE e.namespace = $1 AND e.revision BETWEEN q.revision AND q.revision
     ORDER BY e.namespace, e.revision LIMIT 1
 ) AS e

@@ -71,7 +71,7 @@ macro_rules! erased_verdicts {
 const ERASE_EVENTS: &str = concat!(
     "\
 UPDATE /* erase_events() */ approval_authority.events AS e
-SET salt = NULL, private_hash = n.private_hash, note = NULL, passkeys = NULL,
+SET salt = NULL, private_hash = n.private_hash, actor_alias = NULL, note = NULL, passkeys = NULL,
     actor = CASE WHEN e.actor IS NOT NULL THEN 'erased:erased' END,
     consumed_by = CASE WHEN e.consumed_by IS NOT NULL THEN 'erased:erased' END,
     verdicts = ",

@@ -240,6 +240,7 @@ pub(crate) fn event<'a>(
     let private = Private {
         salt: salt.map(Hex),
         actor,
+        actor_alias: optional_text(columns, "actor_alias")?,
         note,
         passkeys: passkeys.map(|Json(ids)| ids).unwrap_or_default(),
         consumed_by,

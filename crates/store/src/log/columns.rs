@@ -36,6 +36,7 @@ static COLUMNS: &[Column] = &[
     Common.column("type", "text", each!(|e| e.plain.r#type)),
     Common.column("workspace_id", "text", each!(|e| e.plain.workspace_id)),
     Common.column("actor", "text", each!(|e| e.plain.actor)),
+    Common.column("actor_alias", "text", optional!(|e| e.plain.actor_alias)),
     Common.column("note", "text", optional!(|e| e.plain.note)),
     Common.column("passkeys", "jsonb", optional!(|e| e.plain.passkeys.as_ref().map(Json))),
     Common.column("event_time", "timestamptz", each!(|e| e.plain.event_time)),
@@ -79,7 +80,6 @@ static COLUMNS: &[Column] = &[
         "jsonb",
         optional!(|e| e.plain.stop_aliases.as_ref().map(Json)),
     ),
-    NonApproval.column("actor_alias", "text", optional!(|e| e.plain.actor_alias)),
     NonApproval.column("is_merged_stop", "boolean", each!(|e| e.plain.is_merged_stop)),
 ];
 

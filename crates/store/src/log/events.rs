@@ -326,6 +326,7 @@ fn logged_event(
     let parent_id = columns.parse_optional("parent_id", WorkspaceId::parse)?;
     let moved_from = columns.parse_optional("moved_from", WorkspaceId::parse)?;
     let actor = columns.parse_optional("actor", Principal::parse)?;
+    let actor_alias = columns.parse_optional("actor_alias", Alias::parse)?;
     let note = columns.parse_optional("note", Text::parse)?;
     let time: Timestamp = columns.get("event_time")?;
     let stop_id: Option<Uuid> = columns.get("stop_id")?;
@@ -353,7 +354,7 @@ fn logged_event(
                     reason,
                     resumes,
                     actor,
-                    actor_alias: columns.parse_optional("actor_alias", Alias::parse)?,
+                    actor_alias,
                     passkeys,
                     time,
                 })
@@ -391,7 +392,16 @@ fn logged_event(
                 let kind = event_type.parse::<EventKind>().map_err(StoreError::corrupt)?;
                 let approval = decode::approval(&columns)?;
                 annotations = decode::annotations(&columns)?;
-                Entry::Approval(Event { kind, workspace_id, approval, actor, note, passkeys, time })
+                Entry::Approval(Event {
+                    kind,
+                    workspace_id,
+                    approval,
+                    actor,
+                    actor_alias,
+                    note,
+                    passkeys,
+                    time,
+                })
             }
         };
     let path = [entry.workspace_id().clone()].into();

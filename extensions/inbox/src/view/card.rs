@@ -261,11 +261,14 @@ fn principals(summary: &proto::Approval) -> Vec<(&'static str, String)> {
         principals.push(("on behalf of", exact(&summary.on_behalf_of)));
     }
     for verdict in &summary.verdicts {
-        let approver = display::Actor::of(summary, &verdict.approver);
+        let approver = display::Actor::of(summary, &verdict.approver, &verdict.approver_alias);
         principals.push(("approver", approver.name_and_principal()));
     }
     if !summary.closed_by.is_empty() {
         principals.push(("closed by", exact(&summary.closed_by)));
+    }
+    if let Some(line) = display::follow_up(summary) {
+        principals.push(("last changed by", line.by.name_and_principal()));
     }
     principals
 }

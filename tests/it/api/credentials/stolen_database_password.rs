@@ -96,7 +96,8 @@ const GRANTED: &str = "
     approvals SELECT; approvals.action INSERT; approvals.additional_reasons UPDATE; approvals.approvals_required INSERT;
     approvals.approved_ttl_ms INSERT; approvals.approvers_from INSERT; approvals.budget_excess INSERT;
     approvals.cancellation UPDATE; approvals.close_reason UPDATE; approvals.close_time UPDATE;
-    approvals.closed_by UPDATE; approvals.condition INSERT; approvals.consume_time UPDATE; approvals.consumed_by UPDATE;
+    approvals.closed_by UPDATE; approvals.closed_by_alias UPDATE;
+    approvals.condition INSERT; approvals.consume_time UPDATE; approvals.consumed_by UPDATE;
     approvals.consumed_key UPDATE; approvals.context INSERT; approvals.cooldown_end UPDATE;
     approvals.create_time INSERT; approvals.decide_time UPDATE; approvals.denial_hash INSERT; approvals.deny_cooldown_ms INSERT;
     approvals.display_digest INSERT;

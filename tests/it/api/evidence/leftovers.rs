@@ -1,8 +1,12 @@
 //! No name or text outlives its event, unless a decision still needs it.
 
-use approval_api::names::Namespace;
+use approval_api::names::{Alias, Namespace, Text};
 use approval_client::proto::{self, Decision, RequireApprovalRequest};
-use approval_core::traffic::{Count, FieldNames, Group, TrafficOutcome};
+use approval_core::{
+    approval::{people::Actor, transition::Command},
+    traffic::{Count, FieldNames, Group, TrafficOutcome},
+};
+use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 use jiff::{SignedDuration, Timestamp};
 
 use super::SigningDeployment;
@@ -14,6 +18,7 @@ use crate::{
     poll::Wait,
     samples::orders::{REFUNDS, refund, use_budget},
     server::{Process, ServerBuilder, policy_text},
+    service::principal,
 };
 
 const DAY: SignedDuration = SignedDuration::from_hours(24);
@@ -255,6 +260,34 @@ async fn cooldown_that_holds_back_retention_is_logged() {
     database.move_clock("121 days").await;
     let lines = builder().spawn().await.logs("a denial holds back retention").await;
     assert!(lines.concat().contains(&denied), "{lines:?}");
+}
+
+#[tokio::test]
+async fn alias_of_a_revoker_is_audited_and_erased() {
+    let site = SigningDeployment::new().await;
+    let server = site.server().await;
+    let held = server.caller("backend").await.require("w1", "delete_workspace").await;
+    let id = id(&held).parse().unwrap();
+    let namespace = Namespace::default_namespace();
+    let aliases = ["revoker@example.com".to_owned()];
+    let approver = Actor { principal: principal("alice"), alias: Alias::parse(&aliases[0]).ok() };
+    let revoke = Command::Revoke { approver, is_identified: true, reason: Text::empty() };
+    let executor = Executor::new(site.database.store().with_leaves());
+    let answer = executor.command(&namespace, id, revoke, CommitPermissions::unchecked()).await;
+    answer.unwrap().or_fail().unwrap();
+    let tree = site.until_signed().await;
+    drop((server, executor));
+
+    let alter_row = "UPDATE approval_authority.approvals SET closed_by_alias = 'mallory';";
+    let alter_event =
+        "UPDATE approval_authority.events SET actor_alias = 'mallory' WHERE type = 'REVOKED';";
+    site.audit_altered(&tree, alter_row).await.unwrap_err();
+    site.audit_altered(&tree, &[alter_row, alter_event].concat()).await.unwrap_err();
+
+    assert_eq!(site.stored_among(&aliases).await, aliases);
+    site.database.owners_store().erase(&namespace, id).await.unwrap().unwrap();
+    assert!(site.stored_among(&aliases).await.is_empty());
+    site.audit(&site.database.store(), &tree).await.unwrap();
 }
 
 #[tokio::test]

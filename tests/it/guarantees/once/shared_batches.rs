@@ -20,14 +20,15 @@ fn commands() -> [(Command, State); 8] {
     let reason = Text::empty;
     let requester = principal("backend");
     let approver = Actor { principal: principal("bob"), alias: None };
+    let reporter = Actor { principal: requester.clone(), alias: None };
     let result = OperationResult::Succeeded;
     [
         (verdict(principal("bob"), Decision::Approve), State::Approved),
         (verdict(principal("bob"), Decision::Deny), State::Denied),
-        (Command::Withdraw { requester: requester.clone(), reason: reason() }, State::Withdrawn),
+        (Command::Withdraw { requester, reason: reason() }, State::Withdrawn),
         (revocation("bob"), State::Revoked),
         (Command::LiftDenial { approver, reason: reason(), passkeys: Vec::new() }, State::Pending),
-        (Command::Report { reporter: requester, result, detail: reason() }, State::Pending),
+        (Command::Report { reporter, result, detail: reason() }, State::Pending),
         (Command::Cancel { cause: CancelCause::RequesterRemoved, by: None }, State::Cancelled),
         (Command::Recount, State::Pending),
     ]

@@ -268,7 +268,7 @@ fn cancel_if_stopped(
     if approval.status.has_expired(now) {
         return Some(transition::expire(approval, now));
     }
-    transition::cancel(approval, CancelCause::Stop(stop.id), Some(&stop.stopped_by), now)
+    transition::cancel(approval, CancelCause::Stop(stop.id), Some(&stop.creator()), now)
 }
 
 fn open_approvals<'a>(

@@ -57,7 +57,7 @@ impl<'a> Outdated<'a> {
         match self {
             Self::Expired => Some(expire(open, now)),
             Self::Stopped(stop) => {
-                cancel(open, CancelCause::Stop(stop.id), Some(&stop.stopped_by), now)
+                cancel(open, CancelCause::Stop(stop.id), Some(&stop.creator()), now)
             }
             Self::Stale => Some(revoke_stale(open, now)),
             Self::WeakerTerms => cancel(open, CancelCause::StricterPolicy, None, now),

@@ -192,7 +192,7 @@ impl Model for Approvals {
             ApprovalStep::Report { attempt, lost } => {
                 let Attempt::Runs { under, .. } = before.attempts[attempt] else { return None };
                 let on = before.world.approvals.iter().position(|a| a.id() == under)?;
-                let consumer = example_principal(REQUESTER);
+                let consumer = Actor::example(REQUESTER);
                 let result = OperationResult::Succeeded;
                 let report = Command::Report { reporter: consumer, result, detail: reason };
                 let reported = after.world.apply(on, &report);

@@ -49,12 +49,12 @@ pub enum Command {
     /// The consumer reports the operation's result. If it is unknown, an approver can settle it.
     Report {
         /// The consumer, or an approver of the action.
-        reporter: Principal,
+        reporter: Actor,
         result: OperationResult,
         detail: Text,
     },
     /// Cancels an open approval.
-    Cancel { cause: CancelCause, by: Option<Principal> },
+    Cancel { cause: CancelCause, by: Option<Actor> },
     /// Counts the verdicts again, because the policy has changed or a passkey was removed.
     Recount,
 }

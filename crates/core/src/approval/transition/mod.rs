@@ -141,14 +141,9 @@ fn withdraw(
     if !approval.state().is_open() {
         return Err(Error::NotPending(approval.state()));
     }
-    Ok(Some(close(
-        approval,
-        EventKind::Withdrawn,
-        State::Withdrawn,
-        Some(requester),
-        Some(reason),
-        now,
-    )))
+    let requester = Actor { principal: requester.clone(), alias: None };
+    let closing = closing(Some(&requester), Some(reason), now);
+    Ok(Some(close(approval, EventKind::Withdrawn, State::Withdrawn, closing)))
 }
 
 /// Closes an open approval, and keeps its verdicts. A pending request can be revoked too, so it
@@ -173,7 +168,7 @@ fn revoke(
             return Err(Error::NotApproved(approval.state()));
         }
     }
-    Ok(Some(revoke_by(approval, Some(&approver.principal), Some(reason), now)))
+    Ok(Some(revoke_by(approval, Some(approver), Some(reason), now)))
 }
 
 /// Ends a denial's cooldown. The requester may not do this, because it could then ask again
@@ -197,7 +192,11 @@ fn lift_denial(
             let event = change(approval, EventKind::DenialLifted, by, now, |status| {
                 status.cooldown_end = Some(now);
             });
-            Ok(Some(Event { note: Some(reason.clone()), ..event }))
+            Ok(Some(Event {
+                actor_alias: approver.alias.clone(),
+                note: Some(reason.clone()),
+                ..event
+            }))
         }
         (State::Denied, _) => Ok(None),
         (state, _) => Err(Error::NotDenied(state)),
@@ -210,7 +209,7 @@ fn lift_denial(
 /// erased. Other results are final.
 fn report(
     approval: &Approval,
-    reporter: &Principal,
+    reporter: &Actor,
     result: OperationResult,
     detail: &Text,
     now: Timestamp,
@@ -218,8 +217,9 @@ fn report(
     let Some(consumption) = &approval.status.consumption else {
         return Err(Error::NotConsumed(approval.state()));
     };
+    let is_consumer = consumption.by == reporter.principal;
     match approval.status.result {
-        None if consumption.by == *reporter => {}
+        None if is_consumer => {}
         None => return Err(Error::NotTheRequester),
         Some(recorded) if recorded == result => return Ok(None),
         // The event would add a name and a note that no later erasure removes.
@@ -231,11 +231,12 @@ fn report(
             return Err(Error::ResultRecorded(recorded));
         }
     }
-    let mut event = change(approval, EventKind::ResultReported, Some(reporter), now, |status| {
+    let by = Some(&reporter.principal);
+    let event = change(approval, EventKind::ResultReported, by, now, |status| {
         status.result = Some(result);
     });
-    event.note = Some(detail.clone());
-    Ok(Some(event))
+    let actor_alias = if is_consumer { None } else { reporter.alias.clone() };
+    Ok(Some(Event { actor_alias, note: Some(detail.clone()), ..event }))
 }
 
 /// Cancels an approval if it is open.
@@ -244,16 +245,12 @@ fn report(
 pub(super) fn cancel<A: HasStatus>(
     approval: &A,
     cause: CancelCause,
-    by: Option<&Principal>,
+    by: Option<&Actor>,
     now: Timestamp,
 ) -> Option<Event<A>> {
     approval.status().state.is_open().then(|| {
-        change(approval, EventKind::Cancelled, by, now, |status| {
-            let closing =
-                Closing { time: now, by: by.cloned(), reason: None, cancellation: Some(cause) };
-            status.state = State::Cancelled;
-            status.closing = Some(Box::new(closing));
-        })
+        let closing = Closing { cancellation: Some(cause), ..closing(by, None, now) };
+        close(approval, EventKind::Cancelled, State::Cancelled, closing)
     })
 }
 
@@ -269,7 +266,8 @@ pub(super) fn close_duplicate(
     if request.denial_hash != denied.request.operation.denial_hash || request.id == denied.id() {
         return None;
     }
-    let by = denial.actor.as_ref();
+    let approver = denial.verdict().map(Verdict::actor);
+    let by = approver.as_ref();
     if duplicate.status.has_expired(now) {
         Some(expire(duplicate, now))
     } else if duplicate.status.state == State::Approved {
@@ -292,38 +290,36 @@ pub(super) fn revoke_uncounted(approval: &Approval, now: Timestamp) -> Event {
 }
 
 pub(super) fn expire<A: HasStatus>(approval: &A, now: Timestamp) -> Event<A> {
-    close(approval, EventKind::Expired, State::Expired, None, None, now)
+    close(approval, EventKind::Expired, State::Expired, closing(None, None, now))
 }
 
 /// Revokes an open approval.
 pub(super) fn revoke_by<A: HasStatus>(
     approval: &A,
-    by: Option<&Principal>,
+    by: Option<&Actor>,
     reason: Option<&Text>,
     now: Timestamp,
 ) -> Event<A> {
-    close(approval, EventKind::Revoked, State::Revoked, by, reason, now)
+    close(approval, EventKind::Revoked, State::Revoked, closing(by, reason, now))
 }
 
-/// Closes an approval that has expired, or was withdrawn or revoked.
-fn close<A: HasStatus>(
-    approval: &A,
-    kind: EventKind,
-    state: State,
-    by: Option<&Principal>,
-    reason: Option<&Text>,
-    now: Timestamp,
-) -> Event<A> {
-    let event = change(approval, kind, by, now, |status| {
+fn closing(by: Option<&Actor>, reason: Option<&Text>, now: Timestamp) -> Closing {
+    Closing {
+        time: now,
+        by: by.map(|actor| actor.principal.clone()),
+        alias: by.and_then(|actor| actor.alias.clone()),
+        reason: reason.cloned(),
+        cancellation: None,
+    }
+}
+
+/// Closes an approval that has expired, or was withdrawn, revoked or cancelled.
+fn close<A: HasStatus>(approval: &A, kind: EventKind, state: State, closing: Closing) -> Event<A> {
+    let event = change(approval, kind, closing.by.as_ref(), closing.time, |status| {
         status.state = state;
-        status.closing = Some(Box::new(Closing {
-            time: now,
-            by: by.cloned(),
-            reason: reason.cloned(),
-            cancellation: None,
-        }));
+        status.closing = Some(Box::new(closing.clone()));
     });
-    Event { note: reason.cloned(), ..event }
+    Event { actor_alias: closing.alias, note: closing.reason, ..event }
 }
 
 /// Changes an approval: increments its version and returns the event.
@@ -346,6 +342,7 @@ pub(super) fn change<A: HasStatus>(
         workspace_id: approval.workspace_id().clone(),
         approval: after,
         actor: actor.cloned(),
+        actor_alias: None,
         note: None,
         passkeys: Vec::new(),
         time: now,

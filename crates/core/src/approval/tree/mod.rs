@@ -16,6 +16,7 @@ pub use self::stops::CarriedStop;
 use self::stops::{carry_stops, cutoff_after_move};
 use super::{
     CancelCause,
+    people::Actor,
     stop::Stop,
     transition::Command,
     workspace::{MAX_DEPTH, MovePaths, Placement, Tags, WorkspaceEvent, WorkspaceEventKind},
@@ -327,7 +328,8 @@ impl Tree {
 
 impl Change {
     fn cancel_command(&self, cause: CancelCause) -> Command {
-        Command::Cancel { cause, by: Some(self.actor.clone()) }
+        let actor = Actor { principal: self.actor.clone(), alias: self.actor_alias.clone() };
+        Command::Cancel { cause, by: Some(actor) }
     }
 
     /// The event after which the workspace has this node.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use approval_api::{
     escape::quoted,
-    names::{Namespace, Principal, Text},
+    names::{Alias, Namespace, Principal, Text},
     proto::{ActionPolicy, Approval, ApprovalState, OperationResult},
 };
 use approval_core::approval::{self, Annotations, CancelCause, Event, EventKind};
@@ -112,7 +112,8 @@ fn actors(event: &Event, approval: &Approval) -> String {
         return String::new();
     }
     let principal = event.actor.as_ref().map_or("", Principal::as_str);
-    display::Actor::of(approval, principal).name().to_owned()
+    let alias = event.alias().map_or("", Alias::as_str);
+    display::Actor::of(approval, principal, alias).name().to_owned()
 }
 
 impl Notice {

@@ -166,7 +166,7 @@ fn denying_a_cancelled_request_succeeds_only_as_a_repeat_of_the_denial_that_canc
         (CancelCause::Denial(id), deny("bob"), false),
         (CancelCause::Stop(id), deny("alice"), false),
     ] {
-        let by = Some(example_principal("alice"));
+        let by = Some(Actor::example("alice"));
         let cancelled = after_all(Approval::example(), &[Command::Cancel { cause, by }]);
         let outcome = apply_in_time(&cancelled, &command);
         let answer =

@@ -59,7 +59,7 @@ fn revoke(approver: &str) -> Command {
 }
 
 fn report(reporter: &str, result: OperationResult) -> Command {
-    Command::Report { reporter: example_principal(reporter), result, detail: text("Took 3 s") }
+    Command::Report { reporter: Actor::example(reporter), result, detail: text("Took 3 s") }
 }
 
 /// Applies a command while the approval has not expired.
