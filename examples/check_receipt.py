@@ -231,6 +231,7 @@ def check_verdict(verdict, event, time, request, passkeys, used):
         "operation": statement["request_hash"] == operation.hexdigest(),
         "person": statement["approver"] == approver,
         "decision": statement["decision"] == verdict["decision"]
+        and statement["allow_retry"] == verdict.get("allow_retry", False)
         and (is_denied if is_denial else not statement["allow_retry"]),
         "reason": statement["reason"] == verdict["reason"],
         "last run": not is_stale or event["stale_time"] <= (statement["last_run"] or 0),

@@ -1625,7 +1625,7 @@ BEGIN
     VALUES (
         NEW.namespace, coalesce(NEW.denial_hash, NEW.request_hash), NEW.id, NEW.workspace_id,
         NEW.action, NEW.decide_time, NEW.cooldown_end,
-        CASE WHEN NEW.cooldown_end = NEW.decide_time AND NEW.deny_cooldown_ms > 0
+        CASE WHEN NEW.verdicts -> -1 -> 'allow_retry' = 'true'
             THEN 'CHANGE_REQUESTED' ELSE 'DENIED' END);
     RETURN NULL;
 END

@@ -125,6 +125,7 @@ impl Approval {
                 approver: example_principal("bob"),
                 alias: None,
                 decision,
+                allow_retry: false,
                 reason: Text::parse("As agreed").unwrap(),
                 time: decide_time,
                 role_workspace: None,

@@ -219,6 +219,9 @@ pub struct StoredVerdict<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approver_alias: Option<Cow<'a, str>>,
     pub decision: Decision,
+    /// Whether a denial only asks for a change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_retry: bool,
     pub reason: Cow<'a, str>,
     pub verdict_time: i64,
     /// The workspace that the approver's role names. None: the role is for all workspaces.
@@ -433,6 +436,7 @@ impl<'a> From<&'a Verdict> for StoredVerdict<'a> {
             approver: Principal::as_str(&verdict.approver).into(),
             approver_alias: verdict.alias.as_ref().map(|alias| Alias::as_str(alias).into()),
             decision: verdict.decision,
+            allow_retry: verdict.allow_retry,
             reason: Text::as_str(&verdict.reason).into(),
             verdict_time: verdict.time.as_microsecond(),
             role_workspace: verdict.role_workspace.as_ref().map(|id| id.as_str().into()),

@@ -287,6 +287,7 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
 fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> + use<> {
     // The others are in the sentence, and the signature has a line of its own.
     let StoredVerdict {
+        allow_retry,
         approver_alias,
         role_workspace,
         groups,
@@ -299,6 +300,7 @@ fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> 
     } = verdict;
     let groups = names(groups.iter());
     let lines = [
+        allow_retry.then(|| "only asked for a change".to_owned()),
         approver_alias.as_ref().map(|alias| format!("also known as {}", quoted(alias))),
         role_workspace.as_ref().map(|id| format!("as an approver of {}", quoted(id))),
         (!groups.is_empty()).then(|| format!("as a member of {groups}")),

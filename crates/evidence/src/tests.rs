@@ -107,6 +107,7 @@ fn events() -> Vec<Event> {
         approver,
         alias: None,
         decision,
+        allow_retry: false,
         reason,
         time,
         role_workspace: None,

@@ -78,6 +78,7 @@ mod tests {
             approver: Principal::parse("corp:alice").unwrap(),
             alias: None,
             decision: Decision::Approve,
+            allow_retry: false,
             reason: Text::parse("👍".repeat(Text::MAX_CHARS).as_str()).unwrap(),
             time: approval.request.create_time,
             role_workspace: None,

@@ -95,6 +95,7 @@ fn largest_approval_is_small() {
         approver: principal(&name),
         alias: Some(Alias::parse("a".repeat(256)).unwrap()),
         decision: approval::Decision::Approve,
+        allow_retry: false,
         reason: longest_reason(),
         time: Timestamp::UNIX_EPOCH,
         role_workspace: Some(WorkspaceId::parse("w".repeat(512)).unwrap()),

@@ -202,6 +202,7 @@ impl Approval {
             approver: approver.principal.clone(),
             alias: approver.alias.clone(),
             decision: Decision::Approve,
+            allow_retry: false,
             reason: Text::empty(),
             time: self.request.create_time,
             role_workspace: None,

@@ -205,6 +205,9 @@ pub struct Verdict {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alias: Option<Alias>,
     pub decision: Decision,
+    /// Whether a denial only asks for a change, and so has no cooldown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_retry: bool,
     pub reason: Text,
     pub time: Timestamp,
     /// Where the approver has their role: in the approval's workspace, or else in the nearest
@@ -266,10 +269,9 @@ impl Approval {
         self.state() == State::Denied && self.status.cooldown_end == self.status.decide_time
     }
 
-    /// Whether its approver waived the cooldown, to ask for a change. If the action has no cooldown
-    /// to waive, every denial counts as a plain one.
+    /// Whether its denial only asked for a change.
     pub fn is_change_requested(&self) -> bool {
-        self.allows_retry() && !self.request.deny_cooldown.is_zero()
+        self.status.verdicts.last().is_some_and(|verdict| verdict.allow_retry)
     }
 
     /// The total length of its context, reasons, signatures and verdicts' groups, in bytes.

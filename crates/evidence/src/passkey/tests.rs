@@ -7,19 +7,28 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::*;
-use crate::{VerifyError, leaf::Private, note::PublicKey, receipt::Receipt};
+use crate::{
+    VerifyError,
+    leaf::{Leaf, Private},
+    note::PublicKey,
+    receipt::Receipt,
+};
 
 fn vectors() -> Value {
     serde_json::from_str(include_str!("../../../../examples/receipts.json")).unwrap()
 }
 
-/// The signature of the first verdict in a test case.
-fn signature(name: &str) -> Signature {
+/// The event with the first verdict of a test case.
+fn decision(name: &str) -> (Leaf<'static>, Private<'static>) {
     let vectors = vectors();
     let mut cases = vectors["signed_cases"].as_array().unwrap().iter();
     let case = cases.find(|case| case["name"] == name).unwrap();
-    let private = case["receipt"]["events"][1]["private"].as_str().unwrap();
-    let mut private: Private<'_> = serde_json::from_str(private).unwrap();
+    let part = |name: &str| case["receipt"]["events"][1][name].as_str().unwrap();
+    (serde_json::from_str(part("leaf")).unwrap(), serde_json::from_str(part("private")).unwrap())
+}
+
+fn signature(name: &str) -> Signature {
+    let (_, mut private) = decision(name);
     *private.verdicts.remove(0).signature.unwrap()
 }
 
@@ -45,6 +54,22 @@ fn signatures_are_checked_as_in_the_vectors() {
         let (exit, text) = check(None);
         assert_eq!(case["exit_without_passkeys"], exit, "{name}: {text}");
         assert!(!text.contains("'s passkey"), "{name}: {text}");
+    }
+}
+
+#[test]
+fn signed_denial_cannot_be_recorded_as_a_request_for_a_change() {
+    let (leaf, mut private) = decision("a denial");
+    let statement = verify(&signature("a denial")).unwrap();
+    let subject = verdicts::Subject {
+        namespace: statement.namespace.as_str(),
+        request_hash: statement.request_hash,
+        deny_cooldown_ms: (leaf.cooldown_end.unwrap() - leaf.event_time) / 1_000,
+    };
+    for allow_retry in [false, true] {
+        private.verdicts[0].allow_retry = allow_retry;
+        let checked = verdicts::Verdicts::new(Some(subject), None).add(&leaf, &private);
+        assert_eq!(checked[0].proof.is_err(), allow_retry);
     }
 }
 

@@ -163,11 +163,12 @@ fn difference(
             (leaf.state == State::Denied && (has_cooldown || is_lifted), true)
         }
     };
+    let is_same_decision = *decision == verdict.decision && *allow_retry == verdict.allow_retry;
     let checks = [
         ("request", namespace.as_str() == subject.namespace && *approval_id == leaf.approval_id),
         ("operation", *request_hash == subject.request_hash),
         ("person", approver.as_str() == &*verdict.approver),
-        ("decision", *decision == verdict.decision && has_effect),
+        ("decision", is_same_decision && has_effect),
         ("reason", reason.as_str() == &*verdict.reason),
         ("last run", knew_last_run),
     ];

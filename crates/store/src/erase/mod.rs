@@ -56,10 +56,10 @@ macro_rules! erased_verdicts {
     ($verdicts:literal) => {
         concat!(
             "(
-        SELECT coalesce(jsonb_agg(jsonb_build_object(
+        SELECT coalesce(jsonb_agg(jsonb_strip_nulls(jsonb_build_object(
             'approver', 'erased:' || v.place, 'decision', v.verdict -> 'decision', 'reason', '',
-            'time', v.verdict -> 'time'
-        ) ORDER BY v.place), '[]')
+            'time', v.verdict -> 'time', 'allow_retry', v.verdict -> 'allow_retry'
+        )) ORDER BY v.place), '[]')
         FROM jsonb_array_elements(",
             $verdicts,
             ") WITH ORDINALITY AS v (verdict, place))"

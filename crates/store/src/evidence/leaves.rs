@@ -143,6 +143,8 @@ struct JsonVerdict<'a> {
     approver: Cow<'a, str>,
     alias: Option<Cow<'a, str>>,
     decision: Decision,
+    #[serde(default)]
+    allow_retry: bool,
     #[serde(borrow)]
     reason: Cow<'a, str>,
     time: jiff::Timestamp,
@@ -160,6 +162,7 @@ impl<'a> From<JsonVerdict<'a>> for StoredVerdict<'a> {
             approver: verdict.approver,
             approver_alias: verdict.alias,
             decision: verdict.decision,
+            allow_retry: verdict.allow_retry,
             reason: verdict.reason,
             verdict_time: verdict.time.as_microsecond(),
             role_workspace: verdict.role_workspace,

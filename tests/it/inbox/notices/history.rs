@@ -6,6 +6,7 @@ use approval_core::approval::Operation;
 use serde_json::json;
 
 use crate::{
+    edit::Edit,
     fixture::Fixture,
     harness::{Caller, request_with},
     samples::series::{execute, held},
@@ -91,6 +92,18 @@ async fn failure_outlasts_the_use_of_an_older_approval() {
     assert_eq!(notices(&alice, &retry).await, [(NoticeKind::LastRunFailed, true, failed)]);
     execute(&backend, &alice, call(3)).await;
     assert_eq!(notices(&alice, &retry).await, []);
+}
+
+#[tokio::test]
+async fn request_for_a_change_is_recognised_without_a_cooldown_and_after_an_erasure() {
+    let policy = policy_text().add_key("actions.delete_workspace.deny_cooldown", "0s");
+    let Fixture { database, backend, alice, .. } = Fixture::with_policy(&policy).await;
+    let asked = alice.ask_for_change(&held(&backend, call(1)).await, "Why?").await.id;
+    let again = held(&backend, call(1)).await;
+    assert_eq!(notices(&alice, &again).await, [(NoticeKind::ChangeRequested, true, asked.clone())]);
+    assert!(!alice.deny(&again).await.change_requested);
+    super::scenes::erase(&database, &asked).await;
+    assert!(alice.get(&asked).await.unwrap().change_requested);
 }
 
 #[tokio::test]

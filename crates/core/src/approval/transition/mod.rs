@@ -4,7 +4,7 @@ use approval_api::names::{Principal, Text, WorkspaceId};
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
-    Approval, ApprovalStatus, CancelCause, Closing, Event, EventKind, OperationResult,
+    Approval, ApprovalStatus, CancelCause, Closing, Decision, Event, EventKind, OperationResult,
     PartialApproval, State, Verdict,
     lifted_denials::is_denied_by,
     people::{Actor, People},
@@ -86,6 +86,7 @@ pub fn apply(
                 approver: principal,
                 alias,
                 decision: *decision,
+                allow_retry: *allow_retry && *decision == Decision::Deny,
                 reason: reason.clone(),
                 time: now,
                 role_workspace: role_workspace.cloned(),
@@ -93,12 +94,8 @@ pub fn apply(
                 passkeys: passkeys.clone(),
                 signature: signature.clone(),
             };
-            let submission = verdict::Submission {
-                verdict,
-                request_hash: *request_hash,
-                seen_run: *seen_run,
-                allow_retry: *allow_retry,
-            };
+            let submission =
+                verdict::Submission { verdict, request_hash: *request_hash, seen_run: *seen_run };
             verdict::record(approval, last_run, submission, people)
         }
         Command::Withdraw { requester, reason } => withdraw(approval, requester, reason, now),

@@ -20,8 +20,6 @@ pub(super) struct Submission {
     pub(super) request_hash: Option<RequestHash>,
     /// The time of the last run that the approver was shown.
     pub(super) seen_run: Option<Timestamp>,
-    /// Whether a denial has no cooldown.
-    pub(super) allow_retry: bool,
 }
 
 /// Records a verdict. Anyone who may decide may deny, even their own request. But a denial with
@@ -33,22 +31,22 @@ pub(super) fn record(
     submission: Submission,
     people: &People,
 ) -> Result<Option<Event>, Error> {
-    let Submission { verdict, request_hash, seen_run, allow_retry } = submission;
+    let Submission { verdict, request_hash, seen_run } = submission;
     let request = &approval.request;
-    if verdict.decision == Decision::Approve || allow_retry {
+    if verdict.decision == Decision::Approve || verdict.allow_retry {
         quorum::may_approve(request, &verdict.actor(), people)?;
     }
     if request_hash.is_some_and(|shown| shown != request.operation.request_hash) {
         return Err(Error::HashMismatch);
     }
-    if is_repeat(approval, &verdict, allow_retry, people) {
+    if is_repeat(approval, &verdict, people) {
         return Ok(None);
     }
     if approval.state() != State::Pending {
         return Err(Error::NotPending(approval.state()));
     }
     match verdict.decision {
-        Decision::Deny => Ok(Some(deny(approval, &verdict, allow_retry))),
+        Decision::Deny => Ok(Some(deny(approval, &verdict))),
         Decision::Approve => {
             check_operation_matches_hash(approval)?;
             check_not_counted(approval, &verdict, people)?;
@@ -79,18 +77,16 @@ fn approve(pending: &Approval, verdict: &Verdict, people: &People) -> Result<Eve
     }))
 }
 
-fn deny(pending: &Approval, verdict: &Verdict, allow_retry: bool) -> Event {
+fn deny(pending: &Approval, verdict: &Verdict) -> Event {
     let now = verdict.time;
+    let cooldown =
+        if verdict.allow_retry { SignedDuration::ZERO } else { pending.request.deny_cooldown };
     change(pending, EventKind::Denied, Some(&verdict.approver), now, |status| {
         status.verdicts = verdicts_with(pending, verdict);
         status.state = State::Denied;
         status.decide_time = Some(now);
-        status.cooldown_end = Some(after(now, cooldown(pending, allow_retry)));
+        status.cooldown_end = Some(after(now, cooldown));
     })
-}
-
-fn cooldown(approval: &Approval, allow_retry: bool) -> SignedDuration {
-    if allow_retry { SignedDuration::ZERO } else { approval.request.deny_cooldown }
 }
 
 /// A new verdict replaces the earlier one of its principal.
@@ -100,7 +96,7 @@ fn verdicts_with(approval: &Approval, new: &Verdict) -> Vec<Verdict> {
 }
 
 /// Whether a verdict has had its effect already. Its caller may have lost the response.
-fn is_repeat(approval: &Approval, verdict: &Verdict, allow_retry: bool, people: &People) -> bool {
+fn is_repeat(approval: &Approval, verdict: &Verdict, people: &People) -> bool {
     let repeated = repeated_verdicts(approval, verdict, people);
     match verdict.decision {
         Decision::Approve => {
@@ -115,13 +111,10 @@ fn is_repeat(approval: &Approval, verdict: &Verdict, allow_retry: bool, people: 
             !is_pending_with_quorum
         }
         // Only a denial with a cooldown cancels other requests.
-        Decision::Deny if has_denied_duplicate(approval, &verdict.approver) => !allow_retry,
-        // A denial is a repeat only if it agrees with the recorded one on whether there is a
-        // cooldown. Otherwise the approver would rely on the wrong cooldown.
-        Decision::Deny => {
-            !repeated.is_empty()
-                && approval.allows_retry() == cooldown(approval, allow_retry).is_zero()
-        }
+        Decision::Deny if has_denied_duplicate(approval, &verdict.approver) => !verdict.allow_retry,
+        // A denial does not repeat a request for a change, or the other way round. Otherwise the
+        // approver would rely on the wrong cooldown.
+        Decision::Deny => repeated.iter().any(|earlier| earlier.allow_retry == verdict.allow_retry),
     }
 }
 
