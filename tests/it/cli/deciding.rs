@@ -5,6 +5,7 @@ use prost_types::{ListValue, Struct, Value, value::Kind};
 
 use super::{asked, pending, short};
 use crate::{
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{TestServer, id, request},
     program::Person,
@@ -383,7 +384,7 @@ async fn a_person_stops_and_resumes_from_a_terminal() {
 
 #[tokio::test]
 async fn workspace_revokes_a_pending_request_only_for_somebody_who_approved_it() {
-    let policy = policy_text() + "[actions.launch]\napprovals_required = 3\n";
+    let policy = policy_text().add_key("actions.launch", inline("{ approvals_required = 3 }"));
     let Fixture { server, backend, alice, .. } = Fixture::with_policy(&policy).await;
     let reviewed = alice.approve(&id(&backend.require("w1", "launch").await)).await;
     let untouched = pending(&server, "w1").await;

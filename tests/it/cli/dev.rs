@@ -109,7 +109,10 @@ async fn dev_reads_its_policy_again_after_a_sighup() {
     let before = digest().await;
     let file = dev.dir.join("policy.toml");
     let policy = std::fs::read_to_string(&file).expect("a policy");
-    std::fs::write(&file, format!("{policy}\n[actions.deploy]\n")).unwrap();
+    let action = r#"
+        [actions.deploy]
+"#;
+    std::fs::write(&file, policy + action).unwrap();
     send_signal(&dev.child, Signal::SIGHUP);
     eventually("the policy is reloaded", async || digest().await != before).await;
 }
@@ -237,10 +240,14 @@ async fn banner_has_no_migration_log_and_suggests_commands_only_for_the_sample_p
 #[tokio::test]
 async fn mistake_in_the_extra_configuration_names_that_file() {
     let dir = tempfile::tempdir().expect("a directory");
+    let misspelt = r#"
+        [auth.jwt.app]
+        isuer = "me"
+"#;
     for (extra, expected) in [
         ("\n[auth.jwt.app\n", "extra.toml: line 2: "),
         ("\n\n[server]\n", "extra.toml: line 3: "),
-        ("[auth.jwt.app]\nisuer = \"me\"\n", "extra.toml: auth.jwt.app: unknown field `isuer`"),
+        (misspelt, "extra.toml: auth.jwt.app: unknown field `isuer`"),
     ] {
         std::fs::write(dir.path().join("extra.toml"), extra).unwrap();
         let mut command = program();

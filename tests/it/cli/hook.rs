@@ -9,7 +9,7 @@ use tokio::process::Command;
 use super::short;
 use crate::{
     documents::read,
-    edit::Edit,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, binding},
     hook::{HELD_MESSAGE, TEAM_RULES, actions, call, hook, tool_call},
@@ -366,8 +366,7 @@ async fn model_reads_the_reason_of_a_refusal() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn hook_reports_the_progress_and_names_the_workspaces_of_its_token() {
-    let policy = policy_text()
-        + "\n[actions.run_command]\napprovals_required = 2\n"
+    let policy = policy_text().add_key("actions.run_command", inline("{ approvals_required = 2 }"))
         + &binding("requester", "stranger", "workspaces = [\"team\"]");
     let Fixture { server, alice, .. } = Fixture::with_policy(&policy).await;
     let agent = Person::of("stranger", server.address);

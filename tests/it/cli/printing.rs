@@ -5,6 +5,7 @@ use tokio::task::JoinSet;
 
 use super::{asked, pending, short};
 use crate::{
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{TestServer, context, request},
     program::{Person, Terminal, run},
@@ -170,7 +171,7 @@ async fn only_terminals_get_colours() {
 #[tokio::test]
 async fn high_severity_request_is_listed_first_and_labelled() {
     const HIGH_SEVERITY_LINE: &str = "[HIGH SEVERITY] Drop database in prod";
-    let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
+    let policy = policy_text().add_key("actions.drop_database", inline("{ severity = 'high' }"));
     let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     pending(&server, "w1").await;
     asked(&server, request("prod", "drop_database")).await;

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::SocketAddr};
 use approval_client::proto::{self, ErrorReason, RequireApprovalRequest, WatchStart};
 
 use crate::{
-    edit::Edit,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::request,
     program::Person,
@@ -64,12 +64,16 @@ impl Runner {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_error_reason_has_its_exit_code() {
     use ErrorReason as Reason;
+    let refusals = inline(r#"[{ when = "workspace == 'prod'", reason = "never" }]"#);
     let policy = policy_text()
         .set("defaults.max_pending", 1)
         .add_key("actions.deprovision_workspace.confirm", "login")
         .set("unlisted_actions", "refuse")
-        + "[[actions.delete_workspace.refuse]]\nwhen = \"workspace == 'prod'\"\nreason = \"never\"\n";
-    let limits = "[limits]\nstreams_per_principal = 8\n";
+        .add_key("actions.delete_workspace.refuse", refusals);
+    let limits = r#"
+        [limits]
+        streams_per_principal = 8
+"#;
     let Fixture { database, server, backend, alice, .. } =
         Fixture::spawn_with(|server| server.policy(&policy).config(limits)).await;
     let ask = async |request: RequireApprovalRequest| {

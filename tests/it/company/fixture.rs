@@ -72,8 +72,7 @@ impl Company {
         let database = Database::new().await;
         let provider = Provider::start().await;
         let inbox = unused_host();
-        let sign_on =
-            provider.config(inbox).must_replace("[inbox]", "alias_claim = \"email\"\n[inbox]");
+        let sign_on = provider.config(inbox).add_key("auth.jwt.corp.alias_claim", "email");
         let tokens = ["ops-agent", "support-agent", "directory-sync"].map(|subject| {
             tokens::entry(subject, &format!("{subject}-token-for-tests"), &[""; 0]).unwrap()
         });

@@ -39,9 +39,13 @@ fn platform_policy() -> String {
         workspaces = ['*']
         actions = ['*']
 ";
+    let in_every_namespace = r#"
+        [[bindings]]
+        namespaces = ['*']
+"#;
     (policy() + staff + "\n")
         .set("unlisted_actions", "allow")
-        .must_replace("[[bindings]]", "[[bindings]]\nnamespaces = ['*']")
+        .must_replace("[[bindings]]", in_every_namespace)
 }
 
 /// Somebody's shell, in which the server and their token are set.

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
-    edit::Edit,
+    edit::{Edit, inline},
 };
 
 const QUORUM: [Employee; 3] = [DANA, JONAS, LEILA];
@@ -147,7 +147,8 @@ async fn ticks_and_notes_follow_the_policy() {
     let mut company = Company::new().await;
     let id = company.request(&company.ops_agent, migration("orders"), &[JONAS]).await;
     let mut phone = company.browser(DANA, PHONE, "/").await;
-    reload(&mut company, &format!("distrusted = ['corp:{}']\n{}", JONAS.subject(), policy())).await;
+    let distrusted = inline(&format!("['corp:{}']", JONAS.subject()));
+    reload(&mut company, &policy().add_key("distrusted", distrusted)).await;
     let third_dba = Employee { name: "mei.tanaka", groups: &["dba"] };
     for approver in [third_dba, LEILA] {
         company.caller(approver).await.approve(&id).await;
@@ -177,7 +178,8 @@ async fn ticks_and_notes_follow_the_policy() {
 async fn approval_that_does_not_count_never_turns_green() {
     let mut company = Company::new().await;
     let used = company.request(&company.ops_agent, migration("orders"), &[JONAS]).await;
-    let policy = format!("distrusted = ['corp:{}']\n{}", JONAS.subject(), policy());
+    let distrusted = inline(&format!("['corp:{}']", JONAS.subject()));
+    let policy = policy().add_key("distrusted", distrusted);
     reload(&mut company, &policy).await;
     let others = [DANA, Employee { name: "mei.tanaka", groups: &["dba"] }, LEILA];
     company.request(&company.ops_agent, migration("orders"), &others).await;
@@ -187,7 +189,14 @@ async fn approval_that_does_not_count_never_turns_green() {
 
     let unused = company.request(&company.ops_agent, migration("users"), &others).await;
     let principals = format!("['corp:{}', 'corp:{}']", DANA.subject(), LEILA.subject());
-    let one_person = format!("{policy}\n[[people]]\nname = 'dana'\nprincipals = {principals}\n");
+    let one_person = format!(
+        r#"
+        {policy}
+        [[people]]
+        name = 'dana'
+        principals = {principals}
+"#
+    );
     reload(&mut company, &one_person).await;
     assert_has(&open(&company, &mut phone, &unused).await, &["Approved, but cannot be used"]);
     assert_eq!(count(&mut phone, ".status.yes, .verdict.counts").await, 2);

@@ -8,6 +8,7 @@ use approval_client::proto::{
 
 use crate::{
     database::Database,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, context, id, outcome_and_state, refusal, request, request_with},
     requests::{for_person, with_reason, with_wait},
@@ -159,10 +160,9 @@ async fn a_denial_and_an_approval_at_once_agree_on_their_order() {
 #[tokio::test]
 async fn invisible_text_and_distrusted_principals_do_not_count() {
     let Fixture { server, backend, mut alice, .. } = Fixture::new().await;
-    let policy = format!(
-        "distrusted = ['tokens:bob']\n{}[actions.wipe]\nrequired_context = ['disk']\n",
-        policy_text()
-    );
+    let policy = policy_text()
+        .add_key("distrusted", inline("['tokens:bob']"))
+        .add_key("actions.wipe", inline("{ required_context = ['disk'] }"));
     server.reload(&policy, &tokens_text()).await;
     let denied = alice.deny(&id(&backend.require("w1", "delete_workspace").await)).await.id;
     let lift = |reason: &str| LiftDenialRequest {

@@ -12,8 +12,12 @@ use crate::{
 };
 
 /// The cooldown outlasts the day for which the table `denials` keeps a lifted denial.
-const WIPE: &str =
-    "[actions.wipe]\nself_approval = true\ndeny_cooldown = '3d'\npending_ttl = '9d'\n";
+const WIPE: &str = r#"
+[actions.wipe]
+self_approval = true
+deny_cooldown = '3d'
+pending_ttl = '9d'
+"#;
 
 async fn ask_for(backend: &Caller, person: &str) -> String {
     let call = for_person(person, request("w1", "wipe"));

@@ -6,6 +6,7 @@ use approval_client::proto::{
 use approval_engine::auth::tokens::entry;
 
 use crate::{
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{TestServer, id, refusal, request},
     program::Person,
@@ -14,16 +15,26 @@ use crate::{
 };
 
 async fn set_rule(server: &TestServer, rule: &str) {
-    server.reload(&format!("{}[actions.wipe]\n{rule}\n", policy_text()), &tokens_text()).await;
+    let action = format!(
+        r#"
+        [actions.wipe]
+        {rule}
+"#
+    );
+    server.reload(&(policy_text() + &action), &tokens_text()).await;
 }
 
 #[tokio::test]
 async fn weaker_approval_is_neither_consumed_nor_joined_nor_approved() {
-    for stricter in [
-        "self_approval = true\napprovals_required = 3",
-        "self_approval = true\napprovers_from = ['tokens:approvers']",
-        "self_approval = false",
-    ] {
+    let more_approvals = r#"
+        self_approval = true
+        approvals_required = 3
+"#;
+    let named_group = r#"
+        self_approval = true
+        approvers_from = ['tokens:approvers']
+"#;
+    for stricter in [more_approvals, named_group, "self_approval = false"] {
         let Fixture { server, backend, alice, .. } = Fixture::new().await;
         set_rule(&server, "self_approval = true").await;
         let pending = id(&backend.require("w1", "wipe").await);
@@ -66,7 +77,7 @@ async fn terms_that_depend_on_the_path_are_compared_with_it() {
         when = "'staging' in path"
         approvals_required = 1
 "#;
-    set_rule(&server, &format!("approvals_required = 2\n{case}")).await;
+    set_rule(&server, &case.add_key("approvals_required", 2)).await;
     for (id, expected) in [(kept, Eligibility::Allowed), (outdated, Eligibility::TermsOutdated)] {
         assert_eq!(alice.get(&id).await.unwrap().reader_view.unwrap().approve(), expected);
         let decided = alice.decide(&id, Decision::Approve).await;
@@ -85,7 +96,7 @@ async fn call_that_needs_no_approval_cancels_nothing() {
         when = "workspace == 'w1'"
         allow = true
 "#;
-    set_rule(&server, &format!("approvals_required = 2\n{case}")).await;
+    set_rule(&server, &case.add_key("approvals_required", 2)).await;
     assert_eq!(backend.require("w1", "wipe").await.outcome(), Outcome::NotRequired);
     alice.approve(&held).await;
     assert_eq!(
@@ -117,7 +128,8 @@ async fn repeated_approval_completes_the_quorum_once_an_approver_is_trusted_agai
     let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
     let held = id(&backend.require("w1", "org_token_mint").await);
     bob.approve(&held).await;
-    server.reload(&format!("distrusted = ['tokens:bob']\n{}", policy_text()), &tokens_text()).await;
+    let distrusted = policy_text().add_key("distrusted", inline("['tokens:bob']"));
+    server.reload(&distrusted, &tokens_text()).await;
     assert_eq!(alice.approve(&held).await.state(), ApprovalState::Pending);
     server.reload(&policy_text(), &tokens_text()).await;
     let view = alice.get(&held).await.unwrap().reader_view.unwrap();
@@ -130,10 +142,14 @@ async fn repeated_approval_completes_the_quorum_once_an_approver_is_trusted_agai
 #[tokio::test]
 async fn higher_count_for_a_group_cancels_an_approval() {
     let with_groups = |groups: &str| {
-        format!(
-            "{}\n[actions.migrate]\napprovals_required = 2\napprovers_from = [{groups}]\n",
-            policy_text()
-        )
+        let action = format!(
+            r#"
+            [actions.migrate]
+            approvals_required = 2
+            approvers_from = [{groups}]
+"#
+        );
+        policy_text() + &action
     };
     let Fixture { server, backend, .. } = Fixture::new().await;
     let mut tokens = tokens_text();

@@ -53,7 +53,7 @@ async fn approval_that_cannot_count_is_not_offered() {
 
 #[tokio::test]
 async fn request_offers_both_stops_and_each_lists_what_it_ends() {
-    let site = OidcInbox::with_policy("[actions.run_command]\n").await;
+    let site = OidcInbox::with_policy("[actions.run_command]").await;
     let page = format!("/approvals/{}", id(&site.ask(for_sam("w1")).await));
     let other_bot = site.process.caller("backend-2").await.ask(for_sam("w2")).await;
     site.process.caller("bob").await.approve(&id(&other_bot.expect("held"))).await;
@@ -103,7 +103,11 @@ async fn search_finds_titles_and_parameters_but_no_hidden_values() {
 #[ignore = "needs Chromium"]
 async fn approver_asks_for_a_change_to_their_own_request() {
     let mut phone = Browser::new(PHONE).await;
-    let site = OidcInbox::with_policy("\n[actions.run]\nself_approval = true\n").await;
+    let rules = r#"
+        [actions.run]
+        self_approval = true
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     let asked = for_person("alice", request("w1", "run"));
     let first = id(&site.ask(asked.clone()).await);
     site.log_in(&mut phone, "alice", &format!("/approvals/{first}")).await;
@@ -144,7 +148,11 @@ async fn approver_asks_for_a_change_to_their_own_request() {
 
 #[tokio::test]
 async fn lists_tell_equal_titles_apart_and_show_what_you_approved() {
-    let site = OidcInbox::with_policy("\n[actions.grant]\napprovals_required = 2\n").await;
+    let rules = r#"
+        [actions.grant]
+        approvals_required = 2
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     let bob = site.process.caller("bob").await;
     let mut ids = Vec::new();
     for role in ["reader", "<admin>"] {
@@ -177,7 +185,11 @@ async fn lists_tell_equal_titles_apart_and_show_what_you_approved() {
 
 #[tokio::test]
 async fn group_says_how_many_you_approved_and_the_requester_sees_the_progress() {
-    let site = OidcInbox::with_policy("\n[actions.grant]\napprovals_required = 2\n").await;
+    let rules = r#"
+        [actions.grant]
+        approvals_required = 2
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let mut pages = Vec::new();
     for role in ["reader", "writer", "admin"] {
@@ -204,7 +216,7 @@ async fn group_says_how_many_you_approved_and_the_requester_sees_the_progress() 
 
 #[tokio::test]
 async fn page_does_not_promise_one_run_after_a_change_of_the_policy() {
-    let mut site = OidcInbox::with_policy("\n[actions.wipe]\n").await;
+    let mut site = OidcInbox::with_policy("[actions.wipe]").await;
     let pending = site.request("w1", "wipe").await;
     let approved = site.request("w2", "wipe").await;
     site.process.caller("bob").await.approve(&approved).await;
@@ -212,7 +224,7 @@ async fn page_does_not_promise_one_run_after_a_change_of_the_policy() {
     let removed = policy.unset("actions.wipe");
     let refused = removed.set("unlisted_actions", "refuse");
     for (policy, expected) in [
-        (format!("{policy}approvals_required = 2\n"), "the policy became stricter"),
+        (policy.add_key("actions.wipe.approvals_required", 2), "the policy became stricter"),
         (removed, "allows this operation without approval"),
         (refused, "the policy now refuses"),
     ] {

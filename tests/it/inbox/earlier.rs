@@ -40,7 +40,11 @@ async fn lists_tell_a_lifted_denial_from_one_that_stands() {
 
 #[tokio::test]
 async fn only_a_waived_cooldown_reads_as_a_request_for_a_change() {
-    let site = OidcInbox::with_policy("\n[actions.run]\ndeny_cooldown = '0s'\n").await;
+    let rules = r#"
+        [actions.run]
+        deny_cooldown = '0s'
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     let bob = site.process.caller("bob").await;
     let denied = bob.deny(&site.request("w1", "run").await).await;
     let asked = bob.ask_for_change(&site.request("w1", "delete_workspace").await, "why?").await;
@@ -53,7 +57,11 @@ async fn only_a_waived_cooldown_reads_as_a_request_for_a_change() {
 
 #[tokio::test]
 async fn only_open_requests_have_a_severity() {
-    let site = OidcInbox::with_policy("\n[actions.wipe]\nseverity = 'high'\n").await;
+    let rules = r#"
+        [actions.wipe]
+        severity = 'high'
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     let call = request_with("w1", "wipe", json!({}));
     let used = execute(&site.backend, &site.process.caller("bob").await, call.clone()).await;
     for view in views(&site, &used).await {
@@ -66,7 +74,11 @@ async fn only_open_requests_have_a_severity() {
 
 #[tokio::test]
 async fn line_that_the_requester_calls_unchanged_is_shown_with_a_warning() {
-    let site = OidcInbox::with_policy("\n[actions.edit]\ndiff = ['before', 'after']\n").await;
+    let rules = r#"
+        [actions.edit]
+        diff = ['before', 'after']
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     let edit = |before: &str, after: &str| {
         request_with("w1", "edit", json!({ "before": before, "after": after }))
     };
@@ -83,9 +95,14 @@ async fn line_that_the_requester_calls_unchanged_is_shown_with_a_warning() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
-    for series in ["", "series_key = []\n"] {
-        let (site, mut chat, _endpoint) =
-            with_chat(&format!("\n[actions.pay]\n{series}"), "REQUESTED").await;
+    for series in ["", "series_key = []"] {
+        let rules = format!(
+            r#"
+            [actions.pay]
+            {series}
+"#
+        );
+        let (site, mut chat, _endpoint) = with_chat(&rules, "REQUESTED").await;
         let pay = request_with("w1", "pay", json!({ "invoice": 7 }));
         let approval_id = id(&site.ask(pay.clone()).await);
         check(&chat.next().await.json().to_string(), &["Pay in w1"], &["already ran"]);
@@ -111,7 +128,7 @@ async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
 
 #[tokio::test]
 async fn title_of_a_results_message_has_the_result() {
-    let (site, mut chat, _endpoint) = with_chat("\n[actions.pay]\n", "RESULT_REPORTED").await;
+    let (site, mut chat, _endpoint) = with_chat("[actions.pay]", "RESULT_REPORTED").await;
     let used = site.request("w1", "pay").await;
     site.process.caller("bob").await.approve(&used).await;
     site.request("w1", "pay").await;
@@ -121,7 +138,7 @@ async fn title_of_a_results_message_has_the_result() {
 
 #[tokio::test]
 async fn erased_approval_says_so_and_shows_no_placeholders() {
-    let site = OidcInbox::with_policy("\n[actions.pay]\n").await;
+    let site = OidcInbox::with_policy("[actions.pay]").await;
     let pay = request_with("w1", "pay", json!({ "invoice": 7 }));
     let used = id(&site.ask(pay.clone()).await);
     site.process.caller("bob").await.approve(&used).await;
@@ -143,7 +160,7 @@ async fn erased_approval_says_so_and_shows_no_placeholders() {
 
 #[tokio::test]
 async fn operation_that_already_ran_is_not_compared_with_another() {
-    let site = OidcInbox::with_policy("\n[actions.pay]\n").await;
+    let site = OidcInbox::with_policy("[actions.pay]").await;
     let pay = |order: u32| request_with("w1", "pay", json!({ "order": order }));
     let bob = site.process.caller("bob").await;
     for order in [1, 2] {

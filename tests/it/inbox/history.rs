@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     browser::{Browser, PHONE},
-    evidence::new_key,
+    evidence::{config_with_key_in, new_key},
     export::orders,
     harness::id,
     poll::eventually,
@@ -31,7 +31,7 @@ workspaces = ["w2"]
 async fn history_and_export_show_the_uses_that_the_person_may_see() {
     let keys = tempfile::tempdir().expect("a directory");
     new_key(keys.path()).await;
-    let config = format!("[evidence]\nkey_file = {:?}\n", keys.path().join("evidence.key"));
+    let config = config_with_key_in(keys.path());
     let site = OidcInbox::with(&format!("{REFUNDS}{CAROL}"), &config).await;
     let approver = site.process.caller("alice").await;
     use_budget(&site.backend, refund("w1", "<A-1>", 15)).await;

@@ -173,9 +173,12 @@ async fn migration_of_300_lines_can_be_read_on_a_phone() {
 #[ignore = "needs Chromium"]
 async fn largest_contexts_leave_the_pages_usable() {
     let mut phone = Browser::new(PHONE).await;
-    let site =
-        OidcInbox::with_policy("\n[actions.migrate]\nhighlight = ['DROP ']\nmax_pending = 20\n")
-            .await;
+    let rules = r#"
+        [actions.migrate]
+        highlight = ['DROP ']
+        max_pending = 20
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     let mut ids = Vec::new();
     for number in 0..20 {
         let sql = match number % 4 {

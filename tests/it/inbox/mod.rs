@@ -70,7 +70,7 @@ impl OidcInbox {
     /// With more in its policy, and in its configuration.
     async fn with(more: &str, config: &str) -> Self {
         let hosts = "link_hosts = [\"git.example.com\"]";
-        let policy = format!("{hosts}\n{}{APPROVERS}{more}", policy_text());
+        let policy = format!("{hosts}\n{}{APPROVERS}{more}\n", policy_text());
         Self::on(Database::new().await, &policy, config).await
     }
 

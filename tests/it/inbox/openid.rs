@@ -9,6 +9,7 @@ use super::APPROVERS;
 use crate::{
     browser::{Browser, PHONE},
     database::Database,
+    edit::{Edit, inline},
     port::unused_host,
     provider::{CLIENT, SECRET, config},
     server::{ServerBuilder, policy_text},
@@ -38,7 +39,8 @@ async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
         node.args([tool("node-tests"), settings.to_string()]);
         let _node = listening(node.stdout(Stdio::null()).stderr(Stdio::null()), provider).await;
         let database = Database::new().await;
-        let policy = format!("{}{APPROVERS}[actions.wipe]\nconfirm = \"login\"\n", policy_text());
+        let policy =
+            (policy_text() + APPROVERS).add_key("actions.wipe", inline("{ confirm = 'login' }"));
         let server = ServerBuilder::new(&database.url)
             .policy(&policy)
             .config(&config(&issuer, inbox))

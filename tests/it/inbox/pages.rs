@@ -9,7 +9,7 @@ use serde_json::json;
 use super::OidcInbox;
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
-    evidence::new_key,
+    evidence::{config_with_key_in, new_key},
     harness::{context, id, request},
     requests::with_reason,
 };
@@ -60,7 +60,11 @@ async fn an_approver_decides_on_a_phone() {
 #[ignore = "needs Chromium"]
 async fn list_names_the_backends_that_are_only_observed() {
     let mut phone = Browser::new(PHONE).await;
-    let site = OidcInbox::with_policy("[backends.shop]\nmode = \"observe\"\n").await;
+    let observed_backend = r#"
+        [backends.shop]
+        mode = "observe"
+"#;
+    let site = OidcInbox::with_policy(observed_backend).await;
     site.log_in(&mut phone, "alice", "/").await;
     phone.see("Only observed: shop").await;
 }
@@ -277,8 +281,7 @@ async fn a_person_downloads_the_receipt_of_an_approval() {
     let mut browser = Browser::new(DESKTOP).await;
     let key = tempfile::tempdir().expect("a directory");
     new_key(key.path()).await;
-    let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
-    let site = OidcInbox::with("", &format!("[evidence]\nkey_file = {file}\n")).await;
+    let site = OidcInbox::with("", &config_with_key_in(key.path())).await;
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", &format!("/approvals/{approval}")).await;
     browser.press("button", "Approve once").await;

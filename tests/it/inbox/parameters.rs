@@ -194,7 +194,12 @@ async fn request_is_compared_with_its_last_run_or_the_last_approved_request() {
 
 #[tokio::test]
 async fn terminal_compares_with_the_last_approved_request_but_in_a_series_only_with_a_run() {
-    let site = OidcInbox::with_policy("\n[actions.run]\n[actions.resize]\nseries_key = []\n").await;
+    let rules = r#"
+        [actions.run]
+        [actions.resize]
+        series_key = []
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     let bob = site.process.caller("bob").await;
     for (action, expected) in [("run", [true, true]), ("resize", [false, false])] {
         let hold = async |size: u32| {
@@ -219,10 +224,12 @@ async fn gate_response_omits_highlights() {
 
 #[tokio::test]
 async fn highlight_in_a_diff_is_counted_on_each_side() {
-    let site = OidcInbox::with_policy(
-        "\n[actions.role]\ndiff = ['before', 'after']\nhighlight = ['delete']\n",
-    )
-    .await;
+    let rules = r#"
+        [actions.role]
+        diff = ['before', 'after']
+        highlight = ['delete']
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     for (after, note, warning) in [
         (4, "", "\"delete\": 3 before, 4 after"),
         (3, "", "\"delete\": 3 before, 3 after"),

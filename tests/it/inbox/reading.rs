@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::OidcInbox;
 use crate::{
     edit::Edit,
-    evidence::new_key,
+    evidence::{config_with_key_in, new_key},
     harness::{context, id, request, request_with},
     notify::{Endpoint, until_followed},
     program::Person,
@@ -244,7 +244,6 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
 async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     let key = tempfile::tempdir().expect("a directory");
     new_key(key.path()).await;
-    let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
     let payments = r#"
         [[bindings]]
         role = "approver"
@@ -252,7 +251,7 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
         workspaces = ["payments"]
         actions = ["*"]
 "#;
-    let site = OidcInbox::with(payments, &format!("[evidence]\nkey_file = {file}\n")).await;
+    let site = OidcInbox::with(payments, &config_with_key_in(key.path())).await;
     let admin = site.process.caller("admin").await;
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
         admin.put_workspace(workspace, parent).await.expect("put");
@@ -283,14 +282,13 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
 async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
     let key = tempfile::tempdir().expect("a directory");
     new_key(key.path()).await;
-    let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
     let lead = "
         [[bindings]]
         role = 'viewer'
         principals = ['corp:carol']
         workspaces = ['org']
 ";
-    let site = OidcInbox::with(lead, &format!("[evidence]\nkey_file = {file}\n")).await;
+    let site = OidcInbox::with(lead, &config_with_key_in(key.path())).await;
     let admin = site.process.caller("admin").await;
     for (workspace, parent) in [("org", ""), ("staging", "org"), ("w1", "staging")] {
         admin.put_workspace(workspace, parent).await.expect("put");
@@ -478,7 +476,11 @@ async fn groups_can_come_from_the_userinfo() {
 
 #[tokio::test]
 async fn requests_expire_by_the_clock_of_the_database() {
-    let site = OidcInbox::with_policy("\n[actions.wipe]\npending_ttl = \"20m\"\n").await;
+    let rules = r#"
+        [actions.wipe]
+        pending_ttl = "20m"
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     // The server's clock is ahead.
     site.database.move_clock("-25 minutes").await;
     let page = format!("/approvals/{}", site.request("w1", "wipe").await);
@@ -492,10 +494,17 @@ async fn requests_expire_by_the_clock_of_the_database() {
 async fn requester_who_sees_only_their_own_requests_gets_no_receipt() {
     let key = tempfile::tempdir().unwrap();
     new_key(key.path()).await;
-    let file = toml::Value::from(key.path().join("evidence.key").to_str().unwrap());
-    let roles = "[[bindings]]\nrole = 'requester'\nprincipals = ['corp:carol']\nworkspaces = ['*']
-        [[bindings]]\nrole = 'viewer'\nprincipals = ['corp:carol']\nworkspaces = ['own']\n";
-    let site = OidcInbox::with(roles, &format!("[evidence]\nkey_file = {file}\n")).await;
+    let roles = r#"
+        [[bindings]]
+        role = 'requester'
+        principals = ['corp:carol']
+        workspaces = ['*']
+        [[bindings]]
+        role = 'viewer'
+        principals = ['corp:carol']
+        workspaces = ['own']
+"#;
+    let site = OidcInbox::with(roles, &config_with_key_in(key.path())).await;
     let token = site.provider.api_token(json!({ "sub": "carol" }));
     let requester = crate::harness::Caller::with_token(site.process.address, &token).await;
     let carol = Reader::new(&site, "carol", &[]).await;

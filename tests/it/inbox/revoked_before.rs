@@ -31,7 +31,7 @@ async fn is_warned(reader: &Caller, id: &str, kind: NoticeKind) -> bool {
 
 #[tokio::test]
 async fn page_and_show_have_the_links_and_the_reason_but_the_list_does_not() {
-    let site = OidcInbox::with_policy("\n[actions.mail]\n").await;
+    let site = OidcInbox::with_policy("[actions.mail]").await;
     let bob = site.process.caller("bob").await;
     let ran = execute(&site.backend, &bob, request("w1", "mail")).await;
     let revoked = held(&site.backend, request("w1", "mail")).await;

@@ -60,10 +60,12 @@ async fn a_person_without_a_role_sees_nothing() {
 #[ignore = "needs Chromium"]
 async fn on_behalf_of_person_sees_only_the_state() {
     let mut browser = Browser::new(PHONE).await;
-    let site = OidcInbox::with_policy(
-        "\n[actions.wipe]\ntitle = 'Wipe {disk} in {workspace}'\nfields = { disk = 'number' }\n",
-    )
-    .await;
+    let rules = r#"
+        [actions.wipe]
+        title = 'Wipe {disk} in {workspace}'
+        fields = { disk = 'number' }
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     *site.provider.forged.lock() = json!({ "groups": [] });
     let for_name = async |workspace: &str, name: &str| {
         let on_behalf_of = name.to_owned();
@@ -119,7 +121,10 @@ async fn signing_out_ends_the_session() {
 #[ignore = "needs Chromium"]
 async fn an_action_can_need_a_fresh_login_for_each_decision() {
     let mut browser = Browser::new(PHONE).await;
-    let rule = "\n[actions.wipe]\nconfirm = \"login\"\n";
+    let rule = r#"
+        [actions.wipe]
+        confirm = "login"
+"#;
     let site = OidcInbox::with_policy(rule).await;
     let first = site.request("w1", "wipe").await;
     let second = site.request("w2", "wipe").await;
@@ -216,7 +221,11 @@ async fn the_link_of_dev_signs_in_once() {
 #[ignore = "needs Chromium"]
 async fn resuming_a_stop_can_need_a_fresh_login() {
     let mut browser = Browser::new(PHONE).await;
-    let site = OidcInbox::with_policy("\n[actions.wipe]\nconfirm = \"login\"\n").await;
+    let rules = r#"
+        [actions.wipe]
+        confirm = "login"
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     site.request("w1", "wipe").await;
     site.log_in(&mut browser, "alice", "/").await;
     browser.open(&site.url("/stop")).await;
@@ -235,7 +244,11 @@ async fn resuming_a_stop_can_need_a_fresh_login() {
 #[ignore = "needs Chromium"]
 async fn a_silent_login_is_not_a_fresh_one() {
     let mut browser = Browser::new(PHONE).await;
-    let site = OidcInbox::with_policy("\n[actions.wipe]\nconfirm = \"login\"\n").await;
+    let rules = r#"
+        [actions.wipe]
+        confirm = "login"
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     let approval = site.request("w1", "wipe").await;
     // The provider recognises the person, and asks for no password.
     let earlier = jiff::Timestamp::now().as_second() - 100;

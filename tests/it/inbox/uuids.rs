@@ -84,7 +84,11 @@ async fn select_all_leaves_out_the_workspace_with_an_odd_name() {
 /// Only a request's own page warns if its diff starts from a state that nobody approved.
 #[tokio::test]
 async fn select_all_leaves_out_requests_with_a_diff() {
-    let site = OidcInbox::with_policy("[actions.scale]\ndiff = ['before', 'after']\n").await;
+    let rules = r#"
+        [actions.scale]
+        diff = ['before', 'after']
+"#;
+    let site = OidcInbox::with_policy(rules).await;
     let mut ids = Vec::new();
     for after in 2..5 {
         let context = json!({ "before": 1, "after": after });

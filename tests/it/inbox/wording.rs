@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::{OidcInbox, reading::Reader};
 use crate::{
-    evidence::new_key,
+    evidence::{config_with_key_in, new_key},
     export::rows,
     notify::{Endpoint, SHORT_DELAYS, until_followed},
     poll::until_some,
@@ -78,8 +78,7 @@ impl Scene {
     async fn start(title: &str, policy: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let public_key = new_key(dir.path()).await;
-        let key_file = toml::Value::from(dir.path().join("evidence.key").to_str().unwrap());
-        let site = OidcInbox::with("", &format!("[evidence]\nkey_file = {key_file}\n")).await;
+        let site = OidcInbox::with("", &config_with_key_in(dir.path())).await;
         let chat = Receiver::new().await;
         let events = "events = ['ESCALATED', 'REVIEWED', 'EXPIRED', 'CANCELLED']";
         let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/", chat.address), events);
@@ -248,7 +247,10 @@ impl Scene {
 }
 
 async fn security_is_missing() -> String {
-    let rule = "approvals_required = 2\napprovers_from = ['tokens:finance', 'tokens:security']";
+    let rule = r#"
+        approvals_required = 2
+        approvers_from = ['tokens:finance', 'tokens:security']
+"#;
     let title = "Finance has approved, and security is missing";
     let mut scene = Scene::start(title, &policy(rule, GROUPS)).await;
     scene.alice_approves().await;

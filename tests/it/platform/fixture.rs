@@ -118,11 +118,10 @@ impl Platform {
         let database = Database::new().await;
         let provider = Provider::start().await;
         let inbox = unused_host();
-        let sign_on =
-            provider.config(inbox).must_replace("[inbox]", "alias_claim = \"email\"\n[inbox]");
+        let sign_on = provider.config(inbox).add_key("auth.jwt.corp.alias_claim", "email");
         let policy = read("examples/platform/policy.toml")
-            .replace("\"app:", "\"corp:")
-            .replace("\"5s\"", "\"1h\"");
+            .must_replace("\"app:", "\"corp:")
+            .must_replace("\"5s\"", "\"1h\"");
         let token = tokens::entry("workspace-server", "workspace-server-token-for-tests", &[""; 0]);
         let server = ServerBuilder::new(&database.url)
             .policy(&(policy + MORE_POLICY))

@@ -2,10 +2,18 @@
 
 use std::path::Path;
 
-use crate::server::program;
+use crate::{edit::Edit, server::program};
 
 /// Enables proofs.
-pub const CONFIG: &str = "[evidence]\nkey_file = \"evidence.key\"\n";
+pub const CONFIG: &str = r#"
+[evidence]
+key_file = "evidence.key"
+"#;
+
+/// [`CONFIG`] with the key that [`new_key`] made in another directory.
+pub fn config_with_key_in(dir: &Path) -> String {
+    CONFIG.set("evidence.key_file", dir.join("evidence.key").to_str().unwrap())
+}
 
 /// Generates a deployment's signing key. Returns the public key.
 pub async fn new_key(dir: &Path) -> String {

@@ -40,7 +40,7 @@ impl Endpoint {
         std::fs::write(dir.path().join("keys"), KEYS.join("\n")).unwrap();
         let file = |name: &str| toml::Value::from(path(&dir.path().join(name)));
         let keys = match kind {
-            "webhook" => format!("keys_file = {}\n", file("keys")),
+            "webhook" => format!("keys_file = {}", file("keys")),
             _ => String::new(),
         };
         let url = file("url");
@@ -50,7 +50,8 @@ impl Endpoint {
             name = "{name}"
             kind = "{kind}"
             url_file = {url}
-            {keys}{more}
+            {keys}
+            {more}
 "#
         );
         Self { name: name.to_owned(), _secrets: dir, config }
@@ -59,7 +60,11 @@ impl Endpoint {
     /// A webhook for all events of all namespaces.
     pub fn audit(receiver: &Receiver) -> Self {
         let url = format!("http://{}/events", receiver.address);
-        Self::new("audit", "webhook", &url, "events = [\"*\"]\nnamespaces = [\"*\"]")
+        let selection = r#"
+            events = ["*"]
+            namespaces = ["*"]
+"#;
+        Self::new("audit", "webhook", &url, selection)
     }
 
     /// A fixture whose server already follows the log for this endpoint, with [`SHORT_DELAYS`].

@@ -173,17 +173,29 @@ impl ServerBuilder {
         (role, name): (&str, &str),
     ) -> Self {
         self.process.bindings += &format!(
-            "\n[[bindings]]\nrole = \"{role}\"\nprincipals = [\"mtls:{name}\"]\nworkspaces = [\"*\"]\n"
+            r#"
+            [[bindings]]
+            role = "{role}"
+            principals = ["mtls:{name}"]
+            workspaces = ["*"]
+"#
         );
         self.process.files.extend([
             ("server.pem", shown.cert.clone()),
             ("server.key", shown.key.clone()),
             ("clients.pem", clients.pem()),
         ]);
-        self.config(
-            "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\nclient_ca = \"clients.pem\"\n\
-             [auth.mtls]\nsubject = \"dns\"\n[proxy]\non_behalf_of = \"nobody\"\n",
-        )
+        let config = r#"
+            [server.tls]
+            cert = "server.pem"
+            key = "server.key"
+            client_ca = "clients.pem"
+            [auth.mtls]
+            subject = "dns"
+            [proxy]
+            on_behalf_of = "nobody"
+"#;
+        self.config(config)
     }
 
     /// For `spawn`: the server aborts if it needs more memory.

@@ -99,7 +99,10 @@ async fn call_beyond_the_waiting_quota_is_answered_without_a_wait() {
 #[tokio::test]
 async fn disconnect_frees_the_slots_of_a_waiting_call() {
     let database = Database::new().await;
-    let config = "[limits]\ncalls_per_principal = 2\n";
+    let config = r#"
+        [limits]
+        calls_per_principal = 2
+"#;
     let mut server = ServerBuilder::new(&database.url).config(config).spawn().await;
     let metrics = server.admin().await;
     let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });

@@ -13,7 +13,7 @@ use tonic::{Code, Status, Streaming};
 
 use crate::{
     database::Database,
-    edit::Edit,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, binding, id, refusal, request, request_with},
     requests::with_wait,
@@ -71,10 +71,13 @@ async fn stream_is_filtered_by_the_subscribers_current_permissions() {
     let mut stream = watch(&viewer).await.expect("one");
     backend.require("before", "delete_workspace").await;
     assert_eq!(next(&mut stream).await.expect("an event"), "before");
-    let only_one = "role = \"viewer\"\nprincipals = [\"tokens:viewer\"]\nworkspaces = [\"mine\"]\n";
-    server
-        .reload(&format!("{}\n[[bindings]]\n{only_one}", without("tokens:viewer")), &tokens_text())
-        .await;
+    let only_one = r#"
+        [[bindings]]
+        role = "viewer"
+        principals = ["tokens:viewer"]
+        workspaces = ["mine"]
+"#;
+    server.reload(&(without("tokens:viewer") + only_one), &tokens_text()).await;
     backend.require("hidden", "delete_workspace").await;
     backend.require("mine", "delete_workspace").await;
     assert_eq!(next(&mut stream).await.expect("an event"), "mine");
@@ -103,7 +106,7 @@ async fn reload_that_changes_the_scope_during_the_pending_approvals_ends_the_str
 async fn a_distrusted_principal_neither_decides_nor_revokes() {
     let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
     let held = id(&backend.require("w1", "delete_workspace").await);
-    let distrusted = format!("distrusted = [\"tokens:alice\"]\n{}", policy_text());
+    let distrusted = policy_text().add_key("distrusted", inline("['tokens:alice']"));
     server.reload(&distrusted, &tokens_text()).await;
     let refused = alice.decide(&held, Decision::Approve).await.expect_err("distrusted");
     assert_eq!(refusal(&refused), (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));

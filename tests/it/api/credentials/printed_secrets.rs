@@ -119,10 +119,30 @@ impl Deployment {
         write(
             "approval-authority.toml",
             &format!(
-                "[server]\nlisten = \"127.0.0.1:0\"\n[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\n\
-                 client_ca = \"clients.pem\"\n[admin]\nlisten = \"127.0.0.1:0\"\n[database]\nurl = {url:?}\nca = {ca:?}\n[auth.tokens]\nfile = \"tokens.toml\"\n\
-                 [auth.mtls]\nsubject = \"uri\"\n[auth.jwt.corp]\nissuer = \"https://corp.example\"\n\
-                 audience = \"a\"\njwks = \"keys.json\"\n[policy]\nfile = \"policy.toml\"\n{}",
+                r#"
+                [server]
+                listen = "127.0.0.1:0"
+                [server.tls]
+                cert = "server.pem"
+                key = "server.key"
+                client_ca = "clients.pem"
+                [admin]
+                listen = "127.0.0.1:0"
+                [database]
+                url = {url:?}
+                ca = {ca:?}
+                [auth.tokens]
+                file = "tokens.toml"
+                [auth.mtls]
+                subject = "uri"
+                [auth.jwt.corp]
+                issuer = "https://corp.example"
+                audience = "a"
+                jwks = "keys.json"
+                [policy]
+                file = "policy.toml"
+                {}
+"#,
                 collector.config()
             ),
         );
@@ -282,7 +302,15 @@ impl Deployment {
     /// Files that become invalid while the server runs.
     async fn reloads(&self, server: Pid) {
         let stay = "kept the old policy and tokens";
-        let entry = |line: &str| format!("[[tokens]]\nsubject = \"ci\"\n{line}\n");
+        let entry = |line: &str| {
+            format!(
+                r#"
+                [[tokens]]
+                subject = "ci"
+                {line}
+"#
+            )
+        };
         let wrong = ["sha256 = \"RAW\"", "sha256 = RAW", "token = \"RAW\"", "expires = \"RAW\""];
         for (index, line) in wrong.iter().enumerate() {
             let text = entry(&line.must_replace("RAW", RAW_TOKEN));

@@ -374,7 +374,12 @@ async fn expired_certificate_is_logged_and_not_loaded() {
     secured.process.logs("a certificate expires soon").await;
 
     let database = Database::new().await;
-    let dir = deployment(&database, "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\n");
+    let tls_config = r#"
+        [server.tls]
+        cert = "server.pem"
+        key = "server.key"
+"#;
+    let dir = deployment(&database, tls_config);
     secured.authority.certify_with(&[SERVER_NAME], expired).write(dir.path());
     let tokens = tokens_text() + "expires = 2021-01-01T00:00:00Z\n";
     std::fs::write(dir.path().join("tokens.toml"), tokens).unwrap();
@@ -430,7 +435,14 @@ async fn unfinished_handshakes_are_evicted_at_the_connection_limit() {
         cert = "server.pem"
         key = "server.key"
 "#;
-    let dir = deployment(&database, &format!("{tls}[limits]\nconnections = {MAX_CONNECTIONS}\n"));
+    let limited = format!(
+        r#"
+        {tls}
+        [limits]
+        connections = {MAX_CONNECTIONS}
+"#
+    );
+    let dir = deployment(&database, &limited);
     authority.certify(&[SERVER_NAME]).write(dir.path());
     let process = Process::of(dir).await;
     let mut silent = Vec::new();

@@ -12,6 +12,7 @@ use super::{SigningDeployment, one_operation};
 use crate::{
     database::Database,
     documents::{recipe, section},
+    edit::Edit,
     harness::{Caller, is_stopped, refusal, request},
     poll::eventually,
     requests::{for_person, in_namespace},
@@ -31,9 +32,9 @@ impl SigningDeployment {
         let section = section(heading);
         let mut commands = section.lines().filter(|line| line.contains("=OWNER_FILE "));
         let command = edit(commands.find(|line| line.contains(words)).expect(words))
-            .replace("OWNER_FILE", "owner_url")
-            .replace(" FILE", " approval-authority.toml")
-            .replace(" approval-authority ", " \"$0\" ");
+            .must_replace("OWNER_FILE", "owner_url")
+            .must_replace(" FILE", " approval-authority.toml")
+            .must_replace(" approval-authority ", " \"$0\" ");
         std::fs::write(self.file("owner_url"), &self.database.owner_url).unwrap();
         let mut shell = tokio::process::Command::new("sh");
         shell.args(["-c", &command, crate::program::SERVER]);
@@ -75,7 +76,7 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
         server.caller(name).await.resume(&stopped).await.expect_err("barred");
     }
     let force = async |id: &str| {
-        let fill = |command: &str| command.replace(" STOP ", &format!(" '{id}' "));
+        let fill = |command: &str| command.must_replace(" STOP ", &format!(" '{id}' "));
         site.run_runbook("A stop that nobody can resume", "force-resume STOP", fill).await
     };
 

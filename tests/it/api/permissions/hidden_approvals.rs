@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::denied;
 use crate::{
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, binding, id, refusal, request},
     server::{policy_text, tokens_text},
@@ -173,10 +174,13 @@ fn error_parts<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String, 
 #[tokio::test]
 async fn hidden_and_missing_approvals_have_the_same_error() {
     let roles = ["requester", "viewer", "approver", "admin"];
-    let actions = "\nactions = [\"*\"]";
     let bindings = roles.map(|role| {
-        let actions = if role == "approver" { actions } else { "" };
-        binding(role, "stranger", &format!("{MINE}{actions}"))
+        let bound = binding(role, "stranger", MINE);
+        if role == "approver" {
+            bound.add_key("bindings.0.actions", inline("['*']"))
+        } else {
+            bound
+        }
     });
     let Fixture { server, admin, .. } = with(&bindings).await;
     let stranger = server.caller("stranger").await;
@@ -258,7 +262,7 @@ async fn a_role_in_another_namespace_withdraws_and_reports_nothing_here() {
     let pending = id(&stranger.require("w1", "secret_write").await);
 
     let moved = [
-        binding("requester", "stranger", &format!("namespaces = [\"acme\"]\n{everywhere}")),
+        binding("requester", "stranger", &everywhere.add_key("namespaces", inline("['acme']"))),
         binding("viewer", "stranger", everywhere),
     ];
     server.reload(&format!("{}{}", policy_text(), moved.concat()), &tokens_text()).await;

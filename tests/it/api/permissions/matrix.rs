@@ -173,15 +173,20 @@ fn bindings() -> String {
                 Above => "workspaces = [\"above\"]",
                 Below => "workspaces = [\"below\"]",
                 Elsewhere => "workspaces = [\"elsewhere\"]",
-                InAnotherNamespace => "namespaces = [\"acme\"]\nworkspaces = [\"*\"]",
+                InAnotherNamespace => {
+                    r#"
+                    namespaces = ["acme"]
+                    workspaces = ["*"]
+"#
+                }
                 Nowhere => unreachable!("it is bound"),
             };
             let (kind, actions) = match role {
-                "approver" => ("approver", "\nactions = [\"delete_workspace\"]"),
-                "approver of another action" => ("approver", "\nactions = [\"secret_write\"]"),
+                "approver" => ("approver", r#"actions = ["delete_workspace"]"#),
+                "approver of another action" => ("approver", r#"actions = ["secret_write"]"#),
                 other => (other, ""),
             };
-            binding(kind, &subject(role, bound), &format!("{place}{actions}"))
+            binding(kind, &subject(role, bound), &[place, actions].join("\n"))
         });
     each.collect()
 }

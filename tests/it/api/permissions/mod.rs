@@ -13,6 +13,7 @@ use tonic_prost::ProstCodec;
 
 use crate::{
     documents::section,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, TestServer, id, refusal, request},
     server::{ServerBuilder, policy_text},
@@ -262,7 +263,7 @@ async fn stream_ends_when_its_credential_expires() {
     let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(10);
     let token = "brief-token-for-tests";
     let entry = tokens::entry("viewer", token, &[]).expect("well-formed");
-    let tokens = format!("{entry}expires = {soon}\n");
+    let tokens = entry.add_key("tokens.0.expires", inline(&soon.to_string()));
     let server = ServerBuilder::new(&database.url).tokens(&tokens).start().await;
     let viewer = Caller::with_token(server.address, token).await;
     let watch = proto::WatchApprovalsRequest::default();

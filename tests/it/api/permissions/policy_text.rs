@@ -15,8 +15,16 @@ allow = true
 #[tokio::test]
 async fn only_global_viewers_and_admins_read_the_conditions() {
     // Together, these two bindings have both wildcards.
-    let one_tenant = binding("admin", "stranger", "namespaces = ['acme']\nworkspaces = ['*']");
-    let one_subtree = binding("viewer", "stranger", "namespaces = ['*']\nworkspaces = ['team']");
+    let in_acme = r#"
+        namespaces = ['acme']
+        workspaces = ['*']
+"#;
+    let one_tenant = binding("admin", "stranger", in_acme);
+    let in_team = r#"
+        namespaces = ['*']
+        workspaces = ['team']
+"#;
+    let one_subtree = binding("viewer", "stranger", in_team);
     let text = policy_text() + REFUND + &one_tenant + &one_subtree;
     let Fixture { server, .. } = Fixture::with_policy(&text).await;
     let read = async |subject| {

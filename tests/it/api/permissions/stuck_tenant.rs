@@ -11,6 +11,7 @@ use tokio::{task::JoinSet, time::timeout};
 use super::matrix::{Actor, CALLS, ROUTE, attempt};
 use crate::{
     database::Database,
+    edit::{Edit, inline},
     harness::{Caller, binding, id, request},
     metrics::until_waiting,
     notify::{Endpoint, until_followed},
@@ -57,11 +58,14 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
     receiver.rejects_text(Some(("acme", StatusCode::INTERNAL_SERVER_ERROR)));
     let endpoint = Endpoint::audit(&receiver);
     // One principal acts for both tenants.
-    let everywhere = "namespaces = [\"*\"]\nworkspaces = [\"*\"]";
+    let everywhere = r#"
+        namespaces = ["*"]
+        workspaces = ["*"]
+"#;
     let policy = policy_text()
         + ROUTE
         + &binding("admin", "backend-2", everywhere)
-        + &binding("approver", "backend-2", &format!("{everywhere}\nactions = [\"*\"]"));
+        + &binding("approver", "backend-2", &everywhere.add_key("actions", inline("['*']")));
     let builder = ServerBuilder::new(&database.url).policy(&policy);
     let mut server = builder.config(CONFIG).config(&endpoint.config).spawn().await;
     let metrics = server.admin().await;
@@ -132,7 +136,10 @@ async fn put_root(platform: &Caller, namespace: &str) -> bool {
 #[tokio::test]
 async fn locked_logs_leave_a_turn_for_other_tenants_tree_changes() {
     let database = Database::new().await;
-    let everywhere = "namespaces = [\"*\"]\nworkspaces = [\"*\"]";
+    let everywhere = r#"
+        namespaces = ["*"]
+        workspaces = ["*"]
+"#;
     let policy = policy_text() + &binding("admin", "backend-2", everywhere);
     let server = ServerBuilder::new(&database.url).policy(&policy).spawn().await;
     let platform = server.caller("backend-2").await;

@@ -17,6 +17,7 @@ use tokio::{
 use super::script::{Script, run_command};
 use crate::{
     documents::{read, root},
+    edit::Edit,
     poll::eventually,
     port::free_port,
     tool::{listening, tool},
@@ -118,8 +119,8 @@ async fn readme_works_and_its_events_arrive_live() {
     let mut events = example.send("olivia-session", "GET /approvals/events", json!({})).await;
     read_until(&mut events, "bookmark").await;
 
-    let readme = read("examples/gin/README.md").replace("jq ", &format!("{jq} "));
-    let readme = readme.replace("127.0.0.1:8000", &example.address.to_string());
+    let readme = read("examples/gin/README.md").must_replace("jq ", &format!("{jq} "));
+    let readme = readme.must_replace("127.0.0.1:8000", &example.address.to_string());
     let commands: Vec<&str> = readme.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
     let output = Command::new("bash").arg("-ec").arg(commands.join("\n")).output().await.unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);

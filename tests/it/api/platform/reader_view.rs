@@ -29,7 +29,11 @@ async fn refund(backend: &Caller, namespace: &str, user: &str, amount: u32) -> O
 #[tokio::test]
 async fn eligibility_predicts_what_decide_does() {
     use Eligibility::*;
-    let platform = Platform::start("[actions.wipe]\nconfirm = 'login'\n").await;
+    let rules = r#"
+        [actions.wipe]
+        confirm = 'login'
+"#;
+    let platform = Platform::start(rules).await;
     let sam = platform.user("sam", &[ACME]).await;
     let lena = platform.user("lena", &[&format!("{ACME}/team")]).await;
     let luis = platform.user("luis", &[&format!("{ACME}/team")]).await;
@@ -77,8 +81,16 @@ async fn every_second_payment_is_noticed() {
 
 #[tokio::test]
 async fn names_and_notices_need_permission_to_list_the_workspace() {
-    let roles = binding("requester", "backend-2", "namespaces = ['*']\nworkspaces = ['*']")
-        + &binding("viewer", "backend-2", "namespaces = ['*']\nworkspaces = ['w2']");
+    let everywhere = r#"
+        namespaces = ['*']
+        workspaces = ['*']
+"#;
+    let in_w2 = r#"
+        namespaces = ['*']
+        workspaces = ['w2']
+"#;
+    let roles =
+        binding("requester", "backend-2", everywhere) + &binding("viewer", "backend-2", in_w2);
     let platform = Platform::start(&format!("{REFUNDS}{roles}")).await;
     let lead = platform.user("lena", &[&format!("{ACME}/team")]).await;
     approve(&lead, &refund(&platform.backend, ACME, "sam", 50).await.unwrap()).await.unwrap();

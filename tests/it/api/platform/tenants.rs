@@ -126,7 +126,13 @@ fn attempt(rpc: Rpc, id: &str) -> (Value, &'static str) {
 
 #[tokio::test]
 async fn every_role_in_one_tenant_gives_no_call_in_another() {
-    let gated = format!("action = 'delete_workspace'\nnamespace = '{ACME}'\nworkspace_id = 'w1'");
+    let gated = format!(
+        r#"
+        action = 'delete_workspace'
+        namespace = '{ACME}'
+        workspace_id = 'w1'
+"#
+    );
     let mut policy = format!(
         "
         [[backends.api.routes]]
@@ -139,7 +145,12 @@ async fn every_role_in_one_tenant_gives_no_call_in_another() {
     );
     for role in ["requester", "viewer", "admin"] {
         policy += &format!(
-            "[[bindings]]\nrole = '{role}'\ngroups = ['app:approver/{{namespace}}']\nworkspaces = ['*']\n"
+            r#"
+            [[bindings]]
+            role = '{role}'
+            groups = ['app:approver/{{namespace}}']
+            workspaces = ['*']
+"#
         );
     }
     let platform = Platform::start(&policy).await;

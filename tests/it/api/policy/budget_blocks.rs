@@ -6,7 +6,7 @@ use super::budgets::erase_and_cut;
 use crate::{
     database::Database,
     documents::recipe,
-    edit::Edit,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, TestServer, id, refusal},
     program::Person,
@@ -187,7 +187,8 @@ async fn key_is_replayed_after_a_reload_has_removed_its_budget() {
     let keyed = with_key("k", refund("w2", 5.0));
     let ask = async || budget.backend.ask(keyed.clone()).await.expect("an answer");
     assert_eq!(ask().await.outcome(), Outcome::NotRequired);
-    budget.server.reload(&(policy_text() + "\n[actions.refund]\n"), &tokens_text()).await;
+    let no_budget = policy_text().add_key("actions.refund", inline("{}"));
+    budget.server.reload(&no_budget, &tokens_text()).await;
     // Without and with a pending request for the same, which a lookup alone would join.
     for _ in 0..2 {
         let repeated = ask().await;

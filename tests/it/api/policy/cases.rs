@@ -6,7 +6,7 @@ use prost_types::{Value, value::Kind};
 use tonic::Code;
 
 use crate::{
-    edit::Edit,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, id, refusal, request},
     program::approvalctl,
@@ -97,7 +97,7 @@ async fn small_refund_with_undeclared_fields_is_held() {
     for name in ["amount_each", "Amount", "order"] {
         assert_eq!(ask(name).await, Outcome::Pending, "{name}");
     }
-    let others = policy.must_replace("allow = true", "allow = true\nextra_fields = [\"order\"]");
+    let others = policy.add_key("actions.refund.cases.0.extra_fields", inline("['order']"));
     server.reload(&others, &tokens_text()).await;
     assert_eq!(ask("order").await, Outcome::NotRequired);
     assert_eq!(ask("amount_each").await, Outcome::Pending);
@@ -132,11 +132,12 @@ async fn another_policy_is_compared_with_past_requests() {
         std::fs::write(&file, text).unwrap();
         file
     };
-    let new = format!(
-        "{}\n[actions.delete_workspace]\napprovals_required = 3\n",
-        "unlisted_actions = \"refuse\"\n"
-    );
-    let new = write("new.toml", &new);
+    let new = r#"
+        unlisted_actions = "refuse"
+        [actions.delete_workspace]
+        approvals_required = 3
+"#;
+    let new = write("new.toml", new);
     let token = write("token", "viewer-token-for-tests");
     let mut command = approvalctl();
     command.args(["policy", "compare"]).arg(new).arg("--token-file").arg(token);

@@ -299,9 +299,14 @@ async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
         (output.status.success(), text)
     };
     let config = process.file("approval-authority.toml");
-    let new = policy_text()
-        + "[backends.wiki]\nmode = \"observe\"\n\
-           [[backends.shop.tools]]\ntool = \"*\"\nallow = true\n";
+    let backends = r#"
+        [backends.wiki]
+        mode = "observe"
+        [[backends.shop.tools]]
+        tool = "*"
+        allow = true
+"#;
+    let new = policy_text() + backends;
 
     process.write("policy.toml", &new.must_replace("observe", "obsreve"));
     let (is_success, text) = reload(&config).await;
@@ -402,7 +407,7 @@ async fn metrics_name_only_the_loaded_policy() {
     };
     assert_eq!(exported().await, [series(&policy_text())]);
 
-    let changed = policy_text() + "[actions.deploy]\n";
+    let changed = policy_text().add_key("actions.deploy", inline("{}"));
     server.write("policy.toml", &changed);
     server.signal(Signal::SIGHUP);
     server.logs(RELOADED_MESSAGE).await;

@@ -354,7 +354,10 @@ async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_late
 async fn simultaneous_calls_of_one_series_all_get_an_answer_and_one_approval_runs() {
     const CALLS: usize = 128;
     let more = format!(
-        "max_pending = 1000\n{}",
+        r#"
+        max_pending = 1000
+        {}
+"#,
         BUDGET.set("actions.deploy.cases.0.when", "context.version >= 1000")
     );
     let series = Series::with(&more).await;

@@ -10,14 +10,28 @@ use crate::{
 
 #[tokio::test]
 async fn approvers_are_counted_along_the_path() {
+    let sre = r#"
+        [actions.deploy]
+        [[bindings]]
+        role = 'approver'
+        groups = ['tokens:sre']
+        workspaces = ['ops']
+        actions = ['*']
+"#;
+    let in_staging = r#"
+        workspaces = ['staging']
+        actions = ['*']
+"#;
+    let in_prod = r#"
+        workspaces = ['prod']
+        actions = ['*']
+"#;
     let policy = [
-        "[actions.deploy]\n[[bindings]]\nrole = 'approver'\ngroups = ['tokens:sre']\n\
-         workspaces = ['ops']\nactions = ['*']\n"
-            .to_owned(),
+        sre.to_owned(),
         binding("requester", "backend", "workspaces = ['*']"),
         binding("admin", "admin", "workspaces = ['*']"),
-        binding("approver", "alice", "workspaces = ['staging']\nactions = ['*']"),
-        binding("approver", "bob", "workspaces = ['prod']\nactions = ['*']"),
+        binding("approver", "alice", in_staging),
+        binding("approver", "bob", in_prod),
     ];
     let Fixture { backend, admin, .. } = Fixture::with_policy(&policy.concat()).await;
     for (workspace, parent) in [("staging", ""), ("w1", "staging"), ("ops", ""), ("w2", "ops")] {

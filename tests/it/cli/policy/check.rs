@@ -4,7 +4,12 @@ use std::{path::Path, process::Output};
 
 use approval_policy::file;
 
-use crate::{edit::Edit, program::approvalctl, server::ACTIONS, snapshot::assert_snapshot};
+use crate::{
+    edit::{Edit, inline},
+    program::approvalctl,
+    server::ACTIONS,
+    snapshot::assert_snapshot,
+};
 
 async fn check(file: &Path) -> Output {
     approvalctl().args(["policy", "check"]).arg(file).output().await.expect("the program")
@@ -78,8 +83,12 @@ async fn a_policy_without_approvers_is_reported() {
     let (_, printed, _) = check_text(ACTIONS).await;
     assert_snapshot!("check_policy_without_bindings", printed);
 
-    let asks =
-        "[[bindings]]\nrole = \"requester\"\nprincipals = [\"tokens:a\"]\nworkspaces = [\"*\"]\n";
+    let asks = r#"
+        [[bindings]]
+        role = "requester"
+        principals = ["tokens:a"]
+        workspaces = ["*"]
+"#;
     let (code, out, _) = check_text(asks).await;
     assert_eq!(code, Some(0), "{out}");
     assert!(out.ends_with("no approver: every request waits until it expires\n"), "{out}");
@@ -125,14 +134,23 @@ allow = true
         std::fs::write(dir.path().join(name), text).unwrap();
     };
     write("policy.toml", refunds);
-    write(
-        "server.toml",
-        "[policy]\nfile = \"policy.toml\"\n[auth.tokens]\nfile = \"tokens.toml\"\n",
-    );
+    let files = r#"
+        [policy]
+        file = "policy.toml"
+        [auth.tokens]
+        file = "tokens.toml"
+"#;
+    write("server.toml", files);
     let hash = "0".repeat(64);
     for (group, is_empty) in [("finance", false), ("finances", true)] {
-        let tokens =
-            format!("[[tokens]]\nsubject = \"a\"\nsha256 = \"{hash}\"\ngroups = [\"{group}\"]\n");
+        let tokens = format!(
+            r#"
+            [[tokens]]
+            subject = "a"
+            sha256 = "{hash}"
+            groups = ["{group}"]
+"#
+        );
         write("tokens.toml", &tokens);
         let mut command = approvalctl();
         command.args(["policy", "check", "--config"]).arg(dir.path().join("server.toml"));
@@ -147,14 +165,16 @@ allow = true
 /// The warnings about an action with these keys and `allow` cases. A case is a condition and the
 /// name of its budget, or "" for none.
 async fn warnings(keys: &str, cases: &[(&str, &str)]) -> Vec<String> {
-    let mut policy = format!("[actions.act]\n{keys}\n");
+    let mut lines = vec!["[actions.act]".to_owned(), keys.trim_end().to_owned()];
     for (when, budget) in cases {
-        policy += &format!("[[actions.act.cases]]\nwhen = {when:?}\nallow = true\n");
+        lines.push("[[actions.act.cases]]".to_owned());
+        lines.push(format!("when = {when:?}"));
+        lines.push("allow = true".to_owned());
         if !budget.is_empty() {
-            policy +=
-                &format!("budget = {{ name = {budget:?}, max_calls = 40, window = \"1h\" }}\n");
+            lines.push(format!("budget = {{ name = {budget:?}, max_calls = 40, window = '1h' }}"));
         }
     }
+    let policy = lines.join("\n") + "\n";
     let (code, printed, errors) = check_text(policy).await;
     assert_eq!(code, Some(0), "{errors}");
     printed.lines().filter_map(|line| line.strip_prefix("warning: ")).map(str::to_owned).collect()
@@ -212,7 +232,7 @@ async fn allow_case_that_only_excludes_strings_is_reported() {
 
 #[tokio::test]
 async fn unrecorded_allow_case_in_a_series_is_reported() {
-    let series = format!("{ENV}\nseries_key = []");
+    let series = ENV.add_key("series_key", inline("[]"));
     let dev = "context.env == 'dev'";
     let expected = "line 5: act, case 1: the case allows operations without recording them";
     assert_one_warning(&warnings(&series, &[(dev, "")]).await, expected);
@@ -262,8 +282,14 @@ async fn other_files_are_refused() {
 
 #[tokio::test]
 async fn routes_are_listed_by_backend() {
-    let policy = "[backends.git]\nnamespace = \"acme\"\nprincipals = [\"tokens:proxy\"]\n\
-                  [[backends.git.routes]]\nrequest = \"GET /repos\"\nallow = true\n";
+    let policy = r#"
+        [backends.git]
+        namespace = "acme"
+        principals = ["tokens:proxy"]
+        [[backends.git.routes]]
+        request = "GET /repos"
+        allow = true
+"#;
     let (code, printed, _) = check_text(policy).await;
     let heading = "\nbackend git: namespace acme, principals tokens:proxy\nREQUEST";
     let routes = printed.split_once(heading).map_or("", |(_, routes)| routes);
@@ -272,12 +298,19 @@ async fn routes_are_listed_by_backend() {
 
 #[tokio::test]
 async fn required_group_is_not_shown_as_the_source_of_every_approver() {
-    let policy = "[actions.pay]\napprovals_required = 2\napprovers_from = ['corp:security']\n";
+    let policy = r#"
+        [actions.pay]
+        approvals_required = 2
+        approvers_from = ['corp:security']
+"#;
     let (code, out, _) = check_text(policy).await;
     assert_eq!(code, Some(0));
     assert!(out.contains("2, including 1 from corp:security"), "{out}");
 
-    let either = "[actions.pay]\napprovers_from = ['corp:security', 'corp:finance']\n";
+    let either = r#"
+        [actions.pay]
+        approvers_from = ['corp:security', 'corp:finance']
+"#;
     let (code, _, err) = check_text(either).await;
     assert_eq!(code, Some(1));
     assert!(err.contains("each entry needs its own approver") && err.contains("binding"), "{err}");

@@ -4,7 +4,11 @@ use std::path::Path;
 
 use approval_engine::auth::tokens;
 
-use crate::{edit::Edit, program::approvalctl, snapshot::assert_snapshot};
+use crate::{
+    edit::{Edit, inline},
+    program::approvalctl,
+    snapshot::assert_snapshot,
+};
 
 /// Explains a request under the policy of the example.
 async fn explain(arguments: &[&str]) -> (Option<i32>, String) {
@@ -21,7 +25,11 @@ async fn explain_under(policy: &str, arguments: &[&str]) -> (Option<i32>, String
         file
     };
     write("policy.toml", policy);
-    let config = write("authority.toml", "[policy]\nfile = \"policy.toml\"\n");
+    let files = r#"
+        [policy]
+        file = "policy.toml"
+"#;
+    let config = write("authority.toml", files);
     write(
         "call.json",
         r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"delete_database","arguments":{"project":"p1"}}}"#,
@@ -117,27 +125,19 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
     let dir = tempfile::tempdir().expect("a directory");
     let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/policy.toml");
     let plain = std::fs::read_to_string(example).expect("the example");
-    let hiding = plain.must_replace(
-        "[[backends.api.tools]]",
-        "[[backends.api.tools]]\nredact = [\"arguments:/password\"]",
-    );
+    let hiding = plain.add_key("backends.api.tools.0.redact", inline("['arguments:/password']"));
     let token = tokens::entry("workspace-server", "a token", &["approvers"]).unwrap();
     std::fs::write(dir.path().join("tokens.toml"), token).unwrap();
     let config = dir.path().join("authority.toml");
+    let no_key = r#"
+        [proxy]
+        on_behalf_of = "nobody"
+"#;
+    let with_key = no_key.add_key("proxy.redaction_key_file", "key");
     for (policy, more, code, words) in [
-        (&hiding, "[proxy]\non_behalf_of = \"nobody\"", 1, "set proxy.redaction_key_file"),
-        (
-            &plain,
-            "[proxy]\non_behalf_of = \"nobody\"",
-            0,
-            "warning: proxy.redaction_key_file is not set",
-        ),
-        (
-            &hiding,
-            "[proxy]\non_behalf_of = \"nobody\"\nredaction_key_file = \"key\"",
-            0,
-            "(MCP server)",
-        ),
+        (&hiding, no_key, 1, "set proxy.redaction_key_file"),
+        (&plain, no_key, 0, "warning: proxy.redaction_key_file is not set"),
+        (&hiding, with_key.as_str(), 0, "(MCP server)"),
     ] {
         std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
         let files = r#"
@@ -202,9 +202,15 @@ allow = true
     let cells: Vec<&str> = row.split("  ").filter(|cell| !cell.is_empty()).map(str::trim).collect();
     let opener = "PATCH /repos/{workspace_id}";
     assert_eq!(cells, ["DELETE /repos/{workspace_id}", "PATCH /{rest...}", opener]);
-    let opened =
-        check(&format!("{policy}[[backends.api.routes]]\nrequest = \"{opener}\"\nallow = true\n"))
-            .await;
+    let with_route = format!(
+        r#"
+        {policy}
+        [[backends.api.routes]]
+        request = "{opener}"
+        allow = true
+"#
+    );
+    let opened = check(&with_route).await;
     assert!(!opened.contains("GATED ROUTE"), "{opened}");
 }
 

@@ -14,6 +14,7 @@ use approval_client::proto::OperationResult;
 
 use super::{GATED, UNGATED, WAITING, job, job_under, sent_context};
 use crate::{
+    edit::{Edit, inline},
     fake::{Fake, approved_response},
     fixture::Fixture,
     poll::eventually,
@@ -144,7 +145,7 @@ async fn bytes_that_arrive_during_the_wait_prevent_the_start() {
 
 #[tokio::test]
 async fn approval_covers_the_exact_input() {
-    let policy = format!("{}\n[actions.migrate]\nhighlight = ['DROP']\n", policy_text());
+    let policy = policy_text().add_key("actions.migrate", inline("{ highlight = ['DROP'] }"));
     let Fixture { server, alice, .. } = Fixture::with_policy(&policy).await;
     let migrate = || job(server.address, &["--stdin", "w1", "migrate"], &["cat"]);
     let migration = "\u{feff}-- Zoë\0\r\nDROP TABLE old;\n\n";

@@ -45,7 +45,10 @@ workspace_id = "arguments:/workspace"
 /// A server whose policy refuses unlisted actions, and lets `stranger` request in `acme` only.
 async fn strict_server() -> Fixture {
     let policy = policy_text().set("unlisted_actions", "refuse");
-    let scope = "namespaces = [\"acme\"]\nworkspaces = [\"*\"]";
+    let scope = r#"
+        namespaces = ["acme"]
+        workspaces = ["*"]
+"#;
     let policy = policy + &binding("requester", "stranger", scope);
     Fixture::with_policy(&policy).await
 }

@@ -119,7 +119,11 @@ async fn webhook_of_a_subtree_catches_up_after_a_deletion_and_a_move() {
     tenant.admin.put_workspace("w2", "tree").await.unwrap();
     let mut receiver = Receiver::new().await;
     let url = format!("http://{}/events", receiver.address);
-    let endpoint = Endpoint::new("team", "webhook", &url, "events = ['*']\nworkspaces = ['tree']");
+    let selection = r#"
+        events = ['*']
+        workspaces = ['tree']
+"#;
+    let endpoint = Endpoint::new("team", "webhook", &url, selection);
     let sender = endpoint.server(&tenant.database.url).await;
     until_followed(&tenant.database, "team").await;
     sender.stop().await;

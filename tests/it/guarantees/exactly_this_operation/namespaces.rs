@@ -15,7 +15,12 @@ use tonic::{
 use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 
-use crate::{fixture::Fixture, harness::binding, server::policy_text};
+use crate::{
+    edit::{Edit, inline},
+    fixture::Fixture,
+    harness::binding,
+    server::policy_text,
+};
 
 /// A request with this namespace. `None` if it can have none.
 fn about(namespace: &str, message: MessageDescriptor) -> Option<DynamicMessage> {
@@ -65,9 +70,12 @@ fn namespace_violation(result: Result<(), Status>) -> Option<String> {
 
 #[tokio::test]
 async fn a_call_whose_metadata_names_another_namespace_is_refused() {
-    let everywhere = "namespaces = [\"*\"]\nworkspaces = [\"*\"]";
+    let everywhere = r#"
+        namespaces = ["*"]
+        workspaces = ["*"]
+"#;
     let roles = ["requester", "viewer", "admin"].map(|role| binding(role, "stranger", everywhere));
-    let approver = binding("approver", "stranger", &format!("{everywhere}\nactions = [\"*\"]"));
+    let approver = binding("approver", "stranger", &everywhere.add_key("actions", inline("['*']")));
     let policy = format!("{}{}{approver}", policy_text(), roles.concat());
     let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address));

@@ -13,6 +13,7 @@ use tonic::{Code, Status};
 
 use crate::{
     database::Database,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, binding, id, is_stopped, refusal, request},
     server::{ServerBuilder, policy_text, tokens_text},
@@ -39,7 +40,10 @@ async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
         request = "GET /{rest...}"
         allow = true
 "#;
-    let proxy = "[proxy]\non_behalf_of = \"nobody\"\n";
+    let proxy = r#"
+        [proxy]
+        on_behalf_of = "nobody"
+"#;
     let Fixture { database, server: here, .. } = Fixture::spawn().await;
     let there = ServerBuilder::new(&database.url)
         .policy(&(policy_text() + route))
@@ -212,7 +216,7 @@ async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
 
 #[tokio::test]
 async fn waiting_call_keeps_its_named_approval_after_a_reload_exempts_the_action() {
-    let policy = policy_text() + "[actions.wipe]\n";
+    let policy = policy_text().add_key("actions.wipe", inline("{}"));
     let Fixture { server, backend, alice, .. } = Fixture::with_policy(&policy).await;
     let held = id(&backend.require("w1", "wipe").await);
     let mut named = request("w1", "wipe");
@@ -220,9 +224,8 @@ async fn waiting_call_keeps_its_named_approval_after_a_reload_exempts_the_action
     named.wait = Some(prost_types::Duration { seconds: 30, nanos: 0 });
     let (reply, _) = tokio::join!(backend.ask(named), async {
         while alice.get(&held).await.expect("there").additional_reasons.is_empty() {}
-        server
-            .reload(&(policy + "cases = [{ when = 'true', allow = true }]\n"), &tokens_text())
-            .await;
+        let cases = inline("[{ when = 'true', allow = true }]");
+        server.reload(&policy.add_key("actions.wipe.cases", cases), &tokens_text()).await;
         alice.approve(&held).await
     });
     assert!(reply.expect("a response").approval.expect("the named one").consume_time.is_some());

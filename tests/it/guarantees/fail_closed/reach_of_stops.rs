@@ -19,7 +19,7 @@ use tonic::{Code, Status};
 use crate::{
     database::Database,
     documents::recipe,
-    edit::Edit,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, TestServer, binding, id, is_stopped, refusal, request},
     issuer::{Key, issuer, key_set},
@@ -215,8 +215,9 @@ async fn stop_recognises_requesters_that_have_only_used_budgets() {
 async fn warning_does_not_reveal_the_addresses_of_another_namespace() {
     let corp = Corp(Key::ec());
     let database = Database::new().await;
-    let in_acme =
-        CORP_BINDINGS.must_replace("workspaces =", "namespaces = [\"acme\"]\nworkspaces =");
+    let in_acme = CORP_BINDINGS
+        .add_key("bindings.0.namespaces", inline("['acme']"))
+        .add_key("bindings.1.namespaces", inline("['acme']"));
     let server = corp.server(&database, &in_acme).await;
     let call = in_namespace("acme", request("w1", "delete_workspace"));
     corp.agent(&server, "7", Some("sam@corp.example")).await.ask(call).await.unwrap();
@@ -314,7 +315,7 @@ async fn stop_reports_that_it_is_waiting_and_continues() {
 async fn distrusted_principal_resumes_no_stop() {
     let Fixture { server, alice, admin, .. } = Fixture::new().await;
     let stopped = alice.stop("", "").await.expect("stopped");
-    let distrust = format!("distrusted = [\"tokens:admin\"]\n{}", policy_text());
+    let distrust = policy_text().add_key("distrusted", inline("['tokens:admin']"));
     server.reload(&distrust, &tokens_text()).await;
     let refused = admin.resume(&stopped).await.expect_err("distrusted");
     assert_eq!(refusal(&refused), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
@@ -374,7 +375,11 @@ async fn cancelled_approval_and_its_events_lack_the_reason_of_the_stop() {
 async fn lifting_needs_the_same_login_as_a_decision() {
     let corp = Corp(Key::ec());
     let database = Database::new().await;
-    let server = corp.server(&database, "\n[actions.wipe]\nconfirm = \"login\"\n").await;
+    let rules = r#"
+        [actions.wipe]
+        confirm = "login"
+"#;
+    let server = corp.server(&database, rules).await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let login = json!({

@@ -6,7 +6,7 @@ use approval_core::approval::Operation;
 use serde_json::json;
 
 use crate::{
-    edit::Edit,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, request_with},
     samples::series::{execute, held},
@@ -67,7 +67,8 @@ async fn actions_notice_stays_if_it_counts_a_denial_that_no_other_notice_names()
 
 #[tokio::test]
 async fn unknown_result_is_a_warning_but_only_a_note_for_a_command() {
-    let policy = policy_text() + "[actions.shell]\nfields.command = 'shell'\n";
+    let policy =
+        policy_text().add_key("actions.shell", inline("{ fields = { command = 'shell' } }"));
     let Fixture { backend, alice, .. } = Fixture::with_policy(&policy).await;
     for (action, is_warning) in [("delete_workspace", true), ("shell", false)] {
         let call =

@@ -112,7 +112,12 @@ async fn every_notice_reaches_every_surface() {
     let mut chats = Vec::new();
     for workspace in kinds().map(workspace) {
         let chat = Receiver::new().await;
-        let filter = format!("events = ['REQUESTED']\nworkspaces = ['{workspace}']");
+        let filter = format!(
+            r#"
+            events = ['REQUESTED']
+            workspaces = ['{workspace}']
+"#
+        );
         let url = format!("http://{}/", chat.address);
         chats.push((chat, Endpoint::new(&workspace, "slack", &url, &filter)));
     }

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::{
     database::Database,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{Caller, request_with},
     inbox::APPROVERS,
@@ -70,7 +71,7 @@ pub fn workspace(kind: NoticeKind) -> String {
 
 /// The policy under which the scenes are read.
 pub fn policy() -> String {
-    format!("distrusted = ['tokens:bob']\n{}", policy_with(NEW_ACTIONS))
+    policy_with(NEW_ACTIONS).add_key("distrusted", inline("['tokens:bob']"))
 }
 
 /// A group can have any number of members, so one scene is outside the groups' reach.

@@ -20,7 +20,7 @@ use crate::{
     browser::Browser,
     database::{Database, connect},
     edit::Edit,
-    evidence::new_key,
+    evidence::{config_with_key_in, new_key},
     poll::eventually,
     program::approvalctl,
 };
@@ -29,7 +29,7 @@ use crate::{
 pub(super) async fn site_with_evidence() -> (PasskeyInbox, TempDir, String) {
     let dir = tempfile::tempdir().expect("a directory");
     let key = new_key(dir.path()).await;
-    let config = format!("[evidence]\nkey_file = '{}/evidence.key'\n", dir.path().display());
+    let config = config_with_key_in(dir.path());
     (PasskeyInbox::start(Database::new().await, &config).await, dir, key)
 }
 

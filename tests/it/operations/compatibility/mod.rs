@@ -193,9 +193,9 @@ async fn installed_hook_still_holds_resumes_and_reports() {
         let state = TempDir::new().expect("a directory");
         let token = Token::of("backend");
         let settings = (fixture.read("claude-settings.json"))
-            .replace("https://approvals.example.com", &upgraded.server.address.to_string())
-            .replace("/etc/team-rules.toml", TEAM_RULES)
-            .replace("/etc/agent.token", &token.path().display().to_string());
+            .must_replace("https://approvals.example.com", &upgraded.server.address.to_string())
+            .must_replace("/etc/team-rules.toml", TEAM_RULES)
+            .must_replace("/etc/agent.token", &token.path().display().to_string());
         let settings = parse(&settings);
         let hook = async |event: &str, command: &str| {
             let line = settings["hooks"][event][0]["hooks"][0]["command"].as_str().expect(event);

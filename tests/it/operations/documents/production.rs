@@ -6,6 +6,7 @@ use tokio::process::Command;
 use crate::{
     database::{cluster_dir, connect, installation},
     documents::section,
+    edit::Edit,
     port::free_port,
     program::Terminal,
 };
@@ -22,14 +23,16 @@ fn restore(guide: &str) -> String {
     let [migrate, resume] =
         ["FILE --new-history", "approval-authority force-resume"].map(|words| {
             let command = steps.lines().find(|line| line.contains(words)).expect(words);
-            command.replace("OWNER_FILE", "owner_url").replace(" FILE", " approval-authority.toml")
+            command
+                .must_replace("OWNER_FILE", "owner_url")
+                .must_replace(" FILE", " approval-authority.toml")
         });
     let start = guide.lines().filter(|line| line.ends_with(" &") || line.starts_with("until "));
     let start = start.collect::<Vec<&str>>().join("\n");
     let ask = "approvalctl require --server $first --token-file backend.token w2 delete_workspace";
     let deploy = section("Deploy");
     let set_file = deploy.lines().find(|line| line.contains("checkpoint_file =")).expect("a line");
-    let set_file = set_file.replace("/var/lib/approval-authority", "state");
+    let set_file = set_file.must_replace("/var/lib/approval-authority", "state");
     format!(
         "kill %1 %2; wait
         mkdir state; {set_file}
@@ -67,7 +70,7 @@ async fn two_server_deployment_guide_works() {
     script += &restore(&script);
     // The short ones first: they could be a part of a new port.
     for port in ["9464", "9465", "50051", "50052"] {
-        script = script.replace(port, &free_port().to_string());
+        script = script.must_replace(port, &free_port().to_string());
     }
     let dir = cluster_dir();
     let cluster =

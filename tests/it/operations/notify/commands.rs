@@ -122,6 +122,10 @@ async fn replay_refuses_another_namespace_and_counts_the_events_that_it_skips() 
 async fn the_server_does_not_start_with_an_unsafe_endpoint_and_repeats_no_secret() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().expect("a directory");
+    let addresses = r#"
+        from = "a@example.com"
+        to = ["b@example.com"]
+"#;
     for (kind, url, more, why) in [
         (
             "slack",
@@ -139,7 +143,7 @@ async fn the_server_does_not_start_with_an_unsafe_endpoint_and_repeats_no_secret
         (
             "email",
             "smtp://u:s3cret@mail.example.com",
-            "from = \"a@example.com\"\nto = [\"b@example.com\"]",
+            addresses,
             "url_file: must contain a URL with TLS",
         ),
         ("slack", "https://hooks.example.com/s3cret", "to = [\"b@example.com\"]", "from or to"),

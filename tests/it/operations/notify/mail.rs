@@ -62,7 +62,12 @@ impl MailingServer {
         let trusted = dir.path().join("authority.pem");
         std::fs::write(&trusted, authority.pem()).unwrap();
         let url = format!("smtp://authority:p%40ss@localhost:{}?tls=required", mail.port);
-        let people = format!("from = \"Approvals <approvals@example.com>\"\nto = {people:?}");
+        let people = format!(
+            r#"
+            from = "Approvals <approvals@example.com>"
+            to = {people:?}
+"#
+        );
         let endpoint = Endpoint::new("mail", "email", &url, &people);
         let variables = [("SSL_CERT_FILE", trusted.to_str().expect("text"))];
         let server = ServerBuilder::new(&database.url)

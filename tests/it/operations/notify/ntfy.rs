@@ -8,6 +8,7 @@ use tokio::process::Command;
 use super::INBOX;
 use crate::{
     database::Database,
+    edit::{Edit, inline},
     harness::{id, request},
     notify::{Endpoint, until_followed},
     port::unused_host,
@@ -24,7 +25,7 @@ async fn message(options: &[&str]) -> Value {
     let database = Database::new().await;
     let topic = format!("http://{address}/on-call");
     let endpoint = Endpoint::new("phone", "ntfy", &topic, "");
-    let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
+    let policy = policy_text().add_key("actions.drop_database", inline("{ severity = 'high' }"));
     let config = [INBOX, &endpoint.config].concat();
     let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
     until_followed(&database, "phone").await;

@@ -13,6 +13,7 @@ use super::Receiver;
 use crate::{
     database::Database,
     documents::read,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{id, request, request_with},
     notify::{Endpoint, SHORT_DELAYS, until_followed},
@@ -29,11 +30,17 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let mut above = Receiver::new().await;
     let url = |receiver: &Receiver| format!("http://{}/services/T0/B0/x", receiver.address);
     let of_team = Endpoint::new("team", "slack", &url(&team), "workspaces = [\"payments\"]");
-    let escalated = "events = [\"ESCALATED\"]\nworkspaces = [\"org\"]";
+    let escalated = r#"
+        events = ["ESCALATED"]
+        workspaces = ["org"]
+"#;
     let of_org = Endpoint::new("org", "slack", &url(&above), escalated);
     // Webhooks get all events below their workspaces, wherever the requests are escalated.
     let mut program = Receiver::new().await;
-    let for_program = "events = [\"*\"]\nworkspaces = [\"org\"]";
+    let for_program = r#"
+        events = ["*"]
+        workspaces = ["org"]
+"#;
     let of_program = Endpoint::new("audit", "webhook", &url(&program), for_program);
     let config = [of_team.config.as_str(), &of_org.config, &of_program.config].concat();
     let delays = Delays { message_interval: Duration::from_millis(200), ..SHORT_DELAYS };
@@ -91,7 +98,8 @@ async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
-    let policy = policy_text() + "\n[actions.write]\ntitle = \"{request} on {workspace}\"\n";
+    let policy =
+        policy_text().add_key("actions.write", inline("{ title = '{request} on {workspace}' }"));
     let server =
         ServerBuilder::new(&database.url).policy(&policy).notify(&endpoint.config, SHORT_DELAYS);
     let server = server.start().await;
@@ -189,7 +197,7 @@ async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_afte
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let endpoint = Endpoint::new("phone", "ntfy", &format!("http://{}/on-call", phone.address), "");
-    let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
+    let policy = policy_text().add_key("actions.drop_database", inline("{ severity = 'high' }"));
     let server = ServerBuilder::new(&database.url)
         .policy(&policy)
         .notify(&endpoint.config, SHORT_DELAYS)
@@ -229,7 +237,7 @@ async fn high_severity_request_has_the_highest_priority() {
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "");
-    let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
+    let policy = policy_text().add_key("actions.drop_database", inline("{ severity = 'high' }"));
     let mut chat = Receiver::new().await;
     let of_chat = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
     let config = format!("{}{}", endpoint.config, of_chat.config);

@@ -8,6 +8,7 @@ use tokio::{
 };
 
 use crate::{
+    edit::{Edit, inline},
     fixture::Fixture,
     notify::{Endpoint, until_followed},
     port::unused_host,
@@ -26,9 +27,12 @@ async fn a_strict_postfix_delivers_the_mail() {
         Command::new(concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/operations/notify/postfix.sh"));
     postfix.arg(package).arg(dir.path()).arg(address.to_string());
     let _postfix = listening(postfix.stdin(Stdio::piped()), address).await;
-    let people = "from = 'approvals@example.com'\nto = ['gone@example.com', 'alice@example.com']";
+    let people = r#"
+        from = 'approvals@example.com'
+        to = ['gone@example.com', 'alice@example.com']
+"#;
     let endpoint = Endpoint::new("mail", "email", &format!("smtp://{address}"), people);
-    let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
+    let policy = policy_text().add_key("actions.drop_database", inline("{ severity = 'high' }"));
     let Fixture { database, server, .. } =
         Fixture::spawn_with(|server| server.policy(&policy).config(&endpoint.config)).await;
     until_followed(&database, "mail").await;

@@ -14,6 +14,7 @@ use super::{Received, Receiver, check_signature};
 use crate::{
     database::Database,
     documents::recipe,
+    edit::Edit,
     export::rows,
     fixture::Fixture,
     harness::{Caller, id, request},
@@ -104,10 +105,13 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     let headers = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&headers, "Authorization: Splunk s3cret\n").unwrap();
     let audit = Endpoint::audit(&all);
-    let selection = "events = [\"BUDGET_USED\", \"RESUMED\"]\nworkspaces = [\"w2\"]";
+    let selection = r#"
+        events = ["BUDGET_USED", "RESUMED"]
+        workspaces = ["w2"]
+"#;
     let filtered = Endpoint::new("some", "webhook", &format!("http://{}", some.address), selection);
-    let config =
-        format!("{}headers_file = {:?}\n{}", audit.config, headers.path(), filtered.config);
+    let config = audit.config.add_key("notify.0.headers_file", headers.path().to_str().unwrap())
+        + &filtered.config;
     let policy = policy_text() + &recipe("Budgets");
     let Fixture { database, server, backend, alice, admin, .. } =
         Fixture::spawn_with(|server| server.policy(&policy).config(&config)).await;
@@ -169,7 +173,10 @@ async fn only_a_webhook_for_all_workspaces_learns_why_a_requester_was_stopped() 
     let mut all = Receiver::new().await;
     let mut some = Receiver::new().await;
     let audit = Endpoint::audit(&all);
-    let selection = "events = [\"*\"]\nworkspaces = [\"w2\"]";
+    let selection = r#"
+        events = ["*"]
+        workspaces = ["w2"]
+"#;
     let filtered = Endpoint::new("some", "webhook", &format!("http://{}", some.address), selection);
     let config = format!("{}{}", audit.config, filtered.config);
     let server = ServerBuilder::new(&database.url).config(&config).spawn().await;

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::Receiver;
 use crate::{
     database::Database,
+    edit::{Edit, inline},
     fixture::Fixture,
     harness::{id, request, request_with},
     notify::{Endpoint, SHORT_DELAYS, until_followed},
@@ -36,7 +37,7 @@ async fn saved_cursor(database: &Database, namespace: &str) -> i64 {
 }
 
 fn chat_endpoint(chat: &Receiver, more: &str) -> Endpoint {
-    let more = format!("namespaces = [\"*\"]\n{more}");
+    let more = more.add_key("namespaces", inline("['*']"));
     Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), &more)
 }
 

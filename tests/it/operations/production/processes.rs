@@ -64,8 +64,12 @@ async fn the_server_does_not_start_with_invalid_files() {
         assert!(text.contains(from), "{from}");
         std::fs::write(path, text.replacen(from, to, 1)).unwrap();
     };
-    write("");
-    edit("approval-authority.toml", "[admin]\nlisten", "[admin]\nlissten");
+    let configure = |change: fn(&str) -> String| {
+        let path = write("");
+        let config = std::fs::read_to_string(&path).expect("text");
+        std::fs::write(path, change(&config)).unwrap();
+    };
+    configure(|config| config.unset("admin.listen").add_key("admin.lissten", "127.0.0.1:0"));
     assert!(refuses(dir.path()).await.contains("lissten"), "an unknown key");
     write("");
     edit("policy.toml", "approvals_required = 2", "approvals_required = 0");
@@ -73,8 +77,7 @@ async fn the_server_does_not_start_with_invalid_files() {
     write("");
     edit("approval-authority.toml", "127.0.0.1:0", "0.0.0.0:0");
     assert!(refuses(dir.path()).await.contains("plaintext"), "plaintext for everybody");
-    write("");
-    edit("approval-authority.toml", "[auth.tokens]\nfile = \"tokens.toml\"\n", "");
+    configure(|config| config.unset("auth"));
     assert!(refuses(dir.path()).await.contains("auth"), "nobody could be told apart");
     write("");
     edit("tokens.toml", "sha256 = \"", "sha256 = \"zz");

@@ -152,9 +152,9 @@ async fn gate_an_api_guide_works() {
     let gitea = Gitea::start(proxy).await;
     let home = private_home();
     let guide = read("docs/tutorials/gate-an-api.md")
-        .replace("127.0.0.1:3000", &gitea.address.to_string())
-        .replace("127.0.0.1:8081", &proxy.to_string())
-        .replace(" dev --", &format!(" dev --listen {authority} --inbox {inbox} --"));
+        .must_replace("127.0.0.1:3000", &gitea.address.to_string())
+        .must_replace("127.0.0.1:8081", &proxy.to_string())
+        .must_replace(" dev --", &format!(" dev --listen {authority} --inbox {inbox} --"));
 
     let programs = [crate::program::ctl().display().to_string(), tool("tea")];
     let dirs =
@@ -230,8 +230,13 @@ async fn owner_approves_a_drafted_request_of_the_agent_from_init() {
     let installation = super::Installation::new(&[]).await;
     let mut policy = installation.read("policy.toml");
     // Alice approves with a passkey, for which a token stands in here.
-    policy += "[[bindings]]\nrole = \"approver\"\nprincipals = [\"tokens:viewer\"]\n\
-               workspaces = [\"*\"]\nactions = [\"*\"]\n";
+    policy += r#"
+        [[bindings]]
+        role = "approver"
+        principals = ["tokens:viewer"]
+        workspaces = ["*"]
+        actions = ["*"]
+"#;
     policy = policy.must_replace("[\"passkeys:alice\"]", "[\"passkeys:alice\", \"tokens:viewer\"]");
     let draft = ["policy", "draft", "--backend", "shop", "--workspace", "alice", "--self-approval"];
     policy += &installation.ctl(&draft).await.out;

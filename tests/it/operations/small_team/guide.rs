@@ -15,6 +15,7 @@ use crate::{
     browser::{Browser, PHONE},
     database::{cluster_dir, connect, installation},
     documents::read,
+    edit::Edit,
     harness::id,
     port::{free_port, unused_address, unused_host},
     program::Dev,
@@ -131,7 +132,7 @@ async fn small_team_guide_works() {
 
     // Five commands. The three after `init` are pasted together.
     let start = blocks("Start the server").concat();
-    let start = start.replace(URL, &url).replace("https://ntfy.sh", &ntfy_url);
+    let start = start.must_replace(URL, &url).must_replace("https://ntfy.sh", &ntfy_url);
     let (init, rest) = start.split_at(start.find(SERVE).expect("serve"));
     let printed = server.run(init).await;
     isolate(&dir);
@@ -146,7 +147,7 @@ async fn small_team_guide_works() {
     phone.register_passkey(word(&invited, &format!("{url}/invit"))).await;
     let variables = [("PATH", path.as_str()), ("APPROVAL_AUTHORITY_CA", &ca)];
     let mut laptop = Shell::start(laptop_home.path(), &variables);
-    let line = blocks("Connect an agent").concat().replace(URL, &url);
+    let line = blocks("Connect an agent").concat().must_replace(URL, &url);
     assert!(printed.contains(&line), "the guide shows what `init` prints: {printed}");
     let token = dir.join("alice-agent.token");
     let topic = word(&printed, &ntfy_url);
@@ -234,7 +235,8 @@ async fn small_team_guide_works() {
     admin.batch_execute("CREATE DATABASE approvals OWNER approvals_owner").await.expect("created");
     let socket = external.url("approvals");
     let steps = blocks("Move to an external database").join("\n");
-    let steps = steps.replace("db.example.com", socket.split('\'').nth(1).expect("a directory"));
+    let steps =
+        steps.must_replace("db.example.com", socket.split('\'').nth(1).expect("a directory"));
     server.run(&format!("{stop}\n{steps}\nrm -r postgres\n{serve}")).await;
     phone.sign_in_with_passkey(&link).await;
     phone.see(COMMAND).await;

@@ -264,7 +264,7 @@ async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
 #[tokio::test]
 async fn nobody_is_added_if_a_file_has_an_unknown_form() {
     let installation = Installation::new(&["--ntfy", "https://ntfy.example.com"]).await;
-    let inline = "topics = [{ person = \"bob\", topic = \"b\" }]\n";
+    let inline = "topics = [{ person = 'bob', topic = 'b' }]\n";
     fs::write(installation.dir.join("ntfy-topics.toml"), inline).unwrap();
     let before = (installation.files(), FILES.map(|file| installation.read(file)));
     let refused = installation.run(&["person", "add", "carol"]).await;

@@ -48,7 +48,11 @@ impl Installation {
 #[ignore = "slow"]
 async fn person_whom_a_quorum_needs_loses_all_credentials_and_requests() {
     let site = Installation::new(&["--ntfy", "http://127.0.0.1:1"]).await;
-    let policy = site.read("policy.toml") + "[actions.drop]\napprovals_required = 2\n";
+    let rules = r#"
+        [actions.drop]
+        approvals_required = 2
+"#;
+    let policy = site.read("policy.toml") + rules;
     fs::write(site.dir.join("policy.toml"), &policy).unwrap();
     let admin = unused_address();
     let person = |change, name| run(with_admin(&site, admin, &["person", change, name]));

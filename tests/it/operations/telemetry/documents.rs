@@ -21,7 +21,10 @@ async fn used_page() -> String {
     let database = Database::new().await;
     // Endpoints and proofs have metrics of their own.
     let endpoint = Endpoint::new("audit", "webhook", "http://127.0.0.1:1/", "");
-    let people = "from = 'approvals@example.com'\nto = ['alice@example.com']";
+    let people = r#"
+        from = 'approvals@example.com'
+        to = ['alice@example.com']
+"#;
     let mail = Endpoint::new("mail", "email", "smtp://127.0.0.1:1", people);
     let dir = tempfile::tempdir().expect("a directory");
     let config = format!("{}{}{CONFIG}", endpoint.config, mail.config);
@@ -31,7 +34,11 @@ async fn used_page() -> String {
     let tokens = tokens_text() + "expires = 2099-01-01T00:00:00Z\n";
     std::fs::write(dir.path().join("tokens.toml"), tokens).unwrap();
     // And an observed backend.
-    let policy = policy_text() + "[backends.shop]\nmode = \"observe\"\n";
+    let observed_backend = r#"
+        [backends.shop]
+        mode = "observe"
+"#;
+    let policy = policy_text() + observed_backend;
     std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
     let mut process = Process::of(dir).await;
     let admin = process.admin().await;

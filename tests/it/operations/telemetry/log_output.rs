@@ -96,8 +96,15 @@ async fn proxy_works_while_its_log_cannot_be_written() {
 
 #[tokio::test]
 async fn error_that_ends_the_server_is_the_last_line_of_a_json_log() {
-    let json = "[log]\nformat = 'json'\n";
-    for (more, why) in [("", "policy.toml: line 1"), ("[limits]\ncalls = 0\n", "limits.calls")] {
+    let json = r#"
+        [log]
+        format = 'json'
+"#;
+    let no_calls = r#"
+        [limits]
+        calls = 0
+"#;
+    for (more, why) in [("", "policy.toml: line 1"), (no_calls, "limits.calls")] {
         let dir = tempfile::tempdir().unwrap();
         write_deployment(dir.path(), "postgres://u@127.0.0.1:1/d", &format!("{json}{more}"));
         std::fs::write(dir.path().join("policy.toml"), "misspelt = 1\n").unwrap();

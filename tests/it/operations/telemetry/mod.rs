@@ -177,7 +177,10 @@ async fn the_admin_listener_closes_the_oldest_idle_connections() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_json_log_has_an_object_on_each_line() {
     let database = Database::new().await;
-    let json = "[log]\nformat = \"json\"\n";
+    let json = r#"
+        [log]
+        format = "json"
+"#;
     let mut process = ServerBuilder::new(&database.url).config(json).spawn().await;
     let admin = process.admin().await;
     assert_eq!(get(admin, "/livez").await.0, 200);

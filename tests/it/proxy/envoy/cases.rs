@@ -58,7 +58,10 @@ async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
     let budget = "{ name = 'small', sum = 'amount', max_sum = 0.3, max_calls = 9, window = '1h' }";
     let policy = policy_text() + &REFUNDS.add_key("actions.refund.cases.0.budget", inline(budget));
     // The name sounds secret, and there is no redaction key.
-    let config = "[proxy]\non_behalf_of = \"header:x-auth-request-user\"\n";
+    let config = r#"
+        [proxy]
+        on_behalf_of = "header:x-auth-request-user"
+"#;
     let server = ServerBuilder::new(&database.url).policy(&policy).config(config).spawn().await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
@@ -232,7 +235,8 @@ async fn denial_holds_path_variants_even_without_its_block() {
 #[ignore = "needs Envoy"]
 async fn key_of_a_path_variant_is_not_replayed_after_a_stop() {
     let api = FrontedApi::new().await;
-    api.server.reload(&(with_budget(9) + "idempotent = true\n"), &tokens_text()).await;
+    let budgeted = with_budget(9).add_key("backends.api.routes.0.idempotent", true);
+    api.server.reload(&budgeted, &tokens_text()).await;
     api.server.caller("admin").await.put_workspace("w1", "").await.expect("a workspace");
     let headers = [("content-type", "application/json"), ("idempotency-key", "a")];
     let refund = async || api.envoy.send("POST /refunds/W1", &headers, r#"{"amount":10}"#).await;
@@ -248,7 +252,7 @@ async fn key_of_a_path_variant_is_not_replayed_after_a_stop() {
 #[ignore = "needs Envoy"]
 async fn stop_ignores_case_only_behind_a_proxy() {
     let api = FrontedApi::new().await;
-    let budgeted = with_budget(9) + "idempotent = true\n";
+    let budgeted = with_budget(9).add_key("backends.api.routes.0.idempotent", true);
     api.server.reload(&budgeted, &tokens_text()).await;
     api.server.caller("admin").await.put_workspace("Acme", "").await.expect("a workspace");
     let headers = [("content-type", "application/json"), ("idempotency-key", "a")];

@@ -67,7 +67,7 @@ async fn observed_api(backend: SocketAddr, allowed: &[&str]) -> (TestServer, Env
         )
     });
     let policy = observed(&(policy() + &allowed.collect::<String>()));
-    let policy = policy.must_replace("\"delete_database\"\nenforce = true", "\"delete_database\"");
+    let policy = policy.unset("backends.api.tools.0.enforce");
     let Fixture { server, .. } = Fixture::with_policy(&policy).await;
     let envoy = Envoy::for_backend("api", server.address, backend).await;
     (server, envoy)

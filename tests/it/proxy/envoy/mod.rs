@@ -61,7 +61,10 @@ workspace_id = "arguments:/project"
 "#;
 
 /// The part of a server's configuration that such a policy needs.
-pub const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n";
+pub const CONFIG: &str = r#"
+[proxy]
+on_behalf_of = "nobody"
+"#;
 
 /// The [outcome](Answer::outcome) of a request that waits for an approval.
 pub const HELD: &str = "403 pending_approval";
@@ -74,8 +77,11 @@ pub fn policy() -> String {
 /// A policy whose backend `api` is observed. Its gated routes and tools are enforced, so no way
 /// around them may open.
 pub fn observed(policy: &str) -> String {
-    policy.must_replace("\naction = ", "\nenforce = true\naction = ")
-        + "\n[backends.api]\nmode = \"observe\"\n"
+    let observed_backend = r#"
+        [backends.api]
+        mode = "observe"
+"#;
+    policy.must_replace("\naction = ", "\nenforce = true\naction = ") + observed_backend
 }
 
 /// Makes two tests of a function, one for each [`Front`].

@@ -38,7 +38,13 @@ fn policy(settings: &str) -> String {
     };
     let blue = routes("blue");
     let green = routes("green");
-    format!("{}{REFUND}{blue}[backends.green]\n{settings}\n{green}", policy_text())
+    let backend = format!(
+        r#"
+        [backends.green]
+        {settings}
+"#
+    );
+    format!("{}{REFUND}{blue}{backend}{green}", policy_text())
 }
 
 struct TwoBackends {
@@ -120,8 +126,11 @@ async fn proxy_may_name_only_its_own_backends() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn proxy_of_another_namespace_cannot_use_a_backend_of_the_default_one() {
-    let requester =
-        binding("requester", "stranger", "namespaces = [\"acme\"]\nworkspaces = [\"*\"]");
+    let in_acme = r#"
+        namespaces = ["acme"]
+        workspaces = ["*"]
+"#;
+    let requester = binding("requester", "stranger", in_acme);
     let Fixture { server, .. } = Fixture::with_policy(&(policy("") + ROUTES + &requester)).await;
     let backend = Backend::start().await;
     let token = ("%ENVIRONMENT(BACKEND)%", "stranger-token-for-tests");

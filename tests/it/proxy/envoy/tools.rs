@@ -152,7 +152,12 @@ async fn a_call_without_a_client_gets_json_rpc(front: Front) {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn fastmcp_runs_only_the_approved_tool_in_the_approved_version() {
-    let policy = policy() + "[[backends.api.tools]]\ntool = \"list_*\"\nallow = true\n";
+    let allowed_tools = r#"
+        [[backends.api.tools]]
+        tool = "list_*"
+        allow = true
+"#;
+    let policy = policy() + allowed_tools;
     let Fixture { server: authority, .. } = Fixture::with_policy(&policy).await;
     let server =
         McpServer::start(&tool("python-tests"), "tests/it/proxy/envoy/backends/versions.py").await;

@@ -22,7 +22,12 @@ const FILTER: &str = "          - name: envoy.filters.http.ext_authz\n";
 /// A server with this configuration key, and an Envoy with an extra filter before ext_authz.
 async fn gated_api(on_behalf_of: &str, filter: &str) -> (Database, Process, Backend, Envoy) {
     let database = Database::new().await;
-    let config = format!("[proxy]\non_behalf_of = \"{on_behalf_of}\"\n");
+    let config = format!(
+        r#"
+        [proxy]
+        on_behalf_of = "{on_behalf_of}"
+"#
+    );
     let server = ServerBuilder::new(&database.url).policy(&policy()).config(&config).spawn().await;
     let backend = Backend::start().await;
     let filter: String = filter.lines().map(|line| format!("          {line}\n")).collect();

@@ -133,8 +133,11 @@ async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
 #[ignore = "needs nginx and Caddy"]
 async fn documented_sign_in_server_names_the_user() {
     let database = Database::new().await;
-    let api =
-        ForwardAuthApi::on(&database.url, "[proxy]\non_behalf_of = \"header:x-user\"\n").await;
+    let config = r#"
+        [proxy]
+        on_behalf_of = "header:x-user"
+"#;
+    let api = ForwardAuthApi::on(&database.url, config).await;
     let gate = unused_address();
     let sign_in = unused_address();
     let section = section("nginx");

@@ -9,6 +9,7 @@ use super::{ForwardAuthApi, policy};
 use crate::{
     certificates::Authority,
     database::Database,
+    edit::Edit,
     raw_http::{Answer, exchange},
     server::ServerBuilder,
 };
@@ -22,7 +23,10 @@ const CHECK: [(&str, &str); 6] = [
     ("x-user", "sam"),
 ];
 
-const USERS: &str = "[proxy]\non_behalf_of = \"header:x-user\"\n";
+const USERS: &str = r#"
+[proxy]
+on_behalf_of = "header:x-user"
+"#;
 
 /// Sends [`CHECK`] with some headers replaced or added.
 async fn check(api: &ForwardAuthApi, changed: &[(&str, &str)]) -> Answer {
@@ -59,7 +63,7 @@ async fn only_a_proxy_may_ask_and_every_error_is_403() {
 #[tokio::test]
 async fn request_id_replays_the_allow_response_only_for_the_same_request() {
     let database = Database::new().await;
-    let api = ForwardAuthApi::on(&database.url, &format!("{USERS}request_id = \"x-hop\"\n")).await;
+    let api = ForwardAuthApi::on(&database.url, &USERS.add_key("proxy.request_id", "x-hop")).await;
     api.alice.approve(&check(&api, &[("x-hop", "1")]).await.id()).await;
     for (changed, expected) in [
         (&[("x-hop", "2")][..], "200"),

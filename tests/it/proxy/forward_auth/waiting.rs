@@ -8,9 +8,7 @@ use crate::{edit::Edit, metrics::until_waiting};
 async fn waiter_passes_once_and_only_while_its_client_is_connected(kind: ProxyKind) {
     let (_database, mut api) = ForwardAuthApi::new().await;
     let admin = api.server.admin().await;
-    let route = "request = \"DELETE /workspaces/{workspace_id}\"\n";
-    api.server
-        .write("policy.toml", &policy().must_replace(route, &format!("{route}wait = \"50s\"\n")));
+    api.server.write("policy.toml", &policy().add_key("backends.api.routes.0.wait", "50s"));
     api.server.signal(Signal::SIGHUP);
     api.server.logs("reloaded the policy").await;
     let proxy = api.proxy(kind, &[]).await;

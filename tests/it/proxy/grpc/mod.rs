@@ -29,7 +29,11 @@ impl GrpcApi {
     async fn new(backend: &'static str, policy: &str, descriptors: &[u8]) -> Self {
         let database = Database::new().await;
         let dir = tempfile::tempdir().expect("a directory");
-        write_deployment(dir.path(), &database.url, "[proxy]\non_behalf_of = \"nobody\"\n");
+        let config = r#"
+            [proxy]
+            on_behalf_of = "nobody"
+"#;
+        write_deployment(dir.path(), &database.url, config);
         fs::write(dir.path().join("policy.toml"), policy_text() + policy).unwrap();
         fs::write(dir.path().join(format!("{backend}.binpb")), descriptors).unwrap();
         let server = Process::of(dir).await;

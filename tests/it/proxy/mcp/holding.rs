@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::{GatedTools, Peer, call, policy, text, wrapper};
 use crate::{
     database::Database,
+    edit::Edit,
     fixture::Fixture,
     metrics::numbers,
     poll::until_some,
@@ -167,7 +168,9 @@ async fn budget_counts_each_call_once() {
 
 #[tokio::test]
 async fn result_is_reported_in_the_namespace_of_the_tool() {
-    let tools = GatedTools::with_policy(&format!("{}namespace = \"acme\"\n", policy())).await;
+    let tools =
+        GatedTools::with_policy(&policy().add_key("backends.files.tools.5.namespace", "acme"))
+            .await;
     let mut client = tools.around_cat(&["--wait", "0s"]);
     let held = client.exchange(write(1, "a.txt")).await;
     let namespace = "acme".to_owned();
@@ -229,7 +232,12 @@ async fn accepted_elicitation_passes_only_while_no_tool_is_gated() {
         replaced["error"].to_string().contains("must not be a response to the server"),
         "{replaced}"
     );
-    let open = policy_text() + "[[backends.files.tools]]\ntool = \"*\"\nallow = true\n";
+    let allowed_tools = r#"
+        [[backends.files.tools]]
+        tool = "*"
+        allow = true
+"#;
+    let open = policy_text() + allowed_tools;
     tools.server.reload(&open, &tokens_text()).await;
     client.passes(&answer("accept")).await;
 }
@@ -267,7 +275,10 @@ async fn allowed_call_takes_one_check_and_fails_without_the_authority() {
 #[tokio::test]
 async fn held_call_pauses_when_the_server_ignores_its_wait() {
     let database = Database::new().await;
-    let no_waiting_calls = "[limits]\ncalls_per_principal = 1\n";
+    let no_waiting_calls = r#"
+        [limits]
+        calls_per_principal = 1
+"#;
     let builder = ServerBuilder::new(&database.url).policy(&policy());
     let mut server = builder.config(no_waiting_calls).spawn().await;
     let admin = server.admin().await;
@@ -344,9 +355,17 @@ reason = "it is a system file"
 
 #[tokio::test]
 async fn held_call_says_how_many_approvals_it_has() {
-    let policy = policy_text()
-        + "\n[actions.grant]\napprovals_required = 2\n[backends.files.mcp]\npath = '/mcp'\n"
-        + "[[backends.files.tools]]\ntool = 'grant'\naction = 'grant'\nworkspace_id = 'w1'\n";
+    let gated_tool = r#"
+        [actions.grant]
+        approvals_required = 2
+        [backends.files.mcp]
+        path = '/mcp'
+        [[backends.files.tools]]
+        tool = 'grant'
+        action = 'grant'
+        workspace_id = 'w1'
+"#;
+    let policy = policy_text() + gated_tool;
     let tools = GatedTools::with_policy(&policy).await;
     let mut peer = tools.around_cat(&["--wait", "0s"]);
     let first = peer.exchange(call(1, "grant", json!({ "role": "admin" }))).await;

@@ -99,7 +99,11 @@ async fn workspace_stays_stopped_just_after_another_server_has_moved_it() {
 
 #[tokio::test]
 async fn stop_elsewhere_spares_a_backend_with_one_workspace() {
-    let policy = observing().must_replace("/{workspace_id}\"", "/{id}\"\nworkspace_id = \"shop\"");
+    let policy = observing()
+        .must_replace("/{workspace_id}", "/{id}")
+        .add_key("backends.shop.routes.0.workspace_id", "shop")
+        .add_key("backends.shop.routes.1.workspace_id", "shop")
+        .add_key("backends.shop.routes.2.workspace_id", "shop");
     let Fixture { backend: proxy, alice, .. } = Fixture::with_policy(&policy).await;
     alice.stop("elsewhere", "").await.expect("stopped");
     alice.stop("shop", "sam").await.expect("stopped");
@@ -125,7 +129,10 @@ async fn approval_that_a_check_names_is_consumed_after_a_switch_to_observe_mode(
 #[tokio::test]
 async fn log_status_metrics_and_policy_check_name_the_observed_backend() {
     let policy = observing().add_key("backends.shop.routes.1.enforce", true);
-    let config = "[proxy]\non_behalf_of = \"header:x-user\"\n";
+    let config = r#"
+        [proxy]
+        on_behalf_of = "header:x-user"
+"#;
     let Fixture { server: mut process, .. } =
         Fixture::spawn_with(|server| server.policy(&policy).config(config)).await;
     let address = process.address;

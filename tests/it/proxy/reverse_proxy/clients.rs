@@ -60,7 +60,12 @@ async fn prints_the_hold_and_then_passes(command: impl Fn(SocketAddr) -> Command
     let home = tempfile::tempdir().expect("a directory");
     let key = home.path().join("key");
     std::fs::write(&key, "k".repeat(32)).unwrap();
-    let config = format!("[proxy]\nredaction_key_file = {key:?}\n");
+    let config = format!(
+        r#"
+        [proxy]
+        redaction_key_file = {key:?}
+"#
+    );
     let api = ReverseProxyApi::with(&(policy_text() + POLICY), &config).await;
     let (backend, _serving) = backend().await;
     let proxy = api.proxy_to(backend, &["--user", "agent"]).await;

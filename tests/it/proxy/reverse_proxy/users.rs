@@ -8,7 +8,10 @@ const HEADER: &str = "x-auth-request-user";
 
 #[tokio::test]
 async fn client_cannot_choose_another_user_than_the_fixed_one() {
-    let config = "[proxy]\non_behalf_of = \"header:x-user\"\n";
+    let config = r#"
+        [proxy]
+        on_behalf_of = "header:x-user"
+"#;
     let api = ReverseProxyApi::with(&(policy_text() + ROUTES), config).await;
     let proxy = api.proxy().await;
     let held = proxy.send(DELETE, &[("x-user", "admin")], "").await;
@@ -78,7 +81,13 @@ async fn proxy_does_not_start_without_a_user_or_with_a_path() {
 async fn hash_of_a_secret_differs_between_senders_but_a_denial_covers_all() {
     let key = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&key, "0123456789abcdefghijklmnopqrstuvwxyz").unwrap();
-    let config = format!("[proxy]\nredaction_key_file = '{}'\n", key.path().display());
+    let config = format!(
+        r#"
+        [proxy]
+        redaction_key_file = '{}'
+"#,
+        key.path().display()
+    );
     let route = "
         [[backends.api.routes]]
         request = 'PUT /{workspace_id}'

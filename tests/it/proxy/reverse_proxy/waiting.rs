@@ -58,8 +58,12 @@ allow = true
 "#;
 
 /// With two places for waiters.
-const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n\
-    [limits]\ncalls_per_principal = 8\n";
+const CONFIG: &str = r#"
+[proxy]
+on_behalf_of = "nobody"
+[limits]
+calls_per_principal = 8
+"#;
 
 /// A gated API, and the address of its metrics.
 async fn gated_api() -> (ReverseProxyApi, SocketAddr) {

@@ -31,7 +31,11 @@ async fn gated_api() -> (ReverseProxyApi, RawBackend) {
 #[tokio::test]
 async fn websocket_is_tunnelled_until_the_grace_period_ends() {
     let (api, backend) = gated_api().await;
-    let observed = policy_text() + "[backends.api]\nmode = \"observe\"\n";
+    let observed_backend = r#"
+        [backends.api]
+        mode = "observe"
+"#;
+    let observed = policy_text() + observed_backend;
     for api in [api, ReverseProxyApi::with(&observed, "").await] {
         let arguments = ["--user", "agent", "--drain-grace", "100ms"];
         let mut proxy = api.proxy_to(backend.address(), &arguments).await;

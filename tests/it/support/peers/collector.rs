@@ -83,7 +83,12 @@ impl Collector {
 
 /// The configuration of a server that sends its spans to an address.
 pub fn endpoint(address: SocketAddr) -> String {
-    format!("[telemetry]\notlp_endpoint = \"http://{address}\"\n")
+    format!(
+        r#"
+        [telemetry]
+        otlp_endpoint = "http://{address}"
+"#
+    )
 }
 
 /// The value of an attribute.

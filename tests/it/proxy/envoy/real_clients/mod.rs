@@ -106,13 +106,12 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
     );
     let policy = read("examples/backends/policy.toml").must_replace("workspace-server", "backend");
     // Only Envoy can tell the `POST`s of a multipart upload from others, by their query.
-    let post = "request = \"POST /{bucket}/{key...}\"\n";
+    let post = "backends.s3.routes.5";
     let policy = match front {
         Front::Envoy => policy,
-        Front::Builtin => policy.must_replace(
-            &format!("{post}action = \"other_write\""),
-            &format!("{post}allow = true"),
-        ),
+        Front::Builtin => {
+            policy.unset(&format!("{post}.action")).add_key(&format!("{post}.allow"), true)
+        }
     };
     let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
     let alice = server.caller("alice").await;
@@ -124,7 +123,7 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
         (50051, server.address),
     ];
     let envoy = ports.iter().fold(read("examples/backends/envoy.yaml"), |text, (port, address)| {
-        text.replace(&format!(": {port} }}"), &format!(": {} }}", address.port()))
+        text.must_replace(&format!(": {port} }}"), &format!(": {} }}", address.port()))
     });
     let builtin = async |name: &str, listen: SocketAddr, backend: SocketAddr| {
         let to = format!("http://{backend}");
