@@ -95,9 +95,9 @@ fn describe(approval: &Approval, ending: &Ending, time: &str) -> Notice {
             };
             let message = format!("An earlier run of this action here, at {time}, {outcome}.");
             if is_command(approval) {
-                note(NoticeKind::LastRunFailed, NO_LABEL, message)
+                note(NoticeKind::EarlierRunFailed, NO_LABEL, message)
             } else {
-                warning(NoticeKind::LastRunFailed, label, message + " Check what it changed.")
+                warning(NoticeKind::EarlierRunFailed, label, message + " Check what it changed.")
             }
         }
     }

@@ -23,8 +23,9 @@ use crate::{
 ///   *approved* after it. The time of the run would not do, because a requester can keep an older
 ///   approval and use it later.
 /// - `action_run`: likewise, the action's failure or request for a change lasts until a run that
-///   was approved after it. No index has the result, because reports would no longer be HOT
-///   updates, so a failure is looked for among the last [`MAX_COUNT`] runs.
+///   was approved after it. A failure counts from its report, because no earlier approver can have
+///   known of it. No index has the result, because reports would no longer be HOT updates, so a
+///   failure is looked for among the last [`MAX_COUNT`] runs.
 /// - The action's endings skip the requests that the operation's endings name.
 /// - An erased request counts only among the action's endings, so the operation stays hidden.
 const HISTORY: &str = "\
@@ -140,14 +141,18 @@ CROSS JOIN LATERAL (
     UNION ALL
     (
         SELECT 'ACTION_FAILED', a.id, a.consume_time, 0 FROM (
-            SELECT a.id, a.consume_time, a.result FROM approval_authority.approvals AS a
+            SELECT a.id, a.version, a.consume_time, a.result FROM approval_authority.approvals AS a
             WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
                 AND a.consumed_by IS NOT NULL
-                AND a.consume_time >= (SELECT run.decide_time FROM action_run AS run)
             ORDER BY a.consume_time DESC LIMIT $7
         ) AS a
         WHERE a.result IN ('FAILED', 'UNKNOWN')
             AND a.id IS DISTINCT FROM (SELECT run.id FROM last_run AS run)
+            AND (SELECT run.decide_time FROM action_run AS run) <= ALL (
+                SELECT report.event_time FROM approval_authority.events AS report
+                WHERE report.namespace = $1 AND report.approval_id = a.id
+                    AND report.version = a.version
+            )
         ORDER BY a.consume_time DESC LIMIT 1
     )
 ) AS e

@@ -75,7 +75,7 @@ async fn unknown_result_is_a_warning_but_only_a_note_for_a_command() {
             |n: u32| request_with("w1", action, json!({ "command": "terraform destroy", "n": n }));
         let ran = execute(&backend, &alice, call(1)).await;
         let retry = held(&backend, call(2)).await;
-        let failed = (NoticeKind::LastRunFailed, is_warning, ran.clone());
+        let failed = (NoticeKind::EarlierRunFailed, is_warning, ran.clone());
         assert!(!notices(&alice, &retry).await.contains(&failed));
         backend.report(&ran, OperationResult::Unknown, "").await.unwrap();
         assert!(notices(&alice, &retry).await.contains(&failed));
@@ -83,14 +83,14 @@ async fn unknown_result_is_a_warning_but_only_a_note_for_a_command() {
 }
 
 #[tokio::test]
-async fn failure_outlasts_the_use_of_an_older_approval() {
+async fn failure_outlasts_the_use_of_an_approval_from_before_its_report() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
-    alice.approve(&held(&backend, call(0)).await).await;
     let failed = execute(&backend, &alice, call(1)).await;
+    alice.approve(&held(&backend, call(0)).await).await;
     backend.report(&failed, OperationResult::Failed, "").await.unwrap();
     backend.ask(call(0)).await.unwrap();
     let retry = held(&backend, call(2)).await;
-    assert_eq!(notices(&alice, &retry).await, [(NoticeKind::LastRunFailed, true, failed)]);
+    assert_eq!(notices(&alice, &retry).await, [(NoticeKind::EarlierRunFailed, true, failed)]);
     execute(&backend, &alice, call(3)).await;
     assert_eq!(notices(&alice, &retry).await, []);
 }

@@ -209,7 +209,7 @@ async fn only_an_erasure_hides_an_ending_and_only_listers_see_one() {
         scenes::erase(&database, &scene.earlier_id).await;
         let approval = alice.get(&scene.id).await.unwrap();
         let is_about_action = lasts_a_day
-            || matches!(kind, NoticeKind::ActionChangeRequested | NoticeKind::LastRunFailed);
+            || matches!(kind, NoticeKind::ActionChangeRequested | NoticeKind::EarlierRunFailed);
         assert_eq!(find(&approval, kind).is_some(), is_about_action, "{kind:?}");
         assert!(approval.notices().iter().all(|notice| notice.quote.is_empty()), "{kind:?}");
     }

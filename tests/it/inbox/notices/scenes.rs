@@ -187,7 +187,7 @@ async fn end_earlier_request(kind: NoticeKind, backend: &Caller, alice: &Caller)
             alice.resume(&stop).await.unwrap();
             id
         }
-        NoticeKind::LastRunFailed => {
+        NoticeKind::EarlierRunFailed => {
             let id = execute(backend, alice, sibling).await;
             backend.report(&id, OperationResult::Failed, "").await.unwrap().id
         }
@@ -226,7 +226,7 @@ fn wording(kind: NoticeKind) -> (&'static str, &'static str, &'static str) {
         NoticeKind::ActionChangeRequested => {
             ("change to another", "Earlier change request", REASON)
         }
-        NoticeKind::LastRunFailed => ("failed. Check what it changed", "Earlier run failed", ""),
+        NoticeKind::EarlierRunFailed => ("failed. Check what it changed", "Earlier run failed", ""),
         NoticeKind::UncountedVerdicts => ("1 verdict does not count", "Verdict not counted", ""),
     }
 }

@@ -40,6 +40,9 @@ const INSERT_APPROVALS: &str = "
 /// Reading all workspaces, tombstones, approvals or namespaces takes several times as many.
 const MAX_BUFFERS: u64 = 100;
 
+/// The history also reads the results of the action's last 100 runs.
+const MAX_HISTORY_BUFFERS: u64 = 140;
+
 async fn large_tenant() -> Database {
     let database = Database::new().await;
     let client = database.connect().await;
@@ -60,7 +63,8 @@ async fn cheaply<T>(database: &Database, read: impl AsyncFnOnce(Store) -> T) -> 
     let plans = log.plans(database).await;
     assert!(!plans.is_empty());
     for (label, plan) in plans.iter().filter(|(label, _)| label != "check_server") {
-        assert!(blocks(plan) <= MAX_BUFFERS, "{label}: {plan:#}");
+        let limit = if label == "history" { MAX_HISTORY_BUFFERS } else { MAX_BUFFERS };
+        assert!(blocks(plan) <= limit, "{label}: {plan:#}");
     }
     result
 }
