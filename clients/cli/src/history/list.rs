@@ -26,7 +26,7 @@ use crate::{
     output::{
         TITLE, colour,
         describe::{abbreviate, after, heading, notices, row_note, sentence, shorten, statement},
-        groups,
+        groups, is_flagged,
         listing::Listing,
         paged, print_stderr, state_colour, times,
         wrap::INDENT,
@@ -358,7 +358,7 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
         let details = statement(lift.by.name(), &time, "", &abbreviate(&lift.reason));
         parts.push(format!("{} {details}", lift.word));
     }
-    parts.extend(approval.notices().iter().filter(|notice| notice.warning).map(sentence));
+    parts.extend(approval.notices().iter().filter(|notice| is_flagged(notice)).map(sentence));
     parts.push(row_note(approval).to_owned());
     parts
 }

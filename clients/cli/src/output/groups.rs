@@ -47,8 +47,7 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
     }
     let mut ordinary = 0;
     for (approval, mark) in marked(group, listing) {
-        let has_warning =
-            approval.notices().iter().any(|notice| notice.warning || !notice.label.is_empty());
+        let has_warning = approval.notices().iter().any(super::is_flagged);
         if mark.is_empty() && !has_warning {
             ordinary += 1;
             if is_abridged && ordinary > MAX_ORDINARY_LINES {

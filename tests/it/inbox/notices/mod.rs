@@ -27,6 +27,7 @@ enum Surface {
     Group,
     Show,
     Pending,
+    ListCommand,
     Message,
 }
 
@@ -43,7 +44,7 @@ fn expected_parts(surface: Surface, notice: &Notice) -> &'static [Part] {
     use {Part::*, Surface::*};
     match (surface, notice.kind()) {
         // Checking a diff takes another context for each row.
-        (List | Row | Group | Pending | Message, NoticeKind::UnconfirmedBase) => &[],
+        (List | Row | Group | Pending | ListCommand | Message, NoticeKind::UnconfirmedBase) => &[],
         // Who may read a stop's reason depends on the stop, which a list doesn't read.
         (List, NoticeKind::StoppedBefore) => &[Label, Sentence, Link],
         // An erased request is closed, and these show only pending ones.
@@ -53,7 +54,8 @@ fn expected_parts(surface: Surface, notice: &Notice) -> &'static [Part] {
         (Page | Show, _) => &[Sentence, Link, Quote],
         (Group, _) if notice.warning => &[Label, Sentence],
         (Row | Group, _) => &[Label],
-        (Pending | Message, _) => &[Sentence],
+        (ListCommand, _) if !notice.warning && notice.label.is_empty() => &[],
+        (Pending | ListCommand | Message, _) => &[Sentence],
     }
 }
 
@@ -146,6 +148,9 @@ async fn every_notice_reaches_every_surface() {
         let group = browser.read(&group).await;
         assert!(scene.label.is_empty() || !group.contains("Select all"), "{group}");
         let pending = terminal.runs(&["pending", "--workspace", &scene.call.workspace_id]).await;
+        let list = terminal
+            .runs(&["list", "--state", "pending", "--workspace", &scene.call.workspace_id])
+            .await;
         let message = match scene.kind {
             NoticeKind::Erased => format!("{:?}", chat.received()),
             _ => next_request(chat).await,
@@ -158,6 +163,7 @@ async fn every_notice_reaches_every_surface() {
             (Surface::Group, group),
             (Surface::Show, show(&site, &[&scene.id]).await),
             (Surface::Pending, pending.out),
+            (Surface::ListCommand, list.out),
             (Surface::Message, message),
         ] {
             assert_shows(surface, scene, &notice, &text);
