@@ -46,7 +46,8 @@ pub fn find_by_name(workspaces: &[Workspace], text: &str) -> Vec<NameMatch> {
         .collect()
 }
 
-/// `prod is not a workspace's id; use w1 (prod, in Payments)`. `None` without matches.
+/// `prod is not a registered id; did you mean w1 (prod, in Payments)?` It only asks, because an
+/// unregistered workspace can have that id. `None` without matches.
 pub fn suggest_ids(text: &str, matches: &[NameMatch]) -> Option<String> {
     if matches.is_empty() {
         return None;
@@ -61,7 +62,7 @@ pub fn suggest_ids(text: &str, matches: &[NameMatch]) -> Option<String> {
     if matches.len() > offers.len() {
         offers.push(format!("one of {} more", matches.len() - offers.len()));
     }
-    Some(format!("{} is not a workspace's id; use {}", quoted(text), any_of(&offers)))
+    Some(format!("{} is not a registered id; did you mean {}?", quoted(text), any_of(&offers)))
 }
 
 /// `w1 (Payments)`, with the whole id for pasting into a command. `name` can be empty.
@@ -92,6 +93,6 @@ mod tests {
     fn suggestion_counts_the_matches_that_it_omits() {
         let all: Vec<_> = (0..12).map(|number| workspace(&format!("w{number}"), "prod")).collect();
         let text = suggest_ids("prod", &find_by_name(&all, "prod")).unwrap();
-        assert!(text.ends_with("w9 (prod) or one of 2 more"), "{text}");
+        assert!(text.ends_with("w9 (prod) or one of 2 more?"), "{text}");
     }
 }
