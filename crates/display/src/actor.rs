@@ -90,7 +90,7 @@ impl RowRequester {
         if let Some((end, _)) = alias.char_indices().nth(MAX_ROW_ALIAS_CHARS) {
             alias.replace_range(end.., "…");
         }
-        Self { principal, alias, person: person(approval).to_owned() }
+        Self { principal, alias, person: person(approval) }
     }
 
     /// The row's text for a terminal.
@@ -113,18 +113,25 @@ pub fn requester_with_alias(
     if approval.erase_time.is_some() {
         return ERASED_REQUESTER.to_owned();
     }
-    join_names(principal, &approval.requester_alias, person(approval), name)
+    join_names(principal, &approval.requester_alias, &person(approval), name)
 }
 
 /// The word after "for", not escaped. A requester must not get "for you" by naming its user "you".
-pub fn user_or_you(on_behalf_of: &str, is_reader: bool) -> &str {
+pub fn user_or_you(on_behalf_of: &str, is_reader: bool) -> String {
     if is_reader {
-        "you"
-    } else if on_behalf_of.eq_ignore_ascii_case("you") {
-        "a user named you"
+        "you".to_owned()
+    } else if may_look_like_you(on_behalf_of) {
+        format!("a user named {on_behalf_of}")
     } else {
-        on_behalf_of
+        on_behalf_of.to_owned()
     }
+}
+
+/// Any character outside ASCII may resemble one of the word's letters.
+fn may_look_like_you(name: &str) -> bool {
+    let mut pairs = name.chars().zip("you".chars());
+    name.chars().count() == "you".len()
+        && pairs.all(|(found, letter)| !found.is_ascii() || found.eq_ignore_ascii_case(&letter))
 }
 
 /// Never true in a notification, which has several readers.
@@ -132,7 +139,7 @@ pub(crate) fn is_for_reader(approval: &Approval) -> bool {
     approval.reader_view.as_ref().is_some_and(|view| view.on_behalf_of_caller)
 }
 
-fn person(approval: &Approval) -> &str {
+fn person(approval: &Approval) -> String {
     user_or_you(&approval.on_behalf_of, is_for_reader(approval))
 }
 
@@ -168,6 +175,16 @@ mod tests {
             };
             assert_eq!(RowRequester::new(&approval).text(), expected);
             assert!(requester(&approval).contains(subject));
+        }
+    }
+
+    #[test]
+    fn no_name_passes_for_the_reader() {
+        for name in ["you", "You", "y\u{43e}u"] {
+            assert_eq!(user_or_you(name, false), format!("a user named {name}"));
+        }
+        for name in ["", "zoë", "young"] {
+            assert_eq!(user_or_you(name, false), name);
         }
     }
 

@@ -38,7 +38,7 @@ impl BudgetUseRow {
         let person = user_or_you(&used.on_behalf_of, is_own);
         Ok(Self {
             heading: text::title(&policy.describe(&operation), names.get(&used.workspace_id)),
-            requester: text::sentence(&text::requester(&used.requested_by, person)),
+            requester: text::sentence(&text::requester(&used.requested_by, &person)),
             context: if record::is_erased(&used) {
                 ERASED.to_owned()
             } else {
