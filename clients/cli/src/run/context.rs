@@ -17,6 +17,7 @@ const RESERVED_FIELDS: [&str; 3] = ["argv", "cwd", "stdin"];
 pub(super) fn with_command(
     context: Option<Value>,
     argv: &[String],
+    cwd: &str,
     stdin: Option<&str>,
 ) -> Result<Value, CommandFailure> {
     let Value::Object(mut fields) = context.unwrap_or_else(|| json!({})) else {
@@ -27,7 +28,7 @@ pub(super) fn with_command(
         return Err(CommandFailure::new(Exit::Usage, why));
     }
     fields.insert("argv".to_owned(), json!(argv));
-    fields.insert("cwd".to_owned(), json!(working_directory()?));
+    fields.insert("cwd".to_owned(), json!(cwd));
     if let Some(text) = stdin {
         fields.insert("stdin".to_owned(), json!(text));
     }
@@ -36,7 +37,7 @@ pub(super) fn with_command(
 
 /// The real path, without symbolic links. In a Git checkout it is relative to the root, because the
 /// root's path can contain a runner's id, and a rerun elsewhere must remain the same operation.
-fn working_directory() -> Result<String, CommandFailure> {
+pub(super) fn working_directory() -> Result<String, CommandFailure> {
     let absolute = env::current_dir()
         .map_err(|error| CommandFailure::from(error).about("cannot find the working directory"))?;
     let relative = git_root(&absolute).and_then(|root| absolute.strip_prefix(root).ok());

@@ -15,7 +15,7 @@ use std::{
     process::Stdio,
 };
 
-use approval_api::digest::CONTEXT_BYTES;
+use approval_api::{digest::CONTEXT_BYTES, escape::quoted};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rustix::io::ioctl_fionread;
 
@@ -96,6 +96,24 @@ impl Input {
             },
         }
     }
+}
+
+/// A shell turns `<(...)` into a path such as `/dev/fd/63`, which is the same whatever the content.
+pub(super) fn refuse_process_substitution(argv: &[String]) -> Result<(), CommandFailure> {
+    let Some(argument) = argv.iter().find(|argument| ends_with_descriptor(argument)) else {
+        return Ok(());
+    };
+    let why =
+        format!("nothing was requested: approvers cannot see the data in {}", quoted(argument));
+    let advice = "pass it with --stdin, or move <(...) into the command: bash -c '...'";
+    Err(CommandFailure::new(Exit::Usage, why).with_advice(advice))
+}
+
+/// Whether an argument ends with the path of a file descriptor other than the standard three.
+fn ends_with_descriptor(argument: &str) -> bool {
+    let Some((directory, name)) = argument.rsplit_once('/') else { return false };
+    (directory.ends_with("/dev/fd") || directory.ends_with("/proc/self/fd"))
+        && name.parse::<u32>().is_ok_and(|descriptor| descriptor > 2)
 }
 
 enum State {

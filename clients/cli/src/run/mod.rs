@@ -69,11 +69,15 @@ impl Run {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let Self { mut request, stdin, command: argv, connection } = self;
         let command = process::prepare(&argv)?;
+        input::refuse_process_substitution(&argv)?;
+        let cwd = context::working_directory()?;
         let input = if stdin { Input::capture()? } else { Input::expect_none()? };
-        request.context = Some(context::with_command(request.context.take(), &argv, input.text())?);
+        request.context =
+            Some(context::with_command(request.context.take(), &argv, &cwd, input.text())?);
         let authority = connection.open().await?;
         let mut signals = Signals::listen()?;
-        let Err(failure) = run_if_allowed(&authority, request, command, input, &mut signals).await
+        let Err(failure) =
+            run_if_allowed(&authority, request, command, &cwd, input, &mut signals).await
         else {
             return Ok(());
         };
@@ -87,6 +91,7 @@ async fn run_if_allowed(
     authority: &Authority,
     request: RequestArgs,
     command: Command,
+    cwd: &str,
     input: Input,
     signals: &mut Signals,
 ) -> Result<(), CommandFailure> {
@@ -96,7 +101,11 @@ async fn run_if_allowed(
         permitted = ask(authority, request) => permitted?,
         signal = signals.recv() => return Ending::interrupted(signal).into_exit(),
     };
-    let ending = process::run(command, input, signals).await;
+    let ending = if context::working_directory().is_ok_and(|current| current == cwd) {
+        process::run(command, input, signals).await
+    } else {
+        Ending::NotStarted("the command did not run: its directory was moved or deleted".to_owned())
+    };
     if let Some(approval) = approval {
         report(authority, &approval, &ending).await;
     }

@@ -10,8 +10,8 @@ use std::{
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{GATED, job, sent_context};
-use crate::{fixture::Fixture, program::run};
+use super::{GATED, WAITING, job, sent_context};
+use crate::{fixture::Fixture, poll::eventually, program::run};
 
 async fn git(directory: &Path, arguments: &[&str]) {
     let mut git = Command::new("git");
@@ -70,4 +70,22 @@ async fn approvers_see_the_real_path() {
     let not_utf8 = outside.join(OsStr::from_bytes(b"\xff"));
     fs::create_dir(&not_utf8).unwrap();
     assert_eq!(exit_code_in(&fixture, &not_utf8).await, Some(2));
+}
+
+#[tokio::test]
+async fn renaming_the_directory_during_the_wait_prevents_the_start() {
+    let Fixture { server, alice, .. } = Fixture::new().await;
+    let dir = tempfile::tempdir().unwrap();
+    let staging = dir.path().join("staging");
+    fs::create_dir(&staging).unwrap();
+    let mut command = job(server.address, WAITING, &["echo", "ran"]);
+    command.current_dir(&staging);
+    let job = tokio::spawn(run(command));
+    eventually("the request", async || !alice.listed().await.is_empty()).await;
+    fs::rename(staging, dir.path().join("production")).unwrap();
+    alice.approve(&alice.newest().await.id).await;
+
+    let ran = job.await.unwrap();
+    assert_eq!((ran.code, ran.out.as_str()), (Some(1), ""), "{ran:?}");
+    assert!(ran.err.contains("directory was moved"), "{ran:?}");
 }

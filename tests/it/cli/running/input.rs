@@ -74,6 +74,21 @@ async fn waiting_bytes_are_refused_and_stay_unread() {
 }
 
 #[tokio::test]
+async fn process_substitution_is_refused() {
+    let fake = Fake::new(|asked| Ok(approved_response(asked))).await;
+    // The last is the form that Zsh passes.
+    for argument in ["<(echo unseen)", "--file=<(echo unseen)", "/proc/self/fd/11"] {
+        let script = format!(r#""$@" {argument}"#);
+        let launcher = ["setsid", "bash", "-c", &script, "script"];
+        let command = job_under(&launcher, fake.address, GATED, &["cat"]);
+        let ran = run_with(command, Stdio::null()).await;
+        assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""), "{ran:?}");
+        assert!(ran.err.contains("--stdin"), "{ran:?}");
+    }
+    assert!(fake.keys().is_empty());
+}
+
+#[tokio::test]
 async fn loop_keeps_its_remaining_lines() {
     let Fixture { server, .. } = Fixture::new().await;
     for (redirection, expected) in [("", "a 2\nb 2\nc 0\n"), ("</dev/null", "a 0\nb 0\nc 0\n")] {
