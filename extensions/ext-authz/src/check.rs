@@ -1,6 +1,6 @@
 //! A check, in the same form for every protocol.
 
-use std::{borrow::Cow, time::Duration};
+use std::{borrow::Cow, mem, time::Duration};
 
 use approval_api::names::Text;
 use approval_core::error::Error;
@@ -9,6 +9,9 @@ use approval_routes::{
 };
 use approval_service::proto::envoy::AttributeContext;
 use tonic::{codegen::Bytes, metadata::MetadataMap};
+
+/// Ten times the default limit of Envoy.
+const MAX_HEADERS: usize = 1_000;
 
 /// A proxy's description of a request.
 pub(super) struct ProxyCheck {
@@ -91,11 +94,25 @@ pub(super) struct ProxiedRequest {
 pub(super) struct Headers(pub(super) Vec<(Bytes, Bytes)>);
 
 impl Headers {
+    /// Call this before reading a message's headers, because each is compared with the others.
+    pub(super) fn check_count(count: usize) -> Result<(), String> {
+        if count > MAX_HEADERS {
+            return Err(format!("must have at most {MAX_HEADERS} entries"));
+        }
+        Ok(())
+    }
+
     /// Adds a header, or joins its value to that of an earlier header with the same name.
     pub(super) fn append(&mut self, name: String, value: Bytes) {
         let separator = if name == "cookie" { "; " } else { HEADER_SEPARATOR };
         match self.0.iter_mut().find(|(earlier, _)| *earlier == name) {
-            Some((_, values)) => *values = [values, separator.as_bytes(), &value].concat().into(),
+            Some((_, values)) => {
+                // This reuses the buffer, so a long value is not copied for each repetition.
+                let mut joined = Vec::from(mem::take(values));
+                joined.extend_from_slice(separator.as_bytes());
+                joined.extend_from_slice(&value);
+                *values = joined.into();
+            }
             None => self.0.push((name.into(), value)),
         }
     }

@@ -1,5 +1,7 @@
 //! The user who sent a request, as the proxy names them.
 
+use std::collections::BTreeSet;
+
 use approval_api::names::OnBehalfOf;
 use approval_policy::proxy_config::UserSource;
 use approval_routes::{HttpRequest, is_cgi_alias};
@@ -72,15 +74,16 @@ fn claims(claim: &str, attributes: &AttributeContext) -> Result<Vec<String>, Str
     let payloads = payloads.ok_or("the proxy sent no JWT claims")?;
     let payloads = Struct::decode(payloads.as_encoded())
         .map_err(|_| "the proxy sent claims that cannot be decoded")?;
-    let mut names = Vec::new();
+    let mut names = BTreeSet::new();
     for payload in payloads.fields.into_values() {
         let Some(Kind::StructValue(mut claims)) = payload.kind else { continue };
-        match claims.fields.remove(claim).and_then(|value| value.kind) {
-            Some(Kind::StringValue(name)) if !names.contains(&name) => names.push(name),
-            _ => {}
+        if let Some(Kind::StringValue(name)) =
+            claims.fields.remove(claim).and_then(|value| value.kind)
+        {
+            names.insert(name);
         }
     }
-    Ok(names)
+    Ok(names.into_iter().collect())
 }
 
 #[cfg(test)]

@@ -49,7 +49,7 @@ impl Authorization for AuthorizationService {
         }
         let check = ProxyCheck {
             protocol: Protocol::Envoy,
-            subject: Subject::Http(proxied_request(http)),
+            subject: Subject::Http(proxied_request(http).map_err(to_status)?),
             attributes,
             metadata,
             deadline,
@@ -64,7 +64,10 @@ impl Authorization for AuthorizationService {
     }
 }
 
-fn proxied_request(http: envoy::HttpRequest) -> ProxiedRequest {
+fn proxied_request(http: envoy::HttpRequest) -> Result<ProxiedRequest, Error> {
+    let raw_count = http.header_map.as_ref().map_or(0, |raw| raw.headers.len());
+    Headers::check_count(http.headers.len() + raw_count)
+        .map_err(|why| Error::invalid("attributes.request.http.headers", why))?;
     let mut headers =
         Headers(http.headers.into_iter().map(|header| (header.key, header.value)).collect());
     let mut target = http.path;
@@ -78,7 +81,7 @@ fn proxied_request(http: envoy::HttpRequest) -> ProxiedRequest {
             target = text(path).into_owned();
         }
     }
-    ProxiedRequest {
+    Ok(ProxiedRequest {
         method: http.method,
         host: http.host,
         target,
@@ -86,7 +89,7 @@ fn proxied_request(http: envoy::HttpRequest) -> ProxiedRequest {
         body: if http.body.is_empty() { http.raw_body } else { http.body.into() },
         // agentgateway marks a partial body with size -1 instead of a header.
         sent: if http.size == -1 { BodySent::Part } else { BodySent::Body },
-    }
+    })
 }
 
 fn allowed(forward: Forward) -> CheckResponse {
@@ -108,7 +111,7 @@ fn denied(Rejection { status, headers, body }: Rejection) -> CheckResponse {
     let response = DeniedHttpResponse {
         status: Some(HttpStatus { code: status.cast_signed() }),
         headers: headers.into_iter().map(overwrite).collect(),
-        body,
+        body: text(&body).into_owned(),
     };
     CheckResponse {
         status: Some(envoy::Status { code: Code::PermissionDenied.into() }),
@@ -123,5 +126,20 @@ fn overwrite(HttpHeader { name, value }: HttpHeader) -> HeaderValueOption {
     HeaderValueOption {
         header: Some(HeaderValue { key: name, value, raw_value: Default::default() }),
         append_action: HeaderAppendAction::OverwriteIfExistsOrAdd.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_lists_of_headers_count_towards_the_limit() {
+        for (count, is_accepted) in [(500, true), (501, false)] {
+            let mut http = envoy::HttpRequest::default();
+            http.headers.resize(500, Default::default());
+            http.header_map.get_or_insert_default().headers.resize(count, Default::default());
+            assert_eq!(proxied_request(http).is_ok(), is_accepted);
+        }
     }
 }

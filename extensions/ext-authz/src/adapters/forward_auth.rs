@@ -102,6 +102,7 @@ fn take(headers: &mut HeaderMap, name: &str) -> Result<Option<String>, Error> {
 }
 
 fn forbidden(Rejection { mut headers, body, .. }: Rejection) -> Response<Body> {
+    let body = text(&body).into_owned();
     if !body.is_empty() {
         // A header cannot hold control characters. JSON already escapes all of them except DEL.
         let value = body.replace('\x7f', "\\u007f").into();

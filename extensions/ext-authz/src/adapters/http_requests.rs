@@ -18,7 +18,7 @@ use approval_service::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{parse_consumes, require_backends};
+use super::{parse_consumes, parse_request_id, require_backends, required};
 use crate::{
     AuthorizationService, Decided,
     check::{Headers, Protocol, ProxiedRequest, ProxyCheck, Subject},
@@ -51,39 +51,56 @@ impl HttpCheckService for AuthorizationService {
 
 fn parse(request: CheckHttpRequestRequest) -> Result<(Subject, Extensions), Error> {
     let extent = request.body_extent();
-    let mut headers = Headers::default();
-    for HttpHeader { mut name, value } in request.headers {
-        name.make_ascii_lowercase();
-        headers.append(name, value);
-    }
-    let http = ProxiedRequest {
-        method: request.method,
-        host: request.host,
-        target: request.target,
-        headers,
-        body: request.body,
-        sent: BodySent::Part,
-    };
-    let subject = match extent {
-        BodyExtent::Complete => Ok(Subject::Http(ProxiedRequest { sent: BodySent::Body, ..http })),
-        BodyExtent::Truncated => Ok(Subject::Http(http)),
-        BodyExtent::Unread => Ok(Subject::HttpHead(http)),
-        BodyExtent::Unspecified => Err("must be COMPLETE, TRUNCATED or UNREAD"),
-    };
     FieldParser::run(|fields| {
+        let backend = fields.check("backend", required(request.backend));
         let user = fields.check("on_behalf_of", OnBehalfOf::parse(&request.on_behalf_of));
-        let subject = fields.check("body_extent", subject);
+        let method = fields.check("method", required(request.method));
+        let target = fields.check("target", required(request.target));
+        let headers = fields.check("headers", parse_headers(request.headers));
+        let sent = fields.check("body_extent", parse_extent(extent));
         let consumes = parse_consumes(fields, &request.approval_id, request.consume);
+        let request_id = fields.optional("request_id", &request.request_id, parse_request_id);
+        let http = ProxiedRequest {
+            method: method?,
+            host: request.host,
+            target: target?,
+            headers: headers?,
+            body: request.body,
+            sent: sent?,
+        };
+        let subject = if extent == BodyExtent::Unread {
+            Subject::HttpHead(http)
+        } else {
+            Subject::Http(http)
+        };
         let extensions = Extensions {
-            backend: Some(request.backend).filter(|name| !name.is_empty()),
+            backend: Some(backend?),
             user: Some(user?),
             user_header: Some(request.user_header.to_ascii_lowercase())
                 .filter(|name| !name.is_empty()),
-            request_id: Some(request.request_id).filter(|id| !id.is_empty()),
+            request_id: request_id?,
             consumes: consumes?,
         };
-        Some((subject?, extensions))
+        Some((subject, extensions))
     })
+}
+
+fn parse_headers(entries: Vec<HttpHeader>) -> Result<Headers, String> {
+    Headers::check_count(entries.len())?;
+    let mut headers = Headers::default();
+    for HttpHeader { mut name, value } in entries {
+        name.make_ascii_lowercase();
+        headers.append(name, value);
+    }
+    Ok(headers)
+}
+
+fn parse_extent(extent: BodyExtent) -> Result<BodySent, &'static str> {
+    match extent {
+        BodyExtent::Complete => Ok(BodySent::Body),
+        BodyExtent::Truncated | BodyExtent::Unread => Ok(BodySent::Part),
+        BodyExtent::Unspecified => Err("must be COMPLETE, TRUNCATED or UNREAD"),
+    }
 }
 
 fn answer(Decided { outcome, reply }: Decided) -> Answer {
@@ -106,19 +123,36 @@ mod tests {
     #[test]
     fn error_names_every_invalid_field() {
         let request = CheckHttpRequestRequest {
+            headers: vec![HttpHeader::default(); 1_001],
             body_extent: 99,
+            request_id: "7".repeat(129),
             approval_id: "7".to_owned(),
             ..Default::default()
         };
         let Err(Error::Invalid(violations)) = parse(request) else { panic!("it is invalid") };
         let fields: Vec<String> = violations.into_iter().map(|one| one.field).collect();
-        assert_eq!(fields, ["on_behalf_of", "body_extent", "approval_id"]);
+        assert_eq!(
+            fields,
+            [
+                "backend",
+                "on_behalf_of",
+                "method",
+                "target",
+                "headers",
+                "body_extent",
+                "approval_id",
+                "request_id"
+            ]
+        );
     }
 
     #[test]
     fn header_names_match_in_any_case() {
         let request = CheckHttpRequestRequest {
+            backend: "api".to_owned(),
             on_behalf_of: "sam".to_owned(),
+            method: "GET".to_owned(),
+            target: "/".to_owned(),
             body_extent: BodyExtent::Complete.into(),
             headers: vec![
                 HttpHeader { name: "Cookie".to_owned(), value: "a=1".into() },

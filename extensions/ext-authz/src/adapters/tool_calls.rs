@@ -16,7 +16,7 @@ use approval_service::{
 };
 use tonic::{Request, Response, Status};
 
-use super::parse_consumes;
+use super::{parse_consumes, parse_request_id, required};
 use crate::{
     AuthorizationService,
     check::{Protocol, ProxyCheck, StdioCheck, Subject},
@@ -48,8 +48,10 @@ impl ToolCallService for AuthorizationService {
 
 fn parse(request: CheckToolCallRequest) -> Result<(StdioCheck, Extensions), Error> {
     FieldParser::run(|fields| {
+        let backend = fields.check("backend", required(request.backend));
         let user = fields.check("on_behalf_of", OnBehalfOf::parse(&request.on_behalf_of));
         let consumes = parse_consumes(fields, &request.approval_id, request.consume);
+        let request_id = fields.optional("request_id", &request.request_id, parse_request_id);
         let wait = fields.wait(request.wait);
         let warning = fields.optional("warning", &request.warning, |text| {
             if text.chars().count() > MAX_WARNING_CHARS {
@@ -58,9 +60,9 @@ fn parse(request: CheckToolCallRequest) -> Result<(StdioCheck, Extensions), Erro
             Text::parse(text).map_err(|error| error.to_string())
         });
         let extensions = Extensions {
-            backend: Some(request.backend).filter(|name| !name.is_empty()),
+            backend: Some(backend?),
             user: Some(user?),
-            request_id: Some(request.request_id).filter(|id| !id.is_empty()),
+            request_id: request_id?,
             consumes: consumes?,
             ..Extensions::default()
         };
@@ -78,13 +80,17 @@ mod tests {
     fn error_names_every_invalid_field() {
         let request = CheckToolCallRequest {
             approval_id: "7".to_owned(),
+            request_id: "7".repeat(129),
             wait: Some(prost_types::Duration { seconds: 61, nanos: 0 }),
             warning: "x".repeat(MAX_WARNING_CHARS + 1),
             ..Default::default()
         };
         let Err(Error::Invalid(violations)) = parse(request) else { panic!("it is invalid") };
         let fields: Vec<String> = violations.into_iter().map(|one| one.field).collect();
-        assert_eq!(fields, ["on_behalf_of", "approval_id", "wait", "warning"]);
+        assert_eq!(
+            fields,
+            ["backend", "on_behalf_of", "approval_id", "request_id", "wait", "warning"]
+        );
     }
 
     #[test]

@@ -307,7 +307,7 @@ impl Rejection {
         headers.push(header(STATUS_HEADER, label));
         headers.extend(self.approval.map(|about| header(APPROVAL_ID_HEADER, &about.id)));
         headers.extend(self.retry_after.map(|wait| header("retry-after", &wait.to_string())));
-        HttpRejection { status: code.into(), headers, body }
+        HttpRejection { status: code.into(), headers, body: body.into() }
     }
 
     /// Asks the client to show the page of a pending approval and to repeat the call. Only once:

@@ -40,7 +40,7 @@ fn only_the_cause_asks_a_client_for_the_text_of_its_persisted_query() {
     for (cause, asks) in [(Cause::PersistedQuery, true), (Cause::AmbiguousGraphql, false)] {
         let refusal = approval_routes::Refusal { cause, message: message.to_owned() };
         let response = Rejection::from(refusal).response(&ResponseFormat::Graphql);
-        let body: Value = serde_json::from_str(&response.body).unwrap();
+        let body: Value = serde_json::from_slice(&response.body).unwrap();
         assert_eq!(body["errors"][0]["message"] == message, asks);
         assert_eq!(body["errors"][0]["extensions"]["code"] == "PERSISTED_QUERY_NOT_FOUND", asks);
     }

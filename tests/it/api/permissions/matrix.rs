@@ -370,7 +370,11 @@ pub(super) async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) 
                 ..Default::default()
             };
             actor.caller.check_http(request).await.map(|answer| match answer {
-                Answer::Reject(held) if held.body.contains("pending_approval") => ok,
+                Answer::Reject(held)
+                    if String::from_utf8_lossy(&held.body).contains("pending_approval") =>
+                {
+                    ok
+                }
                 Answer::Reject(refused) if refused.status == 403 => "ROLE_MISSING".to_owned(),
                 other => panic!("{other:?}"),
             })

@@ -2,6 +2,7 @@
 
 use approval_client::proto::{self, ApprovalState, EventType, WatchApprovalsRequest, WatchStart};
 use approval_engine::auth::permissions::Rpc;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
 use super::{ACME, GLOBEX, Platform, approve};
@@ -163,7 +164,10 @@ async fn every_role_in_one_tenant_gives_no_call_in_another() {
             .bearer_auth(platform.token("mallory", &[GLOBEX]))
             .header("content-type", "application/json")
             .body(body.to_string());
-        let response = request.send().await.unwrap().text().await.unwrap();
+        let mut response = request.send().await.unwrap().text().await.unwrap();
+        if let Some(body) = response.parse::<Value>().unwrap()["reject"]["body"].as_str() {
+            response += &String::from_utf8(BASE64_STANDARD.decode(body).unwrap()).unwrap();
+        }
         assert!(response.contains(expected), "{rpc:?}: {response}");
         for private in [&held.id, "Payments", "pendingCount", "bindings"] {
             assert!(!response.contains(private), "{rpc:?}: {response}");
