@@ -42,6 +42,12 @@ pub fn manifests(number: usize) -> Value {
     json!({ "items": items })
 }
 
+/// Under 4 KB, so that the inbox lists all of them, with values that it still compares in detail.
+pub fn short_lists(number: usize) -> Value {
+    let list = [vec![1; 480]];
+    json!({ "number": number, "a": list, "b": list, "c": list, "d": list })
+}
+
 /// 3 KB, so that the inbox lists 200 of them.
 pub fn equal_names(number: usize) -> Value {
     (0..200).map(|index| (format!("f000_{index}"), number)).collect()

@@ -8,7 +8,7 @@
 //! | `highlight` | calls with `highlight` / without | 2 |
 //! | `nesting` | a proxy's check of a nested body / of a flat one | 2 |
 //! | `names` | the inbox with different field names / with equal ones | 2 |
-//! | `stop` | the longest wait of `/stop` and the gate / the time of ten large pages | 0.15 |
+//! | `stop` | the longest wait of `/stop` and the gate / the time of large pages | 0.15 |
 //! | `burst` | the memory for announcing 300 large requests | all are announced |
 //!
 //! Run `stop` on one core, with `taskset -c 0`.
@@ -218,17 +218,23 @@ async fn names(program: &Path) {
 async fn stop(program: &Path) {
     let server = Server::start(program, Deployment::default()).await;
     let id = server.request("large", "plain", contexts::nested_digits, 1).await.remove(0);
-    let path = format!("/approvals/{id}?namespace=large");
+    print_waits(&server, "ten pages", &format!("/approvals/{id}?namespace=large"), 10).await;
+    server.request("many", "plain", contexts::short_lists, 900).await;
+    print_waits(&server, "a full inbox", "/?namespace=many", 1).await;
+}
+
+/// Measures how long `/stop` and the gate wait while a page is built `count` times at once.
+async fn print_waits(server: &Server, name: &str, path: &str, count: usize) {
     let mut stop_wait = Duration::ZERO;
     let mut gate_wait = Duration::ZERO;
     let start = Instant::now();
     tokio::select! {
-        _ = join_all((0..10).map(|_| server.page_cpu(&path))) => {}
+        _ = join_all((0..count).map(|_| server.page_cpu(path))) => {}
         () = probe(&mut stop_wait, async || drop(server.inbox.get("/stop").await)) => {}
         () = probe(&mut gate_wait, async || server.backend.require("default", "w1").await) => {}
     }
-    print_ratio("/stop", stop_wait, start.elapsed());
-    print_ratio("the gate", gate_wait, start.elapsed());
+    print_ratio(&format!("{name}, /stop"), stop_wait, start.elapsed());
+    print_ratio(&format!("{name}, the gate"), gate_wait, start.elapsed());
 }
 
 /// Repeats a call until the future is dropped.

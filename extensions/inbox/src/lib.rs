@@ -26,7 +26,7 @@ use approval_service::{
 };
 use axum::{
     Router,
-    middleware::from_fn_with_state,
+    middleware::{from_fn, from_fn_with_state},
     routing::{get, post},
 };
 use tokio::{net::TcpListener, sync::Semaphore};
@@ -34,7 +34,7 @@ use tokio::{net::TcpListener, sync::Semaphore};
 use self::{
     auth::{login::LoginMethod, passkeys::Passkeys},
     person_limit::PersonLimit,
-    render_limits::{RenderLimits, hold_permit},
+    render_limits::{RenderLimits, hold_permit, run_as_blocking},
 };
 
 mod assets;
@@ -165,6 +165,7 @@ fn router(inbox: Arc<Inbox>) -> Router {
         .route("/logout", post(auth::login::logout))
         .route("/token", post(auth::login::issue_terminal_token));
     let app = auth::request_checks::with_limits(lists.merge(requests).merge(stops).merge(others))
+        .layer(from_fn(run_as_blocking))
         .route("/changes", get(pages::refresh::stream))
         .route("/static/{hash}/{name}", get(assets::serve));
     auth::request_checks::with_security_checks(app, &inbox.public_url).with_state(inbox)

@@ -1,14 +1,14 @@
 //! Keeps expensive pages from delaying the gate, the lists and the emergency stop.
 
-use std::sync::Arc;
+use std::{future::poll_fn, pin::pin, sync::Arc};
 
-use approval_core::error::Error;
+use approval_runtime::blocking;
 use axum::{
     extract::{Request, State},
     middleware::Next,
     response::Response,
 };
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::sync::Semaphore;
 
 /// For each kind of page. A page that is being built can hold megabytes of contexts.
 const MAX_CONCURRENT_PAGES: usize = 8;
@@ -23,7 +23,8 @@ pub(crate) struct RenderLimits {
     /// The pages that show requests in full.
     pub(crate) requests: Arc<Semaphore>,
     pub(crate) stops: Arc<Semaphore>,
-    layouts: Arc<Semaphore>,
+    /// Held while requests are laid out and rendered.
+    pub(crate) layouts: Semaphore,
 }
 
 impl RenderLimits {
@@ -32,23 +33,16 @@ impl RenderLimits {
             lists: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),
             requests: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),
             stops: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),
-            layouts: Arc::new(Semaphore::new(MAX_CONCURRENT_LAYOUTS)),
+            layouts: Semaphore::new(MAX_CONCURRENT_LAYOUTS),
         }
     }
+}
 
-    /// Lays out requests and renders their template on another thread than the gate's.
-    pub(crate) async fn lay_out(
-        &self,
-        render: impl FnOnce() -> Response + Send + 'static,
-    ) -> Result<Response, Error> {
-        let permit = self.layouts.clone().acquire_owned().await.map_err(Error::internal)?;
-        let rendering = spawn_blocking(move || {
-            // The thread owns the permit, because it continues if the browser disconnects.
-            let _permit = permit;
-            render()
-        });
-        rendering.await.map_err(Error::internal)
-    }
+/// A middleware that treats every step of a handler as blocking, because requesters decide how
+/// much work a page is.
+pub(crate) async fn run_as_blocking(request: Request, next: Next) -> Response {
+    let mut handler = pin!(next.run(request));
+    poll_fn(|context| blocking::run(|| handler.as_mut().poll(context))).await
 }
 
 /// A middleware that holds one of the permits while a page is built.
@@ -63,22 +57,23 @@ pub(crate) async fn hold_permit(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc;
+    use std::{sync::mpsc, time::Duration};
 
-    use futures_util::FutureExt;
+    use axum::{Router, http::StatusCode, middleware::from_fn};
+    use tower::ServiceExt;
 
     use super::*;
 
-    #[tokio::test]
-    async fn abandoned_layout_keeps_its_permit_until_it_ends() {
-        let limits = RenderLimits::new();
-        let (finish, finished) = mpsc::channel();
-        let layout = limits.lay_out(move || finished.recv().unwrap());
-        assert!(layout.now_or_never().is_none());
-        assert_eq!(limits.layouts.available_permits(), MAX_CONCURRENT_LAYOUTS - 1);
-
-        finish.send(Response::default()).unwrap();
-        let all = limits.layouts.acquire_many(MAX_CONCURRENT_LAYOUTS.try_into().unwrap());
-        assert!(all.await.is_ok());
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_while_a_page_is_being_built() {
+        let busy_page = async || {
+            tokio::task::yield_now().await;
+            let (sender, receiver) = mpsc::channel();
+            tokio::spawn(async move { sender.send(()) });
+            receiver.recv_timeout(Duration::from_secs(30)).expect("the other task has run");
+        };
+        let app = Router::new().fallback(busy_page).layer(from_fn(run_as_blocking));
+        let response = tokio::spawn(app.oneshot(Request::new(String::new()))).await.unwrap();
+        assert_eq!(response.unwrap().status(), StatusCode::OK);
     }
 }

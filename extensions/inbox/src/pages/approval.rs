@@ -110,24 +110,22 @@ pub(crate) async fn render_page(
     let login = login_again_path(&this);
     let changes = link("/changes", namespace, &[]);
     let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user).await };
-    let rendering = inbox.render_limits.lay_out(move || {
-        let (card, details) = request.lay_out();
-        let page = ApprovalPage {
-            has_just_decided,
-            layout,
-            card,
-            details,
-            notice,
-            reason,
-            controls,
-            login,
-            changes,
-            receipt,
-            queue,
-        };
-        render(status, &page)
-    });
-    rendering.await.map_err(|error| user.problem(&error))
+    let _permit = inbox.render_limits.layouts.acquire().await;
+    let (card, details) = request.lay_out();
+    let page = ApprovalPage {
+        has_just_decided,
+        layout,
+        card,
+        details,
+        notice,
+        reason,
+        controls,
+        login,
+        changes,
+        receipt,
+        queue,
+    };
+    Ok(render(status, &page))
 }
 
 /// Whether the person has just approved, denied or revoked the request, or lifted its denial.

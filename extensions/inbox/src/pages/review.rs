@@ -87,9 +87,8 @@ pub(crate) async fn render_page(
         login: login_again_path(&this),
         ..ReviewPage::default()
     };
-    let rendering =
-        inbox.render_limits.lay_out(move || render(StatusCode::OK, &page.with_requests(requests)));
-    rendering.await.map_err(|error| user.problem(&error))
+    let _permit = inbox.render_limits.layouts.acquire().await;
+    Ok(render(StatusCode::OK, &page.with_requests(requests)))
 }
 
 impl ReviewPage {

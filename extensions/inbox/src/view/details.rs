@@ -125,8 +125,8 @@ pub(crate) struct FullRequest {
 }
 
 impl FullRequest {
-    /// This is slow for a large context, so call it only within
-    /// [`RenderLimits::lay_out`](crate::render_limits::RenderLimits::lay_out).
+    /// This is slow for a large context, so call it only with a permit of
+    /// [`RenderLimits::layouts`](crate::render_limits::RenderLimits::layouts).
     pub(crate) fn lay_out(self) -> (Card, OperationDetails) {
         let Self { mut card, ref approval, ref earlier, ref policy, .. } = self;
         let summary = &card.summary;

@@ -12,6 +12,7 @@ use approval_core::{
     approval::{CancelCause, Entry, Event, EventKind, State},
     error::Error,
 };
+use approval_runtime::blocking;
 use approval_service::{
     extension::{
         deliveries::{EndpointLease, LoggedEvent, Position},
@@ -203,7 +204,9 @@ impl EndpointWorker {
         }
         let notices = digest.notices.values().cloned().collect();
         let decisions = self.without_erased_data(follow_ups.overtake()).await;
-        let message = Message::with_decisions(notices, &decisions, self.public_url.as_ref());
+        let message = blocking::run(|| {
+            Message::with_decisions(notices, &decisions, self.public_url.as_ref())
+        });
         self.send_message(backoff, channel, &message).await?;
         let waiting = digest.notices.iter().filter(|(_, notice)| notice.is_pending());
         digest.undecided = waiting.map(|(id, _)| *id).collect();

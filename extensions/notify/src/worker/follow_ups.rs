@@ -7,6 +7,7 @@
 use std::{mem, slice, time::Duration};
 
 use approval_core::{approval::Event, error::Error};
+use approval_runtime::blocking;
 use approval_service::extension::{deliveries::LoggedEvent, log_retry};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -120,7 +121,7 @@ impl EndpointWorker {
     async fn send_decisions(&self, channel: &Channel, decisions: Decisions) {
         let notices = self.without_erased_data(decisions).await;
         if !notices.is_empty() {
-            let message = Message::about(notices, None);
+            let message = blocking::run(|| Message::about(notices, None));
             let _ = self.send_message(&mut Backoff::default(), channel, &message).await;
         }
     }
