@@ -11,6 +11,7 @@ use approval_display::{
 use super::{
     outline::IDENTIFYING_FIELDS,
     tree::{Change, ValueLine},
+    yaml_line::may_stay_open,
 };
 
 /// A longer path loses its middle, because every quoted line repeats it.
@@ -95,7 +96,9 @@ impl Nesting {
             return self.current;
         }
         let mut code = line.source.trim_start();
-        if self.is_in_flow || code.is_empty() || code.starts_with('#') {
+        let continues_flow = self.is_in_flow;
+        self.is_in_flow |= may_stay_open(&line.source);
+        if continues_flow || code.is_empty() || code.starts_with('#') {
             return None;
         }
         indentation.spaces = line.source.len() - code.len();
@@ -111,8 +114,6 @@ impl Nesting {
             None if code.is_empty() => {}
             None => self.add(indentation, Label::Text),
         }
-        self.is_in_flow =
-            is_unclosed(code.split_once(": ").map_or(code, |(_, value)| value.trim()));
         self.current
     }
 
@@ -189,16 +190,6 @@ fn key_in_text(code: &str) -> Option<&str> {
     Some(unquoted.unwrap_or(key))
 }
 
-/// Whether a value starts with a quotation mark or a bracket that its line does not close.
-fn is_unclosed(value: &str) -> bool {
-    match value.chars().next() {
-        Some('"') => value.replace(r"\\", "").replace(r#"\""#, "").matches('"').count() == 1,
-        Some('\'') => value.matches('\'').count() % 2 == 1,
-        Some('[' | '{') => value.matches(['[', '{']).count() > value.matches([']', '}']).count(),
-        Some(_) | None => false,
-    }
-}
-
 fn without_middle(path: String) -> String {
     let length = path.chars().count();
     if length <= MAX_PATH_CHARS {
@@ -240,6 +231,7 @@ mod tests {
             (json!("- id: a\n  'name': b\n  to: old"), "[id: a, name: b].to"),
             (json!("- a\n-\n  b: 1\n- old"), "[2]"),
             (json!("prod:\n  note: 'x\ntest:\n  y'\n  value: old"), ""),
+            (json!("prod:\n  note: !!str 'x\ntest:\n  y'\n  value: old"), ""),
             (json!({"sql": "UPDATE a SET\n  b: old"}), "sql"),
         ] {
             let after: Value = before.to_string().replace("old", "new").parse().unwrap();

@@ -13,3 +13,4 @@ mod key_paths;
 mod outline;
 pub mod parameters;
 mod tree;
+mod yaml_line;
