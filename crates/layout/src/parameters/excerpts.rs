@@ -17,6 +17,10 @@ const CHANGE_LEAD_BYTES: usize = 40;
 /// With more highlighted lines than this, the lines are grouped by pattern.
 const MAX_UNGROUPED_HIGHLIGHTS: usize = 5;
 
+/// For each pattern. Every quotation repeats its path, so thousands would make a page of many
+/// megabytes. The other lines are still marked in the parameters.
+const MAX_QUOTED_HIGHLIGHTS: usize = 500;
+
 /// The bytes that an excerpt keeps before and after each highlight.
 const HIGHLIGHT_MARGIN_BYTES: usize = 60;
 
@@ -85,7 +89,7 @@ impl FieldDiff {
 }
 
 impl Parameters {
-    /// Every line that contains a `highlight` string. Many lines are grouped by string, the rarest
+    /// The lines that contain a `highlight` string. Many lines are grouped by string, the rarest
     /// first, so that harmless matches cannot crowd out a dangerous one.
     pub fn highlight_groups(&self) -> Vec<HighlightGroup> {
         let lines: Vec<(String, &ValueLine)> =
@@ -105,9 +109,13 @@ impl Parameters {
             }
         }
         let mut groups = Vec::new();
-        for (pattern, excerpts) in by_pattern {
+        for (pattern, mut excerpts) in by_pattern {
             let unit = if excerpts.len() == 1 { "line" } else { "lines" };
-            let label = format!("\"{}\" in {} {unit}", Visible(pattern.trim()), excerpts.len());
+            let mut label = format!("\"{}\" in {} {unit}", Visible(pattern.trim()), excerpts.len());
+            if excerpts.len() > MAX_QUOTED_HIGHLIGHTS {
+                excerpts.truncate(MAX_QUOTED_HIGHLIGHTS);
+                label += &format!(", of which only the first {MAX_QUOTED_HIGHLIGHTS} are quoted");
+            }
             groups.push(HighlightGroup { label: Some(label), excerpts });
         }
         groups.sort_by_key(|group| group.excerpts.len());
@@ -239,6 +247,14 @@ mod tests {
             ["\"DELETE FROM\" in 1 line", "\"DROP TABLE\" in 1 line", "\"DROP\" in 25 lines"]
         );
         assert_eq!(quotes(&many[1].excerpts), ["sql, line 25: DROP TABLE a;"]);
+    }
+
+    #[test]
+    fn limit_on_quotations_is_announced_and_spares_other_patterns() {
+        let found = groups(&format!("{}DELETE FROM b;", "DROP a;\n".repeat(501)));
+        assert_eq!(quotes(&found[0].excerpts), ["sql, line 502: DELETE FROM b;"]);
+        let label = "\"DROP\" in 501 lines, of which only the first 500 are quoted";
+        assert_eq!((found[1].label.as_deref(), found[1].excerpts.len()), (Some(label), 500));
     }
 
     #[test]
