@@ -505,8 +505,8 @@ const (
 	// An approver asked for a change to the same action in this workspace.
 	NoticeKind_NOTICE_KIND_ACTION_CHANGE_REQUESTED NoticeKind = 21
 	// A run of the action in this workspace was reported as failed or unknown, and no
-	// run was approved after it.
-	NoticeKind_NOTICE_KIND_LAST_RUN_FAILED NoticeKind = 22
+	// run was approved after that report.
+	NoticeKind_NOTICE_KIND_EARLIER_RUN_FAILED NoticeKind = 22
 	// It is open, and some of its verdicts don't count under the current policy.
 	NoticeKind_NOTICE_KIND_UNCOUNTED_VERDICTS NoticeKind = 23
 )
@@ -536,7 +536,7 @@ var (
 		19: "NOTICE_KIND_DENIED_BEFORE",
 		20: "NOTICE_KIND_DENIAL_LIFTED",
 		21: "NOTICE_KIND_ACTION_CHANGE_REQUESTED",
-		22: "NOTICE_KIND_LAST_RUN_FAILED",
+		22: "NOTICE_KIND_EARLIER_RUN_FAILED",
 		23: "NOTICE_KIND_UNCOUNTED_VERDICTS",
 	}
 	NoticeKind_value = map[string]int32{
@@ -562,7 +562,7 @@ var (
 		"NOTICE_KIND_DENIED_BEFORE":           19,
 		"NOTICE_KIND_DENIAL_LIFTED":           20,
 		"NOTICE_KIND_ACTION_CHANGE_REQUESTED": 21,
-		"NOTICE_KIND_LAST_RUN_FAILED":         22,
+		"NOTICE_KIND_EARLIER_RUN_FAILED":      22,
 		"NOTICE_KIND_UNCOUNTED_VERDICTS":      23,
 	}
 )
@@ -730,7 +730,6 @@ type Approval struct {
 	// empty, and request_hash is all zeros.
 	EraseTime *timestamppb.Timestamp `protobuf:"bytes,33,opt,name=erase_time,json=eraseTime,proto3" json:"erase_time,omitempty"`
 	// Once denied: the approver only asked for a change, with DecideRequest.allow_retry.
-	// Always false if the action's deny_cooldown is zero.
 	ChangeRequested bool `protobuf:"varint,34,opt,name=change_requested,json=changeRequested,proto3" json:"change_requested,omitempty"`
 	// Only in the responses of RequireApproval and PrepareApproval: the approver's
 	// reason, if this request repeats one that was denied without a cooldown in the
@@ -747,8 +746,11 @@ type Approval struct {
 	// Not escaped. A requester may be able to choose it, so show it only after
 	// requested_by, and never instead of it.
 	RequesterAlias string `protobuf:"bytes,39,opt,name=requester_alias,json=requesterAlias,proto3" json:"requester_alias,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The name of closed_by, like Verdict.approver_alias. Empty if it was consumed
+	// or withdrawn.
+	ClosedByAlias string `protobuf:"bytes,40,opt,name=closed_by_alias,json=closedByAlias,proto3" json:"closed_by_alias,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Approval) Reset() {
@@ -1054,6 +1056,13 @@ func (x *Approval) GetRequesterAlias() string {
 	return ""
 }
 
+func (x *Approval) GetClosedByAlias() string {
+	if x != nil {
+		return x.ClosedByAlias
+	}
+	return ""
+}
+
 // One approver's verdict.
 type Verdict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1228,7 +1237,9 @@ type FollowUp struct {
 	// When it did.
 	Time *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	// The detail of the result, or the reason for lifting the denial.
-	Note          string `protobuf:"bytes,3,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,3,opt,name=note,proto3" json:"note,omitempty"`
+	// The actor's name, like Verdict.approver_alias. Empty for the requester.
+	ActorAlias    string `protobuf:"bytes,4,opt,name=actor_alias,json=actorAlias,proto3" json:"actor_alias,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1280,6 +1291,13 @@ func (x *FollowUp) GetTime() *timestamppb.Timestamp {
 func (x *FollowUp) GetNote() string {
 	if x != nil {
 		return x.Note
+	}
+	return ""
+}
+
+func (x *FollowUp) GetActorAlias() string {
+	if x != nil {
+		return x.ActorAlias
 	}
 	return ""
 }
@@ -1785,7 +1803,8 @@ type Notice struct {
 	// The time that the message names, if any.
 	Time *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
 	// A few words for a row of a list, such as "Denied before". Empty if the notice is
-	// routine. Leave a request with any label out of "Select all".
+	// routine. Leave a request with any label out of "Select all". Also leave out one of
+	// high severity, and one whose row omits parameters or a diff.
 	Label string `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
 	// The earlier request that the message is about. Empty if there is none, or if the
 	// caller may not read it.
@@ -1955,7 +1974,7 @@ var File_approvals_v1_approval_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\n" +
-	"\x1bapprovals/v1/approval.proto\x12\fapprovals.v1\x1a\x1aapprovals/v1/budgets.proto\x1a\x18approvals/v1/stops.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe5\r\n" +
+	"\x1bapprovals/v1/approval.proto\x12\fapprovals.v1\x1a\x1aapprovals/v1/budgets.proto\x1a\x18approvals/v1/stops.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8d\x0e\n" +
 	"\bApproval\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12!\n" +
@@ -2004,7 +2023,8 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\rdisplay_hints\x18% \x01(\v2\x1a.approvals.v1.DisplayHintsR\fdisplayHints\x129\n" +
 	"\vreader_view\x18& \x01(\v2\x18.approvals.v1.ReaderViewR\n" +
 	"readerView\x12'\n" +
-	"\x0frequester_alias\x18' \x01(\tR\x0erequesterAlias\"\x90\x02\n" +
+	"\x0frequester_alias\x18' \x01(\tR\x0erequesterAlias\x12&\n" +
+	"\x0fclosed_by_alias\x18( \x01(\tR\rclosedByAlias\"\x90\x02\n" +
 	"\aVerdict\x12\x1a\n" +
 	"\bapprover\x18\x01 \x01(\tR\bapprover\x122\n" +
 	"\bdecision\x18\x02 \x01(\x0e2\x16.approvals.v1.DecisionR\bdecision\x12\x16\n" +
@@ -2016,11 +2036,13 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\fCancellation\x125\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x1f.approvals.v1.CancellationCauseR\x05cause\x12\x17\n" +
 	"\astop_id\x18\x02 \x01(\tR\x06stopId\x12\x1b\n" +
-	"\tdenial_id\x18\x03 \x01(\tR\bdenialId\"d\n" +
+	"\tdenial_id\x18\x03 \x01(\tR\bdenialId\"\x85\x01\n" +
 	"\bFollowUp\x12\x14\n" +
 	"\x05actor\x18\x01 \x01(\tR\x05actor\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
-	"\x04note\x18\x03 \x01(\tR\x04note\"\x9f\x02\n" +
+	"\x04note\x18\x03 \x01(\tR\x04note\x12\x1f\n" +
+	"\vactor_alias\x18\x04 \x01(\tR\n" +
+	"actorAlias\"\x9f\x02\n" +
 	"\fSeriesStatus\x12\x1d\n" +
 	"\n" +
 	"key_fields\x18\x01 \x03(\tR\tkeyFields\x12H\n" +
@@ -2132,7 +2154,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x1aELIGIBILITY_GROUP_REQUIRED\x10\v\x12\x17\n" +
 	"\x13ELIGIBILITY_REFUSED\x10\f\x12\x1e\n" +
 	"\x1aELIGIBILITY_TERMS_OUTDATED\x10\r\x12 \n" +
-	"\x1cELIGIBILITY_LIFTED_BY_CALLER\x10\x0e*\xf3\x05\n" +
+	"\x1cELIGIBILITY_LIFTED_BY_CALLER\x10\x0e*\xf6\x05\n" +
 	"\n" +
 	"NoticeKind\x12\x1b\n" +
 	"\x17NOTICE_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
@@ -2157,8 +2179,8 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x1aNOTICE_KIND_STOPPED_BEFORE\x10\x12\x12\x1d\n" +
 	"\x19NOTICE_KIND_DENIED_BEFORE\x10\x13\x12\x1d\n" +
 	"\x19NOTICE_KIND_DENIAL_LIFTED\x10\x14\x12'\n" +
-	"#NOTICE_KIND_ACTION_CHANGE_REQUESTED\x10\x15\x12\x1f\n" +
-	"\x1bNOTICE_KIND_LAST_RUN_FAILED\x10\x16\x12\"\n" +
+	"#NOTICE_KIND_ACTION_CHANGE_REQUESTED\x10\x15\x12\"\n" +
+	"\x1eNOTICE_KIND_EARLIER_RUN_FAILED\x10\x16\x12\"\n" +
 	"\x1eNOTICE_KIND_UNCOUNTED_VERDICTS\x10\x17*L\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x13\n" +

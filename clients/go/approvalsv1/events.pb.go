@@ -522,8 +522,8 @@ type Event struct {
 	//	*Event_Workspace
 	//	*Event_Passkey
 	Subject isEvent_Subject `protobuf_oneof:"subject"`
-	// For STOPPED and RESUMED: the actor's name from its issuer's alias_claim, not
-	// escaped. Empty if it had none.
+	// For a stop, a resumption, or an approver's change to an approval: the actor's
+	// name, like Verdict.approver_alias.
 	ActorAlias    string `protobuf:"bytes,13,opt,name=actor_alias,json=actorAlias,proto3" json:"actor_alias,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
