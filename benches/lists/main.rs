@@ -14,6 +14,7 @@
 //! Run `stop` on one core, with `taskset -c 0`.
 
 use std::{
+    cell::Cell,
     path::Path,
     time::{Duration, Instant},
 };
@@ -225,26 +226,32 @@ async fn stop(program: &Path) {
 
 /// Measures how long `/stop` and the gate wait while a page is built `count` times at once.
 async fn print_waits(server: &Server, name: &str, path: &str, count: usize) {
-    let mut stop_wait = Duration::ZERO;
-    let mut gate_wait = Duration::ZERO;
-    let start = Instant::now();
-    tokio::select! {
-        _ = join_all((0..count).map(|_| server.page_cpu(path))) => {}
-        () = probe(&mut stop_wait, async || drop(server.inbox.get("/stop").await)) => {}
-        () = probe(&mut gate_wait, async || server.backend.require("default", "w1").await) => {}
-    }
-    print_ratio(&format!("{name}, /stop"), stop_wait, start.elapsed());
-    print_ratio(&format!("{name}, the gate"), gate_wait, start.elapsed());
+    let is_built = Cell::new(false);
+    let pages = async {
+        let start = Instant::now();
+        join_all((0..count).map(|_| server.page_cpu(path))).await;
+        is_built.set(true);
+        start.elapsed()
+    };
+    let (page_time, stop_wait, gate_wait) = tokio::join!(
+        pages,
+        longest_wait(&is_built, async || drop(server.inbox.get("/stop").await)),
+        longest_wait(&is_built, async || server.backend.require("default", "w1").await),
+    );
+    print_ratio(&format!("{name}, /stop"), stop_wait, page_time);
+    print_ratio(&format!("{name}, the gate"), gate_wait, page_time);
 }
 
-/// Repeats a call until the future is dropped.
-async fn probe(longest_wait: &mut Duration, call: impl AsyncFn()) {
-    loop {
+/// Repeats a call until `is_done`. The last call must finish too, because it may have stalled.
+async fn longest_wait(is_done: &Cell<bool>, call: impl AsyncFn()) -> Duration {
+    let mut longest = Duration::ZERO;
+    while !is_done.get() {
         sleep(PROBE_INTERVAL).await;
         let start = Instant::now();
         call().await;
-        *longest_wait = start.elapsed().max(*longest_wait);
+        longest = start.elapsed().max(longest);
     }
+    longest
 }
 
 async fn burst(program: &Path) {
