@@ -26,21 +26,24 @@ use approval_service::{
 };
 use axum::{
     Router,
-    middleware::{from_fn, from_fn_with_state},
+    middleware::from_fn_with_state,
     routing::{get, post},
 };
 use tokio::{net::TcpListener, sync::Semaphore};
 
+pub use self::handler_pool::HandlerPool;
 use self::{
     auth::{login::LoginMethod, passkeys::Passkeys},
+    handler_pool::run_in_pool,
     person_limit::PersonLimit,
-    render_limits::{RenderLimits, hold_permit, run_as_blocking},
+    render_limits::{RenderLimits, hold_permit},
 };
 
 mod assets;
 pub mod auth;
 pub mod config;
 mod form;
+mod handler_pool;
 mod lookup;
 mod pages;
 mod pending;
@@ -70,6 +73,7 @@ pub struct Settings {
     pub public_url: PublicUrl,
     /// How people sign in.
     pub login: LoginMethod,
+    pub handler_pool: HandlerPool,
 }
 
 impl Settings {
@@ -109,7 +113,7 @@ pub async fn serve(
     sign_in: SignIn,
     logins: Logins,
 ) {
-    let Settings { listener, public_url, login } = settings;
+    let Settings { listener, public_url, login, handler_pool } = settings;
     let refresh_streams = PersonLimit::new(pages::refresh::MAX_STREAMS_PER_PERSON);
     let exports = PersonLimit::new(pages::export::MAX_EXPORTS_PER_PERSON);
     let inbox = Arc::new(Inbox {
@@ -123,10 +127,10 @@ pub async fn serve(
         exports,
         logins,
     });
-    http_server::serve(listener, router(inbox), LIMITS).await;
+    http_server::serve(listener, router(inbox, handler_pool), LIMITS).await;
 }
 
-fn router(inbox: Arc<Inbox>) -> Router {
+fn router(inbox: Arc<Inbox>, handler_pool: HandlerPool) -> Router {
     let limits = &inbox.render_limits;
     let lists = Router::new()
         .route("/", get(pages::pending_list::page))
@@ -165,7 +169,7 @@ fn router(inbox: Arc<Inbox>) -> Router {
         .route("/logout", post(auth::login::logout))
         .route("/token", post(auth::login::issue_terminal_token));
     let app = auth::request_checks::with_limits(lists.merge(requests).merge(stops).merge(others))
-        .layer(from_fn(run_as_blocking))
+        .layer(from_fn_with_state(handler_pool, run_in_pool))
         .route("/changes", get(pages::refresh::stream))
         .route("/static/{hash}/{name}", get(assets::serve));
     auth::request_checks::with_security_checks(app, &inbox.public_url).with_state(inbox)

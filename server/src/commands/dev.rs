@@ -302,7 +302,9 @@ fn inbox_with_link(listener: TcpListener, token: String) -> Result<(inbox::Setti
         PublicUrl::try_from(public_url).map_err(|why| anyhow!("the page's URL {why}"))?;
     let (link, path) = OneTimeLink::new(token, LOGIN_LINK_TTL);
     let url = public_url.join(&path);
-    Ok((inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link) }, url))
+    let login = LoginMethod::OneTimeLink(link);
+    let handler_pool = inbox::HandlerPool::start()?;
+    Ok((inbox::Settings { listener, public_url, login, handler_pool }, url))
 }
 
 /// Creates the directory and locks it, since two processes cannot share the database.

@@ -4,8 +4,12 @@ use std::net::SocketAddr;
 
 use approval_client::proto::ApprovalState;
 use axum::{Router, response::Html, routing::get};
+use futures_util::future::join_all;
 use reqwest::{Client, StatusCode, header, redirect::Policy};
-use tokio::net::TcpListener;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+};
 
 use super::OidcInbox;
 use crate::{
@@ -115,4 +119,28 @@ async fn inbox_checks_the_host_and_sets_security_headers() {
     }
     let posted = client.post(site.url("/decide")).body("decision=approve").send().await;
     assert_eq!(posted.expect("an answer").status(), StatusCode::UNAUTHORIZED);
+}
+
+/// Each thread costs memory, so anybody could otherwise exhaust a container's limit.
+#[tokio::test]
+async fn flood_of_anonymous_requests_starts_few_threads() {
+    let site = OidcInbox::new().await;
+    let tasks = format!("/proc/{}/task", site.process.child.id().expect("running"));
+    let threads = || std::fs::read_dir(&tasks).expect("its threads").count();
+    let threads_before = threads();
+
+    let request = format!("GET / HTTP/1.1\r\nHost: {}\r\n", site.address);
+    let pipeline = format!("{request}\r\n").repeat(19) + &request + "Connection: close\r\n\r\n";
+    let send_pipeline = async |_| {
+        let mut connection = TcpStream::connect(site.address).await.expect("a connection");
+        connection.write_all(pipeline.as_bytes()).await.expect("sent");
+        let mut responses = String::new();
+        connection.read_to_string(&mut responses).await.expect("responses");
+        assert_eq!(responses.matches("HTTP/1.1 200 OK").count(), 20);
+    };
+    join_all((0..400).map(send_pipeline)).await;
+
+    let started = threads().saturating_sub(threads_before);
+    // Background tasks may start a few.
+    assert!(started < 10, "{started} threads were started");
 }

@@ -273,7 +273,8 @@ async fn closed_inbox() -> inbox::Settings {
     let public_url =
         PublicUrl::try_from("https://approvals.example.com".to_owned()).expect("a URL");
     let (link, _) = OneTimeLink::new(String::new(), Duration::ZERO);
-    inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link) }
+    let handler_pool = inbox::HandlerPool::start().expect("threads");
+    inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link), handler_pool }
 }
 
 fn program_with_max_memory(mib: u64) -> Command {

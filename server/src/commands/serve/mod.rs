@@ -267,8 +267,9 @@ async fn open_inbox(inbox: &InboxConfig, config: &Config) -> Result<inbox::Setti
         let provider = OidcProvider::new(inbox, issuer.issuer.clone()).context("inbox.login")?;
         LoginMethod::OidcProvider(Box::new(provider))
     };
+    let handler_pool = inbox::HandlerPool::start()?;
     tracing::info!("the inbox page is on {}", inbox.public_url.join("/"));
-    Ok(inbox::Settings { listener, public_url: inbox.public_url.clone(), login })
+    Ok(inbox::Settings { listener, public_url: inbox.public_url.clone(), login, handler_pool })
 }
 
 /// The configured limits, or less if the process has too few file descriptors or too little memory.
