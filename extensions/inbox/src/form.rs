@@ -14,6 +14,20 @@ use axum::{
 /// displayed and as selected.
 pub(super) const MAX_FORM_BYTES: usize = 80 * 1024;
 
+/// About twice as many as a group's page sends.
+const MAX_FORM_FIELDS: usize = 1_000;
+
+/// Whether a form has too many fields, or would be too large if a browser had encoded it. Either
+/// would make the page that repeats the form many times as large as the request.
+pub(super) fn exceeds_limits(body: &[u8]) -> bool {
+    let fields = form_urlencoded::parse(body);
+    if fields.count() > MAX_FORM_FIELDS {
+        return true;
+    }
+    let encoded = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
+    encoded.len() > MAX_FORM_BYTES
+}
+
 /// The fields, in order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FormFields(Vec<(String, String)>);

@@ -144,3 +144,20 @@ async fn flood_of_anonymous_requests_starts_few_threads() {
     // Background tasks may start a few.
     assert!(started < 10, "{started} threads were started");
 }
+
+/// The response to an anonymous form repeats its fields, and stays in memory until it is read.
+#[tokio::test]
+async fn form_cannot_cause_a_much_larger_response() {
+    let site = OidcInbox::new().await;
+    let client = Client::builder().no_proxy().build().expect("a client");
+    for (form, status) in [
+        (["a"; 1_000].join("&"), StatusCode::UNAUTHORIZED),
+        (["a"; 1_001].join("&"), StatusCode::PAYLOAD_TOO_LARGE),
+        ("%22".repeat(27_000), StatusCode::UNAUTHORIZED),
+        ("\"".repeat(28_000), StatusCode::PAYLOAD_TOO_LARGE),
+    ] {
+        let response = client.post(site.url("/decide")).body(form).send().await.expect("an answer");
+        assert_eq!(response.status(), status);
+        assert!(response.bytes().await.expect("a body").len() < 160 * 1024);
+    }
+}

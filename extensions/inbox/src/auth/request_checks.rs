@@ -20,7 +20,7 @@ use crate::{
     view::layout::Problem,
 };
 
-/// The timeout for a page, including reading the request body.
+/// The timeout for a page. It starts after the form has been read.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// No third-party or inline scripts, styles or frames, because requester input could contain them.

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::{
     auth::session::login_path,
-    form::{FormFields, MAX_FORM_BYTES},
+    form::{FormFields, MAX_FORM_BYTES, exceeds_limits},
     view::{
         card::MAX_REVIEW_REQUESTS,
         layout::{Layout, Problem, Retry, render},
@@ -46,8 +46,9 @@ pub(crate) async fn preserve_form(request: Request, next: Next) -> Response {
         return next.run(request).await;
     }
     let (parts, body) = request.into_parts();
-    let Ok(form) = to_bytes(body, MAX_FORM_BYTES).await else {
-        return StatusCode::PAYLOAD_TOO_LARGE.into_response();
+    let form = match to_bytes(body, MAX_FORM_BYTES).await {
+        Ok(form) if !exceeds_limits(&form) => form,
+        _ => return StatusCode::PAYLOAD_TOO_LARGE.into_response(),
     };
     let path = parts.uri.path().to_owned();
     let mut response = next.run(Request::from_parts(parts, Body::from(form.clone()))).await;
