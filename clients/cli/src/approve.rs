@@ -119,15 +119,18 @@ async fn decide(
         );
         return Err(CommandFailure::new(Exit::Usage, why));
     }
+
     let reason = Reason::new(reason)?;
     let CommonArgs { output, connection } = common;
     let authority = connection.open().await?;
+
     for_each_approval(&approvals, async |index, target| {
         let verdict = Verdict { decision, allow_retry, authority: authority.for_target(target) };
         let found = verdict.find(target).await?;
         if decision == Decision::Approve {
             check_may_approve(&found)?;
         }
+
         let hash = match hashes.get(index) {
             // The hash does not show that the caller has seen what ran.
             Some(_) if decision == Decision::Approve && found.stale_time().is_some() => {
@@ -138,8 +141,10 @@ async fn decide(
             Some(hash) => hash.to_string(),
             None => verdict.confirm(&found).await?,
         };
+
         let reason = reason.or_ask("Reason (shown to the requester): ")?;
         let approval = verdict.send(&found, hash, reason).await?;
+
         let state = approval.state();
         let mut text = verdict_message(decision, &approval, approval.version == found.version);
         if let Some(notice) = display::notices::no_longer_gated(&found) {
@@ -147,6 +152,7 @@ async fn decide(
             text.push('\n');
         }
         output.print(&DecideResponse { approval: Some(approval) }, || text)?;
+
         if is_void(decision, state) {
             let state = state_word(state);
             return Err(CommandFailure::new(Exit::StateChanged, format!("it is now {state}")));
@@ -197,6 +203,7 @@ impl Verdict {
         if approval.state() != ApprovalState::Pending {
             return Err(self.too_late(approval));
         }
+
         let (verb, no) = match self.decision {
             Decision::Approve => ("Approve", "not approved"),
             _ if self.allow_retry => ("Ask for a change", "no change requested"),
@@ -228,6 +235,7 @@ impl Verdict {
             request_hash,
             allow_retry: self.allow_retry,
         };
+
         let decided = self
             .authority
             .call(request, async |mut approvals, request| approvals.decide(request).await);
@@ -266,6 +274,7 @@ fn check_may_approve(approval: &Approval) -> Result<(), CommandFailure> {
         Eligibility::GroupRequired => ErrorReason::GroupRequired,
         Eligibility::Refused => ErrorReason::RefusedByPolicy,
     };
+
     let failure = CommandFailure::of_reason(Code::PermissionDenied, reason, why);
     Err(match view.approve() {
         Eligibility::SamePerson | Eligibility::AlreadyCounted => {

@@ -131,6 +131,7 @@ impl ConnectionArgs {
             let why = "the value of --server looks like a token: pass the server's URL";
             return Err(CommandFailure::new(Exit::Usage, why));
         }
+
         let mut arguments = vec![format!("--server={}", url(&self.server))];
         if !self.namespace.is_empty() {
             arguments.push(format!("--namespace={}", self.namespace));
@@ -160,6 +161,7 @@ impl ConnectionArgs {
         if let Some(ca) = self.ca {
             gate = gate.ca_file(ca);
         }
+
         let token = match (&self.cert, self.token_file, environment::token()) {
             // A token from the environment may belong to another deployment.
             (Some(_), _, _) => None,
@@ -176,6 +178,7 @@ impl ConnectionArgs {
         if let (Some(certificate), Some(key)) = (self.cert, self.key) {
             gate = gate.identity_files(certificate, key);
         }
+
         let gate = gate.connect().await.map_err(|error| match error {
             // The gate's message names a method of its builder, not the option.
             ConfigError::Plaintext { url } => usage(format!(

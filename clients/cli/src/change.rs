@@ -155,16 +155,20 @@ impl ApprovalChange {
             Self::LiftDenial => (&[Denied], "Reason to lift it:", "can be requested again"),
             Self::Report(_) => (&[Consumed], "How do you know?", "recorded"),
         };
+
         let reason = Reason::new(reason)?;
         let authority = common.connection.open().await?;
+
         for_each_approval(approvals, async |_, target| {
             let authority = authority.for_target(target);
             let found = match self {
                 Self::Revoke => find_to_revoke(&authority, target).await?,
                 _ => authority.find(target, before).await?,
             };
+
             let reason = reason.or_ask(&format!("{}\n{question} ", describe::operation(&found)))?;
             let approval = self.call(&authority, found.id.clone(), reason).await?;
+
             let was_done = matches!(found.state(), Revoked | Withdrawn);
             let already = if was_done { " already" } else { "" };
             let text = format!("{done}{already}: {}\n", describe::operation(&approval));

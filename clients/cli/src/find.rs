@@ -181,6 +181,7 @@ impl Authority {
         };
         // Few are open at once.
         let all = if states.iter().all(is_open) { usize::MAX } else { MAX_SEARCHED_APPROVALS };
+
         for (searched, limit) in [(states, all), (&[], MAX_SEARCHED_APPROVALS)] {
             let listed = self.in_states(searched, limit).await;
             let listed = listed.map_err(|failure| match failure.exit {
@@ -200,6 +201,7 @@ impl Authority {
                 }
             }
         }
+
         let failure = unknown(self, target, wanted);
         match WorkspaceNames::read(self, [&target.text]).await.suggest_ids(&target.text) {
             Some(advice) => Err(failure.with_advice(&advice)),

@@ -45,6 +45,7 @@ impl Observed {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
+
         let namespace = authority.namespace.clone();
         let backend = self.backend.unwrap_or_default();
         let request =
@@ -61,6 +62,7 @@ impl Observed {
             let why = format!("the policy has no backend {backend:?} {}", authority.in_namespace());
             return Err(CommandFailure::new(Exit::Failure, why));
         }
+
         match output {
             Output::Json => output.print(&traffic, String::new)?,
             Output::Text if traffic.backends.is_empty() => {
@@ -99,6 +101,7 @@ fn describe(backend: &BackendTraffic) -> String {
         let count = requests(backend.ungrouped_count);
         text += &comment(&format!("Missing below, because there were too many kinds: {count}."));
     }
+
     let has_toml = backend.refusals.iter().any(|group| !group.suggested_toml.is_empty());
     let heading = if has_toml {
         "Refusals. Their sender chose these paths, so review each suggestion before you paste it"
@@ -106,6 +109,7 @@ fn describe(backend: &BackendTraffic) -> String {
         "Refusals"
     };
     text += &section(heading, backend.refusals.iter().map(refusal));
+
     let held = if backend.observed { "Would be held" } else { "Held" };
     let held = if backend.held.iter().any(|group| !group.suggested_toml.is_empty()) {
         format!("{held}. Their sender chose these paths, so uncomment only harmless routes")
@@ -113,14 +117,17 @@ fn describe(backend: &BackendTraffic) -> String {
         held.to_owned()
     };
     text += &section(&held, backend.held.iter().map(held_request));
+
     let asks =
         if backend.observed { "would have asked people" } else { "was held, including retries" };
     text += &section(&format!("How often each action {asks}"), backend.actions.iter().map(action));
     text += &differing_headers(&backend.other_groups);
+
     let writes = backend.wildcard_writes.iter().map(|group| {
         comment(&format!("  {}, by {}: {}", request(group), group.route, frequency(group)))
     });
     text += &section("Writes that only a wildcard allowed", writes);
+
     let unmatched = &backend.unmatched_routes;
     let lines =
         unmatched.iter().take(MAX_UNMATCHED_LINES).map(|route| comment(&format!("  {route}")));

@@ -123,11 +123,13 @@ impl Require {
         let authority = connection.open().await?;
         let wait = self.request.wait;
         let mut validated = self.request.into_operation(&authority.namespace)?;
+
         // A key that this command generated itself cannot have executed anything yet.
         let is_another_run = self.idempotency_key.is_some();
         let key = self.idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
         let repeat =
             format!("an approval may have been used, so retry with --idempotency-key {key}");
+
         let response = match require(&authority, &mut validated, &key, wait).await {
             Ok(response) => response,
             Err(error) => {
@@ -140,6 +142,7 @@ impl Require {
                 });
             }
         };
+
         let replayed = response.replayed && is_another_run;
         let (exit, text) = describe_outcome(
             answer::validate(&validated, response.clone())?,
@@ -185,6 +188,7 @@ async fn call_until_decided(
 ) -> Result<RequireApprovalResponse, Error> {
     let gate = &authority.gate;
     let end = Instant::now() + wait;
+
     let mut is_outage_reported = false;
     let first = loop {
         let started = Instant::now();
@@ -200,12 +204,14 @@ async fn call_until_decided(
             first => break first?,
         }
     };
+
     let approval = match answer::validate(operation, first.clone())? {
         Answer::Pending(approval) if !wait.is_zero() => approval,
         _ => return Ok(first),
     };
     let link = after(": ", &Visible(&first.url).to_string());
     print_stderr(&format!("waiting: {}{link}", pending(&approval, &first.blocked_reason)));
+
     loop {
         let started = Instant::now();
         let left = end.saturating_duration_since(started);

@@ -95,6 +95,7 @@ fn describe(
     lines.add("server", &format!("{server}, version {version}"));
     lines.add("inbox", &Visible(&status.inbox_url).to_string());
     lines.add("namespace", &quoted(authority.namespace_name()));
+
     let alias = after(", also known as ", &quoted(&status.alias));
     lines.add("you", &format!("{}{alias}", quoted(&status.principal)));
     lines.add(
@@ -105,6 +106,7 @@ fn describe(
     for binding in &status.roles {
         lines.add("role", &role(binding, names));
     }
+
     if !status.roles.is_empty() {
         let is_only_requester = status.roles.iter().all(|binding| binding.role == "requester");
         lines.add("pending", &pending(status.pending_count, is_only_requester, authority));
@@ -122,6 +124,7 @@ fn describe(
             lines.add("stopped", "nothing in this namespace");
         }
     }
+
     lines.add("observed", observed);
     for warning in &status.warnings {
         lines.add("warning", &Sentence(warning).to_string());

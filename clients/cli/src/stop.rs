@@ -83,6 +83,7 @@ impl Stop {
         let reason = Reason::new(self.reason)?;
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
+
         let workspace_id = self.workspace.unwrap_or_default();
         let requester = self.requester.unwrap_or_default();
         let target = Stopped {
@@ -98,6 +99,7 @@ impl Stop {
             reason: reason.or_ask(&format!("Reason to stop {}: ", StopScope::of(&target)))?,
         };
         let stopped = authority.begin_stop(request).await?;
+
         // Reading the name must not delay the stop.
         let what = authority.describe_stop(&target).await;
         output.print(&stopped, || format!("stopped: {what}\n"))?;
@@ -111,6 +113,7 @@ impl Resume {
         let reason = Reason::new(self.reason)?;
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
+
         let id = self.stop.unwrap_or_default();
         let stop = authority.stop(&id).await?;
         let (stop_id, what) = match &stop {
@@ -124,6 +127,7 @@ impl Resume {
                 return Err(CommandFailure::new(Exit::Failure, why));
             }
         };
+
         let request = ResumeRequest {
             namespace: authority.namespace.clone(),
             stop_id,
@@ -142,6 +146,7 @@ impl Resume {
             }
             Some(_) | None => failure,
         })?;
+
         let ended = format!("ended the stop of {what}");
         let text = match authority.stops().await.map(|listed| listed.stops) {
             Ok(stops) if stops.is_empty() => format!("resumed: {what}\n"),

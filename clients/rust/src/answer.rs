@@ -38,6 +38,7 @@ pub fn validate(
     if !matches_operation(&approval, validated) {
         return Err(invalid("its approval is for another operation"));
     }
+
     let approval_id = &validated.message.approval_id;
     match outcome {
         Outcome::Approved if !approval_id.is_empty() && *approval_id != approval.id => {

@@ -159,6 +159,7 @@ impl Builder {
                 "wait: must be less than the deadline, and at most 60 s".into(),
             ));
         }
+
         let endpoints: Result<Vec<_>, _> =
             self.endpoints.iter().map(|url| self.build_endpoint(url)).collect();
         let endpoints = endpoints?;
@@ -167,6 +168,7 @@ impl Builder {
         } else {
             None
         };
+
         let servers = self.endpoints.into_iter().zip(endpoints).map(|(url, (endpoint, name))| {
             let connector =
                 tls.clone().zip(name).map(|(tls, server_name)| Connector { tls, server_name });
@@ -176,12 +178,14 @@ impl Builder {
         if !self.keep_order {
             fastrand::shuffle(&mut servers);
         }
+
         let token = match self.token_file {
             Some(path) => Some(
                 Token::open(path).await.map_err(|error| ConfigError::Invalid(error.to_string()))?,
             ),
             None => self.token,
         };
+
         let servers = Arc::new(Servers::new(servers, token, self.deadline, self.wait));
         Ok(Gate { servers, fake: None })
     }
@@ -196,6 +200,7 @@ impl Builder {
                 "the URL looks like a token: pass the server's URL".into(),
             ));
         }
+
         let config_error = |why: &str| ConfigError::Invalid(format!("{url}: {why}"));
         let invalid = |_| config_error(EXPECTED_URL);
         let uri: Uri = url.parse().map_err(invalid)?;
@@ -206,6 +211,7 @@ impl Builder {
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+
         match (uri.scheme_str(), uri.host()) {
             (Some("https"), Some(host)) => {
                 let name = self.server_name.as_deref().unwrap_or(host).trim_matches(['[', ']']);

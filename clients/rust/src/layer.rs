@@ -126,6 +126,7 @@ where
         // Call the instance that was polled ready, and keep its clone.
         let next = self.inner.clone();
         let mut inner = mem::replace(&mut self.inner, next);
+
         let (mut parts, body) = request.into_parts();
         let operation = match (self.layer.operation_for)(&parts) {
             Gating::Ungated => return Box::pin(inner.call(Request::from_parts(parts, body))),
@@ -135,6 +136,7 @@ where
                 return Box::pin(async move { Ok(response(&held)) });
             }
         };
+
         let gate = self.layer.gate.clone();
         let (caller, waiting) = oneshot::channel::<()>();
         let allow_and_execute = async move {
@@ -143,6 +145,7 @@ where
                 Ok(permit) => permit,
                 Err(held) => return Ok(response(&held)),
             };
+
             let operation = permit.operation().clone();
             let permitted = PermittedOperation { operation, approval: permit.approval().cloned() };
             parts.extensions.insert(RequestPermit(Arc::new(Mutex::new(Some(permitted)))));
@@ -151,6 +154,7 @@ where
                 result: OperationResult::Unknown,
                 under_way: gate.servers.reports.token(),
             };
+
             let is_rpc = has_result_in_trailers(&parts);
             let result = inner.call(Request::from_parts(parts, body)).await;
             guard.result = match &result {
@@ -159,6 +163,7 @@ where
             };
             result
         };
+
         // This future is dropped when the client disconnects or an outer layer responds. The task
         // then starts no new call to the authority, but finishes the one in flight and the handler,
         // so that the approval is not used for nothing.
@@ -280,6 +285,7 @@ pub fn response<Body: From<String>>(held: &ApprovalError) -> Response<Body> {
             (StatusCode::SERVICE_UNAVAILABLE, error_body("unavailable", "UNAVAILABLE", message))
         }
     };
+
     let mut response = Response::new(Body::from(body.to_string()));
     *response.status_mut() = code;
     let headers = response.headers_mut();

@@ -124,6 +124,7 @@ impl Operation {
         // itself.
         let on_behalf_of = self.user.0.as_ref().map(OnBehalfOf::parse).transpose();
         let reason = Text::parse(&self.reason);
+
         let wrong = |field: &str, why: Option<String>| why.map(|why| format!("{field} {why}"));
         let errors: Vec<String> = [
             wrong("namespace", namespace.as_ref().err().map(ToString::to_string)),
@@ -141,6 +142,7 @@ impl Operation {
         else {
             return Err(Error::InvalidOperation(errors.join("; ")));
         };
+
         let parameters =
             context::object(context).map_err(|e| Error::InvalidOperation(e.to_string()))?;
         let message = RequireApprovalRequest {

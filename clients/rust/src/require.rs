@@ -84,6 +84,7 @@ impl Gate {
             self.servers.check_open()?;
             return fake.lock().prepare(&validated).map_err(Error::Refused);
         }
+
         let message = validated.message.clone();
         let request = PrepareApprovalRequest {
             namespace: message.namespace,
@@ -95,6 +96,7 @@ impl Gate {
         };
         let response = self.call(request, rpc!(ApprovalServiceClient::prepare_approval));
         let response = response.await.map_err(invalid)?;
+
         match &response.approval {
             Some(approval) if !answer::matches_operation(approval, &validated) => {
                 Err(Error::InvalidResponse("its approval is for another operation".to_owned()))
@@ -114,6 +116,7 @@ impl Gate {
             self.servers.check_open()?;
             return fake.lock().require(operation, idempotency_key).map_err(Error::Refused);
         }
+
         let message = |wait: Duration| RequireApprovalRequest {
             idempotency_key: idempotency_key.to_owned(),
             // At most a minute, so the conversion cannot fail.

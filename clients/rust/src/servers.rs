@@ -176,6 +176,7 @@ impl Servers {
         let mut tried = 0;
         let mut unknown_outcome = None;
         let mut foreign_error = None;
+
         loop {
             let now = Instant::now();
             let wait = waited.saturating_duration_since(now);
@@ -186,6 +187,7 @@ impl Servers {
                 .max(wait.div_f64(MAX_WAIT_SHARE))
                 .max(MIN_ATTEMPT_TIMEOUT)
                 .min(left);
+
             let channel = &self.channels[index];
             let send = |credential: Option<Credential>| {
                 let mut request = self.request(message(wait), credential);
@@ -206,6 +208,7 @@ impl Servers {
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded("no answer in time"),
             };
+
             // A later error describes only its own attempt.
             if reason(&status) == "OUTCOME_UNKNOWN" {
                 unknown_outcome = Some(status.clone());
@@ -221,6 +224,7 @@ impl Servers {
                 let unknown_outcome = unknown_outcome.filter(|_| is_foreign);
                 return Err(unknown_outcome.map_or(Error::Refused(status), Error::Unavailable));
             }
+
             tried += 1;
             index = self.next_channel(index, &status);
             let delay = match tried % self.endpoints.len() {
@@ -233,6 +237,7 @@ impl Servers {
             if !is_temporary(&status) || Instant::now() + delay >= end {
                 return Err(Error::Unavailable(unknown_outcome.or(earlier).unwrap_or(status)));
             }
+
             foreign_error = is_foreign.then_some(status);
             self.closed.run_until_cancelled(sleep(delay)).await;
         }
@@ -250,6 +255,7 @@ impl Servers {
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
         self.check_open()?;
+
         let index = self.preferred.load(Ordering::Relaxed);
         let send = |credential: Option<Credential>| {
             let mut request = self.request(message(), credential);
@@ -263,6 +269,7 @@ impl Servers {
             };
             self.attempt(credential, send).await
         };
+
         let status = match timeout(deadline, attempt).await {
             Ok(Ok(answer)) => return Ok(answer.into_inner()),
             Ok(Err(status)) if status.code() == Code::Unauthenticated => {

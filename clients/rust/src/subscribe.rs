@@ -196,6 +196,7 @@ impl Subscription {
             else {
                 return Err(SubscriptionError::Closed);
             };
+
             let failure = match received {
                 Ok(WatchApprovalsResponse { message: Some(message), cursor }) => {
                     self.backoff = Backoff::default();
@@ -209,6 +210,7 @@ impl Subscription {
                 Ok(_) => continue,
                 Err(status) => explain_error_page(status),
             };
+
             self.stream = StreamState::Closed;
             if let Some(error) = self.terminal_error(&failure) {
                 self.stream = StreamState::Ended;
@@ -250,6 +252,7 @@ impl Subscription {
             sleep_until(begin).await;
             self.not_before = None;
         }
+
         loop {
             let idle_deadline = self.last_received + IDLE_TIMEOUT;
             match &mut self.stream {

@@ -69,6 +69,7 @@ pub fn problems(program: Program, root: &Command) -> Vec<String> {
     if listed != defined {
         problems.push(format!("the groups list {listed:?}, but the commands are {defined:?}"));
     }
+
     let parser = styled(program, root.clone()).term_width(40);
     let mut commands = vec![(vec![program.name()], root)];
     while let Some((path, command)) = commands.pop() {
@@ -84,6 +85,7 @@ pub fn problems(program: Program, root: &Command) -> Vec<String> {
         for example in examples.replace("\\\n", "").lines() {
             problems.extend(parse(&parser, example).err().map(|why| format!("{example}: {why}")));
         }
+
         let below = command.get_subcommands();
         commands.extend(below.map(|below| ([&path[..], &[below.get_name()]].concat(), below)));
     }

@@ -20,6 +20,7 @@ const INTRODUCTION: &str = "\
 pub(crate) fn for_graphql(path: &str, options: &Options) -> Result<Draft, DraftError> {
     let mut draft = Writer::new(options, INTRODUCTION).map_err(DraftError)?;
     Graphql::new(path).map_err(|why| format!("the GraphQL endpoint {why}")).map_err(DraftError)?;
+
     let backend = &options.backend;
     draft.raw(&format!(
         "\n[backends.{backend}.graphql]\npath = {}\n\n\
@@ -35,6 +36,7 @@ pub(crate) fn for_graphql(path: &str, options: &Options) -> Result<Draft, DraftE
         quote(path),
         quote(workspace(options)),
     ));
+
     for field in ["query *", "subscription *"] {
         draft.table("", "graphql.rules", "field", field);
         draft.allowed();

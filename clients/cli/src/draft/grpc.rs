@@ -38,6 +38,7 @@ pub(crate) fn from_descriptors(
 ) -> Result<Draft, DraftError> {
     let mut writer = Writer::new(options, INTRODUCTION).map_err(DraftError)?;
     writer.key(&format!("descriptors = {}", quote(file)));
+
     let mut keys = String::new();
     if descriptors.methods().any(|(_, method)| method.has_field(&[REQUEST_ID.to_owned()])) {
         writer.warn(
@@ -49,6 +50,7 @@ pub(crate) fn from_descriptors(
     writer.table("", "routes", "request", "POST /{rest...}");
     writer.raw(&keys);
     writer.gate("call");
+
     for (path, method) in descriptors.methods() {
         let request = format!("POST {path}");
         // A server could name a method `{rest...}`.
@@ -64,6 +66,7 @@ pub(crate) fn from_descriptors(
             writer.offer("", &request);
         }
     }
+
     Ok(writer.finish())
 }
 

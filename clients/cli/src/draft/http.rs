@@ -70,6 +70,7 @@ pub(crate) fn from_openapi(
     let description = openapi::read(document, base_path).map_err(DraftError)?;
     draft.redact(&description.secrets);
     description.warnings.iter().for_each(|warning| draft.warn(warning));
+
     let (writing, reading): (Vec<_>, Vec<_>) =
         routes(&description.operations, "GET").into_iter().partition(Route::may_write);
     match held_reads(&writing) {
@@ -94,6 +95,7 @@ pub(crate) fn from_openapi(
             hold_writes(&mut draft);
         }
     }
+
     Ok(draft.finish())
 }
 
@@ -181,6 +183,7 @@ fn closed_reads(held: &[(&Route<'_>, Template)], reading: &[Route<'_>]) -> Vec<T
     };
     let Some(backend) = policy.backends().iter().next() else { return Vec::new() };
     let routes = &backend.routes;
+
     let mut closed: Vec<Template> = Vec::new();
     for route in reading {
         let target = route.path.example();
@@ -201,6 +204,7 @@ fn offer_queries(draft: &mut Writer<'_>, posts: &[Route<'_>]) {
     let is_query = |route: &&Route<'_>| route.operations.iter().all(|one| one.wording.is_query());
     let (queries, writes): (Vec<_>, Vec<_>) = posts.iter().partition(is_query);
     let writes: Vec<Vec<Shape>> = writes.iter().map(|route| route.path.shapes()).collect();
+
     let mut offered: Vec<Template> = Vec::new();
     for route in queries {
         let (shapes, Ok(template)) = (route.path.shapes(), route.template("POST")) else {
@@ -219,6 +223,7 @@ fn offer_queries(draft: &mut Writer<'_>, posts: &[Route<'_>]) {
             ));
             break;
         }
+
         if offered.is_empty() {
             draft
                 .raw("\n# These sound like reads, but are held. Uncomment those that only read.\n");

@@ -49,6 +49,7 @@ pub(super) fn read<'a>(
 ) -> Result<Description<'a>, String> {
     check_version(document)?;
     let paths = document["paths"].as_object().ok_or("the description has no `paths`")?;
+
     let mut found = Description::default();
     let mut finder = SecretFinder::new(document);
     let mut unresolved = Vec::new();
@@ -58,6 +59,7 @@ pub(super) fn read<'a>(
             unresolved.push(path.to_owned());
             continue;
         };
+
         for (method, definition) in METHODS.iter().filter_map(|key| Some((key, item.get(key)?))) {
             if found.operations.len() == MAX_OPERATIONS {
                 return Err(format!("the description has more than {MAX_OPERATIONS} operations"));
@@ -67,6 +69,7 @@ pub(super) fn read<'a>(
                 unresolved.push(format!("{method} {path}"));
                 definition
             });
+
             let base = match base_path {
                 Some(base) => base.to_owned(),
                 None => described_base_path([definition, item, document], &mut found.warnings),
@@ -74,6 +77,7 @@ pub(super) fn read<'a>(
             if base.len() + path.len() > MAX_PATH_BYTES {
                 return Err(format!("the description has a path of over {MAX_PATH_BYTES} bytes"));
             }
+
             let parameters = [definition, item].map(|owner| owner["parameters"].as_array());
             let parameters = parameters.into_iter().flatten().flatten();
             let parameters: Vec<&Value> =
@@ -85,11 +89,13 @@ pub(super) fn read<'a>(
                 let types = body.and_then(|body| body["content"].as_object());
                 types.into_iter().flatten().for_each(|(_, one)| finder.search(&one["schema"]));
             }
+
             let is_multi = |one: &&Value| one["in"] == "path" && one["x-multi-segment"] == true;
             let multi_segment = parameters.into_iter().filter(is_multi);
             let multi_segment: Vec<&str> =
                 multi_segment.filter_map(|one| one["name"].as_str()).collect();
             let route_path = RoutePath::parse(&format!("{base}/{path}"), &multi_segment);
+
             let [summary, id] =
                 ["summary", "operationId"].map(|key| definition[key].as_str().unwrap_or_default());
             found.operations.push(Operation {
@@ -101,6 +107,7 @@ pub(super) fn read<'a>(
             });
         }
     }
+
     // The reference itself is not printed, because a URL can hold a credential.
     found.warnings.extend(unresolved.first().map(|first| {
         format!(
@@ -174,6 +181,7 @@ fn server_path(server: &Value) -> String {
             Some(_) | None => format!("{{{name}}}{rest}"),
         };
     }
+
     let url = without_query(&url);
     let path = match url.split_once("//") {
         Some((_, rest)) => {

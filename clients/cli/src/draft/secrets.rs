@@ -73,6 +73,7 @@ impl<'a> SecretFinder<'a> {
             let Some(&schema) = schemas.get(at) else { break };
             schemas.extend(self.parts(schema).take(MAX_TYPE_SCHEMAS));
         }
+
         let is_string = schemas.iter().any(|schema| {
             let types = schema["type"].as_array().into_iter().flatten();
             types.chain([&schema["type"]]).any(|kind| kind == "string")
@@ -87,6 +88,7 @@ impl<'a> SecretFinder<'a> {
         let is_plain = name.len() <= MAX_NAME_BYTES
             && name.starts_with(|c: char| c.is_ascii_alphabetic())
             && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
+
         // The gate hides some names by itself.
         if is_plain && !is_secret_name(name) && (is_password || is_string && has_secret_name) {
             self.names.insert(name.to_owned());

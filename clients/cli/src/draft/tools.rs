@@ -28,6 +28,7 @@ pub(crate) fn from_tools(tools: &[Value], options: &Options) -> Result<Draft, Dr
     if tools.len() > MAX_TOOLS {
         return Err(DraftError(format!("the server has more than {MAX_TOOLS} tools")));
     }
+
     // The gate compares folded names, so it cannot tell some tools apart.
     let mut by_name = BTreeMap::<String, (&str, Vec<&Value>)>::new();
     let mut secrets = BTreeSet::new();
@@ -39,6 +40,7 @@ pub(crate) fn from_tools(tools: &[Value], options: &Options) -> Result<Draft, Dr
             draft.warn(&format!("left out the tool {name}: in a policy, * is a wildcard"));
             continue;
         }
+
         by_name.entry(fold(name)).or_insert((name, Vec::new())).1.push(tool);
         let mut finder = SecretFinder::new(&tool["inputSchema"]);
         finder.search(&tool["inputSchema"]);
@@ -47,7 +49,9 @@ pub(crate) fn from_tools(tools: &[Value], options: &Options) -> Result<Draft, Dr
     if by_name.is_empty() {
         return Err(DraftError("the server lists no tools that a policy can name".to_owned()));
     }
+
     draft.redact(&secrets);
+
     let only_reads = |tool: &&Value| tool["annotations"]["readOnlyHint"] == true;
     let (allowed, held): (Vec<_>, Vec<_>) =
         by_name.into_values().partition(|(_, same)| same.iter().all(only_reads));
@@ -55,6 +59,7 @@ pub(crate) fn from_tools(tools: &[Value], options: &Options) -> Result<Draft, Dr
         draft.table("", "tools", "tool", name);
         draft.gate("call");
     }
+
     for (name, same) in allowed {
         let schemas = same.iter().filter_map(|tool| tool["inputSchema"]["properties"].as_object());
         let has_output = schemas.flatten().any(|(argument, _)| words::is_output(argument));
@@ -64,5 +69,6 @@ pub(crate) fn from_tools(tools: &[Value], options: &Options) -> Result<Draft, Dr
         draft.table("", "tools", "tool", name);
         draft.allowed();
     }
+
     Ok(draft.finish())
 }

@@ -73,6 +73,7 @@ impl<'a> Export<'a> {
                 let _ = write!(io::stderr(), "{text}");
             }
         };
+
         loop {
             write_page(&self.page)?;
             self.written += self.page.approvals.len() + self.page.budget_uses.len();
@@ -80,6 +81,7 @@ impl<'a> Export<'a> {
             if self.page.next_page_token.is_empty() || self.written >= self.limit {
                 break;
             }
+
             self.request.page_token.clone_from(&self.page.next_page_token);
             let next = self.authority.page(&self.request, self.limit - self.written).await;
             self.page = next.inspect_err(|_| {
@@ -91,6 +93,7 @@ impl<'a> Export<'a> {
             })?;
         }
         progress("\n");
+
         // The last page has the oldest rows, and retention may have run since the first.
         let has_period = self.request.start_time.or(self.request.end_time).is_some();
         if let Some(time) = self.page.deleted_until_time

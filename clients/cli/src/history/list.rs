@@ -205,6 +205,7 @@ impl Pending {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         self.filter.workspace_filter.warn_about_names(&authority).await;
+
         let is_abridged = self.filter.actions.is_empty();
         let nothing =
             if self.filter.actions.is_empty() { "nothing" } else { "no matching request" };
@@ -218,6 +219,7 @@ impl Pending {
                 approval.expire_time.map(|time| (time.seconds, time.nanos)),
             )
         });
+
         let listing = Listing::new(&authority, &listed.approvals).await;
         output.print(&listed, || match listed.approvals.as_slice() {
             [] => format!("{nothing} is pending {scope}\n"),
@@ -236,8 +238,10 @@ impl List {
             let why = "--until is exclusive, so it must be after --since";
             return Err(CommandFailure::new(Exit::Usage, why));
         }
+
         let authority = self.connection.open().await?;
         self.filter.workspace_filter.warn_about_names(&authority).await;
+
         let request = ListApprovalsRequest {
             person: self.person,
             on_behalf_of: self.on_behalf_of,
@@ -249,6 +253,7 @@ impl List {
             ..self.filter.request(self.states.into_iter().filter_map(State::of_approval))
         };
         let limit = self.limit.map_or(usize::MAX, NonZeroUsize::get);
+
         match self.output {
             Format::Text => {}
             Format::Json => {
@@ -258,10 +263,12 @@ impl List {
                 return Export::start(&authority, request, limit).await?.write_csv().await;
             }
         }
+
         // A script would take a part of the list for all of it.
         let timeout = if io::stdout().is_terminal() { CALL_TIMEOUT } else { Duration::MAX };
         let listed = authority.list(request, limit, timeout).await?;
         let listing = Listing::new(&authority, &listed.approvals).await;
+
         let records = HistoryRecord::all(&listed);
         let text = |record: &HistoryRecord<'_>| match record {
             HistoryRecord::Approval(approval) => {
@@ -275,6 +282,7 @@ impl List {
             }
             records => records.iter().map(text).collect(),
         })?;
+
         if records.len() < limit && !listed.next_page_token.is_empty() {
             print_stderr(&format!(
                 "the list is incomplete; to search further back, add --page-token {}",
@@ -345,6 +353,7 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
     let ended =
         statement(line.by.name(), &times::date(line.time), &line.note, &abbreviate(&line.reason));
     let ended = line.time.map(|_| format!("{state} {ended}")).unwrap_or_default();
+
     let mut parts = vec![
         operation,
         listing.difference(approval),

@@ -68,12 +68,14 @@ fn describe(stats: &GetStatsResponse, scope: &str) -> String {
     if stats.actions.is_empty() {
         return format!("{}: no requests {scope}\n", period(stats));
     }
+
     let total = stats.total.unwrap_or_default();
     let v1alpha::Stats {
         requests, approved, denied, expired, withdrawn, cancelled, pending, ..
     } = total;
     let median = duration(total.decision_median);
     let p90 = duration(total.decision_p90);
+
     let headings = ACTION_HEADINGS.map(str::to_uppercase);
     let mut table = Table::new(headings.each_ref().map(String::as_str));
     let mut hints = String::new();
@@ -82,6 +84,7 @@ fn describe(stats: &GetStatsResponse, scope: &str) -> String {
         let name = quoted(&action.action);
         hints.extend(action.hints.iter().map(|hint| format!("{name}: {}\n", Sentence(hint))));
     }
+
     let gap = if hints.is_empty() { "" } else { "\n" };
     format!(
         "{}\n\

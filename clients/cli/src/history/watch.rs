@@ -66,6 +66,7 @@ impl Watch {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         self.workspace_filter.warn_about_names(&authority).await;
+
         let (workspace_ids, include_descendants) = self.workspace_filter.workspaces();
         let start = match (&self.after, self.from) {
             (Some(_), _) | (None, StartFrom::Now) => WatchStart::Unspecified,
@@ -80,6 +81,7 @@ impl Watch {
             include_descendants,
             event_types: Vec::new(),
         });
+
         let mut was_connected = false;
         let mut is_interrupted = false;
         loop {

@@ -76,8 +76,10 @@ impl Connect {
         if !self.yes && !is_interactive() {
             return Err(usage("there is no terminal to ask which hooks to install: add --yes"));
         }
+
         let token_file = self.store_token()?;
         plain(&format!("Stored the token in {}.\n", token_file.display()))?;
+
         let mut agents = Agent::value_variants().to_vec();
         agents.retain(|agent| agent.is_on_this_machine());
         if agents.is_empty() {
@@ -91,6 +93,7 @@ impl Connect {
                 self.hook(&words, &token_file)?.run()?;
             }
         }
+
         on_this_thread(async {
             let (gate, authority) = self.open(&token_file).await?;
             send_test_request(&gate, &authority, self.wait).await
@@ -163,6 +166,7 @@ async fn send_test_request(
     wait: Duration,
 ) -> Result<(), CommandFailure> {
     let interrupted = stop_signal().map_err(io::Error::other)?;
+
     let key = Uuid::new_v4().to_string();
     // The directory makes each test a new operation, so that an earlier denial does not answer it.
     let context =
@@ -170,6 +174,7 @@ async fn send_test_request(
     let operation = gate.operation(authority, RUN_COMMAND)?.context(context);
     let request =
         operation.reason("A test from `approvalctl connect`. Nothing runs.").validate()?;
+
     let response = authority.gate.require_with_key(&request, &key).await;
     let response = response.map_err(|error| authority.failure(error))?;
     let url = response.url.clone();
@@ -177,6 +182,7 @@ async fn send_test_request(
     let Answer::Pending(approval) = answer::validate(&request, response)? else {
         return Ok(plain("Connected. The policy decided the test request without a person.\n")?);
     };
+
     if blocked_reason.is_empty() {
         plain(&format!("Sent a test request. Approve it on your phone: {}\n", Visible(&url)))?;
         tokio::select! {
@@ -184,6 +190,7 @@ async fn send_test_request(
             () = interrupted => {}
         }
     }
+
     let state = authority.get(&approval.id).await?.state();
     if matches!(state, ApprovalState::Pending | ApprovalState::Approved) {
         let withdrawal = WithdrawApprovalRequest {
@@ -196,6 +203,7 @@ async fn send_test_request(
         });
         withdrawn.await?;
     }
+
     if !blocked_reason.is_empty() {
         let why = format!("the test request cannot be approved: {}", Visible(&blocked_reason));
         return Err(CommandFailure::new(Exit::Refused, why));

@@ -45,11 +45,13 @@ fn head(root: &Path) -> Option<String> {
         Some(link) => root.join(link.strip_prefix("gitdir: ")?),
         None => dot_git,
     };
+
     // Git skips an incomplete directory, and uses the repository above it.
     let common = git_dir.join(read(&git_dir.join("commondir")).unwrap_or_default());
     if !common.join("objects").is_dir() || !common.join("refs").is_dir() {
         return None;
     }
+
     let head = read(&git_dir.join("HEAD"))?;
     match head.strip_prefix("ref: refs/heads/") {
         // The branch is in a binary reftable, but every checkout changes the list of tables.

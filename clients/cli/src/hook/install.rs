@@ -95,6 +95,7 @@ impl Install {
             return Err(CommandFailure::new(Exit::Usage, why));
         }
         self.gate.validate()?;
+
         let binary = binary()?;
         let connection = self.connection.to_arguments()?;
         let line = |subcommand: &str, options: &[String], wait: Duration| {
@@ -134,6 +135,7 @@ pub(super) async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), 
     if gate.tools.is_some() {
         actions.push((USE_TOOL, "{tool}", json!({ "tool": BINARY_NAME, "cwd": "/", "input": {} })));
     }
+
     let policy = authority.policy().await?;
     for (action, placeholder, context) in actions {
         let rule = policy.actions.iter().find(|rule| rule.action == action);
@@ -141,6 +143,7 @@ pub(super) async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), 
             let why = format!("the policy does not gate {action}; add [actions.{action}] to it");
             return Err(CommandFailure::new(Exit::Refused, why));
         }
+
         let operation = gate.operation(authority, action)?.context(context).reason("a test");
         let outcome = authority.gate.require(operation).approval_id(&unknown_id).await;
         if let Err(ApprovalError::Call(error)) = outcome
@@ -149,6 +152,7 @@ pub(super) async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), 
             let what = format!("cannot request {action} in {}", gate.workspace);
             return Err(authority.request_failure(error).await.about(&what));
         }
+
         if !rule.is_some_and(|rule| rule.title.contains(placeholder)) {
             warn(&format!(
                 "Add {placeholder} to the title of {action} in the policy, so that approvers see \
@@ -156,6 +160,7 @@ pub(super) async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), 
             ));
         }
     }
+
     let unknown = ShownApproval {
         namespace: authority.namespace.clone(),
         id: unknown_id,
@@ -186,6 +191,7 @@ fn edit(agent: Agent, entries: &[Entry]) -> Result<(PathBuf, bool), CommandFailu
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read.map_err(|error| unchanged(error.to_string()))?,
     };
+
     let binary = binary()?;
     let had_hook = Cell::new(false);
     let is_ours = |command: &str| {

@@ -90,6 +90,7 @@ impl ToolEvent {
                 return Err(invalid(format!("`{field}` is empty")));
             }
         }
+
         let tool = self.tool_name.as_str();
         let mut call = ToolCall {
             tool: tool.to_owned(),
@@ -100,11 +101,13 @@ impl ToolEvent {
             description: String::new(),
             id: self.tool_use_id.clone().or_else(|| self.tool_call_id.clone()),
         };
+
         let is_shell = SHELL_TOOLS.contains(&tool)
             || MONITOR_TOOLS.contains(&tool) && call.input.contains_key("command");
         if !is_shell {
             return Ok(call);
         }
+
         let Some(Value::String(command)) = call.input.remove("command") else {
             return Err(invalid(format!("the input of {tool} needs a string in `command`")));
         };

@@ -69,6 +69,7 @@ fn stated_result(
         "AfterTool" => has_field("error"),
         _ => return None,
     };
+
     // An MCP tool reports any exception as an error, even one after its work was done. Not every
     // agent's names tell such tools from its own.
     if event.is_interrupt == Some(true) || has_failed && call.command.is_none() {
@@ -77,6 +78,7 @@ fn stated_result(
     if has_failed {
         return Some(proto::OperationResult::Failed);
     }
+
     let has_succeeded = call.command.is_none()
         || match agent {
             // Claude Code also moves a command to the background when it takes too long.

@@ -23,6 +23,7 @@ const KEY_BYTES: usize = 32;
 /// the call: without a stored key, a repeated call would never find its approval.
 pub(super) fn mask(call: &ToolCall, state_dir: Option<&Path>) -> Result<ToolCall, CommandFailure> {
     let Some(command) = &call.command else { return Ok(call.clone()) };
+
     let mut key = None;
     let keyed_hash = |secret: &[u8]| {
         let mut hash = [0; 32];
@@ -40,6 +41,7 @@ pub(super) fn mask(call: &ToolCall, state_dir: Option<&Path>) -> Result<ToolCall
         (masked.line, masked.description)
     };
     key.transpose()?;
+
     let mut masked = call.clone();
     (masked.command, masked.description) = (Some(command), description);
     Ok(masked)

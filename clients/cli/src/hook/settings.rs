@@ -139,6 +139,7 @@ fn replace_in_json(
     let root = parse_json(text)?;
     let settings = root.object_value_or_create().ok_or("it is not a JSON object")?;
     check_unique_keys(&settings)?;
+
     if entries.is_empty() && settings.get("hooks").is_none() {
         return Ok(text.to_owned());
     }
@@ -181,6 +182,7 @@ fn replace_in_json(
             }
         }
     }
+
     for Entry { event, value } in missing {
         let list = hooks.array_value_or_create(event);
         list.ok_or_else(|| format!("`hooks.{event}` is not a list"))?.append(to_cst(value));

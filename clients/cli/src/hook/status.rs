@@ -62,9 +62,11 @@ impl Status {
                     "not working"
                 }
             };
+
             let lines = lines.iter().map(|line| format!("  {}\n", Sentence(line)));
             paged(&format!("{name}: {state} ({})\n{}", file.display(), String::from_iter(lines)))?;
         }
+
         match (has_hook, has_problem) {
             (_, true) => Err(CommandFailure::already_reported(Exit::Failure)),
             (false, false) => Err(problem("no hook is installed; run `approvalctl hook install`")),
@@ -87,6 +89,7 @@ async fn inspect(
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         read => read?,
     };
+
     let this_binary = binary()?;
     let is_ours = |command: &str| runs_hook(command, &this_binary);
     let mut gates = agent.format().handlers(&text).map_err(problem)?;
@@ -99,6 +102,7 @@ async fn inspect(
         [handler] => handler,
         _ => return Err(problem("the hook is installed more than once").with_advice(REINSTALL)),
     };
+
     let command = handler.command().strip_suffix(FAIL_CLOSED).unwrap_or(handler.command());
     let Installed { gate, connection } =
         parse(command).map_err(|failure| failure.with_advice(REINSTALL))?;
@@ -113,6 +117,7 @@ async fn inspect(
     // Changes nothing, but finds what makes the agent ignore its hooks.
     agent.format().replace(&text, &[expected], &is_ours).map_err(problem)?;
     gate.validate()?;
+
     let authority = connection.open_for_agent().await?;
     lines.push(format!("Server: {}", authority.server));
     check(&gate, &authority).await?;

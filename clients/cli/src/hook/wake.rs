@@ -68,6 +68,7 @@ impl Wake {
         if session.pending().is_empty() {
             return Ok(None);
         }
+
         let authority = self.connection.open().await?;
         let mut changes = Changes::new(&authority, Instant::now() + self.wait);
         // Set after the first call to the authority. Claude Code starts one more of these processes
@@ -100,6 +101,7 @@ impl Wake {
                     Err(failure) => problem = Some(failure),
                 }
             }
+
             if !messages.is_empty() {
                 return Ok(Some(messages.join("\n\n")));
             }

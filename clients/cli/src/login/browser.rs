@@ -40,16 +40,19 @@ async fn answer(client: ClientConnection, codes: mpsc::Sender<String>) {
             }
             None => (StatusCode::NOT_FOUND, "Page not found.\n"),
         };
+
         let mut response = Response::new(text.to_owned());
         *response.status_mut() = status;
         let kind = header::HeaderValue::from_static("text/plain; charset=utf-8");
         response.headers_mut().insert(header::CONTENT_TYPE, kind);
         Ok::<_, Infallible>(response)
     });
+
     let connection =
         http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(client), service);
     // A browser that disconnects early has still sent its code.
     let _ = connection.await;
+
     if let Some(code) = received.into_inner() {
         // Nobody waits for a second code.
         let _ = codes.send(code).await;

@@ -54,6 +54,7 @@ impl Login {
             let why = "the URL of the inbox page is required: `approvalctl login URL`";
             return Err(CommandFailure::new(Exit::Usage, why));
         };
+
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let port = listener.local_addr()?.port();
         let verifier =
@@ -62,6 +63,7 @@ impl Login {
         let again = if self.again { "&again=1" } else { "" };
         let url = format!("{page}/terminal?port={port}&challenge={challenge}{again}");
         let letters = confirmation_code(&challenge);
+
         // Not wrapped, so that it can be copied.
         plain(&format!(
             "Log in at this address:\n\n{url}\n\nThe page must show these letters: {letters}\n\n\
@@ -69,9 +71,11 @@ impl Login {
              ssh -N -L {port}:127.0.0.1:{port} THIS_COMPUTER\n\n"
         ))?;
         open_in_browser(&url);
+
         let code = browser::code(listener).await;
         let token = redeem(&page, &code, &verifier).await?;
         stored::write(&page, &token)?;
+
         let until = times::moment(stored::expire_time(&token));
         plain(&format!("You are logged in until {until}.\n"))?;
         if let Some(variable) = environment::credential_variable() {
@@ -120,6 +124,7 @@ async fn redeem(page: &InboxOrigin, code: &str, verifier: &str) -> Result<String
         .timeout(TOKEN_REQUEST_TIMEOUT)
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
         .body(form.finish());
+
     let unreachable = |error: reqwest::Error| {
         let why = root_cause(&error).unwrap_or_else(|| error.to_string());
         let why = format!("{page} cannot be reached: {}", Sentence(&why));
@@ -130,6 +135,7 @@ async fn redeem(page: &InboxOrigin, code: &str, verifier: &str) -> Result<String
     let kind = response.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     let is_text = kind.is_some_and(|kind| kind.starts_with(b"text/plain"));
     let text = response.text().await.map_err(unreachable)?;
+
     match (is_text, status.is_success()) {
         (true, true) => Ok(text),
         (true, false) => Err(refused(Sentence(&text))),

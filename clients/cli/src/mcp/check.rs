@@ -78,6 +78,7 @@ impl Checker {
         let Ok(message) = str::from_utf8(line) else {
             return Checked::refused("the line is not UTF-8");
         };
+
         // Never the call's own id: a client that repeated it would replay the approval.
         let request_id = Uuid::new_v4();
         let request = |wait: Duration| CheckToolCallRequest {
@@ -102,6 +103,7 @@ impl Checker {
             }
             ToolCallServiceClient::new(channel).check_tool_call(request).await
         };
+
         match self.authority.gate.call_service(wait, request, send).await {
             Ok(response) => read(response),
             Err(error) => {

@@ -41,9 +41,11 @@ impl Schemas {
                              compared with its schema.";
             return Text::parse(unchecked).ok();
         };
+
         let mut search = Search { root: &schema, unknown: Vec::new(), count: 0 };
         search.visit(vec![&schema], arguments, "");
         let Search { unknown, count, .. } = search;
+
         let more = match count - unknown.len() {
             0 => String::new(),
             more => format!(" and {more} more"),
@@ -78,6 +80,7 @@ impl<'a> Search<'a> {
                 self.visit(items.clone(), item, &format!("{path}[{index}]"));
             }
         }
+
         // Below the arguments themselves, an object can be a map with any keys.
         let is_map = properties.is_empty()
             || !all("patternProperties").is_empty()

@@ -288,10 +288,12 @@ impl Session {
         if let Some(open) = self.state.lock().calls.get_mut(&key(&call.id)) {
             open.result = Some(sender);
         }
+
         let is_abandoned = call.cancelled.is_cancelled() || self.closed.is_cancelled();
         let is_forwarded = !is_abandoned && to_server.send(call.line.clone()).is_ok();
         // The server's stdin must be able to close while the call runs.
         drop(to_server);
+
         let cancelled = async {
             call.cancelled.cancelled().await;
             sleep(CANCEL_GRACE).await;
@@ -308,6 +310,7 @@ impl Session {
         } else {
             (proto::OperationResult::Failed, "the call was cancelled before it reached the server")
         };
+
         self.state.lock().calls.remove(&key(&call.id));
         unanswered
     }

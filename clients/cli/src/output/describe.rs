@@ -65,6 +65,7 @@ pub(crate) fn full(
     let context = canonical(approval)?;
     let parameters = Parameters::new(&context, rule);
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
+
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
     for notice in approval.notices() {
         lines.add(if notice.warning { "warning" } else { "note" }, &sentence(notice));
@@ -74,6 +75,7 @@ pub(crate) fn full(
     if !is_open {
         lines.add_state(approval);
     }
+
     lines.add("effect", &Visible(&rule.description).to_string());
     let time = times::moment(approval.create_time);
     lines.add("requester", &format!("{}, {time}", requester(approval)));
@@ -84,6 +86,7 @@ pub(crate) fn full(
         lines.add("reason", &prose(reason));
     }
     lines.add("note", reader_note(approval));
+
     if approval.erase_time.is_some() {
         lines.add("context", display::ERASED);
     } else {
@@ -95,10 +98,12 @@ pub(crate) fn full(
     if is_open {
         lines.add_state(approval);
     }
+
     lines.0.push('\n');
     for (label, name) in display::identifiers(approval) {
         lines.add(label, &name);
     }
+
     let mut footer = Lines(String::new());
     if let Some(diff) = &parameters.diff {
         footer.add("changes", &context::change_summary(diff));

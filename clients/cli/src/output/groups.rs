@@ -45,6 +45,7 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
     if is_reason_shared && !first.reason.is_empty() {
         text += &format!("{INDENT}{}\n", abbreviate(&first.reason));
     }
+
     let mut ordinary = 0;
     for (approval, mark) in marked(group, listing) {
         let has_warning = approval.notices().iter().any(super::is_flagged);
@@ -54,6 +55,7 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
                 continue;
             }
         }
+
         let mark =
             if mark.is_empty() { String::new() } else { format!("  {TITLE}[{mark}]{TITLE:#}") };
         let quorum =
@@ -71,6 +73,7 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
             text += &format!("{INDENT}{}\n", abbreviate(&approval.reason));
         }
     }
+
     if is_abridged && ordinary > MAX_ORDINARY_LINES {
         let others = ordinary - MAX_ORDINARY_LINES;
         let action = Visible(&first.action);

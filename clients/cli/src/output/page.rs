@@ -21,6 +21,7 @@ pub(crate) fn print(text: &str, stream: impl AsFd, mut out: impl Write) -> io::R
         Some((_, Height(rows))) if io::stdin().is_terminal() => usize::from(rows).max(2) - 1,
         _ => usize::MAX,
     };
+
     let mut left = lines.len();
     for screen in lines.chunks(rows) {
         out.write_all(screen.concat().as_bytes())?;
@@ -28,6 +29,7 @@ pub(crate) fn print(text: &str, stream: impl AsFd, mut out: impl Write) -> io::R
         if left == 0 {
             break;
         }
+
         write!(out, "-- {left} more lines: Enter shows them, q skips them -- ")?;
         out.flush()?;
         let mut answer = String::new();

@@ -55,6 +55,7 @@ fn wrap_line(text: &str, columns: usize) -> String {
     let mut in_style = false;
     // The position after the last space of the line, and its column.
     let mut space = None;
+
     for c in text.chars() {
         match c {
             '\n' => {}
@@ -70,6 +71,7 @@ fn wrap_line(text: &str, columns: usize) -> String {
                     output.insert_str(at, &format!("\n{HANGING_INDENT}"));
                     (column, space) = (HANGING_INDENT.len() + column - before, None);
                 }
+
                 column += width;
                 if c == ' ' {
                     space = Some((output.len() + 1, column));

@@ -37,6 +37,7 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
         let missing = config.proxy.missing_settings(policy.backends());
         ensure!(missing.is_empty(), "{}", missing.join("\n"));
     }
+
     let mut printed = describe(&policy);
     if policy.lacks_namespace_stop() {
         printed += "\nnote: nobody can stop a whole namespace in an emergency. That needs an approver \
@@ -51,6 +52,7 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
             );
         }
     }
+
     let mut warnings = file::warnings(&text, &policy);
     let mut unread = None;
     if let Some(config) = &config {
@@ -63,6 +65,7 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
         };
         warnings.extend(file::unknown_names(&text, &known));
     }
+
     let warnings = warnings.iter().map(|warning| format!("{}: {warning}", file.display()));
     let lacks_key = config.as_ref().is_some_and(|config| config.proxy.redaction_key_file.is_none());
     let no_key = (lacks_key && policy.backends().gate_rules().next().is_some()).then(|| {
@@ -74,6 +77,7 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     for warning in warnings.chain(unread).chain(no_key).chain(observed) {
         printed += &format!("\nwarning: {warning}\n");
     }
+
     Ok(std::io::stdout().write_all(printed.as_bytes())?)
 }
 
@@ -94,6 +98,7 @@ fn describe(policy: &Policy) -> String {
     }
     // No action can have this name.
     rules.row(rule_row("(defaults)", policy.defaults()));
+
     let mut cases = Table::new(["ACTION", "CASE", "APPROVALS", "WHEN"]);
     let listed = policy.actions().iter().flat_map(|(action, rule)| {
         rule.cases.iter().enumerate().map(move |(index, case)| (action, index + 1, case))
@@ -144,6 +149,7 @@ fn describe(policy: &Policy) -> String {
         }
         _ => format!("{bindings}{}", tight_quorums(policy)),
     };
+
     let mut people = Table::new(["PERSON", "PRINCIPALS", "ALIASES"]);
     for person in &policy.people().listed {
         let principals = person.principals.iter().map(name);
@@ -154,6 +160,7 @@ fn describe(policy: &Policy) -> String {
         [] => String::new(),
         _ => format!("\n{people}"),
     };
+
     let distrusted = list(policy.people().distrusted.iter().map(name));
     let digest = policy.digest();
     let unlisted = policy.unlisted_actions().as_str();

@@ -87,10 +87,12 @@ impl Config {
             "{name} is a policy, but --config expects the configuration file, which refers to the \
              policy in policy.file"
         );
+
         let ConfigFile { policy, proxy, auth, inbox } =
             document::parse(&text).map_err(|error| anyhow!("{name}: {error}"))?;
         let dir = file.parent().unwrap_or(Path::new("."));
         let resolve = |table: FileTable| table.file.map(|file| dir.join(file));
+
         let issuers_with_groups = auth
             .jwt
             .iter()
@@ -107,6 +109,7 @@ impl Config {
                 authenticators.insert(name.to_owned());
             }
         }
+
         Ok(Self {
             policy: resolve(policy),
             proxy,

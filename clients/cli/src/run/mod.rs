@@ -121,6 +121,7 @@ async fn ask(
     let wait = request.wait;
     let mut operation = request.into_operation(&authority.namespace)?;
     let key = Uuid::new_v4().to_string();
+
     let response = match require(authority, &mut operation, &key, wait).await {
         Ok(response) => response,
         // Even a refused connection can follow an attempt that consumed the approval.
@@ -130,6 +131,7 @@ async fn ask(
         }
         Err(error) => return Err(describe_error(authority, error).await),
     };
+
     let blocked_reason = response.blocked_reason.clone();
     match answer::validate(&operation, response)? {
         Answer::Permitted(None) => {

@@ -173,6 +173,7 @@ pub(super) async fn run(mut command: Command, input: Input, signals: &mut Signal
     if terminal.is_none() {
         command.process_group(0);
     }
+
     if let Some(&signal) = signals.received().await.first() {
         return Ending::interrupted(signal);
     }
@@ -180,12 +181,14 @@ pub(super) async fn run(mut command: Command, input: Input, signals: &mut Signal
         Ok(child) => child,
         Err(error) => return Ending::NotStarted(format!("the command did not run: {error}")),
     };
+
     let status = loop {
         tokio::select! {
             status = child.wait() => break status,
             signal = signals.recv() => forward(signal, &child, terminal.as_ref()),
         }
     };
+
     match status {
         Ok(status) => match Ending::of(status, signals.received().await) {
             Ending::Succeeded if input.has_unread_data() => {

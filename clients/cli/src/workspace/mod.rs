@@ -106,6 +106,7 @@ impl Put {
     async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
+
         // `PutWorkspace` replaces the parent and the name. An admin can list every workspace that
         // they may change, so one that is missing here is new or deleted, or the call fails.
         let old = authority.workspaces().await?.into_iter().find(|old| old.id == self.id);
@@ -120,6 +121,7 @@ impl Put {
             display_name: self.name.unwrap_or(kept.display_name),
             tags: tags.map(|names| WorkspaceTags { names }),
         };
+
         let parent = quoted(&new.parent_id);
         let request = PutWorkspaceRequest { workspace: Some(new) };
         let put = authority.gate.call(request, async |channel, it| {
@@ -139,6 +141,7 @@ impl Put {
             ),
             _ => authority.failure(error),
         })?;
+
         // The server may have shortened the name.
         let stored = put.workspace.clone().unwrap_or_default();
         output.print(&put, || describe_change(old.as_ref(), &stored))?;
@@ -197,11 +200,13 @@ impl Delete {
     async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
+
         let workspaces = authority.workspaces().await?;
         let was_listed = workspaces.iter().any(|old| old.id == self.id);
         let has_children = workspaces.iter().any(|old| old.parent_id == self.id);
         let descendants = if has_children { " and all its descendants" } else { "" };
         let id = quoted(&self.id);
+
         let request = DeleteWorkspaceRequest {
             namespace: authority.namespace.clone(),
             workspace_id: self.id,
@@ -217,6 +222,7 @@ impl Delete {
             ),
             _ => authority.failure(error),
         })?;
+
         output.print(&deleted, || format!("deleted: {id}{descendants}\n"))?;
         // The call succeeds for any id, so a typo would go unnoticed.
         if !was_listed {

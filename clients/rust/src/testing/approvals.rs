@@ -35,6 +35,7 @@ impl State {
             "" => self.join_or_create(operation)?,
             id => self.named(operation, id)?,
         };
+
         let approval = &mut self.approvals[index];
         let consumed = self.keys.get(key).copied();
         let outcome = match (consumed, approval.state()) {
@@ -53,6 +54,7 @@ impl State {
             (None, ApprovalState::Denied) => Outcome::Denied,
             (None, _) => return Err(wrong_state("NOT_APPROVED", approval)),
         };
+
         Ok(proto::RequireApprovalResponse {
             outcome: outcome.into(),
             approval: Some(approval.clone()),
@@ -77,6 +79,7 @@ impl State {
         {
             return Err(unsupported("filters by person or time"));
         }
+
         let end = match [&request.page_token, &request.before_id].iter().find(|id| !id.is_empty()) {
             Some(id) => self.find(&request.namespace, id)?,
             None => self.approvals.len(),
@@ -112,11 +115,13 @@ impl State {
                 return Err(refusal(Code::InvalidArgument, "FIELD_INVALID"));
             }
         };
+
         let index = self.find(&request.namespace, &request.approval_id)?;
         let approval = &mut self.approvals[index];
         if !request.request_hash.is_empty() && request.request_hash != approval.request_hash {
             return Err(refusal(Code::Aborted, "HASH_MISMATCH"));
         }
+
         if approval.state() == ApprovalState::Pending {
             set_state(approval, state);
             approval.verdicts.push(proto::Verdict {
@@ -229,12 +234,14 @@ impl State {
     fn join_or_create(&mut self, operation: &ValidOperation) -> Result<usize, Status> {
         let request = operation.message.clone();
         self.tree(&request.namespace).check_not_deleted(&request.workspace_id)?;
+
         let mut denials = self.denials.iter().copied();
         let denied = denials.find(|index| matches_operation(&self.approvals[*index], operation));
         let open = self.approvals.iter().position(|one| is_open(one) && is_own(one, operation));
         if let Some(index) = denied.or(open) {
             return Ok(index);
         }
+
         self.approvals.push(Approval {
             id: Uuid::new_v4().to_string(),
             state: ApprovalState::Pending.into(),

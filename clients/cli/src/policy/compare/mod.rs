@@ -52,10 +52,12 @@ impl Compare {
         let parse = |text: &str| file::parse_with(text, &files::named_by(&self.file));
         let policy =
             files::read(&self.file, parse).map_err(|why| CommandFailure::new(Exit::Usage, why))?;
+
         let authority = self.connection.open().await?;
         let reads_tree = policy.actions().keys().any(|action| policy.reads_placement(action));
         let workspaces = if reads_tree { authority.workspaces().await? } else { Vec::new() };
         let tree = Tree(workspaces.iter().filter_map(node).collect());
+
         let oldest = Timestamp::now().checked_sub(self.since).unwrap_or_default();
         let mut request = ListApprovalsRequest {
             start_time: Some(times::to_proto(oldest.max(Timestamp::UNIX_EPOCH))),
@@ -94,6 +96,7 @@ impl Compare {
             }
             request.page_token = page.next_page_token;
         };
+
         let has_rows = counts.different + counts.over_budget > 0;
         let mut text = if has_rows { format!("{table}\n") } else { String::new() };
         text += &counts.to_string();
@@ -107,6 +110,7 @@ impl Compare {
                             cannot be parsed here; put the files that it names beside the new one.\n"
                 .to_owned(),
         };
+
         let namespace = match authority.namespace.as_str() {
             "" => "default",
             namespace => namespace,
@@ -119,6 +123,7 @@ impl Compare {
         if let Some(warning) = deleted_until.map(retention_warning) {
             text += &format!("{warning}\n");
         }
+
         text.push_str(
             "Only refusals, budgets, quorums, required groups and self-approval are compared. \
              Roles are not.\n",
@@ -147,6 +152,7 @@ impl Compare {
                  is not recorded.\n",
             );
         }
+
         Ok(paged(&text)?)
     }
 }
@@ -221,6 +227,7 @@ impl<'a> Recorded<'a> {
                 .requirement(&operation, None, &reason, Some(&placement))
                 .map_err(|error| error.to_string())
         });
+
         match required {
             Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) | Err(why) => {
                 NewTreatment::Refused(why)

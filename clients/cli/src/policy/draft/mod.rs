@@ -88,6 +88,7 @@ pub(super) async fn run(arguments: DraftArgs) -> Result<()> {
     } = arguments;
     let options = Options { backend, workspace, self_approval };
     let headers = description::headers(&header).context("--header")?;
+
     let draft = match openapi {
         Some(location) => {
             let document = description::load(&location, headers).await.context("--openapi")?;
@@ -106,6 +107,7 @@ pub(super) async fn run(arguments: DraftArgs) -> Result<()> {
     };
     let Draft { text, warnings, held, allowed } = draft.map_err(Error::msg)?;
     io::stdout().write_all(text.as_bytes()).context("cannot write the draft")?;
+
     for warning in warnings.iter().take(MAX_PRINTED_WARNINGS) {
         eprintln!("warning: {warning}");
     }

@@ -63,6 +63,7 @@ impl Reflection {
         let services = self.services().await?;
         let mut wanted: Vec<_> =
             services.into_iter().map(MessageRequest::FileContainingSymbol).collect();
+
         let mut files = BTreeMap::new();
         let mut bytes = 0;
         while let Some(question) = wanted.pop() {
@@ -72,10 +73,12 @@ impl Reflection {
                 | MessageRequest::FileContainingSymbol(name) => Sentence(name).to_string(),
                 _ => continue,
             };
+
             let answer = self.ask(question).await.map_err(failure)?;
             let Some(MessageResponse::FileDescriptorResponse(answer)) = answer else {
                 bail!("the server has no descriptor for {name}; pass a descriptor set instead");
             };
+
             for encoded in answer.file_descriptor_proto {
                 bytes += encoded.len();
                 ensure!(bytes <= MAX_INPUT_BYTES, "the server sent too many descriptors");

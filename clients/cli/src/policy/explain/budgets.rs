@@ -38,6 +38,7 @@ pub(super) fn explain(
     if !terms.charges.is_empty() {
         lines += "\nassuming the budget is unused";
     }
+
     let (outcome, text) = if has_room {
         (Outcome::Allow, format!("allow: {what}, within a budget{lines}"))
     } else {

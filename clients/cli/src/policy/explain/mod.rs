@@ -121,9 +121,11 @@ fn explain(arguments: ExplainArgs) -> Result<Explanation> {
     let file = arguments.policy.or_else(|| config.as_ref()?.policy.clone());
     let file = file.context("the configuration does not set policy.file: pass --policy")?;
     let policy = files::read(&file, |text| file::parse_with(text, &files::named_by(&file)))?;
+
     if let Some(operation) = arguments.operation.input()? {
         return operation.explain(&policy, &arguments.tags);
     }
+
     let body = match arguments.body.strip_prefix('@') {
         Some(file) => std::fs::read(file).with_context(|| format!("cannot read {file}"))?,
         None => arguments.body.into_bytes(),

@@ -96,6 +96,7 @@ fn explain(
     let what = format!("{action} in {}", Sentence(workspace_id.as_str()));
     // Whether there is a reason does not matter here.
     let reason = Text::parse("any").unwrap_or_else(|_| Text::empty());
+
     let mut explanation = match policy.requirement(operation, None, &reason, Some(placement)) {
         Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) => {
             let text = format!("refuse: {what}, because the policy refuses it: {}", Sentence(&why));
@@ -125,6 +126,7 @@ fn explain(
             return Explanation::new(Outcome::Invalid, text);
         }
     };
+
     let text = &mut explanation.text;
     if path.len() == 1 && placement.tags.is_empty() && policy.reads_placement(action) {
         text.push_str("\nassuming the workspace has no ancestors or tags: see --below and --tags");
@@ -152,6 +154,7 @@ pub(super) fn case_explanation(
     else {
         return String::new();
     };
+
     let mut text = String::new();
     let mut has_budget = false;
     let proxied = gated.map(GatedRequest::proxied);
@@ -204,6 +207,7 @@ pub(super) fn case_explanation(
             (CaseMatch::Unknown, _) => break,
         }
     }
+
     if has_budget {
         return format!("{text}\nover the budget, the action's own rule applies");
     }

@@ -58,6 +58,7 @@ impl RequestInput {
             body,
             ..HttpRequest::default()
         };
+
         if policy.backends().is_empty() {
             let why = "the policy has no routes or tools, so proxy checks are disabled";
             return Ok(Explanation::unlisted(Outcome::Refuse, format!("refuse: {why}")));
@@ -71,6 +72,7 @@ impl RequestInput {
         };
         let backend =
             policy.backends().get(Some(name)).map_err(|why| anyhow!("{why}: {advice}"))?;
+
         // Only the server can read the key, and each hidden value looks the same without it.
         // A policy without a configuration is explained as if there were one.
         let has_key = config.is_none_or(|config| config.proxy.redaction_key_file.is_some());
@@ -78,6 +80,7 @@ impl RequestInput {
         let defaults = Config::default();
         let config = config.unwrap_or(&defaults);
         let decision = backend.decide(&request, &config.proxy.settings(redaction_key)).decision;
+
         let mut explanation = describe(policy, &decision.to_treatment(), tags)?;
         if decision.is_waived() {
             explanation.outcome = Outcome::Pass;
@@ -121,6 +124,7 @@ fn describe_gated(policy: &Policy, gated: &GatedRequest, tags: &[Tag]) -> Result
         Placement { path: vec![workspace_id.clone()], tags: tags.iter().cloned().collect() };
     let case_explanation = operation::amounts(policy, &operation)
         + &operation::case_explanation(policy, &operation, &placement, Some(gated));
+
     let mut explanation = match policy.requirement(
         &operation,
         Some(&gated.proxied()),
@@ -143,6 +147,7 @@ fn describe_gated(policy: &Policy, gated: &GatedRequest, tags: &[Tag]) -> Result
             return Ok(Explanation::new(Outcome::Invalid, refused(400, &error.to_string())));
         }
     };
+
     let context: Value = serde_json::from_str(context.as_str()).unwrap_or_default();
     let text = &mut explanation.text;
     // Writing to a string cannot fail.

@@ -52,6 +52,7 @@ impl Example {
         let request = (self.method.is_some(), "method");
         let hold = (self.expect == Outcome::Hold, "expect = \"hold\"");
         let allow = (self.expect == Outcome::Allow, "expect = \"allow\"");
+
         let mut errors = Vec::new();
         for (key, is_set, (applies, condition)) in [
             ("workspace", self.workspace.is_some(), operation),
@@ -72,6 +73,7 @@ impl Example {
                 errors.push(format!("{key} applies only to a test with {condition}"));
             }
         }
+
         if self.approvals_required == Some(0) {
             errors.push("approvals_required must be at least 1".to_owned());
         }

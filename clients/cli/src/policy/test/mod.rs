@@ -68,6 +68,7 @@ fn run_file(
     if tests.is_empty() {
         errors.add(&(0..0), "there are no tests: add a [[tests]] table");
     }
+
     let mut names = BTreeSet::new();
     let mut results = Vec::new();
     for example in &tests {
@@ -82,11 +83,13 @@ fn run_file(
             }
             continue;
         }
+
         match example.explain(policy, config, path) {
             Ok(actual) => results.push(failure_report(example, &actual)),
             Err(error) => errors.add(&example.name.span(), format!("{error:#}")),
         }
     }
+
     errors.finish()?;
     Ok(results)
 }
