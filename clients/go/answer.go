@@ -15,6 +15,7 @@ func validateResponse(request *pb.RequireApprovalRequest, hash string, response 
 	if !matchesOperation(request, hash, approval) {
 		return nil, &InvalidResponse{"its approval is for another operation"}
 	}
+
 	switch outcome {
 	case pb.Outcome_OUTCOME_PENDING:
 		return nil, &Pending{approval, response.GetUrl(), response.GetBlockedReason()}

@@ -84,6 +84,7 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 	if err != nil || at.Hostname() == "" || strings.Trim(at.Path, "/") != "" || at.Scheme != "https" && at.Scheme != "http" {
 		return nil, fmt.Errorf("%s: must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine", endpoint)
 	}
+
 	host, port := at.Hostname(), at.Port()
 	transport := insecure.NewCredentials()
 	switch {
@@ -97,6 +98,7 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 	default:
 		port = cmp.Or(port, "80")
 	}
+
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(transport),
 		// The DNS resolver would wait for a TXT record, and some networks never answer that query.
@@ -111,6 +113,7 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 			MinConnectTimeout: 2 * time.Second,
 		}),
 	}
+
 	if at.Scheme == "http" {
 		// A proxy from HTTPS_PROXY could read the token.
 		options = append(options, grpc.WithNoProxy())
@@ -123,6 +126,7 @@ func (c *Config) connect(endpoint string, secure credentials.TransportCredential
 		}
 		host = "127.0.0.1"
 	}
+
 	return grpc.NewClient(net.JoinHostPort(host, port), slices.Concat(c.DialOptions, options)...)
 }
 

@@ -119,6 +119,7 @@ func (g *Gate) Require(ctx context.Context, operation Operation, options ...Requ
 	} else if request.ApprovalId == "" {
 		return nil, invalidOperation("WithIdempotencyKey needs WithApprovalID")
 	}
+
 	message := func(wait time.Duration) proto.Message {
 		request.Wait = nil
 		if wait > 0 {
@@ -137,6 +138,7 @@ func (g *Gate) Require(ctx context.Context, operation Operation, options ...Requ
 		case <-ctx.Done():
 		}
 	}
+
 	approval, err := validateResponse(request, hash, response)
 	if err != nil {
 		return nil, err

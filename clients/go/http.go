@@ -52,6 +52,7 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 			if isGinWriter(w) {
 				panic("approvals.Middleware cannot abort gin's handlers: call Gate.Require in the handler, and pass its error to approvals.WriteError")
 			}
+
 			resolved, err := operation(r)
 			if errors.Is(err, ErrUngated) {
 				next.ServeHTTP(w, r)
@@ -64,11 +65,13 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 				WriteError(w, invalidOperation("%v", err))
 				return
 			}
+
 			permit, err := gate.Require(r.Context(), resolved)
 			if err != nil {
 				WriteError(w, err)
 				return
 			}
+
 			ctx := context.WithValue(context.WithoutCancel(r.Context()), permitKey{}, permit)
 			recorder := &recorder{ResponseWriter: w}
 			result := Unknown // after a panic
@@ -80,6 +83,7 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 					permit.tryReport(ctx, result)
 				}()
 			}()
+
 			isRPC := hasResultInTrailers(r) // before the handler can change the headers
 			next.ServeHTTP(recorder, r.WithContext(ctx))
 			if !isRPC {
@@ -199,6 +203,7 @@ func WriteError(w http.ResponseWriter, err error) {
 	errorFields := func(status, code, message string) map[string]string {
 		return map[string]string{"status": status, "code": code, "message": message}
 	}
+
 	var pending *Pending
 	var denied *Denied
 	var invalid *InvalidOperation
@@ -233,6 +238,7 @@ func WriteError(w http.ResponseWriter, err error) {
 		message := "the approval authority is unavailable"
 		code, body = http.StatusServiceUnavailable, errorFields("unavailable", "UNAVAILABLE", message)
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	json.NewEncoder(w).Encode(body)

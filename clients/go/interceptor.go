@@ -30,10 +30,12 @@ func UnaryServerInterceptor(
 		if err != nil {
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
+
 		permit, err := gate.Require(ctx, resolved)
 		if err != nil {
 			return nil, statusOf(err)
 		}
+
 		// The handler finishes even if the client disconnects.
 		ctx = context.WithValue(context.WithoutCancel(ctx), permitKey{}, permit)
 		var response any

@@ -46,6 +46,7 @@ func requestFor(operation Operation) (*pb.RequireApprovalRequest, string, error)
 	case Nobody:
 		request.OnBehalfOf = ""
 	}
+
 	canonical, err := Canonical(operation.Context)
 	if err == nil {
 		err = protojson.Unmarshal([]byte(canonical), request.Context)

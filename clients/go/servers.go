@@ -53,12 +53,14 @@ func newServers(config Config) (*servers, error) {
 	if err := config.check(); err != nil {
 		return nil, err
 	}
+
 	config.Endpoints = slices.Clone(config.Endpoints)
 	config.DialOptions = slices.Clone(config.DialOptions)
 	if !config.KeepOrder {
 		endpoints := config.Endpoints
 		rand.Shuffle(len(endpoints), func(i, j int) { endpoints[i], endpoints[j] = endpoints[j], endpoints[i] })
 	}
+
 	tls, err := newReloadingTLS(config)
 	if err != nil {
 		return nil, err
@@ -74,6 +76,7 @@ func newServers(config Config) (*servers, error) {
 		}
 		s.config.Token = token
 	}
+
 	for index := range max(len(config.Endpoints), minConnections) {
 		connection, err := config.connect(config.Endpoints[index%len(config.Endpoints)], tls)
 		if err != nil {
@@ -130,6 +133,7 @@ func (s *servers) call(
 	if err := checkEncoding(message(wait)); err != nil {
 		return err
 	}
+
 	lifetime := s.lifetime
 	if method == pb.ApprovalService_ReportResult_FullMethodName {
 		s.reports.add(1)
@@ -143,6 +147,7 @@ func (s *servers) call(
 	defer unbind()
 	ctx, cancel := context.WithTimeout(ctx, s.config.Deadline)
 	defer cancel()
+
 	waitEnd := time.Now().Add(wait)
 	end, _ := ctx.Deadline()
 	connection := int(s.preferred.Load())
@@ -156,6 +161,7 @@ func (s *servers) call(
 			outage.cause = err
 			return outage
 		}
+
 		waitLeft, left := max(time.Until(waitEnd), 0), max(time.Until(end), 0)
 		// Half of the remaining time, so that a server that never answers leaves time for the next one,
 		// but enough for the whole wait.
@@ -169,6 +175,7 @@ func (s *servers) call(
 			s.preferred.Store(int64(connection))
 			return nil
 		}
+
 		details := detailsOf(err)
 		if details.code == codes.Internal && reached.Addr == nil {
 			// gRPC refused to send the call, for example because the context's metadata is invalid.
@@ -181,6 +188,7 @@ func (s *servers) call(
 				continue
 			}
 		}
+
 		isOutcomeUnknown := outage != nil && outage.Reason == "OUTCOME_UNKNOWN"
 		if details.code == codes.Unauthenticated {
 			if isOutcomeUnknown {
@@ -198,12 +206,14 @@ func (s *servers) call(
 			}
 			return &Refused{details.reason, details.state, details.message}
 		}
+
 		// If the deadline has cut this attempt short, a load balancer's earlier answer says more.
 		isCutShort := outage != nil && outage.Reason == "" && details.reason == "" && time.Until(end) <= 0
 		// A later error describes only its own attempt.
 		if !isOutcomeUnknown && !isCutShort {
 			outage = &Unavailable{Reason: details.reason, message: details.message}
 		}
+
 		// An error with a reason is the authority's own, so the connection works.
 		if details.reason == "" || len(s.config.Endpoints) > 1 {
 			connection = (connection + 1) % len(s.connections)

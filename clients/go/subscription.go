@@ -99,6 +99,7 @@ func (s *Subscription) Next(ctx context.Context) (*pb.WatchApprovalsResponse, er
 			}
 			continue
 		}
+
 		s.hasReceived = true
 		s.unauthenticatedSince = time.Time{}
 		if response.GetMessage() == nil {
@@ -143,10 +144,12 @@ func (s *Subscription) open(ctx context.Context) error {
 	if err := checkEncoding(s.request); err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
+
 	defer context.AfterFunc(ctx, cancel)()
 	if !sleep(streamCtx, time.Until(s.notBefore)) {
 		return streamCtx.Err()
 	}
+
 	token, err := s.token(ctx)
 	if err != nil {
 		return status.Error(codes.Unauthenticated, err.Error())
@@ -157,6 +160,7 @@ func (s *Subscription) open(ctx context.Context) error {
 		return err
 	}
 	context.AfterFunc(streamCtx, func() { connection.Close() })
+
 	s.attempts++
 	if s.request.GetStart() == pb.WatchStart_WATCH_START_PENDING {
 		s.SnapshotCount++

@@ -30,6 +30,7 @@ func toJSON(value reflect.Value) (any, error) {
 	if !value.IsValid() {
 		return nil, nil
 	}
+
 	switch special := value.Interface().(type) {
 	case time.Time:
 		// RFC 3339 has no seconds in an offset, but some historical time zones do.
@@ -50,6 +51,7 @@ func toJSON(value reflect.Value) (any, error) {
 			return special.String(), nil
 		}
 	}
+
 	switch kind := value.Kind(); {
 	case implements[proto.Message](value.Type()):
 		return nil, fmt.Errorf("contains the protobuf message %s, so marshal it with protojson and EmitUnpopulated, and unmarshal that into a map", value.Type())
@@ -172,6 +174,7 @@ func addStructFields(fields map[string]any, value reflect.Value, depth int) erro
 	if depth > maxContextDepth {
 		return errTooDeep
 	}
+
 	for i := range value.NumField() {
 		field := value.Type().Field(i)
 		tag := field.Tag.Get("json")
@@ -183,6 +186,7 @@ func addStructFields(fields map[string]any, value reflect.Value, depth int) erro
 			}
 			continue
 		}
+
 		if !field.IsExported() || tag == "-" {
 			return fmt.Errorf("contains a %s, whose field %s is unexported or skipped", value.Type(), field.Name)
 		}

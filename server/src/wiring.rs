@@ -82,6 +82,7 @@ fn add_proxy_checks(server: &mut Server, counts: TrafficCounts, proxy: Proxy) {
     let traffic = Traffic::new(counts);
     let reports = ReportService::new(server.approvals(), traffic.clone());
     let checks = Arc::new(AuthorizationService::new(server.approvals(), traffic.clone(), proxy));
+
     server.add_service(
         ReportServiceServer::new(reports).max_decoding_message_size(MAX_REQUEST_BYTES),
     );
@@ -97,6 +98,7 @@ fn add_proxy_checks(server: &mut Server, counts: TrafficCounts, proxy: Proxy) {
             .max_decoding_message_size(MAX_REQUEST_BYTES),
     );
     server.set_check_handler(forward_auth::handler(checks));
+
     server.add_background_task(traffic.clone().run());
     server.add_shutdown_task(async move {
         // The counts are not worth a slow shutdown if the database is unavailable.

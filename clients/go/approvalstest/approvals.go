@@ -31,6 +31,7 @@ func (s *service) RequireApproval(_ context.Context, request *pb.RequireApproval
 	if err != nil {
 		return nil, err
 	}
+
 	earlier, replayed := s.keys[request.IdempotencyKey]
 	response := &pb.RequireApprovalResponse{Approval: approval, Replayed: replayed}
 	switch {
@@ -69,6 +70,7 @@ func (s *service) ListApprovals(_ context.Context, request *pb.ListApprovalsRequ
 	if request.Person != "" || request.StartTime != nil || request.EndTime != nil {
 		return nil, status.Error(codes.Unimplemented, "the fake gate does not support filters by person or time")
 	}
+
 	var listed []*pb.Approval
 	for _, approval := range s.approvals {
 		if approval.Id == cmp.Or(request.PageToken, request.BeforeId) {
@@ -86,6 +88,7 @@ func (s *service) ListApprovals(_ context.Context, request *pb.ListApprovalsRequ
 			listed = append(listed, s.forReader(approval))
 		}
 	}
+
 	slices.Reverse(listed)
 	page, token := firstPage(listed, request.PageSize)
 	return &pb.ListApprovalsResponse{Approvals: page, NextPageToken: token}, nil
@@ -116,6 +119,7 @@ func (s *service) Decide(_ context.Context, request *pb.DecideRequest) (*pb.Deci
 	default:
 		return nil, invalid("a verdict must approve without allow_retry, or deny with a reason")
 	}
+
 	approval, err := s.find(request.Namespace, request.ApprovalId)
 	if err != nil {
 		return nil, err
@@ -123,6 +127,7 @@ func (s *service) Decide(_ context.Context, request *pb.DecideRequest) (*pb.Deci
 	if request.RequestHash != "" && request.RequestHash != approval.RequestHash {
 		return nil, refusal(codes.Aborted, "HASH_MISMATCH")
 	}
+
 	if approval.State == pending {
 		setState(approval, state)
 		approval.Verdicts = []*pb.Verdict{{Decision: request.Decision, Reason: request.Reason}}
@@ -197,6 +202,7 @@ func (s *service) approvalFor(request operation, id string) (*pb.Approval, error
 		Context: request.GetContext(), RequestHash: hash, OnBehalfOf: request.GetOnBehalfOf(), Reason: request.GetReason(),
 		Title: defaultTitle(request), DisplayHints: &pb.DisplayHints{MissingApprovers: 1},
 	}
+
 	if id != "" {
 		return s.named(requested, id)
 	}
@@ -213,6 +219,7 @@ func (s *service) approvalFor(request operation, id string) (*pb.Approval, error
 			return approval, nil
 		}
 	}
+
 	s.approvals = append(s.approvals, requested)
 	return requested, nil
 }

@@ -206,6 +206,7 @@ export async function prepareResume(
       if (!call.providerExecuted) others.push({ call });
       continue;
     }
+
     const { approvalId } = request;
     // The reasons of other tools can quote the model. If calls share an id, an answer could be for
     // any of them.
@@ -219,6 +220,7 @@ export async function prepareResume(
     }
     if (pause?.approval && answer?.approved !== false) isPending ||= await waitsForApprovers(gate, pause);
   }
+
   const hasEnded = !waiting.some((call) => requests.some(({ toolCallId }) => toolCallId === call.toolCallId));
   // An old call must not keep the app from resuming a newer one.
   if (hasEnded && others.length === 0) await checkDroppedPauses(gate, operations, messages);

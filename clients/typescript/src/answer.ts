@@ -20,6 +20,7 @@ export function validateResponse(
     throw invalid("it has no approval");
   }
   checkOperation({ request, hash }, approval);
+
   switch (outcome) {
     case Outcome.PENDING:
       throw new Pending(approval, response.url, response.blockedReason);

@@ -120,6 +120,7 @@ export class InvalidResponse extends CallError {
 export function messageForModel(held: ApprovalError): string {
   const state = held instanceof Closed ? held.state : "";
   const reason = held instanceof Refused ? held.reason : "";
+
   if (state === "CONSUMED" || reason === "STOPPED_AFTER_USE" || reason === "REFUSED_AFTER_USE") {
     return "This call was already allowed, so it was not executed again. Check whether the first attempt took effect.";
   }
@@ -132,6 +133,7 @@ export function messageForModel(held: ApprovalError): string {
   if (reason === "REFUSED_BY_POLICY") {
     return `Not executed: ${held.message}. Do not repeat the call or work around it.`;
   }
+
   if (held instanceof Pending && held.blockedReason) {
     return `Not executed: ${held.message}, but it cannot be approved: ${held.blockedReason}. Tell the user.`;
   }

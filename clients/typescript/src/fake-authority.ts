@@ -163,14 +163,17 @@ export class FakeAuthority {
     const hash = requestHash(workspaceId, action, context);
     const same = this.#approvalsIn(namespace).filter((one) => one.requestHash === hash);
     const own = same.filter((one) => one.onBehalfOf === onBehalfOf);
+
     if (approvalId) {
       const named = this.#find({ namespace, approvalId });
       if (!own.includes(named)) throw refusal("OPERATION_MISMATCH");
       return same.find(({ id }) => id === named.cancellation?.denialId) ?? named;
     }
+
     if (this.#tree(namespace).get(workspaceId)?.isDeleted) throw refusal("WORKSPACE_DELETED");
     const existing = same.find((one) => this.#denials.includes(one)) ?? own.find(isOpen);
     if (existing) return existing;
+
     const operation = { namespace, workspaceId, action, context, onBehalfOf, reason, requestHash: hash };
     const approval = create(proto.ApprovalSchema, {
       ...operation,

@@ -87,16 +87,19 @@ export function responseFor(held: ApprovalError): { status: number; headers: Rec
     const body = { status: "pending_approval", approval_id: id, action, reason, ...details };
     return { status: 202, headers: {}, body };
   }
+
   if (held instanceof Denied) {
     const { id, action } = held.approval;
     // Rounded up, because a client that returns too early is refused again.
     const headers = { "retry-after": String(Math.ceil(held.retryAfter)) };
     return { status: 403, headers, body: { status: "denied", approval_id: id, action, reason: held.reason } };
   }
+
   if (held instanceof InvalidOperation) {
     const body = { status: "invalid", code: held.reason || "FIELD_INVALID", message: held.message };
     return { status: 400, headers: {}, body };
   }
+
   process.emitWarning(`an operation is held: ${held.message}`);
   // The message stays in the log, because it can contain a stop's reason.
   if (held instanceof Refused) {

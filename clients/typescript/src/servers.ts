@@ -161,6 +161,7 @@ export class Servers {
     let unknownOutcome: Unavailable | undefined;
     let foreignError: Unavailable | undefined;
     let hasRenewedToken = false;
+
     const throwIfCancelled = () => {
       if (!signal.aborted) return;
       const isClosed = closed.some(({ aborted }) => aborted);
@@ -173,9 +174,11 @@ export class Servers {
           throw unknownOutcome ?? new Unavailable("the token function failed", "", { cause });
         },
       );
+
     for (let failures = 1; ; ) {
       throwIfCancelled();
       const headers = await currentHeaders();
+
       const now = performance.now();
       const waitLeft = Math.max(started + wait - now, 0);
       const left = Math.max(end - now, 0);
@@ -183,6 +186,7 @@ export class Servers {
       // one, but enough for the whole wait.
       const wanted = Math.max(waitLeft + (left - waitLeft) / 2, waitLeft / MAX_WAIT_SHARE, MIN_ATTEMPT_TIMEOUT_MS);
       const timeoutMs = Math.ceil(Math.min(wanted, left));
+
       let error: ConnectError;
       try {
         const options = { headers, timeoutMs, signal };
@@ -196,11 +200,13 @@ export class Servers {
         if (!(cause instanceof ConnectError)) throw unknownOutcome ?? cause;
         error = cause;
       }
+
       if (error.code === Code.Unauthenticated && !hasRenewedToken) {
         // Only once, because a function may sign a new token every time.
         hasRenewedToken = true;
         if ((await currentHeaders()).authorization !== headers.authorization) continue;
       }
+
       const { reason, state, retryAfter, isTemporary } = errorDetails(error);
       const options = { cause: error };
       if (error.code === Code.Unauthenticated) {
@@ -218,6 +224,7 @@ export class Servers {
         // Errors about an approval include its state.
         throw state ? new Closed(message, reason, state, options) : new Refused(message, reason, options);
       }
+
       let outage = new Unavailable(`the authority is unavailable: ${error.rawMessage}`, reason, options);
       // The deadline has cut this attempt short, so the previous one says more. Timers can fire a
       // millisecond early.
@@ -225,6 +232,7 @@ export class Servers {
       foreignError = reason ? undefined : outage;
       // A later error describes only its own attempt.
       if (reason === "OUTCOME_UNKNOWN") unknownOutcome = outage;
+
       // An error with a reason is the authority's own, so the connection works.
       if (!reason || this.#urls.length > 1) index = (index + 1) % this.#connections.length;
       // Another server may be able to answer.

@@ -124,6 +124,7 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
             retries.received();
             // An unknown kind of message. The next message moves the cursor past it.
             if (message.case === undefined) continue;
+
             if (cursor !== "") {
               this.#request.afterCursor = cursor;
               this.#request.start = WatchStart.UNSPECIFIED;
@@ -133,6 +134,7 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
         } catch (cause) {
           error = ConnectError.from(cause);
         }
+
         if (!signal.aborted) await pause(retries.delayAfter(error), signal);
       }
     } finally {
@@ -151,11 +153,13 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
       clearTimeout(idleTimer);
       close();
     });
+
     try {
       const token = await abortable(credential(this.#token), signal).catch((cause: unknown) => {
         throw new ConnectError("the token function failed", Code.Unauthenticated, undefined, undefined, cause);
       });
       const headers = { ...token, ...namespaceHeader(this.#request) };
+
       if (this.#request.start === WatchStart.PENDING) this.snapshotCount++;
       for await (const response of approvals.watchApprovals(this.#request, { headers, signal })) {
         signal.throwIfAborted();

@@ -200,6 +200,7 @@ impl Audit {
             event.texts().map(|texts| texts.hash()),
             *leaf_hash,
         );
+
         self.counts.erased += u64::from(event.private_hash.is_some());
         // Otherwise an erasure could take the requester out of an active stop.
         if event.private_hash.is_some() && leaf.budget_use.is_none() {
@@ -207,6 +208,7 @@ impl Audit {
                 format!("{} was erased, but its namespace was not", name())
             });
         }
+
         self.verdicts.check_use(*revision, leaf);
         self.tables.add_event(*revision, leaf);
     }
@@ -251,6 +253,7 @@ impl Audit {
         if let Some(seen) = self.seen.get_mut(index as usize) {
             *seen = true;
         }
+
         let hash = if leaf_hash.is_some() { hash } else { Some(tree::leaf_hash(b"")) };
         let in_tree = self.log.tree.retained_leaves.get(index as usize).copied();
         let is_same = |stored: Option<Hash>| stored.is_none() || stored == hash;
@@ -258,6 +261,7 @@ impl Audit {
             return self
                 .record_error(revision, || format!("{} was altered, or its approval was", name()));
         }
+
         match (in_tree, leaf_hash) {
             (None, _) if event_time < self.log.time - MAX_DELAY_MICROS => self.counts.late += 1,
             (None, _) => self.counts.unsigned += 1,
@@ -389,6 +393,7 @@ impl Audit {
             let revision = self.log.floor + 1 + missing as u64;
             self.record_error(revision, || format!("revision {revision} is missing"));
         }
+
         let signed = self.log.floor + self.log.tree.retained_leaves.len() as u64;
         let newest = self.log.newest;
         self.counts.deleted = self.log.floor;
@@ -397,6 +402,7 @@ impl Audit {
                 format!("a revision between {signed} and {newest} is missing")
             });
         }
+
         if let Err(why) = self.tables.finish() {
             self.record_error(AFTER_EVENTS, || why);
         }
@@ -405,6 +411,7 @@ impl Audit {
         {
             return Err(mismatch.clone());
         }
+
         // One malformed event must not hide which verdicts were forged.
         self.verdicts.finish(self.first_error.map(|(_, why)| why))?;
         Ok(self.counts)
@@ -430,6 +437,7 @@ fn difference(
             }
         )+};
     }
+
     // Destructure exhaustively, so that adding a field causes a compile error here.
     let ApprovalStatus {
         state,
@@ -445,6 +453,7 @@ fn difference(
         escalate_time: _,
         stale_time,
     } = &approval.status;
+
     let StoredEvent { leaf, private, .. } = events.last()?;
     let consumption = consumption.as_ref();
     let closing = closing.as_deref();
@@ -456,6 +465,7 @@ fn difference(
     let added = of_kind(EventKind::ReasonAdded).filter_map(|event| event.private.note.as_deref());
     let reasons: Vec<&str> = approval.additional_reasons.iter().map(Text::as_str).collect();
     let escalated_to = escalated_to.as_ref().map(WorkspaceId::as_str);
+
     compare! {
         state: *state, leaf.state;
         version: *version, leaf.version;

@@ -88,6 +88,7 @@ pub fn texts(
     else {
         return None;
     };
+
     let private = ChangePrivate {
         salt: salt.map(Hex),
         actor,
@@ -105,6 +106,7 @@ pub fn texts(
             (Some(text), hash)
         }
     };
+
     let leaf = ChangeLeaf {
         format: *format,
         r#type,

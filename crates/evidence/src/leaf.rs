@@ -182,6 +182,7 @@ impl Private<'_> {
             verdicts,
             request,
         } = self;
+
         let names = [actor, consumed_by].into_iter().flatten();
         salt.is_none()
             && actor_alias.is_none()

@@ -144,6 +144,7 @@ pub fn verify<'a>(note: &'a str, keys: &[PublicKey]) -> Result<&'a str, VerifyEr
     let malformed = || VerifyError::Altered("a checkpoint is malformed".to_owned());
     let (before, signatures) = note.rsplit_once("\n\n").ok_or_else(malformed)?;
     let text = &note[..=before.len()];
+
     let mut is_signed = false;
     for line in signatures.strip_suffix('\n').ok_or_else(malformed)?.split('\n') {
         let (name, signature) =
@@ -158,6 +159,7 @@ pub fn verify<'a>(note: &'a str, keys: &[PublicKey]) -> Result<&'a str, VerifyEr
             is_signed = true;
         }
     }
+
     if is_signed {
         return Ok(text);
     }

@@ -95,6 +95,7 @@ impl Receipt {
         if receipt.format != FORMAT {
             return Err(VerifyError::CannotVerify(format!("the receipt's format is not {FORMAT}")));
         }
+
         if let [entry] = receipt.events.as_slice()
             && entry.header().is_ok_and(|header| header.r#type == BudgetUseEvent::TYPE_NAME)
         {
@@ -107,6 +108,7 @@ impl Receipt {
                 budget_use,
             });
         }
+
         let mut checkpoint: Option<Checkpoint> = None;
         let mut replay = Replay::default();
         let mut events = Vec::new();
@@ -120,6 +122,7 @@ impl Receipt {
             replay.add(index, &leaf).map_err(VerifyError::Altered)?;
             events.push((leaf, private));
         }
+
         let checkpoint = checkpoint
             .ok_or_else(|| VerifyError::CannotVerify("the receipt has no events".to_owned()))?;
         let signatures = check_signatures(&checkpoint, &events, passkeys)?;
@@ -139,6 +142,7 @@ fn check_signatures(
             return Err(VerifyError::Altered("a later event has a request of its own".to_owned()));
         }
     }
+
     let subject = events.first().and_then(|(leaf, private)| {
         let terms = leaf.request.as_ref()?;
         let request = private.as_ref()?.request.as_ref()?;
@@ -151,6 +155,7 @@ fn check_signatures(
             deny_cooldown_ms: terms.deny_cooldown_ms,
         })
     });
+
     let mut verdicts = Verdicts::new(subject, passkeys);
     let mut signatures = Vec::new();
     for (leaf, private) in events {
@@ -193,6 +198,7 @@ impl ReceiptEvent {
         let proof = InclusionProof::parse(&self.proof)
             .ok_or_else(|| VerifyError::Altered("a proof is malformed".to_owned()))?;
         let checkpoint = proof.verify(leaf_hash(self.leaf.as_bytes()), keys)?;
+
         let unreadable = |why| {
             VerifyError::CannotVerify(format!(
                 "an event has a newer format, so use a newer version: {why}"
@@ -200,6 +206,7 @@ impl ReceiptEvent {
         };
         let leaf = serde_json::from_str(&self.leaf).map_err(unreadable)?;
         let header = self.header().map_err(unreadable)?;
+
         let private = match &self.private {
             Some(text) if *Sha256::digest(text) != header.private.0 => {
                 let event = header.r#type;

@@ -81,6 +81,7 @@ fn sentence(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
         None if leaf.r#type == EventKind::Escalated => "the authority".to_owned(),
         None => MISSING_NAME.to_owned(),
     };
+
     let asked = private.and_then(|private| private.request.as_ref());
     let text = match (leaf.r#type, &leaf.request) {
         (EventKind::Requested, Some(terms)) => {
@@ -118,6 +119,7 @@ fn sentence(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
         },
         (kind, _) => format!("{who} {}", kind.description()),
     };
+
     let reason = verdict(leaf, private).map(|verdict| &verdict.reason);
     let reason = reason.or(asked.map(|asked| &asked.reason));
     match reason.or(private.and_then(|private| private.note.as_ref())) {
@@ -157,6 +159,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         batch_id: _,
         private: _,
     } = leaf;
+
     let mut lines = Vec::new();
     if let Some(Private {
         actor_alias,
@@ -176,6 +179,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         lines.extend(passkeys.iter().map(|id| format!("passkey: {id}")));
     }
     lines.extend(verdict(leaf, private).into_iter().flat_map(verdict_details));
+
     if *kind == EventKind::Requested {
         lines.extend(
             stale_time.map(|since| {
@@ -186,6 +190,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         lines.push(format!("expires undecided at {}", time(*expire_time)));
         lines.push(format!("approval id: {approval_id}"));
     }
+
     if *kind == EventKind::Approved {
         let verdicts = private.iter().flat_map(|private| &private.verdicts);
         if verdicts.clone().count() > 1 {
@@ -194,6 +199,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         }
         lines.push(format!("valid until {}", time(*expire_time)));
     }
+
     if *kind == EventKind::Denied {
         lines.extend(cooldown_end.map(|end| {
             if end > leaf.event_time {
@@ -203,6 +209,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
             }
         }));
     }
+
     lines
 }
 
@@ -266,10 +273,12 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
         action: _,
         create_time: _,
     } = terms;
+
     let ttl = duration(*approved_ttl_ms);
     let cooldown = duration(*deny_cooldown_ms);
     let steps: Vec<String> = escalate_after_ms.iter().copied().map(duration).collect();
     let tags: Vec<&str> = tags.iter().map(|tag| tag.as_str()).collect();
+
     let lines = [
         first_request_time.map(|first| format!("first requested at {}", time(first))),
         Some(format!("approvers needed: {}", describe_quorum(approvals_required, approvers_from))),

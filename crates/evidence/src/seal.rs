@@ -40,6 +40,7 @@ impl Seal {
     ) -> Result<Vec<Self>, SealError> {
         let mut salts = vec![[0; 32]; entries.len()];
         aws_lc_rs::rand::fill(salts.as_flattened_mut()).map_err(|_| SealError::NoRandomness)?;
+
         let seal = |(entry, salt): (&NewEntry, Salt)| {
             let plain = || PlainLeaf::of(entry, batch_id);
             let texts = match entry {

@@ -143,6 +143,7 @@ impl ReplayedTables {
         let operation = &approval.request.operation;
         let status = &approval.status;
         let id = approval.id();
+
         if let (Some(deny_time), Some(cooldown_end)) = (status.decide_time, status.cooldown_end) {
             let kind = if approval.is_change_requested() {
                 "CHANGE_REQUESTED"
@@ -162,6 +163,7 @@ impl ReplayedTables {
             };
             self.denials.insert(id, (row, *operation.request_hash.as_bytes() == [0; 32]));
         }
+
         if approval.state().is_open() {
             let person = operation.on_behalf_of.as_ref().map(OnBehalfOf::as_str);
             self.open.push(OpenApproval {
@@ -179,6 +181,7 @@ impl ReplayedTables {
         let workspace_id = event.workspace_id.to_owned();
         let actor = event.actor.unwrap_or_default().to_owned();
         let requester = event.requester.map(str::to_owned);
+
         if let Some(used) = &event.budget_use {
             let row = UseRow {
                 revision,
@@ -289,6 +292,7 @@ impl ReplayedTables {
             && row.workspace_id == EVERYWHERE
             && row.requester.is_none()
             && row.resume_time.is_none();
+
         let resumed = self.resumed.remove(&row.id);
         let (revision, mut replayed) = match self.stops.remove(&row.id) {
             Some((revision, started)) => (revision, started),
@@ -305,6 +309,7 @@ impl ReplayedTables {
         // No event says when the sweep is done, but it cannot be done while it has work left.
         replayed.is_swept = row.is_swept;
         compare(row, &replayed)?;
+
         match self.open.iter().find(|open| row.is_swept && open.is_ended_by(row, revision)) {
             Some(OpenApproval { id, .. }) => {
                 Err(format!("was altered: its is_swept is true, and approval {id} is still open"))
@@ -346,6 +351,7 @@ impl ReplayedTables {
         };
         let total_amount = decimal(&totals.total_amount)?;
         let stored_calls = totals.total_calls;
+
         let previous = self.previous_use.as_ref().filter(|(previous, _)| {
             previous.budget == row.budget && previous.principal == row.principal
         });
@@ -355,6 +361,7 @@ impl ReplayedTables {
             // The gate reads only differences, so any starting point has the same effect.
             None => return Ok(()),
         };
+
         let totals = |amount: BigDecimal, total_calls| Totals {
             total_amount: amount.normalized().to_plain_string(),
             total_calls,

@@ -101,6 +101,7 @@ pub fn texts(
     else {
         return None;
     };
+
     let private = UsePrivate {
         salt: salt.map(Hex),
         on_behalf_of: requester.map(Cow::Borrowed),
@@ -117,6 +118,7 @@ pub fn texts(
             (Some(text), hash)
         }
     };
+
     let leaf = UseLeaf {
         format: *format,
         r#type: BudgetUseEvent::TYPE_NAME.into(),

@@ -43,6 +43,7 @@ pub fn run<S: Strategy>(
     };
     // Printed first, because a stack overflow or a timeout leaves no chance to print it later.
     println!("to repeat this, set PROPTEST_RNG_SEED={seed} PROPTEST_CASES={}", standard.cases);
+
     let config = ProptestConfig {
         cases: standard.cases * CASES_MULTIPLIER,
         rng_seed: RngSeed::Fixed(seed),
@@ -54,6 +55,7 @@ pub fn run<S: Strategy>(
         *seen.borrow_mut().entry(check(case)?).or_default() += 1;
         Ok(())
     });
+
     let seen = seen.into_inner();
     println!("fuzzed {what}: {} cases, {seen:?}", seen.values().sum::<u32>());
     if let Err(failed) = checked {
@@ -190,6 +192,7 @@ pub fn texts() -> impl Strategy<Value = String> {
     ];
     let lengths = [62, 63, 64, 65, 127, 128, 129, 200, 201, 256, 257, 512, 513, 2_000, 2_001];
     let long = (select(&["a", "\u{e9}", "\u{1f600}", "\u{1}"]), select(lengths.to_vec()));
+
     prop_oneof![
         3 => select(good.to_vec()).prop_map(str::to_owned),
         3 => select(odd.to_vec()).prop_map(str::to_owned),
@@ -245,6 +248,7 @@ pub fn json() -> impl Strategy<Value = Value> {
                 .prop_map(|members| Value::Object(members.into_iter().collect())),
         ]
     });
+
     let deep = (0..100usize, any::<bool>()).prop_map(|(levels, lists)| {
         (0..levels).fold(Value::Null, |inner, _| {
             if lists {
@@ -254,6 +258,7 @@ pub fn json() -> impl Strategy<Value = Value> {
             }
         })
     });
+
     prop_oneof![8 => tree, 1 => deep]
 }
 

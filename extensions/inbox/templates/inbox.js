@@ -37,18 +37,22 @@ function keep(main) {
   const typed = new Map([...main.querySelectorAll("textarea")].map((area) => [area.id, area.value]));
   // By label, because a new verdict's note would shift the positions, and could swap Deny for Approve.
   const open = new Set([...main.querySelectorAll("[open] > summary")].map((summary) => summary.textContent));
+
   const focused = main.contains(document.activeElement) ? document.activeElement : null;
   const place = focused && [...main.querySelectorAll("a, button, input, textarea, summary")].indexOf(focused);
   const key = focused && (focused.id || focused.value || focused.getAttribute("href"));
+
   // A decision names the last run that the reader saw. They may not notice a newer one, so the server must tell them.
   const decided = "input[type=hidden][name=approval]";
   const id = (input) => input.value.split(" ")[0];
   const seen = new Map([...main.querySelectorAll(decided)].map((input) => [id(input), input.value]));
+
   return (next) => {
     for (const input of next.querySelectorAll(decided)) input.value = seen.get(id(input)) ?? input.value;
     for (const input of next.querySelectorAll("input[type=checkbox]")) input.checked = checked.has(input.value);
     for (const area of next.querySelectorAll("textarea")) area.value = typed.get(area.id) || area.value;
     for (const summary of next.querySelectorAll("summary")) summary.parentNode.open = open.has(summary.textContent);
+
     if (!focused) return;
     const all = [...next.querySelectorAll("a, button, input, textarea, summary")];
     const same = all.find((one) => (one.id || one.value || one.getAttribute("href")) === key);
@@ -110,6 +114,7 @@ function listen() {
   source?.close();
   source = null;
   if (document.hidden) return;
+
   source = new EventSource(after);
   source.onmessage = ({ data, lastEventId }) => {
     if (!isList) return refresh();
@@ -119,9 +124,11 @@ function listen() {
     next.searchParams.set("after", lastEventId);
     after = next.href;
   };
+
   // Changes may have been missed while disconnected. The list resumes after the last change that it
   // knows.
   source.onopen = isList ? () => announce() : refresh;
+
   // The browser reconnects after a lost connection, but not after an error response from the server
   // or a proxy.
   source.onerror = ({ target }) => {

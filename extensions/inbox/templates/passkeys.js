@@ -52,13 +52,16 @@ let openPrompt;
 async function submit(form, button, isAutomatic) {
   if (!window.PublicKeyCredential)
     return report(form, "This browser does not support passkeys. Open the link in your usual browser.");
+
   openPrompt?.abort();
   openPrompt = new AbortController();
   const { signal } = openPrompt;
+
   const path = form.getAttribute("action");
   const fields = new URLSearchParams(new FormData(form));
   if (button?.name) fields.append(button.name, button.value);
   if (form.dataset.passkey === "register") fields.append("secret", location.hash.slice(1));
+
   try {
     const response = await fetch(`/challenge${path}`, { method: "POST", body: fields, signal });
     if (response.ok) {

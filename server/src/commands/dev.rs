@@ -89,6 +89,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
             bail!("dev only listens on loopback addresses, and {address} is not one");
         }
     }
+
     let stop = stop_signal()?;
     let terminal = closed_terminal()?;
     let stop = async {
@@ -98,6 +99,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         }
     };
     let mut stop = pin!(stop);
+
     let dir = std::path::absolute(arguments.data_dir.clone().unwrap_or_else(default_data_dir))?;
     if dir.join(CONFIG_FILE).exists() {
         bail!(
@@ -113,6 +115,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         );
     }
     let _lock = lock(&dir)?;
+
     // Fail before the database starts, whose shutdown would bury this error in warnings.
     let listen = arguments.listen;
     drop(TcpListener::bind(listen).await.with_context(|| {
@@ -121,6 +124,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
              make run ARGS=\"--listen 127.0.0.1:50052\""
         )
     })?);
+
     // A tunnel forwards to a fixed port, so there is no fallback to another one.
     let tunnel_target = arguments.inbox.unwrap_or(DEFAULT_INBOX_ADDRESS);
     // For `reload`. The port stays reserved until the server needs it.
@@ -160,6 +164,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         }
     }
     .unzip();
+
     let on_listening = async |address: SocketAddr| {
         let environment = environment(address, &dir)?;
         println!("listening on {address}\ndata in {}", dir.display());
@@ -174,6 +179,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         }
         welcome(&dir, &environment)
     };
+
     let serving = async {
         drop(admin);
         serve(&config, inbox, on_listening, stop).await

@@ -69,6 +69,7 @@ async fn erase_one(config: &Config, store: &Store, namespace: &Namespace, id: Uu
     {
         removals::record(config, vec![removal]);
     }
+
     match erased {
         Ok(Ok(())) => print_line!("erased the names, reasons and context of {id}"),
         Ok(Err(NotErased::Missing)) => {
@@ -99,6 +100,7 @@ async fn erase_all(
 ) -> Result<()> {
     // Check the login first, because a restore would carry out whatever is recorded.
     owner(store).await?;
+
     let contents = store.contents(namespace).await?;
     let Contents { approvals, open_approvals, budget_uses, workspaces, stops, .. } =
         contents.with_context(|| format!("there is no namespace {namespace}"))?;
@@ -109,6 +111,7 @@ async fn erase_all(
     print_line!("  budget uses: {budget_uses}");
     print_line!("  workspaces:  {workspaces}");
     print_line!("  stops:       {stops}");
+
     if !is_confirmed {
         eprint!("This cannot be undone. Type the namespace's name to continue: ");
         let mut answer = String::new();
@@ -118,11 +121,13 @@ async fn erase_all(
             "nothing was changed: type the namespace's name, or pass --yes"
         );
     }
+
     let removal = Removal::Namespace { namespace: namespace.clone() };
     if !removals::is_recorded(config, &removal) {
         removals::try_record(config, removal)
             .context("nothing was erased: database.removals_file must be writable")?;
     }
+
     let erased = stop_and_erase(store, namespace).await;
     erased.context("the erasure is incomplete; run this command again")?;
     print_line!("Erased the namespace {namespace}.");
@@ -143,6 +148,7 @@ async fn erase_stopped(store: &Store, stop: &Stop) -> Result<()> {
     let namespace = &stop.namespace;
     let cancelled = close_approvals_and_stops(store, stop).await?;
     print_line!("Stopped {namespace}; open approvals cancelled: {cancelled}");
+
     let mut last_report = Instant::now();
     let report = |progress: Progress| {
         let (line, is_last) = match progress {

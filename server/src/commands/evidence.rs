@@ -121,6 +121,7 @@ pub(super) async fn receipt(arguments: ReceiptArgs, config: &Path) -> Result<()>
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let _database = start_existing(&config).await?;
     let store = open_store(&config)?;
+
     let trees = store.trees(Some(&namespace)).await?;
     let tree = trees
         .first()
@@ -139,6 +140,7 @@ pub(super) async fn receipt(arguments: ReceiptArgs, config: &Path) -> Result<()>
              seconds old, older than `retention.events`, or from a time without `[evidence]`"
         );
     };
+
     let file = output.unwrap_or_else(|| PathBuf::from(format!("receipt-{id}.json")));
     fs::write(&file, receipt.text()?)
         .with_context(|| format!("cannot write {}", file.display()))?;
@@ -164,10 +166,12 @@ async fn audit_all(arguments: AuditArgs, config: &Path) -> Result<AuditOutcome> 
         .collect::<Result<Vec<Checkpoint>>>()?;
     let passkeys = passkeys.as_deref().map(read_passkeys).transpose()?;
     let requirements = requirements(&config, signed_since)?;
+
     let _database = start_existing(&config).await?;
     let store = open_store(&config)?;
     let trees = store.trees(namespace.as_ref()).await?;
     let auditor = Auditor::new(&store);
+
     let mut worst = None;
     let mut of_other_histories = seen.clone();
     // A log whose events are all gone still has its checkpoint.
@@ -180,6 +184,7 @@ async fn audit_all(arguments: AuditArgs, config: &Path) -> Result<AuditOutcome> 
         of_other_histories.retain(|checkpoint| !is_its_own(checkpoint));
         let checkpoints: Vec<Checkpoint> =
             seen.iter().filter(|checkpoint| is_its_own(checkpoint)).cloned().collect();
+
         // Read for each log, because somebody may have registered a key during the last one.
         let passkeys = match &passkeys {
             Some(passkeys) => passkeys.clone(),
@@ -209,6 +214,7 @@ async fn audit_all(arguments: AuditArgs, config: &Path) -> Result<AuditOutcome> 
             };
         worst = worst.min(Some(outcome)).or(Some(outcome));
     }
+
     for checkpoint in &of_other_histories {
         let checked = check_other_history(&store, &auditor, namespace.as_ref(), checkpoint).await;
         let checked = checked.unwrap_or_else(|why| Err(VerifyError::CannotVerify(why.to_string())));
@@ -294,6 +300,7 @@ async fn audit_log(
         }
         Err(error) => return Ok(Err(error)),
     }
+
     let counts = auditor.audit(tree, &checkpoints, requirements).await?;
     Ok(counts.map(|counts| {
         let outcome = if counts.is_complete() {

@@ -215,6 +215,7 @@ impl AccessFiles {
             };
             Ok(ConfiguredIssuer { name: name.clone(), config: config.clone(), keys, client_id })
         });
+
         Ok(Self {
             policy: config.policy.file.clone(),
             tokens: config.auth.tokens.as_ref().map(|tokens| tokens.file.clone()),
@@ -258,14 +259,17 @@ impl AccessFiles {
         let policy = collect_errors(read_policy(&self.policy), &mut errors);
         let backends = policy.iter().map(|policy| policy.backends());
         errors.extend(backends.flat_map(|all| self.proxy.missing_settings(all)));
+
         let with_text = |text: &str| Tokens::parse(text).map(|tokens| (tokens, text.to_owned()));
         let tokens = self.tokens.as_ref().map_or_else(
             || Some((Tokens::default(), String::new())),
             |file| collect_errors(read(file, with_text), &mut errors),
         );
+
         let mut key_digests = String::new();
         let issuers = self.issuers.iter().map(|one| one.read(&mut key_digests));
         let issuers = issuers.filter_map(|one| collect_errors(one, &mut errors)).collect();
+
         match (policy, tokens) {
             (Some(policy), Some((tokens, tokens_text))) if errors.is_empty() => {
                 let fingerprint = fingerprint(&policy, &key_digests, &tokens_text);

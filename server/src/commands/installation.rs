@@ -83,6 +83,7 @@ impl Installation {
                     document.get("topics").is_none_or(toml_edit::Item::is_array_of_tables),
                     "its topics must be written as [[topics]] tables"
                 );
+
                 let mut old_name = None;
                 let text = toml_text::remove_tables(text, "topics", |entry| {
                     let person = OnBehalfOf::parse(toml_text::string(entry, "person"));
@@ -94,6 +95,7 @@ impl Installation {
                     old_name = Some(person);
                     true
                 })?;
+
                 let person = match (new_topic, &old_name) {
                     (NewTopic::Always, _) => name,
                     (NewTopic::IfOneWasRemoved, Some(old_name)) => old_name.as_str(),

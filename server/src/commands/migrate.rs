@@ -45,6 +45,7 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
     let owner = open_as_owner(config).await?;
     let store = &owner.store;
     let applied_now = if status { Vec::new() } else { owner.migrate().await? };
+
     let mut is_compatible = true;
     for migration in store.migrations().await? {
         let state = match migration.state {
@@ -57,6 +58,7 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
         let note = if applied_now.contains(&migration.name) { " (just now)" } else { "" };
         print_line!("{state:8} {}{note}", migration.name);
     }
+
     if let Some(newer) = store.needs_newer_server().await? {
         let why = format!("the schema needs a server of version {newer} or newer");
         if !status {
@@ -65,6 +67,7 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
         print_line!("refused  {why}");
         is_compatible = false;
     }
+
     if new_history {
         begin_histories(config, store, None).await?;
     } else if is_compatible && store.has_unfinished_history().await? {
@@ -77,6 +80,7 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
             "Budgets allow operations again. Usage that was lost in a restore is not counted."
         );
     }
+
     if status && !is_compatible {
         bail!("this release cannot use the database in its current state");
     }

@@ -236,6 +236,7 @@ pub fn main() -> ExitCode {
         eprintln!("{pointer}");
         return USAGE_EXIT_CODE.into();
     }
+
     let matches = help::styled(Program::Server, CommandLine::command()).get_matches_from(typed);
     let CommandLine { config, command } =
         CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -244,11 +245,13 @@ pub fn main() -> ExitCode {
         CommandLine::command().error(ErrorKind::ArgumentConflict, why).exit()
     }
     let config = config.unwrap_or_else(|| default_config(&command));
+
     // For `serve`, the configuration sets the log's format.
     if !matches!(command, Command::Serve) {
         logs::init(LogFormat::Human);
         warn_of_ignored_variables();
     }
+
     let done = match command {
         Command::Dev(arguments) => in_runtime(dev::run(arguments)),
         Command::Init(arguments) => in_runtime(init::run(arguments)),
@@ -284,6 +287,7 @@ pub fn main() -> ExitCode {
         Command::Completions(script) => script.run(CommandLine::command()).map_err(Into::into),
         Command::Man(man) => man.run(CommandLine::command()).map_err(Into::into),
     };
+
     done.and_then(|()| output::check()).map_or_else(report_error, |()| ExitCode::SUCCESS)
 }
 

@@ -44,6 +44,7 @@ pub(super) async fn replay(
 ) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let endpoint = endpoint(&config, name)?;
+
     // A plain retry applies to all of the endpoint's namespaces.
     let uses_namespace = namespace.is_some() || from.is_some();
     let namespace = &namespace.unwrap_or_else(Namespace::default_namespace);
@@ -57,6 +58,7 @@ pub(super) async fn replay(
             followed.join(", ")
         );
     }
+
     let names = match endpoint.topics_file {
         Some(_) => EndpointGroup::read(endpoint)?.names(),
         None => vec![name.to_owned()],
@@ -66,6 +68,7 @@ pub(super) async fn replay(
         Some(revision) => Some(before(&store, namespace, revision).await?),
         None => None,
     };
+
     // The delivering server loses its lease, and rereads the cursors when it acquires a new one.
     let deliveries = store.deliveries();
     let mut skipped = 0;
@@ -85,6 +88,7 @@ pub(super) async fn replay(
         deliveries.clear_retries(&lease).await?;
         deliveries.extend_lease(&lease, std::time::Duration::ZERO).await?;
     }
+
     match from {
         Some(revision) => print_line!(
             "{name} will receive the events of {namespace}, starting at revision {revision}"

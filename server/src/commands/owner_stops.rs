@@ -47,6 +47,7 @@ pub(super) async fn force_resume(arguments: ForceResume, config: &Path) -> Resul
     let database = open_as_owner(&Config::load(config).map_err(|why| anyhow!(why))?).await?;
     let store = &database.store;
     let owner = owner(store).await?;
+
     let mut stops = store.active_stops().await?;
     if restore {
         stops.retain(Stop::is_from_restore);
@@ -65,6 +66,7 @@ pub(super) async fn force_resume(arguments: ForceResume, config: &Path) -> Resul
         store.resume(stop, &owner, &[], reason).await?;
         print_line!("resumed: {}", describe(stop));
     }
+
     print_line!("{}", list(&store.active_stops().await?));
     Ok(())
 }

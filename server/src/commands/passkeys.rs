@@ -144,12 +144,14 @@ async fn remove(config_file: &Path, target: &str, keep_topic: bool) -> Result<()
             quoted(target)
         );
     }
+
     // A broken policy file must not delay the removal. It only affects titles, and who counts as
     // one person, which servers check again.
     let policy = read_policy(&config.policy.file).ok();
     remove_records(&owner.store, &config, &records, policy.as_ref()).await?;
     // `person` locks the files before the database.
     drop(owner);
+
     let has_topics = config.notify.iter().any(|endpoint| endpoint.topics_file.is_some());
     match records.iter().find(|record| record.register_time.is_some()) {
         Some(key) if has_topics && !keep_topic => replace_topic(config_file, &key.principal)
@@ -220,6 +222,7 @@ async fn describe_effect(
         EntryKind::Resumed => "stop resumed",
         _ => "other event",
     };
+
     let title = match (store.approval(namespace, *id).await?, policy) {
         (Some(approval), Some(policy)) => policy.title(&approval.request.operation),
         (Some(approval), None) => {
@@ -236,6 +239,7 @@ async fn describe_effect(
             scope.to_string()
         }
     };
+
     let time = time.strftime("%F %T UTC");
     Ok(format!("{time}  {what:17}  {id}  {namespace}: {}", Sentence(&title)))
 }

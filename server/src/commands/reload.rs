@@ -54,6 +54,7 @@ pub(super) async fn run(file: &Path) -> Result<()> {
         Config::load(file)
     };
     let config = config.map_err(|why| anyhow!(why))?;
+
     let CheckedFiles { access, fingerprint, warnings } =
         files::check(&config).map_err(|mut errors| {
             errors.0.push("nothing was reloaded: the server keeps its old policy".to_owned());
@@ -61,6 +62,7 @@ pub(super) async fn run(file: &Path) -> Result<()> {
         })?;
     let policy = access.policy();
     EndpointGroup::check_topics(&config.notify).context("nothing was reloaded")?;
+
     let address = reachable(&config, "reload")?;
     let url = Url::parse(&format!("http://{address}{PATH}"))?;
     let request = http_client::new(&url)?.post(url).timeout(TIMEOUT).body(fingerprint);
@@ -72,6 +74,7 @@ pub(super) async fn run(file: &Path) -> Result<()> {
         response.await.map_err(reqwest::Error::without_url).with_context(|| {
             format!("the reload is not confirmed: no response from a server on {address}")
         })?;
+
     if status != StatusCode::OK || digest != policy.digest() {
         bail!(
             "the server on {address} kept its old policy, because it does not read the files \
@@ -79,6 +82,7 @@ pub(super) async fn run(file: &Path) -> Result<()> {
             file.display()
         );
     }
+
     print_line!("reloaded {}: policy digest {digest}{}", reloaded_files(&config), modes(policy));
     print_line!("A change of the configuration file needs a restart.");
     for warning in warnings {

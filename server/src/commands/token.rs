@@ -20,9 +20,11 @@ pub(super) fn new(subject: &str, groups: &[String], token_file: Option<&Path>) -
             bail!("{name:?}: omit \"tokens:\", as in {bare:?}");
         }
     }
+
     let token = tokens::new_token();
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
     let entry = tokens::entry(subject, &token, &groups).map_err(|why| anyhow!(why))?;
+
     match token_file {
         Some(file) if file.exists() => {
             bail!("{} already exists; refusing to overwrite a token", file.display())

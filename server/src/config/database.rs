@@ -102,6 +102,7 @@ impl DatabaseConfig {
             }
             *url = read_url(key, file)?;
         }
+
         self.removals_file = dir.join(&self.removals_file);
         self.owner_url_file = self.owner_url_file.map(|file| dir.join(file));
         if let Some(data_dir) = &mut self.data_dir {
@@ -113,6 +114,7 @@ impl DatabaseConfig {
                 .map_err(|error| format!("database.data_dir is not a valid path: {error}"))?;
             self.url = socket_url(data_dir, PRIVATE_SERVICE_LOGIN, PRIVATE_DATABASE);
         }
+
         if self.url.is_empty() {
             return Err("database.url is missing; set it, database.url_file or database.data_dir"
                 .to_owned());

@@ -113,6 +113,7 @@ pub(super) fn check(issuers: &BTreeMap<String, JwtConfig>) -> Result<(), String>
         if RESERVED_NAMES.contains(&name.as_str()) {
             return Err(format!("auth.jwt.{name} has the name of another authenticator"));
         }
+
         let claims = [&config.groups_claim, &config.alias_claim, &config.audience_claim];
         let claims = claims.into_iter().flatten();
         if [issuer, audience, subject_claim].into_iter().chain(claims).any(String::is_empty) {

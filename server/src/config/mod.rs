@@ -353,6 +353,7 @@ impl Config {
         }
         let mut read: Self =
             document::convert(table).map_err(|error| with_path(error.to_string()))?;
+
         let dir = file.parent().unwrap_or(Path::new("."));
         if let Some(tokens) = &mut read.auth.tokens {
             tokens.file = dir.join(&tokens.file);
@@ -367,6 +368,7 @@ impl Config {
         read.evidence = read.evidence.map(|evidence| evidence.resolve_paths(dir));
         read.proxy.redaction_key_file = read.proxy.redaction_key_file.map(|key| dir.join(key));
         read.policy.file = read.policy.resolve_path(dir).map_err(with_path)?;
+
         read.check().map_err(with_path)?;
         Ok(read)
     }
@@ -425,6 +427,7 @@ impl Config {
                  terminates TLS"
             ));
         }
+
         if self.auth.tokens.is_none() && self.auth.mtls.is_none() && self.auth.jwt.is_empty() {
             return Err(
                 "no authenticator is configured: set auth.tokens, auth.mtls or auth.jwt.NAME"
@@ -436,18 +439,21 @@ impl Config {
                 "auth.mtls needs server.tls.client_ca, which verifies certificates".to_owned()
             );
         }
+
         if drain_grace.is_negative() {
             return Err("server.drain_grace must not be negative".to_owned());
         }
         if self.database.pool_size == 0 {
             return Err("database.pool_size must be at least 1".to_owned());
         }
+
         jwt::check(&self.auth.jwt)?;
         if let Some(inbox) = &self.inbox {
             let issuer = self.auth.jwt.get(&inbox.login).map(|login| login.issuer.as_str());
             inbox.check(issuer).map_err(|why| why.to_string())?;
         }
         approval_notify::config::check(&self.notify).map_err(|why| why.to_string())?;
+
         if self.retention.events < MIN_RETENTION {
             return Err("retention.events must be at least a day".to_owned());
         }

@@ -69,11 +69,13 @@ func main() {
 	gates := map[settings]*approvals.Gate{}
 	subscriptions := map[string]*approvals.Subscription{}
 	fmt.Println("ready")
+
 	for input := json.NewDecoder(os.Stdin); input.More(); {
 		var c command
 		if err := input.Decode(&c); err != nil {
 			panic(err)
 		}
+
 		if gates[c.Gate] == nil {
 			gates[c.Gate] = newGate(c.Gate)
 		}
@@ -82,6 +84,7 @@ func main() {
 			go func() { reply(c.ID, require(gate, c.Workspace)) }()
 			continue
 		}
+
 		if subscriptions[c.Workspace] == nil {
 			request := &pb.WatchApprovalsRequest{Start: pb.WatchStart_WATCH_START_OLDEST, WorkspaceIds: []string{c.Workspace}}
 			subscriptions[c.Workspace] = gate.Subscribe(request)

@@ -43,6 +43,7 @@ class Gated(FunctionMiddleware):
             raise MiddlewareFailure(f"cannot gate unknown tools: {', '.join(sorted(missing))}")
         if name not in self.operations:
             return await call_next()
+
         arguments = dict(context.arguments)
         answer = context.metadata.get("approval_response")
         occurrence, approval_id = context.metadata["function_call_occurrence_id"], ""
@@ -52,6 +53,7 @@ class Gated(FunctionMiddleware):
             # Later middleware must not mistake the answer to the gate's pause for the app's.
             answer = Content.from_dict(details["app_answer"]) if details.get("app_answer") else None
             context.metadata["approval_response"] = answer
+
         try:
             call = ToolCall(self.operations[name], arguments, {})
             permit = await require_after_pause(self.gate, call.operation, approval_id)

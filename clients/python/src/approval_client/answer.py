@@ -19,6 +19,7 @@ def validate_response(
         if outcome == proto.OUTCOME_NOT_REQUIRED:
             return None
         raise _invalid("it has no approval")
+
     approval = response.approval
     check_operation(request, request_hash, approval)
     if outcome == proto.OUTCOME_PENDING:
@@ -27,6 +28,7 @@ def validate_response(
         raise Denied(approval, response.retry_after.ToTimedelta().total_seconds())
     if outcome != proto.OUTCOME_APPROVED:
         raise _invalid(f"outcome {outcome} is unknown, or includes an approval although none is required")
+
     if request.approval_id not in ("", approval.id):
         raise _invalid("its approval is not the requested one")
     if approval.state != proto.APPROVAL_STATE_CONSUMED:

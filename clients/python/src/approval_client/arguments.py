@@ -121,6 +121,7 @@ def _from_standard_type(name: str, value: Any, declared: Any) -> object:
     declared, *others = [member for member in _union_members(declared) if member not in distinct] or [None]
     if others or (get_origin(declared) or declared) not in (None, Any, kind, *SUPERTYPES.get(kind, ())):
         return NotImplemented
+
     parameters = get_args(declared)
     if to_string:
         return to_string(value)

@@ -82,6 +82,7 @@ class _Namespace:
             if consumed.result:
                 raise Refused("the key's result was reported", "IDEMPOTENCY_KEY_SPENT")
             return proto.RequireApprovalResponse(outcome=proto.OUTCOME_APPROVED, approval=approval, replayed=True)
+
         match approval.state:
             case proto.APPROVAL_STATE_PENDING:
                 outcome = proto.OUTCOME_PENDING
@@ -108,10 +109,12 @@ class _Namespace:
             if not is_own(named):
                 raise Refused("the approval is for another operation", "OPERATION_MISMATCH")
             return self._approvals.get(named.cancellation.denial_id, named)
+
         if request.workspace_id in self._deleted:
             raise Refused("the workspace was deleted", "WORKSPACE_DELETED")
         if existing := self._denials_by_hash.get(digest) or next(filter(is_own, self._open_approvals()), None):
             return existing
+
         approval = proto.Approval(
             id=str(uuid.uuid4()),
             state=proto.APPROVAL_STATE_PENDING,
@@ -217,16 +220,19 @@ class _Namespace:
             raise Refused("the parent was deleted", "WORKSPACE_DELETED")
         if workspace.parent_id and workspace.parent_id not in self._workspaces:
             raise Refused("the parent does not exist", "PARENT_NOT_FOUND")
+
         workspace.namespace, workspace.display_name = self._name, _clean_name(workspace.display_name)
         old = self._workspaces.get(workspace.id, workspace)
         tags = sorted(set((workspace if workspace.HasField("tags") else old).tags.names))
         if len(tags) > MAX_TAGS or not all(re.fullmatch("[a-z0-9_.-]{1,63}", tag) for tag in tags):
             raise InvalidOperation("the tags are invalid", "FIELD_INVALID")
         workspace.tags.CopyFrom(proto.WorkspaceTags(names=tags))
+
         if old.parent_id != workspace.parent_id:
             self._cancel_subtree(workspace.id, proto.CANCELLATION_CAUSE_WORKSPACE_MOVED)
         elif old.tags != workspace.tags:
             self._cancel_subtree(workspace.id, proto.CANCELLATION_CAUSE_WORKSPACE_TAGS_CHANGED)
+
         self._workspaces[workspace.id] = workspace
         self._deleted.discard(workspace.id)
         return workspace

@@ -69,6 +69,7 @@ class _Gate:
         self._servers = Servers(
             urls, token, tls=tls, allow_plaintext=allow_plaintext, keep_order=keep_order, deadline=deadline, wait=wait
         )
+
         self._channels: dict[asyncio.AbstractEventLoop | None, Channels] = {}
         self._subscriptions: WeakSet[Any] = WeakSet()
         # The gates that this one was made from, and the `closed` events of those made from it.

@@ -156,6 +156,7 @@ def gated(
                 arguments_digest=_digest(arguments),
                 operation_digest="",
             )
+
             is_pending = False
             # After these errors, the call below tells the model why it did not run.
             with suppress(ApprovalError, ValidationError, ModelBehaviorError):
@@ -169,6 +170,7 @@ def gated(
                 response = await gate.prepare_approval(requested)
                 call["approval"], call["namespace"] = response.approval.id, response.approval.namespace
                 is_pending = response.approval.state == proto.APPROVAL_STATE_PENDING
+
             call = pending_approvals._record(call_id, call)
             return is_pending or call["needs_app_approval"]
 

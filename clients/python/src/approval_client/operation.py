@@ -67,6 +67,7 @@ def request_for(operation: Operation) -> tuple[proto.RequireApprovalRequest, str
         "reason": operation.reason,
         "on_behalf_of": "" if operation.on_behalf_of is NOBODY else operation.on_behalf_of,
     }
+
     problems = type_problems(proto.RequireApprovalRequest, fields)
     if operation.on_behalf_of == "":
         problems.append("on_behalf_of is empty: set it to the user, or to NOBODY")
@@ -79,6 +80,7 @@ def request_for(operation: Operation) -> tuple[proto.RequireApprovalRequest, str
         problems.append(f"context {error}")
     if problems:
         raise InvalidOperation(f"invalid operation: {'; '.join(problems)}")
+
     request = proto.RequireApprovalRequest(**fields)
     json_format.Parse(context_json, request.context)
     return request, request_hash(operation.workspace_id, operation.action, json.loads(context_json))

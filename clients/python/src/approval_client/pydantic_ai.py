@@ -113,11 +113,13 @@ class _GatedToolset(WrapperToolset[Any]):
         """Runs a gated tool only with an approval."""
         if name not in self.operations:
             return await super().call_tool(name, tool_args, ctx, tool)
+
         details, approval_id = ctx.tool_call_metadata or {}, ""
         if "gate_origin" in details:
             approval_id = details["approval"]
             # The tool must not mistake the answer to the gate's pause for the app's approval.
             ctx = replace(ctx, tool_call_approved=details["app_approved"], tool_call_metadata=details["app_metadata"])
+
         try:
             call = ToolCall(self.operations[name], tool_args, {})
             permit = await require_after_pause(self.gate, call.operation, approval_id)
@@ -126,6 +128,7 @@ class _GatedToolset(WrapperToolset[Any]):
             raise ApprovalRequired({**pending_details(held, ctx.run_id or ""), **app_answer}) from held
         except ApprovalError as held:
             raise ToolFailed(message_for_model(held)) from held
+
         async with permit:
             if not call.has_changed():
                 output = await super().call_tool(name, tool_args, ctx, tool)

@@ -93,6 +93,7 @@ class Servers:
         urls = [urls] if isinstance(urls, str) else list(urls)
         if not urls:
             raise ValueError("at least one server is required")
+
         self.addresses = [_address(url, tls, allow_plaintext) for url in urls]
         if not keep_order:
             # An application may have seeded the global generator alike in all its processes.
@@ -186,10 +187,12 @@ class Attempts:
             self.has_renewed_token = True
             if self._metadata(self.request) != self.metadata:
                 return 0
+
         if code == grpc.StatusCode.UNAUTHENTICATED:
             raise self.unknown_outcome or Unauthenticated(f"the authority rejected the credential: {details}", reason)
         if rejection := http_rejection(error):
             raise self.unknown_outcome or Refused(rejection)
+
         is_temporary = (
             code in TEMPORARY_CODES
             or (code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None)
@@ -205,6 +208,7 @@ class Attempts:
                 raise InvalidOperation(message, reason)
             # Errors about an approval include its state.
             raise Closed(message, reason, state) if state else Refused(message, reason)
+
         outage = Unavailable(f"the authority is unavailable: {self.servers.describe(self.connection, error)}", reason)
         if self.foreign_error and not reason and time.monotonic() >= self.end:
             # The deadline has cut this attempt short, so the previous one says more.
@@ -213,6 +217,7 @@ class Attempts:
         # A later error describes only its own attempt.
         if reason == "OUTCOME_UNKNOWN":
             self.unknown_outcome = outage
+
         self.failures += 1
         self.connection = self.servers.next_connection(self.connection, reason)
         # Another server may be able to answer.

@@ -85,6 +85,7 @@ def _snapshot(value: Any, ancestors: tuple[int, ...] = ()) -> object:
     if id(value) in ancestors:
         return id(value)
     ancestors = (*ancestors, id(value))
+
     kind = type(value)
     if isinstance(value, bytearray):
         return kind, bytes(value)
@@ -92,6 +93,7 @@ def _snapshot(value: Any, ancestors: tuple[int, ...] = ()) -> object:
         return kind, {(type(item), item) for item in list(value)}
     if isinstance(value, MutableSequence | tuple):
         return kind, [_snapshot(item, ancestors) for item in list(value)]
+
     if isinstance(value, Mapping):
         items = dict(value)
     elif is_dataclass(kind):

@@ -92,6 +92,7 @@ impl VerdictAudit {
         let is_erased = *request_hash.as_bytes() == [0; 32];
         let first = events.clone().find(|(_, _, private)| !private.verdicts.is_empty());
         let Some((first, ..)) = first.filter(|_| !is_erased) else { return };
+
         let id = approval.id();
         // The gate finds an approval by its hash, so a forger could name an action without
         // `confirm` beside the hash of one with it.
@@ -99,6 +100,7 @@ impl VerdictAudit {
             let why = format!("the request_hash of approval {id} is not that of its operation");
             return self.forged.push((first, why));
         }
+
         let subject = Subject {
             namespace: approval.request.namespace.as_str(),
             request_hash: *request_hash,
@@ -106,6 +108,7 @@ impl VerdictAudit {
         };
         let requirements = &*self.requirements;
         let mut verdicts = Verdicts::new(Some(subject), Some(&requirements.passkeys));
+
         for (revision, leaf, private) in events {
             let new = verdicts.add(leaf, private);
             // Otherwise all its verdicts could claim to be older than the need for a signature.
@@ -113,6 +116,7 @@ impl VerdictAudit {
                 let why = format!("revision {revision} approves {id} without a new verdict");
                 self.forged.push((revision, why));
             }
+
             for NewVerdict { verdict, time, proof } in new {
                 let place = || format!("revision {revision} of approval {id}");
                 match proof {
@@ -148,6 +152,7 @@ impl VerdictAudit {
         if *request_hash == hex::encode([0; 32]) {
             return;
         }
+
         let is_own_hash = WorkspaceId::parse(event.workspace_id).is_ok_and(|workspace| {
             RequestHash::of(&workspace, action, context).to_string() == *request_hash
         });

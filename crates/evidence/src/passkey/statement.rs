@@ -157,6 +157,7 @@ pub fn verify(signature: &Signature) -> Result<Statement, SignatureError> {
     {
         return Err(SignatureError::Invalid);
     }
+
     let client: ClientData = serde_json::from_slice(client).or(Err(SignatureError::Malformed))?;
     let statement = Statement::parse(text).ok_or(SignatureError::Malformed)?;
     let path: Option<Vec<Hash>> =
@@ -167,6 +168,7 @@ pub fn verify(signature: &Signature) -> Result<Statement, SignatureError> {
     if client.r#type != "webauthn.get" || Some(client.challenge) != expected {
         return Err(SignatureError::OtherStatement);
     }
+
     let authority = statement.origin.split_once("://").map_or("", |(_, authority)| authority);
     let host = authority.split_once(':').map_or(authority, |(host, _)| host);
     if client.origin != statement.origin
@@ -174,6 +176,7 @@ pub fn verify(signature: &Signature) -> Result<Statement, SignatureError> {
     {
         return Err(SignatureError::OtherSite);
     }
+
     match authenticator.get(32) {
         Some(flags) if flags & REQUIRED_FLAGS == REQUIRED_FLAGS => Ok(statement),
         Some(_) | None => Err(SignatureError::UserNotVerified),

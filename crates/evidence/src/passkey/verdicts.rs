@@ -103,10 +103,12 @@ impl<'a> Verdicts<'a> {
         if !self.statements.insert(&signature.statement) {
             return Err(altered("was used before"));
         }
+
         let Some(subject) = self.subject else { return Ok(Proof::NoContext) };
         if let Some(what) = difference(&statement, &subject, leaf, verdict) {
             return Err(altered(&format!("is for another {what}")));
         }
+
         let passkey = signature.assertion.passkey;
         let origin = statement.origin;
         let Some(list) = self.passkeys else { return Ok(Proof::Claimed { passkey, origin }) };
@@ -115,6 +117,7 @@ impl<'a> Verdicts<'a> {
                 format!("is from the passkey {passkey}, which is not in the list of passkeys");
             return Err(VerifyError::CannotVerify(sentence(&why)));
         };
+
         if known.public_key != signature.assertion.public_key {
             Err(altered(&format!("is not from the passkey {passkey}")))
         } else if known.principal != statement.approver {
@@ -151,6 +154,7 @@ fn difference(
         reason,
         origin: _,
     } = statement;
+
     let cooldown = if *allow_retry { 0 } else { subject.deny_cooldown_ms.saturating_mul(1_000) };
     let has_cooldown = leaf.cooldown_end == Some(leaf.event_time.saturating_add(cooldown));
     let (has_effect, knew_last_run) = match decision {
@@ -164,6 +168,7 @@ fn difference(
         }
     };
     let is_same_decision = *decision == verdict.decision && *allow_retry == verdict.allow_retry;
+
     let checks = [
         ("request", namespace.as_str() == subject.namespace && *approval_id == leaf.approval_id),
         ("operation", *request_hash == subject.request_hash),
@@ -184,6 +189,7 @@ impl Proof {
         };
         let approver = quoted(&verdict.approver);
         let name = quoted(verdict.approver.strip_prefix("passkeys:").unwrap_or(&verdict.approver));
+
         match self {
             Self::Unsigned => format!("the {what} by {approver} has no signature"),
             Self::NoContext => format!(

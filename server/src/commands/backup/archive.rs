@@ -89,6 +89,7 @@ impl Archive {
             if !is_plain(&name) || !entry.header().entry_type().is_file() {
                 bail!("it has the unexpected entry {name:?}");
             }
+
             let path = if name == Path::new(DUMP_ENTRY) {
                 let mut unpacked = tempfile::tempfile_in(temp_dir)
                     .with_context(|| format!("cannot write in {}", temp_dir.display()))?;
@@ -103,10 +104,12 @@ impl Archive {
             } else {
                 bail!("it has the unexpected entry {name:?}");
             };
+
             let mut content = Vec::new();
             entry.read_to_end(&mut content)?;
             files.push(SavedFile { path, mode: entry.header().mode()?, content });
         }
+
         // The checksum follows the last entry.
         io::copy(&mut tar.into_inner(), &mut io::sink())?;
         let (dump, time) = dump.with_context(|| format!("it has no {DUMP_ENTRY}"))?;
@@ -128,6 +131,7 @@ impl Archive {
             let mut header = header(file.content.len() as u64, file.mode & 0o777);
             tar.append_data(&mut header, file.entry_name(), &file.content[..])?;
         }
+
         let dump = self.dump()?;
         tar.append_data(&mut header(dump.metadata()?.len(), 0o600), DUMP_ENTRY, dump)?;
         tar.into_inner()?.finish()?;

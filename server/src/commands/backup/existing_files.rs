@@ -29,6 +29,7 @@ pub(super) fn check_evidence_key(
     let saved =
         archive.files.iter().find_map(|file| Some((&file.path, public_key(&file.content)?)));
     let Some((path, saved_key)) = saved else { return Ok(()) };
+
     let (key_file, checkpoint_file) = match config.and_then(|config| config.evidence.as_ref()) {
         Some(evidence) => (evidence.key_file.clone(), evidence.checkpoint_file()),
         None => {
@@ -39,6 +40,7 @@ pub(super) fn check_evidence_key(
     if own_key.is_none_or(|own_key| own_key == saved_key) {
         return Ok(());
     }
+
     let served = epochs_in(&fs::read_to_string(checkpoint_file).unwrap_or_default());
     let texts = archive.files.iter().filter_map(|file| str::from_utf8(&file.content).ok());
     let saved: BTreeSet<_> = texts.flat_map(epochs_in).collect();
@@ -78,6 +80,7 @@ pub(super) fn create_missing(archive: &Archive, dir: &Path) -> Result<()> {
             }
         }
     }
+
     let kept = differing.iter().map(|file| file.path.clone()).collect();
     for (heading, paths) in [
         ("Created", created),
@@ -88,6 +91,7 @@ pub(super) fn create_missing(archive: &Archive, dir: &Path) -> Result<()> {
             print_line!("{heading}: {}", list(&paths));
         }
     }
+
     if !differing.is_empty() {
         match set_aside(&differing, archive, dir) {
             Ok(aside) => print_line!("Saved the archive's versions in {}.", aside.display()),

@@ -53,6 +53,7 @@ async fn back_up(file: &Path, config_file: &Path) -> Result<Vec<PathBuf>> {
     let dir = directory_of(config_file)?;
     let files = installation_files(&config, config_file, &dir)?;
     let paths: Vec<PathBuf> = files.iter().map(|saved| saved.path.clone()).collect();
+
     // A symbolic link stays, and its target is replaced.
     let target = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
     let is_target = |path: &PathBuf| fs::canonicalize(dir.join(path)).is_ok_and(|it| it == target);
@@ -75,6 +76,7 @@ async fn back_up(file: &Path, config_file: &Path) -> Result<Vec<PathBuf>> {
     if owner.store.has_unfinished_history().await? {
         bail!("a restore is unfinished; run `migrate --new-history` first");
     }
+
     let programs = Programs::find(&config.database)?;
     let dump = tempfile::tempfile_in(&target_dir).with_context(cannot_write)?;
     if !config.database.removals_file.exists() {
@@ -100,10 +102,12 @@ fn installation_files(config: &Config, config_file: &Path, dir: &Path) -> Result
     let mut paths = config.files();
     // The owner's URL in the environment hides the file with the service's URL.
     paths.extend(Config::load_without_environment(config_file).iter().flat_map(Config::files));
+
     let policy = &config.policy.file;
     // If the policy cannot be read, saving it fails below.
     let text = fs::read_to_string(policy).unwrap_or_default();
     paths.extend(named_files(&text).iter().map(|name| path_beside(policy, name)));
+
     let checkpoint_file = config.evidence.as_ref().map(|evidence| evidence.checkpoint_file());
     let used_marker = config.database.data_dir.as_deref().map(PrivateDatabase::used_marker);
     let mut optional = BTreeSet::from([dir.join(CADDYFILE)]);
@@ -117,6 +121,7 @@ fn installation_files(config: &Config, config_file: &Path, dir: &Path) -> Result
     }
     paths.extend(optional.into_iter().filter(|path| path.is_file()));
     paths.push(config_file.to_owned());
+
     let mut files: Vec<SavedFile> = Vec::new();
     for path in paths {
         let file = SavedFile::read(&path, dir)

@@ -50,6 +50,7 @@ async fn restore(arguments: &RestoreArgs, config_file: &Path) -> Result<()> {
     if !change_evidence_key {
         check_evidence_key(&archive, existing.as_ref(), &dir)?;
     }
+
     // If the configuration is there already, a refused restore creates no files.
     let (config, owner) = if let Some(config) = existing {
         let owner = open_empty(&config).await?;
@@ -61,6 +62,7 @@ async fn restore(arguments: &RestoreArgs, config_file: &Path) -> Result<()> {
         let owner = open_empty(&config).await?;
         (config, owner)
     };
+
     Programs::find(&config.database)?.load(archive.dump()?).context("cannot load the database")?;
     print_line!("Loaded the database from {}.", file.display());
     if let Some(tokens) = &config.auth.tokens {
@@ -113,6 +115,7 @@ async fn open_empty(config: &Config) -> Result<OwnerStore> {
         }
         None => None,
     };
+
     let owner = OwnerStore::new(config, database)?;
     if !owner.store.is_empty().await? {
         let remedy = match data_dir {
@@ -128,6 +131,7 @@ async fn open_empty(config: &Config) -> Result<OwnerStore> {
         }
         bail!("the database is not empty; {remedy}");
     }
+
     refuse_pooler(&owner.store).await?;
     Ok(owner)
 }

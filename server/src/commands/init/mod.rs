@@ -57,6 +57,7 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
     }
     let ntfy = ntfy.as_deref().map(names::ntfy_server).transpose();
     let ntfy = ntfy.map_err(|why| anyhow!("--ntfy {why}"))?;
+
     let topics: Vec<String> = approvers.iter().map(|_| names::random_topic()).collect();
     let listen = free_address(50051, &url)?;
     let inbox = free_address(8080, &url)?;
@@ -68,6 +69,7 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
         has_ntfy: ntfy.is_some(),
         has_personal_topics: true,
     };
+
     let mut files = vec![
         NewFile::new(
             CONFIG_FILE,

@@ -64,6 +64,7 @@ pub(in crate::commands) fn config(settings: &Settings, how_to_change: &str) -> S
     } else {
         format!("data_dir = \"{DATA_DIR}\"")
     };
+
     let mut config = format!(
         r#"# docs/reference/configuration.md lists every key.
 # {how_to_change}
@@ -95,6 +96,7 @@ on_behalf_of = "nobody"
 redaction_key_file = "{REDACTION_KEY_FILE}"
 "#
     );
+
     if let Some((listen, public_url)) = inbox {
         let public_url = public_url.join("");
         config += &format!(

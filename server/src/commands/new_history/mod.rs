@@ -49,6 +49,7 @@ pub(super) async fn begin_histories(
     let signed = signed_namespaces(config)?;
     let removals = removals::read(&config.database.removals_file)?;
     let to_stop = &known_namespaces(config, store).await? | &signed;
+
     let begun = store.begin_new_history().await?;
     for stop in begun.replace_unreadable_stops().await? {
         warn_of(&stop, "was an unreadable stop, and was replaced by a stop of everything");
@@ -56,12 +57,14 @@ pub(super) async fn begin_histories(
     for stop in begun.redate_stops().await? {
         warn_of(&stop, "was a stop in the future, and is now dated today");
     }
+
     // A server refuses to start if a log that it has signed is missing, and the backup may be
     // older than the namespace. A forged log may lack its lock.
     begun.store.create_logs(&to_stop).await?;
     let executor = Executor::new(begun.store.clone());
     let cancelled = executor.begin_histories(&store.namespaces().await?).await?;
     print_line!("Started a new history in every namespace; open approvals cancelled: {cancelled}");
+
     // Do this while servers still refuse to start, so that no call runs before the stops are
     // active.
     owner_stops::stop_after_restore(&begun.store, to_stop).await?;
@@ -71,6 +74,7 @@ pub(super) async fn begin_histories(
     for used in begun.end_postdated_keys().await? {
         warn_of(&used, "is dated in the future, so its idempotency key was ended");
     }
+
     let backup_time = backup_time.or(store.last_restored_event_time().await?);
     let mut warnings = repeat_removals(config, &begun.store, &removals, backup_time).await?;
     warnings.extend(missing_checkpoint_file(config));
@@ -81,6 +85,7 @@ pub(super) async fn begin_histories(
     if let Err(error) = print_access(config, store).await {
         eprintln!("warning: cannot list who has access: {error:#}");
     }
+
     print_line!("{}", owner_stops::list(&store.active_stops().await?));
     print_line!("A namespace that was first used after the backup may not be stopped.");
     print_line!(
@@ -113,6 +118,7 @@ fn print_backup_time(config: &Config, backup_time: Option<Timestamp>, records: &
         }
         None => print_line!("The backup has no events. All stops, denials and runs are lost."),
     }
+
     let file = config.database.removals_file.display();
     // An archive has its time in whole seconds.
     let is_after_backup =
@@ -142,6 +148,7 @@ async fn print_access(config: &Config, store: &Store) -> Result<()> {
     if policy.bindings().is_empty() {
         return Ok(());
     }
+
     let tokens = match &config.auth.tokens {
         Some(tokens) => files::read(&tokens.file, Tokens::parse)?,
         None => Tokens::default(),
@@ -152,6 +159,7 @@ async fn print_access(config: &Config, store: &Store) -> Result<()> {
     for holder in tokens.holders() {
         principals.entry(holder).or_default();
     }
+
     print_line!("Who has access now:");
     for (principal, roles) in principals {
         let own_keys: Vec<_> = keys.iter().filter(|key| key.principal == *principal).collect();
@@ -163,6 +171,7 @@ async fn print_access(config: &Config, store: &Store) -> Result<()> {
         if !has_credential {
             continue;
         }
+
         match roles.iter().map(|role| role.as_str()).collect::<Vec<_>>().join(", ").as_str() {
             "" => print_line!("  {principal}: only the roles of its groups"),
             roles => print_line!("  {principal}: {roles}"),
@@ -171,6 +180,7 @@ async fn print_access(config: &Config, store: &Store) -> Result<()> {
             print_line!("    passkey {} {}", key.id, quoted(&key.name));
         }
     }
+
     for binding in policy.bindings() {
         for group in binding.group_names() {
             print_line!("  members of {group}: {}", binding.role.as_str());

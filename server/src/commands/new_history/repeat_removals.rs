@@ -81,6 +81,7 @@ pub(super) async fn repeat_removals(
             | Removal::Login { .. } => {}
         }
     }
+
     // A job that only migrates need not have the server's files.
     if let Some(tokens) = config.auth.tokens.as_ref().filter(|tokens| tokens.file.is_file()) {
         remove_entries(&tokens.file, "tokens", "subject", Removal::of_token, records)?;

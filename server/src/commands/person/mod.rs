@@ -74,6 +74,7 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
     let url = &inbox.context("`person add` needs inbox.login = \"passkeys\"")?.public_url;
     let principals = policy::standard_principals(name)?;
     let [person, agent] = &principals;
+
     let token = tokens::new_token();
     let token_file = token_file(installation, name);
     let with_token = |text: &str| {
@@ -89,10 +90,12 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
             .context(NOT_CHANGED)?,
         Edit::new(tokens_file, with_token).context(NOT_CHANGED)?,
     ];
+
     // An earlier person of this name may still know their topic.
     let topics = installation.replace_topics(&name.to_string(), &principals, NewTopic::Always);
     let topics = topics.context(NOT_CHANGED)?;
     edits.extend(topics.edits);
+
     let owner = open_as_owner(config).await?;
     if owner.store.logins().passkeys(Some(person)).await?.iter().any(is_usable) {
         bail!(
@@ -106,6 +109,7 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
     cancel_requests(&owner.store, &principals).await?;
     removals::record(config, topics.removed);
     edits.apply()?;
+
     let reloaded = installation.reload().await.context(NOT_RELOADED);
     print_line!("");
     print_invitation(&owner.store, url, person)
@@ -133,6 +137,7 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
         Err(error) => Err(anyhow!("{error:#}")),
     };
     steps.record("the passkeys", passkeys);
+
     let logins = principals.iter().filter(|one| policy::is_external(one));
     removals::record(config, logins.map(|one| Removal::Login { principal: one.clone() }).collect());
     // A repeated command needs the person's entry to know their principals, so it goes last.
@@ -143,6 +148,7 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
     steps.record("the roles", replace_policy(policy_file, &old_text, &with_entry));
     // The token is void, whether or not its file is still there.
     drop(fs::remove_file(token_file(installation, name)));
+
     // Also for an unknown name, because an earlier command may have ended before these steps.
     steps.record_failure(installation.reload().await.context(NOT_RELOADED));
     if let Ok(owner) = &owner {
@@ -151,6 +157,7 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
         // Only a hint, so it must not fail the removal.
         drop(print_approvers_without_passkey(&owner.store, policy_file).await);
     }
+
     if steps.failures.is_empty() && with_entry != text {
         steps.record("the entry in [[people]]", replace_policy(policy_file, &with_entry, &text));
         steps.record_failure(installation.reload().await.context(NOT_RELOADED));
@@ -166,6 +173,7 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
     for issuer in issuers_with_groups(installation) {
         print_line!("Groups of {issuer} have roles, so disable any account of {name} there.");
     }
+
     if !kept_permissions.is_empty() {
         let done =
             if steps.removed.is_empty() { "nothing".to_owned() } else { steps.removed.join(", ") };

@@ -47,6 +47,7 @@ pub(super) fn add(text: &str, name: &Approver, read: ReadFile<'_>) -> Result<Str
              to start over, `person remove {name}`"
         );
     }
+
     // Two entries are two people, so one person could count twice and approve their own requests.
     let is_namesake =
         |one: &Principal| old.people().are_same_person(&actor(one), &actor(&principals[0]));
@@ -58,6 +59,7 @@ pub(super) fn add(text: &str, name: &Approver, read: ReadFile<'_>) -> Result<Str
             principals[0]
         );
     }
+
     let prefix = format!("{PASSKEYS}:");
     let text = toml_text::add_principal(text, principals[0].as_str(), |binding| {
         string(binding, "role") == Role::Approver.as_str()
@@ -106,6 +108,7 @@ pub(super) fn remove(
         old.people().listed.iter().partition(|person| person.name.as_str() == name);
     let listed: Vec<&Principal> = own.iter().flat_map(|person| &person.principals).collect();
     principals.extend(listed.iter().copied().cloned());
+
     let mut kept_permissions = Vec::new();
     for other in &others {
         for shared in other.principals.iter().filter(|one| principals.remove(one)) {
@@ -113,6 +116,7 @@ pub(super) fn remove(
                 .push(format!("{shared} was kept, because it belongs to {}", other.name));
         }
     }
+
     let is_listed = |one: &Principal| others.iter().any(|other| other.principals.contains(one));
     let is_unclear = |one: &&Principal| {
         let is_namesake = |own: &Principal| old.people().are_same_person(&actor(one), &actor(own));
@@ -140,6 +144,7 @@ pub(super) fn remove(
             }
         }
     }
+
     let new = parse(&text, read)?;
     for login in principals.iter().filter(|one| is_external(one)) {
         for role in roles(&new, login) {

@@ -158,6 +158,7 @@ pub(super) async fn serve(
     let (reloads, reload_requests) = mpsc::channel(1);
     // The listener starts before the database is reachable, and stops after the last call.
     let _admin_listener = start_admin_listener(config, readiness.clone(), reloads).await?;
+
     let (settings, mut extensions) = tokio::select! {
         prepared = prepare(config, readiness.clone(), reload_requests) => prepared?,
         () = &mut stop => return Ok(()),
@@ -168,11 +169,13 @@ pub(super) async fn serve(
         None => None,
     };
     let traces = config.telemetry.active_endpoint().map(TraceExporter::start).transpose()?;
+
     let grace = settings.drain_grace;
     let listen = config.server.listen;
     let listener =
         TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
     on_listening(listener.local_addr()?).await?;
+
     let mut deadline = Instant::now();
     let stop = async {
         // A unit that starts after this one may ask `/readyz` at once.
@@ -184,6 +187,7 @@ pub(super) async fn serve(
     };
     let store = settings.store.clone();
     wiring::start(settings, extensions).await.run(listener, stop).await;
+
     // Otherwise the idle connections would report the shutdown of a private PostgreSQL as an
     // outage.
     store.close();
@@ -220,6 +224,7 @@ async fn prepare(
         Some(files) => Some(tls_reload::watched(files.clone(), "server.tls").await?),
         None => None,
     };
+
     let store = open_store(config)?;
     store.register_metrics()?;
     while let Err(error) = check_schema(&store, config.database.migrate_on_start).await {
@@ -229,6 +234,7 @@ async fn prepare(
         }
         tokio::time::sleep(DATABASE_RETRY_DELAY).await;
     }
+
     let drain_grace = Duration::try_from(config.server.drain_grace)?;
     let reflection = config.server.reflection;
     let limits = limits(config)?;
@@ -239,6 +245,7 @@ async fn prepare(
     };
     let notify = config.notify.iter().map(EndpointGroup::read).collect::<Result<_>>()?;
     warn_of_abandoned_backlogs(config, &store).await;
+
     let settings = Settings {
         store,
         access,
@@ -280,6 +287,7 @@ fn limits(config: &Config) -> Result<Limits> {
     let browsers = if config.inbox.is_some() { inbox::MAX_CONNECTIONS } else { 0 };
     let files = open_files(config.database.pool_size + browsers)?;
     let connections = connections.min(files).min(share / CONNECTION_BYTES);
+
     let limits = Limits {
         connections,
         calls: calls.min(connections),
@@ -290,6 +298,7 @@ fn limits(config: &Config) -> Result<Limits> {
         write_timeout: WRITE_TIMEOUT,
         ping_interval: KEEPALIVE_INTERVAL,
     };
+
     tracing::info!(
         "accepting up to {connections} connections, {} calls, {} streams, and {} MiB of requests \
          and unread responses",
@@ -333,6 +342,7 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<(), StartError> {
         }
         status => status,
     };
+
     let problem = match status {
         SchemaStatus::Compatible => return check_login(store).await,
         SchemaStatus::TooOld(needed) => anyhow!(
@@ -377,12 +387,14 @@ async fn check_login(store: &Store) -> Result<(), StartError> {
             )));
         }
     }
+
     if let Some(grant) = store.missing_grant().await? {
         return Err(StartError::Fatal(anyhow!(
             "the database role may not call a function that streams and notifications need; ask a \
              database administrator to run: {grant}"
         )));
     }
+
     match store.privileges().await? {
         LogPrivileges::Rewrite(name) => tracing::warn!(
             "the database role {name} can change events; give the service a login that is only a member of {ROLE}"

@@ -16,6 +16,7 @@ pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<Abor
     let file = config.checkpoint_file();
     let signer = Signer::new(store, key, &file).map_err(|why| anyhow!("{} {why}", file.display()));
     let signer = signer.context("evidence.checkpoint_file")?;
+
     loop {
         match signer.check(&Selector::All).await {
             Ok(_) => break,
@@ -33,5 +34,6 @@ pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<Abor
             }
         }
     }
+
     Ok(AbortOnDropHandle::new(tokio::spawn(signer.run())))
 }

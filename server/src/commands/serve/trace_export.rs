@@ -29,6 +29,7 @@ impl TraceExporter {
             exporter = exporter.with_tls_config(ClientTlsConfig::new().with_native_roots());
         }
         let exporter = exporter.build().context("telemetry.otlp_endpoint")?;
+
         let service_name =
             TelemetryConfig::service_name().map(|name| KeyValue::new("service.name", name));
         let resource = Resource::builder_empty()
@@ -43,6 +44,7 @@ impl TraceExporter {
             // Last, because it takes precedence over OTEL_RESOURCE_ATTRIBUTES.
             .with_attributes(service_name)
             .build();
+
         let provider = SdkTracerProvider::builder()
             .with_resource(resource)
             .with_batch_exporter(LoggingExporter {
