@@ -47,6 +47,7 @@ pub fn with_fields<T>(context: &Context, lists: Lists, read: impl FnOnce(Fields<
     let Children::Fields(mut fields) = Tree::of_context(context, lists).children else {
         return read(Fields::new());
     };
+
     if let Some(Tree { children: Children::Fields(request), .. }) = fields.get_mut("request") {
         for name in ENCODED_FIELDS {
             if let Some(body) = request.get(name).and_then(Tree::string) {
@@ -104,6 +105,7 @@ fn format_amount(fields: &Fields<'_>, name: &str, money: &Money) -> Option<Strin
         values.insert(field.to_owned(), serde_json::from_str(fields.get(field)?.text).ok()?);
     }
     let formatted = money.format(name, &values)?;
+
     let amount = fields.get(name)?;
     let (sent, escaped) = match values[name].as_str() {
         Some(string) if string.contains('\n') => return None,

@@ -95,17 +95,20 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         .filter(|verdict| !verdict.reason.is_empty())
         .map(|verdict| format!("{}: {}", quoted(&verdict.approver), quoted(&verdict.reason)))
         .collect();
+
     let mut approver_groups = Vec::new();
     for verdict in &approval.verdicts {
         for group in &verdict.groups {
             approver_groups.push(format!("{}: {}", quoted(&verdict.approver), quoted(group)));
         }
     }
+
     let name = |value: &str, prefix| value.trim_start_matches(prefix).to_ascii_lowercase();
     let follow_up = |state| {
         approval.follow_up.clone().filter(|_| approval.state() == state).unwrap_or_default()
     };
     let [report, lift] = [ApprovalState::Consumed, ApprovalState::Denied].map(follow_up);
+
     Ok(Row {
         id: approval.id.clone(),
         requested_utc: utc(approval.create_time),

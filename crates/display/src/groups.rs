@@ -42,6 +42,7 @@ pub fn group<T>(items: Vec<T>, approval: impl Fn(&T) -> &Approval) -> Vec<Vec<T>
             .then(|| key.map(String::clone))
     };
     let sizes = count(items.iter().filter_map(key));
+
     let mut groups = Vec::<Vec<T>>::new();
     let mut positions = HashMap::new();
     for item in items {
@@ -112,6 +113,7 @@ pub fn unusual<'a>(operations: impl Iterator<Item = (&'a Approval, &'a Summary)>
     if all.len() < MIN_GROUP_SIZE {
         return marks;
     }
+
     let majority = all.len() / 2 + 1;
     for column in columns(&all).values() {
         if column.len() < majority {
@@ -159,6 +161,7 @@ fn mark_missing_traits(column: &Column<'_>, majority: usize, marks: &mut [bool])
             owners.entry(value_trait).or_default().push(*operation);
         }
     }
+
     for sharing in owners.values().filter(|sharing| sharing.len() >= majority) {
         for (operation, mark) in marks.iter_mut().enumerate() {
             *mark |= sharing.binary_search(&operation).is_err();
@@ -173,6 +176,7 @@ fn mark_large_numbers(column: &Column<'_>, marks: &mut [bool]) {
         .filter_map(|(operation, value)| Some((*operation, magnitude(value)?)))
         .collect();
     numbers.sort_by(|(_, left), (_, right)| left.total_cmp(right));
+
     let Some(&(_, median)) = numbers.get(numbers.len() / 2) else { return };
     let threshold = OUTLIER_FACTOR * if median > 0.0 { median } else { 1.0 };
     for (operation, number) in numbers {
@@ -184,6 +188,7 @@ fn traits(value: &Value) -> Vec<Trait<'_>> {
     let mut traits = vec![Trait::Value(value.json())];
     let text = value.text_as_sent();
     traits.extend(text.as_deref().map(pattern).map(Trait::Pattern));
+
     let start = match &text {
         Some(text) => text.trim_start_matches(VERBATIM_MARK),
         None => value.json().trim_start_matches('"'),
@@ -199,6 +204,7 @@ fn pattern(value: &str) -> String {
     if serde_json::from_str::<f64>(value).is_ok() {
         return if value.starts_with('-') { "-#" } else { "#" }.to_owned();
     }
+
     let mut pattern = String::new();
     for part in value.split_inclusive(|c: char| !c.is_alphanumeric()) {
         let word = part.trim_end_matches(|c: char| !c.is_alphanumeric());

@@ -150,6 +150,7 @@ pub fn state_with_expiry(approval: &Approval, left: String) -> StatusLine {
             String::new()
         }
     };
+
     StatusLine {
         word: outcome_word(approval),
         by: Actor::of(approval, &approval.closed_by, &approval.closed_by_alias),

@@ -36,11 +36,13 @@ pub fn badge(approval: &Approval, name: fn(&str) -> String) -> String {
     let Some(hints) = approval.display_hints.as_ref().filter(|_| is_waiting(approval)) else {
         return String::new();
     };
+
     let mut groups: Vec<String> =
         hints.missing_groups.iter().map(|group| name(subject(group))).collect();
     let is_certain = groups.len() == to_count(hints.missing_group_approvers);
     groups.dedup();
     let groups = if is_certain { groups.join(", ") } else { any_of(&groups) };
+
     match (given_and_needed(approval), groups.as_str()) {
         ((_, ..2), "") => String::new(),
         ((given, needed), "") => format!("{given} of {needed}"),
@@ -58,6 +60,7 @@ pub fn open_places(approval: &Approval, name: fn(&str) -> String) -> Vec<String>
         let people = waiting_for(approval, name);
         return people.iter().map(|people| format!("Waiting for {people}.")).collect();
     }
+
     let mut places = Vec::new();
     for (index, group) in hints.missing_groups.iter().enumerate() {
         let who =
@@ -105,6 +108,7 @@ fn count(approval: &Approval) -> Option<String> {
 /// `someone in security`. `None` if no required group is missing.
 fn waiting_for(approval: &Approval, name: fn(&str) -> String) -> Option<String> {
     let hints = approval.display_hints.as_ref().filter(|_| is_waiting(approval))?;
+
     // Each group, with the number of its members who would help.
     let groups: Vec<(String, usize)> = hints
         .missing_groups
@@ -112,6 +116,7 @@ fn waiting_for(approval: &Approval, name: fn(&str) -> String) -> Option<String> 
         .map(|entries| (name(subject(&entries[0])), entries.len()))
         .collect();
     let names: Vec<String> = groups.iter().map(|(group, _)| group.clone()).collect();
+
     let has_place_for_anybody = hints.missing_approvers > hints.missing_group_approvers;
     let members = match to_count(hints.missing_group_approvers) {
         0 => return None,
@@ -130,6 +135,7 @@ fn waiting_for(approval: &Approval, name: fn(&str) -> String) -> Option<String> 
         }
         several => format!("{several} more people, the next from {}", any_of(&names)),
     };
+
     if has_place_for_anybody {
         Some(format!("{} people, including {members}", hints.missing_approvers))
     } else {

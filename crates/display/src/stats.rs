@@ -36,12 +36,14 @@ pub fn hints(stats: &Stats) -> Vec<String> {
     let reaches = |part: i32, whole: i32, percent: i64| {
         whole >= MIN_SAMPLE_SIZE && 100 * i64::from(part) >= percent * i64::from(whole)
     };
+
     // One denial, revocation or stop shows that the question can matter.
     let was_never_prevented = denied == 0 && unused == 0 && cancelled == 0;
     let always_approved = (was_never_prevented && reaches(approved, settled, 90)).then(|| {
         let median = duration(stats.decision_median);
         format!("{approved} of {settled} approved, median {median}. Consider a case or a budget.")
     });
+
     let often = |part, whole, percent, text: &str| {
         reaches(part, whole, percent).then(|| format!("{} {text}", share(part, whole)))
     };

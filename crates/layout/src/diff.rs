@@ -79,6 +79,7 @@ impl Differ {
         let first_line = old.first_line(label, depth);
         let is_nested = old.scalar().is_none() && first_line == new.first_line(label, depth);
         let inner_depth = label.inner_depth(depth);
+
         match (old, new) {
             (Node::Object { fields: old, .. }, Node::Object { fields: new, .. }) if is_nested => {
                 self.lines.extend(first_line);
@@ -135,6 +136,7 @@ impl Differ {
         let ignores_final_newline = has_final_newline(old) && has_final_newline(new);
         let old_keys: Vec<_> = old.iter().map(|line| key(line, ignores_final_newline)).collect();
         let new_keys: Vec<_> = new.iter().map(|line| key(line, ignores_final_newline)).collect();
+
         for (tag, old_range, new_range) in self.align(&old_keys, &new_keys)? {
             let mut old = old[old_range].to_vec();
             let mut new = new[new_range].to_vec();
@@ -193,6 +195,7 @@ fn emphasise(old: &mut ValueLine, new: &mut ValueLine) {
         }
         boundary
     }
+
     let start = common_words(old.text.chars().zip(new.text.chars()));
     let end = common_words(old.text[start..].chars().rev().zip(new.text[start..].chars().rev()));
     if start + end > 0 {

@@ -39,6 +39,7 @@ impl<'a> Highlighter<'a> {
         if self.patterns.is_empty() {
             return Vec::new();
         }
+
         let mut text = " ".to_owned();
         let mut spans = Vec::new();
         for (index, line) in lines.into_iter().enumerate() {
@@ -49,6 +50,7 @@ impl<'a> Highlighter<'a> {
                 text.extend([words, " "]);
             }
         }
+
         let mut matches: Vec<Match<'a>> = Vec::new();
         for &(pattern, ref normal) in &self.patterns {
             for Range { start, end } in find_matches(&text, normal) {

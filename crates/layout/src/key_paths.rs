@@ -95,12 +95,14 @@ impl Nesting {
             }
             return self.current;
         }
+
         let mut code = line.source.trim_start();
         let continues_flow = self.is_in_flow;
         self.is_in_flow |= may_stay_open(&line.source);
         if continues_flow || code.is_empty() || code.starts_with('#') {
             return None;
         }
+
         indentation.spaces = line.source.len() - code.len();
         if let Some(item) = code.strip_prefix('-')
             && (item.is_empty() || item.starts_with(' '))
@@ -109,6 +111,7 @@ impl Nesting {
             code = item.trim_start();
             indentation.spaces = line.source.len() - code.len();
         }
+
         match key_in_text(code) {
             Some(key) => self.add_key(indentation, key, code),
             None if code.is_empty() => {}

@@ -31,11 +31,13 @@ impl Outline {
             if line.is_verbatim && code.is_empty() {
                 continue;
             }
+
             let spaces = if line.is_verbatim { line.source.len() - code.len() } else { 0 };
             let indentation = (line.depth, spaces);
             open.truncate(open.partition_point(|(other, _)| *other < indentation));
             parents[at] = open.last().map(|(_, parent)| *parent);
             open.push((indentation, at));
+
             // The first field of a list item shares its line with the bullet.
             let object = if line.bullets > 0 { Some(at) } else { parents[at] };
             if let Some(object) = object.filter(|_| is_identity(line)) {

@@ -262,6 +262,7 @@ impl Node {
                 (format!("{}:{note}", field_name(name)), format!("{name}:"))
             }
         };
+
         let bullets = usize::from(matches!(label, Label::Item));
         let key = match label {
             Label::Field(name) => Some(name.to_owned()),

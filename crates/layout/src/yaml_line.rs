@@ -9,8 +9,10 @@ pub(super) fn may_stay_open(line: &str) -> bool {
     if line.trim_end_matches('\r').contains(['\r', '\u{85}', '\u{2028}', '\u{2029}']) {
         return true;
     }
+
     let after_marker = line.strip_prefix("---").filter(|rest| rest.starts_with([' ', '\t']));
     let mut chars = after_marker.unwrap_or(line).chars();
+
     let mut open_brackets = 0;
     // Within an unquoted scalar, quotation marks have no meaning.
     let mut is_in_scalar = false;

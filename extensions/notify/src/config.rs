@@ -123,6 +123,7 @@ impl NotifyConfig {
                 );
             }
         }
+
         if self.kind == EndpointKind::Webhook
             && (self.actions.is_some() || self.required_groups.is_some())
         {
@@ -131,9 +132,11 @@ impl NotifyConfig {
         if self.required_groups.as_ref().is_some_and(Vec::is_empty) {
             return Err("has an empty required_groups, which matches no request; remove the key");
         }
+
         if self.topics_file.is_some() && self.kind != EndpointKind::Ntfy {
             return Err("has topics_file, which is for ntfy");
         }
+
         if self.allow_plaintext && !is_mail {
             return Err("has allow_plaintext, which is for e-mail");
         }

@@ -50,12 +50,14 @@ impl Recipient {
             .map(Actor::without_alias)
             .filter(|actor| people.is_name_of(&self.person, actor))
             .collect();
+
         let (approvers, groups) =
             policy.approvers(&request.namespace, &request.operation.action, path);
         // The policy does not know who is in a group.
         if own_logins.is_empty() || !groups.is_empty() {
             return false;
         }
+
         let owner = request.operation.on_behalf_of.as_ref();
         !own_logins.iter().any(|login| {
             owner.is_some_and(|owner| people.mentions(owner, login))

@@ -105,6 +105,7 @@ pub fn routing_warnings(endpoints: &[NotifyConfig], policy: &Policy) -> Vec<Stri
             }
         }
     }
+
     let namespaces = namespaces_to_check(endpoints);
     for kind in &kinds {
         let place = match namespaces.iter().find(|name| is_silenced(kind, name, endpoints)) {

@@ -16,6 +16,7 @@ pub(super) fn notices(approval: &Approval, history: &[Ending]) -> Vec<Notice> {
     if history.iter().any(|ending| ending.kind == EndingKind::ActionDenied) {
         endings.retain(|ending| ending.kind != EndingKind::ActionLifted);
     }
+
     let mut notices = Vec::new();
     for ending in endings {
         let time =
@@ -37,6 +38,7 @@ fn describe(approval: &Approval, ending: &Ending, time: &str) -> Notice {
     } else {
         ("this operation", "an earlier request")
     };
+
     match ending.kind {
         EndingKind::Denied => warning(
             NoticeKind::DeniedBefore,
@@ -114,6 +116,7 @@ pub(super) fn already_ran(
         proto::OperationResult::Unspecified if is_command(approval) => format!("{time}."),
         result => format!("{time}; result: {}.", crate::result(approval, result)),
     };
+
     if !is_command(approval) {
         let message = format!("This operation already ran at {end}");
         return warning(NoticeKind::AlreadyRan, "Ran before", message);

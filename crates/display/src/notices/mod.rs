@@ -74,6 +74,7 @@ pub fn notices(approval: &Approval, facts: &Facts<'_>) -> Vec<Notice> {
     }
     notices.extend(no_longer_gated(approval));
     notices.extend(about_context(approval, facts));
+
     notices.sort_by_key(|notice| !notice.warning);
     notices
 }
@@ -187,6 +188,7 @@ fn about_context(approval: &Approval, facts: &Facts<'_>) -> Vec<Notice> {
         let message = format!("Its names, reasons and parameters were erased at {}.", utc(time));
         return vec![Notice { time: Some(time), ..note(NoticeKind::Erased, NO_LABEL, message) }];
     }
+
     let mut notices = Vec::new();
     if let Some((label, message)) = facts.not_shown {
         notices.push(note(NoticeKind::NotShown, label, message));
@@ -201,6 +203,7 @@ fn about_context(approval: &Approval, facts: &Facts<'_>) -> Vec<Notice> {
     for notice in &mut notices {
         notice.warning = approval.state() == ApprovalState::Pending;
     }
+
     if has_raw_values(approval) {
         notices.push(note(NoticeKind::RawValues, "Raw values", format!("{RAW_VALUES}.")));
     }

@@ -14,16 +14,19 @@ pub(super) fn notices(approval: &Approval, history: &[Ending]) -> Vec<Notice> {
     let Some(series) = &approval.series else { return Vec::new() };
     let endings: Vec<EndingKind> = history.iter().map(|ending| ending.kind).collect();
     let other_run = series.last_run.as_ref().filter(|run| !run.same_operation);
+
     let mut notices = Vec::new();
     match series.stale_time {
         Some(since) => notices.push(stale(series, other_run, since)),
         None => notices.extend(other_run.map(|run| last_run(series, run))),
     }
+
     if let Some(time) = series.restore_time
         && !endings.contains(&EndingKind::Restored)
     {
         notices.push(restored(series, time));
     }
+
     // A series remembers its last run even after retention has deleted the approval.
     if let Some(run) = &series.last_run
         && run.same_operation

@@ -61,6 +61,7 @@ impl Comparison {
         if approval.erase_time.is_some() {
             return None;
         }
+
         let rule = &rule_for(approval, rule);
         let is_pending = approval.state() == ApprovalState::Pending;
         let run = approval.last_run();
@@ -78,6 +79,7 @@ impl Comparison {
             let summary = why.to_owned();
             Some(Self { heading: not_compared, time, summary, ..Self::default() })
         };
+
         let Some((earlier, earlier_context)) = earlier else {
             return match run {
                 Some(run) if run.approval_id.is_empty() => skipped("A budget allowed it"),
@@ -95,6 +97,7 @@ impl Comparison {
             let summary = "No differences".to_owned();
             return Some(Self { heading, time, summary, ..Self::default() });
         }
+
         // In a series or with a `diff`, each request replaces the state that the earlier one left.
         let replaces_earlier = run.is_some() || !rule.diff.is_empty();
         // Differences from another operation would suggest that this one is new.
@@ -108,6 +111,7 @@ impl Comparison {
             // Its title is left out, because it could be mistaken for this request's.
             return skipped("That was a different operation");
         }
+
         let contexts = [earlier_context, context];
         let changes = changes(contexts, &rule_for(earlier, rule));
         let removes_most =
@@ -136,12 +140,14 @@ fn differing_fields([earlier, context]: [&Context; 2], rule: &ActionPolicy) -> O
     let all: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let mut names: Vec<&String> =
         all.into_iter().filter(|name| old.get(*name) != new.get(*name)).collect();
+
     let mut declared = rule.required_context.clone();
     declared.extend(rule.fields.keys().map(|name| field_name(name)));
     // A declared object can have any number of fields, so those follow the declared names.
     names.sort_by_cached_key(|name| {
         (!declared.contains(name), !declared.iter().any(|path| is_within(name, path)))
     });
+
     let named: Vec<String> =
         names.iter().take(MAX_NAMED_FIELDS).map(|name| excerpt(name, 0)).collect();
     match names.len() - named.len() {

@@ -14,6 +14,7 @@ impl Parameters {
         if self.diff.is_some() || self.rows.len() != earlier.rows.len() {
             return None;
         }
+
         let mut marked = self.clone();
         let mut replaced = Vec::new();
         for (old, new) in earlier.rows.iter_mut().zip(&mut marked.rows) {
@@ -24,6 +25,7 @@ impl Parameters {
                 replaced.push(mark(old, new)?);
             }
         }
+
         replaced.retain(|words| !words.is_empty());
         (marked != *self || !replaced.is_empty()).then_some((marked, replaced))
     }
@@ -38,6 +40,7 @@ fn mark(old: &ValueLine, new: &mut ValueLine) -> Option<String> {
     if old.text == new.text {
         return Some(String::new());
     }
+
     let [old_words, new_words] = [&old.text, &new.text].map(|text| Vec::from_iter(text.split(' ')));
     let is_same = |(old, new): &(&&str, &&str)| old == new;
     let start = old_words.iter().zip(&new_words).take_while(is_same).count();
@@ -46,6 +49,7 @@ fn mark(old: &ValueLine, new: &mut ValueLine) -> Option<String> {
     if runs_another_program || is_too_long {
         return None;
     }
+
     let from_the_end = old_words[start..].iter().rev().zip(new_words[start..].iter().rev());
     let end = from_the_end.take_while(is_same).count();
     let [removed, added] =
@@ -54,6 +58,7 @@ fn mark(old: &ValueLine, new: &mut ValueLine) -> Option<String> {
         let offset: usize = new_words[..start].iter().map(|word| word.len() + 1).sum();
         new.emphasis = offset..offset + added.len();
     }
+
     // A single space can matter, as after a backslash, but cannot be marked.
     (!added.is_empty() || !removed.is_empty()).then_some(removed)
 }

@@ -67,6 +67,7 @@ impl FieldDiff {
         if !self.is_numbered || removed + added == 0 {
             return None;
         }
+
         // Each side gets at least half, or a long removal could crowd out everything new.
         let mut removed_left = removed.min(MAX_QUOTED_CHANGES - added.min(MAX_QUOTED_CHANGES / 2));
         let mut added_left = MAX_QUOTED_CHANGES - removed_left;
@@ -79,6 +80,7 @@ impl FieldDiff {
             }
             excerpts.push(Excerpt::of_change(line));
         }
+
         let rest = match removed + added - excerpts.len() {
             0 => String::new(),
             1 => "and 1 more changed line".to_owned(),
@@ -101,6 +103,7 @@ impl Parameters {
                 .collect();
             return vec![HighlightGroup { label: None, excerpts }];
         }
+
         let mut by_pattern: BTreeMap<&str, Vec<Excerpt>> = BTreeMap::new();
         for (place, line) in &lines {
             for found in &line.matches {
@@ -108,6 +111,7 @@ impl Parameters {
                 by_pattern.entry(&found.pattern).or_default().push(excerpt);
             }
         }
+
         let mut groups = Vec::new();
         for (pattern, mut excerpts) in by_pattern {
             let unit = if excerpts.len() == 1 { "line" } else { "lines" };
@@ -148,6 +152,7 @@ impl Excerpt {
         } else {
             whole_line()
         };
+
         if excerpt.text.len() > MAX_HIGHLIGHT_BYTES {
             return Self { text: TOO_LONG.to_owned(), marks: Vec::new(), ..excerpt };
         }

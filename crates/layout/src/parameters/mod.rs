@@ -71,16 +71,19 @@ impl Parameters {
     pub fn new(context: &Context, rule: &ActionPolicy) -> Self {
         let highlighter = Highlighter::new(&rule.highlight);
         let (values, [old, new]) = split(context, rule);
+
         let rows = values.into_iter().map(|Leaf { name, mut line, mut lines }| {
             highlighter.mark(once(&mut line).chain(&mut lines));
             set_paths(&mut lines);
             Row { name, line, block: (!lines.is_empty()).then(|| Block::of_value(lines)) }
         });
         let mut rows: Vec<Row> = rows.collect();
+
         let shell = rule.fields.iter().filter(|(_, kind)| *kind == field::FIELD_TYPE);
         let mut first: Vec<String> = shell.map(|(name, _)| name.clone()).collect();
         first.sort();
         sort(&mut rows, &[first, rule.required_context.clone()].concat());
+
         let diff = match rule.diff.as_slice() {
             [before, after] if old.is_some() || new.is_some() => {
                 let mut diff = Diff::new(old.as_ref(), new.as_ref(), diff::TIMEOUT);
@@ -106,6 +109,7 @@ impl Parameters {
             }
             _ => None,
         };
+
         let mut parameters = Self { rows, diff };
         if parameters.screen_lines() > MAX_SHORT_SCREEN_LINES
             && let Some(diff) = &mut parameters.diff
@@ -178,6 +182,7 @@ fn split(context: &Context, rule: &ActionPolicy) -> (Vec<Leaf>, [Option<Node>; 2
         [before, after] => [before, after].map(|path| tree::take(&mut fields, path)),
         _ => [None, None],
     };
+
     let mut leaves = Vec::new();
     for (name, node) in &fields {
         match context::commands(context, rule, name) {

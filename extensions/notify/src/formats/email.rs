@@ -65,6 +65,7 @@ impl Mailer {
                  allow_plaintext = true if the network is private"
             );
         }
+
         let Ok(server) = AsyncSmtpTransport::<Tokio1Executor>::from_url(url) else {
             bail!("must contain a URL such as smtps://USER:PASSWORD@HOST");
         };
@@ -99,11 +100,13 @@ impl Mailer {
                 Err(error) => return Err(failure(error)),
             }
         }
+
         if refusals.len() == self.to.len() {
             // Report a temporary error if there is one, because the same message may pass later.
             let errors = refusals.into_iter().map(|(_, error)| error);
             return Err(failure(errors.max_by_key(smtp::Error::is_transient)));
         }
+
         // A later retry would repeat the message for the recipients who have it. So those who were
         // refused temporarily get their second attempt now.
         for (to, refusal) in refusals {
@@ -164,6 +167,7 @@ impl Mailer {
         for recipient in &self.to {
             mail = mail.to(recipient.clone());
         }
+
         let mut body = message.text(now, &STYLE) + "\n";
         if message.notices.iter().any(Notice::is_pending) {
             body += "\nReplying to this mail does not approve or deny anything.\n";

@@ -45,6 +45,7 @@ fn body(message: &Message, now: Timestamp) -> Value {
     let subject = runs(&STYLE.line(&message.subject), &style);
     let mut body = vec![json!({"type": "RichTextBlock", "inlines": subject})];
     body.extend(blocks(&message.text(now, &STYLE)));
+
     // A webhook cannot tell us who pressed a button, so the card only links to the page.
     let open = |url| json!({"type": "Action.OpenUrl", "title": "Open", "url": url});
     let card = json!({
@@ -54,6 +55,7 @@ fn body(message: &Message, now: Timestamp) -> Value {
         "actions": message.link.iter().map(open).collect::<Vec<_>>(),
         "msteams": {"width": "full"},
     });
+
     let content_type = "application/vnd.microsoft.card.adaptive";
     let attachment = json!({"contentType": content_type, "contentUrl": null, "content": card});
     json!({"type": "message", "attachments": [attachment]})

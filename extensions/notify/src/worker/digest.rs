@@ -123,14 +123,17 @@ impl EndpointWorker {
         let mut backoff = Backoff::default();
         let mut last_message: Option<Instant> = None;
         let mut skips_stop = false;
+
         while !self.draining.is_cancelled() {
             self.read_new_events(lease, &mut digest, follow_ups).await?;
+
             // Only one in each pass, so that many stops do not delay the requests.
             let sends_stop = !mem::take(&mut skips_stop) && !digest.stops.is_empty();
             let mut sent = Ok(());
             if sends_stop {
                 sent = self.send_stop(&mut backoff, channel, &mut digest.stops).await?;
             }
+
             if sent.is_ok() && digest.is_due(last_message, self.delays) {
                 self.refresh_erased(&mut digest).await?;
                 sent = self.send_notices(&mut backoff, channel, &mut digest, follow_ups).await;
@@ -140,11 +143,13 @@ impl EndpointWorker {
                 // A receiver with a rate limit may accept only one message after each delay.
                 skips_stop = sends_stop && sent.is_err();
             }
+
             if let Err(delay) = sent {
                 // Requests that are decided meanwhile are omitted from the next attempt.
                 self.sleep_unless_draining(delay).await;
                 continue;
             }
+
             if digest.notices.is_empty() {
                 let positions = digest.take_positions();
                 if !positions.is_empty() && !self.store.move_cursors(lease, &positions).await? {
@@ -155,6 +160,7 @@ impl EndpointWorker {
             if digest.notices.is_empty() && digest.stops.is_empty() {
                 follow_ups.send_if_due(self.delays.message_interval);
             }
+
             self.report_oldest_event(&digest);
             if digest.stops.is_empty() {
                 self.sleep_unless_draining(self.delays.poll_interval).await;
@@ -177,6 +183,7 @@ impl EndpointWorker {
         let Entry::Stop(event) = &logged.entry else {
             return Err(Error::HistoryChanged);
         };
+
         let event = self.endpoint.visible_stop(event);
         let message = Message::of_stop(
             &event,
@@ -184,6 +191,7 @@ impl EndpointWorker {
             &self.endpoint.namespaces,
             self.public_url.as_ref(),
         );
+
         let sent = self.send_message(backoff, channel, &message).await;
         if sent.is_ok() {
             stops.remove_sent(&namespaces);
@@ -202,12 +210,14 @@ impl EndpointWorker {
         if digest.notices.is_empty() {
             return Ok(());
         }
+
         let notices = digest.notices.values().cloned().collect();
         let decisions = self.without_erased_data(follow_ups.overtake()).await;
         let message = blocking::run(|| {
             Message::with_decisions(notices, &decisions, self.public_url.as_ref())
         });
         self.send_message(backoff, channel, &message).await?;
+
         let waiting = digest.notices.iter().filter(|(_, notice)| notice.is_pending());
         digest.undecided = waiting.map(|(id, _)| *id).collect();
         if channel.is_chat() {
@@ -215,6 +225,7 @@ impl EndpointWorker {
         } else if let (Channel::Ntfy(_), Some(id)) = (channel, message.sequence_id) {
             digest.announced.add_notification(id, &digest.undecided);
         }
+
         digest.notices.clear();
         digest.sources.clear();
         Ok(())
@@ -276,6 +287,7 @@ impl EndpointWorker {
         for (namespace, cursor) in &mut unread {
             *cursor = digest.positions.get(&*namespace).copied().unwrap_or(*cursor);
         }
+
         while !unread.is_empty()
             && digest.notices.len() < MAX_NOTICES_PER_MESSAGE
             && !self.draining.is_cancelled()
@@ -284,6 +296,7 @@ impl EndpointWorker {
             let batch: Vec<(Namespace, Position)> = unread.drain(..count).collect();
             let logs: Vec<_> = batch.iter().map(|(log, after)| (log, Some(*after))).collect();
             let tails = self.store.read_tails(&logs, MAX_READ_SIZE.into()).await?;
+
             for ((namespace, after), tail) in batch.into_iter().zip(tails) {
                 let erasures = tail.log.erasures;
                 let page = match self.page(&namespace, after, tail) {
@@ -294,6 +307,7 @@ impl EndpointWorker {
                         continue;
                     }
                 };
+
                 for logged in &page.events {
                     self.add_event(digest, &namespace, erasures, logged, follow_ups).await?;
                 }
@@ -302,6 +316,7 @@ impl EndpointWorker {
                 unread.extend(page.has_more.then_some((namespace, end)));
             }
         }
+
         unread.iter().for_each(|(log, _)| self.changed.insert(log));
         if digest.notices.is_empty() {
             digest.since = None;
@@ -335,6 +350,7 @@ impl EndpointWorker {
             }
             Entry::Workspace(_) | Entry::BudgetUsed(_) => return Ok(()),
         };
+
         let approval = &event.approval;
         if approval.state() != State::Pending {
             let notice = digest.notices.get(&approval.id());
@@ -347,10 +363,12 @@ impl EndpointWorker {
         if is_denied_duplicate || matches!(event.kind, EventKind::Approved | EventKind::Denied) {
             digest.undecided.remove(&approval.id());
         }
+
         let needs_follow_up = digest.announced.update_chat(approval.id(), approval.state());
         for sequence_id in digest.announced.update_notifications(approval.id(), approval.state()) {
             follow_ups.clear_notification(sequence_id);
         }
+
         let policy = self.policy.get();
         // An unsent message must have the current warnings and count of approvals.
         let changes_notice = matches!(
@@ -369,6 +387,7 @@ impl EndpointWorker {
             }
             return Ok(());
         }
+
         digest.insert(approval.id(), self.notice(event, logged).await?);
         digest.sources.insert(approval.id(), source);
         digest.since.get_or_insert((event.time, Instant::now()));
@@ -384,6 +403,7 @@ impl EndpointWorker {
             State::Pending => self.store.history(&approval.request).await?,
             _ => Vec::new(),
         };
+
         let policy = self.policy.get();
         // The event's path does not say whether the workspace is registered. That matters only for
         // a request that cannot be approved, so other requests are spared this read.
@@ -395,6 +415,7 @@ impl EndpointWorker {
                 .registered_path(&request.namespace, &request.operation.workspace_id)
                 .await?;
         }
+
         Ok(Notice::new(
             event,
             &logged.annotations,

@@ -84,6 +84,7 @@ impl EndpointWorker {
         let mut progress = Progress { may_have_stuck_logs: true, ..Default::default() };
         let mut turns = FuturesUnordered::new();
         let mut next_poll = Instant::now();
+
         while !self.draining.is_cancelled() {
             if Instant::now() >= next_poll {
                 // First, because a namespace that has caught up resumes from its saved cursor.
@@ -93,10 +94,12 @@ impl EndpointWorker {
                 self.poll_logs(lease, &mut progress).await?;
                 next_poll = Instant::now() + self.delays.poll_interval;
             }
+
             while let Some(backlog) = progress.schedule.start_turn(Instant::now()) {
                 let tail = progress.take_events(&self.store, &backlog).await?;
                 turns.push(self.run_turn(webhook, backlog, tail));
             }
+
             tokio::select! {
                 Some(turn) = turns.next() => self.finish_turn(&mut progress, turn),
                 () = sleep_until(next_poll) => {}
@@ -104,6 +107,7 @@ impl EndpointWorker {
                 () = self.draining.cancelled() => {}
             }
         }
+
         // A request that hangs may outlast the shutdown, so the other cursors don't wait for it.
         while progress.save_cursors(&self.store, lease).await?
             && let Some(turn) = turns.next().await
@@ -120,6 +124,7 @@ impl EndpointWorker {
         for (namespace, cursor) in self.undelivered_logs(lease).await? {
             schedule.insert(Backlog { namespace, cursor, failures: 0 });
         }
+
         let mut oldest = schedule.oldest_event_time();
         if progress.may_have_stuck_logs {
             match self.store.stuck_logs(lease, &self.endpoint.namespaces).await? {

@@ -99,6 +99,7 @@ impl Message {
     /// A message about some approvals, at least one. The most important come first.
     pub(crate) fn about(mut notices: Vec<Notice>, public_url: Option<&PublicUrl>) -> Self {
         notices.sort_by_key(Notice::priority);
+
         let waiting = notices.iter().filter(|notice| notice.is_pending()).count();
         let fixed_subject = match (waiting, notices.len()) {
             (0, 1) => "1 approval has changed".to_owned(),
@@ -110,16 +111,19 @@ impl Message {
             [one] => one.heading.clone(),
             _ => fixed_subject.clone(),
         };
+
         let link = match &notices[..] {
             [one] => one.link.clone(),
             [first, ..] => public_url.map(|url| url.join(&link("/", &first.namespace, &[]))),
             [] => None,
         };
+
         let severe = notices.iter().filter(|notice| notice.is_severe).count();
         let subject = match notices.len() {
             2.. if severe > 0 => format!("{subject}, {severe} of high severity"),
             _ => subject,
         };
+
         let sequence_id = (waiting == notices.len()).then(Uuid::new_v4);
         let groups = groups::group(notices, |notice| &notice.approval).into_iter();
         let notices = groups.flat_map(|group| Notice::of_group(group, public_url)).collect();
@@ -145,6 +149,7 @@ impl Message {
     ) -> Self {
         let titles: HashSet<&String> = notices.iter().map(|new| &new.approval.title).collect();
         let hashes: HashSet<_> = notices.iter().map(|new| &new.approval.request_hash).collect();
+
         let mut revocations = Vec::new();
         let mut others = Vec::new();
         for Notice { approval, heading, .. } in decisions {
@@ -158,6 +163,7 @@ impl Message {
                 others.push(format!("{id} {heading}"));
             }
         }
+
         let decisions = abridged([revocations, others].concat());
         Self { decisions, ..Self::about(notices, public_url) }
     }
@@ -227,12 +233,14 @@ impl Message {
             _ => None,
         };
         let what = display::StopScope { namespace, ..display::StopScope::of(&stop) }.to_string();
+
         let (word, fixed_subject) = if event.resumes {
             // Another stop may still cover the same operations.
             ("One stop ended", "One stop ended")
         } else {
             ("Stopped", "Operations are stopped")
         };
+
         let (scope, names, link) = match namespaces {
             [namespace] => {
                 let is_default = *namespace == Namespace::default_namespace();
@@ -245,6 +253,7 @@ impl Message {
                 (format!(" in {} namespaces", many.len()), ("Namespaces", abridged(names)), None)
             }
         };
+
         let alias = event.actor_alias.as_ref().map_or("", Alias::as_str);
         let actor = display::Actor::new(event.actor.as_str(), alias);
         let details =
@@ -278,6 +287,7 @@ impl Message {
         let mut lines = detail_lines(&self.details, style, max_bytes);
         lines.extend(link.clone().filter(|_| self.notices.is_empty()));
         let mut text = lines.join("\n");
+
         for (shown, notice) in self.notices.iter().enumerate() {
             let next = notice.text(several, now, style, max_bytes);
             if shown > 0 {
@@ -293,6 +303,7 @@ impl Message {
             }
             text.push_str(&next);
         }
+
         let decisions = vec![("Earlier requests", self.decisions.clone())];
         let decisions = detail_lines(&decisions, style, max_bytes).join("\n");
         let both = format!("{text}\n\n{decisions}");

@@ -131,6 +131,7 @@ impl Notice {
         let workspace_name = breadcrumbs.last().map_or("", String::as_str);
         let approval = summary(&event.approval, annotations, background, workspace_name, policy);
         let link = public_url.map(|url| url.join(&page_of(&request.namespace, &[request.id])));
+
         // Until it is decided, the requester's reason matters.
         let (by, why) = match approval.state() {
             ApprovalState::Pending => (String::new(), Some(&request.reason)),
@@ -154,6 +155,7 @@ impl Notice {
             ("Progress", escape(&display::quorum::sentences(&approval, quoted))),
             ("More", more),
         ]);
+
         let is_severe = approval.state() == ApprovalState::Pending && approval.has_high_severity();
         let severity = if is_severe { " (high severity)" } else { "" };
         let heading = if is_blocked(&approval) {
@@ -161,12 +163,14 @@ impl Notice {
         } else {
             heading(event, &approval)
         };
+
         let parameters = match approval.state() {
             ApprovalState::Pending => {
                 Some(Summary::new(&request.operation.context, &ActionPolicy::default()))
             }
             _ => None,
         };
+
         Self {
             heading: format!("{heading}{severity}: {}", escape(&approval.title)),
             details,
@@ -210,6 +214,7 @@ impl Notice {
         let [first, _, ..] = &notices[..] else { return notices };
         let mut common = first.details.clone();
         common.retain(|detail| notices.iter().all(|one| one.details.contains(detail)));
+
         let mut details = group_titles(&notices);
         if notices.iter().any(|one| one.approval.requester_alias != first.approval.requester_alias)
         {
@@ -222,6 +227,7 @@ impl Notice {
                 display::suggested_command(namespace, &format!("pending --action {action}"));
             details.push(("More", command));
         }
+
         let has_own_warning = |one: &&Self| {
             // The details start with a line for each of the approval's notices.
             let mut lines = one.approval.notices().iter().zip(&one.details);
@@ -230,6 +236,7 @@ impl Notice {
             })
         };
         let warned: Vec<Self> = notices.iter().filter(has_own_warning).cloned().collect();
+
         let group = Self {
             heading: escape(&groups::heading(&first.approval, notices.len(), quoted)),
             details,
@@ -279,6 +286,7 @@ impl Notice {
             lines.push((style.escape)(&self.heading, max_bytes));
         }
         lines.extend(detail_lines(&self.details, style, max_bytes));
+
         let expiry = (style.expiry)(&self.approval, now);
         // The details have a pending request's progress, whose group names need escaping.
         let state = if self.is_pending() {
@@ -302,6 +310,7 @@ fn group_titles(notices: &[Notice]) -> LabeledFields {
             None => too_large.push(escape(&approval.title)),
         }
     }
+
     let marks = groups::unusual(compared.iter().copied());
     let mut unusual = Vec::new();
     let mut ordinary = Vec::new();
@@ -309,6 +318,7 @@ fn group_titles(notices: &[Notice]) -> LabeledFields {
         let titles = if is_unusual { &mut unusual } else { &mut ordinary };
         titles.push(escape(&approval.title));
     }
+
     vec![
         (groups::UNUSUAL, abridged(unusual)),
         ("Too large to compare", abridged(too_large)),
