@@ -117,6 +117,7 @@ impl Server {
         if let Err(failure) = stops.read().await {
             failure.log("ungated calls must wait until the stops are loaded");
         }
+
         let executor = Executor::new(store.clone());
         let call_limits = CallLimits::new(*limits);
         let background = vec![
@@ -127,6 +128,7 @@ impl Server {
             forget_unused_analyses(access.clone()).boxed(),
             call_limits.unread().clone().close_overdue().boxed(),
         ];
+
         let approvals = Arc::new(ApprovalService {
             store: store.clone(),
             executor,
@@ -147,6 +149,7 @@ impl Server {
             shutdown_tasks: Vec::new(),
             background,
         };
+
         let workspaces = WorkspaceService { approvals: approvals.clone() };
         server.add_service(
             ApprovalServiceServer::new(approvals).max_decoding_message_size(MAX_REQUEST_BYTES),

@@ -109,6 +109,7 @@ fn without_highlights(
         State::Pending => approval.missing(policy.people()),
         _ => Missing::default(),
     };
+
     proto::Approval {
         id: request.id.to_string(),
         namespace: request.namespace.to_string(),
@@ -287,6 +288,7 @@ pub fn event(
             (event.actor.to_string(), String::new(), Subject::Workspace(workspace))
         }
     };
+
     Ok(proto::Event {
         revision,
         r#type: entry_type(entry.kind()).into(),

@@ -157,6 +157,7 @@ impl ApprovalService {
             tracing::info!(principal = %caller.principal(), "the token has no alias, so it cannot approve");
             return Err(Error::NotAnApprover);
         }
+
         let mut permissions = caller.command_permissions(namespace, &command);
         if permissions.has_scope_check() {
             // Check that the caller may see the approval before the executor takes any lock.
@@ -164,6 +165,7 @@ impl ApprovalService {
             // event log of a namespace.
             self.read_in_scope(&caller, namespace, id).await?;
         }
+
         // An approving verdict must not be recorded if the policy has become stricter since the
         // request. To save a read, the executor first looks at the locked approval, and answers
         // `TermsUnchecked` if that may be so. Only then do we read the request and compare.
@@ -172,6 +174,7 @@ impl ApprovalService {
         } else if matches!(command, Command::Decide { decision: Decision::Approve, .. }) {
             permissions = permissions.with_terms_check(caller.policy().clone());
         }
+
         match self.executor.command(namespace, id, command, permissions).await? {
             Attempt::Done(changed) => {
                 let mut approval =

@@ -170,6 +170,7 @@ impl ApprovalService {
         let token = mem::take(&mut request.page_token);
         let size = mem::take(&mut request.page_size);
         let tokens = PageTokens::new(&request);
+
         let (namespace, search, before, size) = FieldParser::run(|fields| {
             let namespace = fields.namespace(&request.namespace);
             let workspaces = fields.workspace_filter(&request.workspace_ids);
@@ -193,6 +194,7 @@ impl ApprovalService {
                 Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
             });
             let last = fields.page_token(&token, &tokens, |id| Uuid::from_slice(id).ok());
+
             let search = ApprovalQuery {
                 workspaces: workspaces?,
                 include_descendants: request.include_descendants,
@@ -207,9 +209,11 @@ impl ApprovalService {
             let before = last?.or(before_id?);
             Some((namespace?, search, before, size?))
         })?;
+
         let _turn = self.page_turn(&caller).await?;
         let found = self.find(&caller, &namespace, search, before, size).await?;
         let reader = self.reader(&caller, &namespace, &found.approvals, Timestamp::now()).await?;
+
         let (response, rest) = list_response(&found, &reader)?;
         let next_page_token = rest.map(|id| tokens.encode(id.as_bytes())).unwrap_or_default();
         let watch_cursor = match before {
@@ -234,6 +238,7 @@ pub fn list_response(
     let mut uses = page.uses.iter().peekable();
     let mut bytes = 0;
     let mut last = None;
+
     let rest = loop {
         let mut has_room_for = |length: usize| {
             bytes += length;
@@ -290,6 +295,7 @@ pub(super) async fn select(
         Scope::Subtrees(_) => return Ok(selection(scope)),
         Scope::All => return Ok(Selection::of(requested, include_descendants)),
     };
+
     let paths = store.paths(namespace, &[requested, roots].concat()).await?;
     let below = |some: &[WorkspaceId], others: &[WorkspaceId]| -> Vec<WorkspaceId> {
         some.iter().filter(|id| is_below(&paths, id, others)).cloned().collect()

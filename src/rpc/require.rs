@@ -147,6 +147,7 @@ impl ParsedRequire {
             let wait = fields.wait(request.wait);
             let on_behalf_of = fields
                 .optional("on_behalf_of", &request.on_behalf_of, |name| OnBehalfOf::parse(name));
+
             let principal = caller.principal().clone();
             Some(Self {
                 namespace: namespace?,
@@ -226,9 +227,11 @@ impl ApprovalService {
             if wait_slot.is_some() { deadline::wait(deadline, call.wait) } else { Duration::ZERO };
         let reserved_memory =
             slot.reserve(CONTEXT_COPIES * call.operation.context.as_str().len())?;
+
         // Cancelled when the client disconnects.
         let disconnected = CancellationToken::new();
         let _cancel_on_disconnect = disconnected.clone().drop_guard();
+
         let service = self.clone();
         let until = (!wait.is_zero()).then(|| Instant::now() + wait);
         let on_timeout = OnTimeout::Cancel(caller.call().clone());
@@ -293,6 +296,7 @@ impl ApprovalService {
             // If saving fails, the caller's next call tries again.
             let _ = saving_aliases.await;
         }
+
         let outcome = match until {
             None => {
                 self.executor
@@ -308,6 +312,7 @@ impl ApprovalService {
                 Box::pin(self.wait_for_decision(&caller, parsed, until, disconnected)).await
             }
         };
+
         if let Err(Error::Refused { reason } | Error::RefusedAfterUse { reason }) = &outcome {
             METRICS.gate_refused.inc();
             let Operation { workspace_id, action, requested_by, .. } = &parsed.operation;
@@ -324,6 +329,7 @@ impl ApprovalService {
             Attempt::Done(outcome) => outcome,
             Attempt::Again(cause) => return Ok(Attempt::Again(cause)),
         };
+
         match &outcome {
             GateOutcome::Approved { replayed: false, .. } => METRICS.gate_approved.inc(),
             GateOutcome::Approved { replayed: true, .. } => METRICS.gate_replayed.inc(),
@@ -331,6 +337,7 @@ impl ApprovalService {
             GateOutcome::Allowed(_) | GateOutcome::BudgetHasRoom => METRICS.gate_exempt.inc(),
             GateOutcome::Denied { .. } => METRICS.gate_denied.inc(),
         }
+
         let blocked_reason = self.blocked_reason(&caller, &outcome).await;
         self.gate_answer(&outcome, parsed.consumes, blocked_reason, caller.policy())
             .map(Attempt::Done)
@@ -366,6 +373,7 @@ impl ApprovalService {
             let permissions = caller.commit_permissions();
             Ok(self.executor.submit_call(call, permissions, disconnected).await?.map(Some))
         };
+
         // Starts over if the policy is reloaded or the workspace moves during an attempt.
         let ask_until_done = |consumes| async move {
             self.repeat_until_done(self.renewed(caller)?, move |caller, _| {
@@ -373,6 +381,7 @@ impl ApprovalService {
             })
             .await
         };
+
         let stop_waiting = async {
             tokio::select! {
                 () = self.draining.cancelled() => {}
@@ -380,6 +389,7 @@ impl ApprovalService {
                 Some(()) = OptionFuture::from(caller.certificate().map(Certificate::expired)) => {}
             }
         };
+
         let ParsedRequire { namespace, operation, consumes, .. } = parsed;
         WaitingCall { namespace, operation, consumes: *consumes, until }
             .ask(&self.feed, ask_until_done, stop_waiting)
@@ -423,6 +433,7 @@ impl ApprovalService {
     ) -> Result<Requirement, Error> {
         let ParsedRequire { namespace, operation, proxied, reason, consumes, .. } = parsed;
         let Operation { workspace_id, action, .. } = operation;
+
         let scope = caller.scope_for(Rpc::RequireApproval, namespace).ok_or(Error::RoleMissing)?;
         let role_covers_directly = scope.covers(std::slice::from_ref(workspace_id));
         let placement = if !role_covers_directly || caller.policy().reads_placement(action) {
@@ -435,6 +446,7 @@ impl ApprovalService {
         {
             return Err(Error::RoleMissing);
         }
+
         let terms = match caller.policy().requirement(
             operation,
             proxied.as_ref(),
@@ -455,6 +467,7 @@ impl ApprovalService {
             }
             ungated @ (Requirement::Unlisted | Requirement::Exempt) => return Ok(ungated),
         };
+
         // Replace `{namespace}` in the names of the required groups.
         let approvers_from = groups_in(&terms.approvers_from, namespace);
         Ok(Requirement::Gated(Terms { placement, approvers_from, ..terms }))

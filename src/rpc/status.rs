@@ -62,6 +62,7 @@ impl ApprovalService {
         let stops = store.active_stops_in(namespace).await?;
         let as_reader = StopVisibility::read(&store, &reader, namespace, &stops).await?;
         let as_requester = StopVisibility::read(&store, &requester, namespace, &stops).await?;
+
         let actor = caller.actor();
         let view = |stop: &Stop| {
             // A refused call reveals the principal and the reason too, but not the alias.

@@ -49,9 +49,11 @@ impl WaitingCall<'_> {
         // Ignore a timeout: if the database is down, `ask_gate` reports that.
         let _ = timeout(TAIL_READY_TIMEOUT, waiter.ready()).await;
         tokio::pin!(stop_waiting);
+
         let Some(mut outcome) = ask_gate(self.consumes).await? else {
             return Ok(Attempt::Again(RetryCause::NoLongerGated));
         };
+
         while let GateOutcome::Pending { approval: joined, .. } = &outcome {
             tokio::select! {
                 biased;
@@ -59,6 +61,7 @@ impl WaitingCall<'_> {
                 () = waiter.wake() => {}
                 () = sleep_until(self.until) => break,
             }
+
             // Asking again would recreate a request that was just withdrawn or revoked. If the call
             // names that request, the gate reports its true state instead.
             let consumes = match self.consumes {
@@ -66,12 +69,14 @@ impl WaitingCall<'_> {
                 Consumes::Any | Consumes::Only(_) => Consumes::Only(joined.id()),
                 Consumes::Nothing | Consumes::PollOnly(_) => Consumes::PollOnly(joined.id()),
             };
+
             // After a denial without a cooldown, asking again would create a new request, and the
             // requester would never see the denial. So return the denial that the feed delivered.
             if let Some(approval) = waiter.denied_without_cooldown(joined.id()) {
                 outcome = GateOutcome::Denied { approval, retry_after: SignedDuration::ZERO };
                 break;
             }
+
             let Some(next) = ask_gate(consumes).await? else { break };
             outcome = next;
         }

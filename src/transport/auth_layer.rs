@@ -229,6 +229,7 @@ where
         // Calls the service that is ready, and keeps its clone.
         let next = self.service.clone();
         let mut service = mem::replace(&mut self.service, next);
+
         Box::pin(async move {
             let (mut head, body) = request.into_parts();
             let protocol = head.extensions.remove::<Protocol>().unwrap_or_default();
@@ -238,6 +239,7 @@ where
                 Some(caller) => to_status_for(error, caller, namespace),
                 None => to_status(error),
             };
+
             let mut authenticated = match caller.and_then(|caller| layer.admit(caller, &head)) {
                 Ok(authenticated) => authenticated,
                 Err(error) => {
@@ -253,6 +255,7 @@ where
                     .await);
                 }
             };
+
             let body = match layer.receive(&mut authenticated, &head, body, protocol).await {
                 Ok(body) => body,
                 Err(error) => {
@@ -262,10 +265,12 @@ where
                     ));
                 }
             };
+
             let mut request = http::Request::from_parts(head, body);
             let slot = authenticated.slot.clone();
             request.extensions_mut().insert(authenticated);
             let response = service.call(request).await?;
+
             let response = map_error(response, |error| status(error, slot.namespace.get()));
             let response = protocol.response(response, &slot).await;
             Ok(bodies::hold_slot(response, slot))

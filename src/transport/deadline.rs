@@ -119,6 +119,7 @@ pub(crate) async fn with_deadline<Resp: Send + 'static>(
     };
     let work = DetachOnDrop(Some(Work { work, slot, call, trace: Trace::current() }));
     let mut work = AssertUnwindSafe(work).catch_unwind();
+
     let cutoff = limit(start + DEFAULT_TIMEOUT + wait, COMMIT_CUTOFF_SHARE);
     let finished = match (timeout_at(cutoff, &mut work).await, on_timeout) {
         (Ok(finished), _) => finished,
@@ -129,6 +130,7 @@ pub(crate) async fn with_deadline<Resp: Send + 'static>(
             timeout_at(until, work).await.unwrap_or_else(timed_out)
         }
     };
+
     let result = finished.unwrap_or_else(|panic| {
         Err(Error::internal(format!("a call panicked: {}", panic_message(&*panic))))
     });

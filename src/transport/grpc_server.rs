@@ -121,6 +121,7 @@ async fn serve_one<S>(
         request.extensions_mut().insert(peer.clone());
         service.clone().oneshot(request)
     });
+
     let certificate = connection.peer().certificate.clone();
     let stopping = async {
         tokio::select! {
@@ -129,6 +130,7 @@ async fn serve_one<S>(
             Some(()) = OptionFuture::from(certificate.as_deref().map(Certificate::expired)) => {}
         }
     };
+
     let ended = if connection.is_http2() {
         let serving = builder.serve_connection(TokioIo::new(connection), service);
         run(serving, http2::Connection::graceful_shutdown, stopping, burst, started_calls).await
@@ -145,6 +147,7 @@ async fn serve_one<S>(
         let serving = builder.serve_connection(TokioIo::new(&mut connection), service);
         run(serving, http1::Connection::graceful_shutdown, stopping, burst, started_calls).await
     };
+
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection ended early");
     }

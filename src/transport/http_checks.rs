@@ -88,6 +88,7 @@ async fn serve(
     if request.extensions().get::<Peer>().is_some_and(|peer| peer.certificate.is_some()) {
         request.headers_mut().remove(header::AUTHORIZATION);
     }
+
     let backend = request.extensions_mut().remove::<NamedBackend>().map(|NamedBackend(name)| name);
     let has_key = request.headers().contains_key(IDEMPOTENCY_KEY_HEADER);
     let respond = |authenticated, headers, body| {

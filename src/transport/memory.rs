@@ -99,6 +99,7 @@ impl MemoryBudget {
             Some((principal.clone(), *held, connection.clone()))
         });
         let Some((principal, held, connection)) = largest else { return };
+
         let name = principal.as_ref().map(tracing::field::display);
         tracing::info!(
             principal = name,

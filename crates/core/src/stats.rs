@@ -75,6 +75,7 @@ pub fn period(
     let midnight = || Offset::UTC.to_timestamp(day(now).tomorrow().ok()?.into()).ok();
     let until = until.or_else(midnight).unwrap_or(now);
     let since = since.or_else(|| until.checked_sub(DAY * DEFAULT_PERIOD_DAYS).ok());
+
     match since {
         Some(since) if until.duration_since(since) > DAY * MAX_PERIOD_DAYS => {
             Err(PeriodError::TooLong { max_days: MAX_PERIOD_DAYS })

@@ -87,6 +87,7 @@ impl Approval {
         let decide_time = approval.request.create_time + 1.hour();
         let status = &mut approval.status;
         status.state = state;
+
         let decision = match state {
             State::Pending => None,
             State::Withdrawn | State::Expired | State::Cancelled => {
@@ -116,6 +117,7 @@ impl Approval {
                 Some(Decision::Approve)
             }
         };
+
         if state != State::Pending {
             status.escalate_time = None;
         }

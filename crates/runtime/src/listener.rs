@@ -128,6 +128,7 @@ async fn handshake(
     // The transport sets this only on sockets that it accepts itself.
     socket.set_nodelay(true)?;
     let is_local = is_same_machine(socket.peer_addr()?.ip(), socket.local_addr()?.ip());
+
     let (mut stream, certificate) = match tls {
         None => (Either::Left(socket), None),
         Some(config) => {
@@ -138,6 +139,7 @@ async fn handshake(
             (Either::Right(Box::new(stream)), certificate)
         }
     };
+
     // Clients that don't speak HTTP/2 start with a request, which can be shorter than the preface.
     let mut first_bytes = Vec::with_capacity(PREFACE.len());
     while first_bytes.len() < PREFACE.len() && PREFACE.starts_with(&first_bytes) {
@@ -150,6 +152,7 @@ async fn handshake(
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
+
     let connection = slot.connection().clone();
     Ok(ClientConnection {
         stream,

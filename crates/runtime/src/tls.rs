@@ -62,6 +62,7 @@ pub fn server(
         certificates(chain).map_err(|why| format!("cert {why}")).map_err(CertificateError)?;
     let key = PrivateKeyDer::from_pem_slice(key)
         .map_err(|_| CertificateError("key contains no private key".to_owned()))?;
+
     let config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())
@@ -82,10 +83,12 @@ pub fn server(
             config.with_client_cert_verifier(verifier)
         }
     };
+
     let mut config = config
         .with_single_cert(chain, key)
         .map_err(|error| format!("cert and key do not match: {error}"))
         .map_err(CertificateError)?;
+
     config.alpn_protocols = ALPN_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
     // A resumed session would keep a client certificate that was verified long ago, perhaps by an
     // authority that is no longer trusted.

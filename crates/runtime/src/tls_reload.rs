@@ -38,6 +38,7 @@ pub async fn watched(files: TlsConfig, setting: &'static str) -> anyhow::Result<
     let first = seen.parse(Timestamp::MIN).map_err(|why| anyhow!("{setting}: {why}"))?;
     let (config, mut end) = first;
     let (sender, tls) = watch::channel(Arc::new(config));
+
     tokio::spawn(async move {
         let report = |end| {
             expiry::report("certificate", [(format!("{setting}.cert").as_str(), end)].into_iter());
@@ -49,10 +50,12 @@ pub async fn watched(files: TlsConfig, setting: &'static str) -> anyhow::Result<
             if last_report.elapsed() >= expiry::REMINDER_INTERVAL {
                 last_report = report(end);
             }
+
             let contents = PemFiles::read(&files).await;
             if contents == seen {
                 continue;
             }
+
             let parsed = contents.parse(end);
             failing("certificate_reload").set(parsed.is_err().into());
             match parsed {

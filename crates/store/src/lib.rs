@@ -196,11 +196,13 @@ impl Store {
         };
         let connector = connector("database.url", &config.url, config.url_file.clone())?;
         let listener = listener.unwrap_or_else(|| connector.clone());
+
         let pool = new_pool(&connector, config.pool_size).map_err(Error::internal)?;
         let readers = config.pool_size.saturating_sub(RESERVED_CONNECTIONS).max(1);
         let [readers, lookups, for_background] = [readers, LOOKUP_CONNECTIONS, LOOKUP_CONNECTIONS]
             .map(|permits| Arc::new(Semaphore::new(permits)));
         let announcer = log::wakeup::Announcer::default();
+
         Ok(Self {
             pool,
             connector,

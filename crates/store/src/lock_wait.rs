@@ -78,6 +78,7 @@ impl Store {
             permit = reserved.permit().await.or_else(shared);
         }
         drop(reserved);
+
         self.lock_log(namespace, LockMode::Wait).await
     }
 }

@@ -51,16 +51,19 @@ impl Reader<'_> {
         if !caller.may_approve() {
             return Eligibility::Unidentified;
         }
+
         match change {
             PolicyChange::Refused => return Eligibility::Refused,
             PolicyChange::Stricter => return Eligibility::TermsOutdated,
             PolicyChange::Unspecified | PolicyChange::Allowed | PolicyChange::MaybeAllowed => {}
         }
+
         let people = caller.policy().people();
         let lifted = &approval.annotations.lifted_denials;
         if check_self_approval(approval, &caller.actor(), lifted, people, self.now).is_err() {
             return Eligibility::LiftedByCaller;
         }
+
         let last_run = approval.annotations.last_run.as_deref();
         let command = caller.verdict(VerdictInput {
             decision: Decision::Approve,
@@ -71,6 +74,7 @@ impl Reader<'_> {
             signature: None,
         });
         let effect = apply(approval, last_run, &command, None, people, self.now);
+
         match effect.answer {
             Err(Error::SelfApproval) => Eligibility::SelfApproval,
             Err(Error::SamePerson) => Eligibility::SamePerson,

@@ -69,12 +69,14 @@ impl ApprovalService {
     ) -> Result<Reader<'a>, Error> {
         let store = self.store.for_reader(caller.principal());
         let scope = caller.scope_for(Rpc::ListApprovals, namespace);
+
         let mut history = HashMap::new();
         if scope.is_some() {
             let pending = approvals.iter().filter(|one| one.state() == State::Pending);
             let pending: Vec<_> = pending.map(|one| &*one.request).collect();
             history = store.history(namespace, &pending, max_quote_chars).await?;
         }
+
         let mut workspaces: BTreeSet<&WorkspaceId> =
             approvals.iter().map(|one| &one.request.operation.workspace_id).collect();
         // A variant of a proxied request can be in another workspace.
@@ -82,6 +84,7 @@ impl ApprovalService {
         workspaces.extend(earlier.map(|request| &request.workspace_id));
         let workspaces: Vec<WorkspaceId> = workspaces.into_iter().cloned().collect();
         let placements = store.placements(namespace, &workspaces).await?;
+
         let with_parents: BTreeSet<_> = placements
             .values()
             .flat_map(|placement| placement.path.iter().take(2))
@@ -98,6 +101,7 @@ impl ApprovalService {
             stop: None,
             compared: None,
         };
+
         caller.check_again()?;
         Ok(reader)
     }
@@ -269,15 +273,18 @@ impl<'a> Reader<'a> {
             convert::hide_last_run(&mut summary, self.caller.principal());
             convert::hide_aliases(&mut summary);
         }
+
         let name = self.workspace_name(approval);
         if !name.is_empty() {
             summary.title = description.title(name, Style::PLAIN);
         }
+
         let placement = self.placements.get(&operation.workspace_id);
         if policy.reads_placement(&operation.action) {
             let change = policy_change(approval, policy, placement);
             summary.display_hints.get_or_insert_default().set_policy_change(change);
         }
+
         summary.reader_view = Some(proto::ReaderView {
             approve: self.may_approve(approval, summary.policy_change()).into(),
             deny: self.may_deny(approval).into(),
@@ -290,6 +297,7 @@ impl<'a> Reader<'a> {
                 .map(|one| one.id().to_string())
                 .unwrap_or_default(),
         });
+
         let background = Background {
             path: placement.map_or(&[], |placement| &placement.path),
             history: &self.visible_history(approval),

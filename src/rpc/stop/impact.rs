@@ -107,6 +107,7 @@ impl ApprovalService {
         if !self.is_workspace_known(stop).await? {
             return Ok(UNKNOWN_WORKSPACE_WARNING);
         }
+
         let store = self.store.for_reader(&stop.stopped_by);
         let namespace = &stop.namespace;
         if let Some(name) = &stop.requester {

@@ -66,11 +66,13 @@ impl ApprovalService {
         let aliases =
             stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
         let stop = Stop { aliases, reason, ..stop };
+
         let attempt = || async {
             let _commit = caller.commit_permissions().begin_commit()?.or_fail()?;
             self.store.stop(stop.clone()).await
         };
         let stop = commit(&self.store, &stop.namespace, caller, attempt).await?;
+
         tracing::warn!(actor = %stop.stopped_by, namespace = %stop.namespace, "operations are stopped");
         self.read_stops().await;
         Ok(stop)
@@ -128,18 +130,21 @@ impl ApprovalService {
         }
         // A caller who may not resume any stop must not learn which ones exist.
         let scope = caller.scope_for(Rpc::Resume, namespace).ok_or(Error::RoleMissing)?;
+
         let stop = &self.store.stop_by_id(namespace, id).await?.ok_or(Error::StopNotFound)?;
         let stops = self.store.active_stops_in(namespace).await?;
         self.check_scope(caller, Rpc::Resume, stop).await.map_err(|error| match error {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
         })?;
+
         let actor = caller.actor();
         let resumer = caller.may_approve().then_some(&actor);
         stop.check_resumer(resumer, &stops, caller.policy().people())?;
         // Resuming restores permission for all actions, so it needs the confirmation for all of
         // them.
         caller.confirm_all(Timestamp::now())?;
+
         // During the wait for the lock, the caller may give up, lose their role or be stopped, and
         // the workspace may leave their subtree.
         let permit = |path: &[WorkspaceId], active: &[Stop]| {
@@ -157,6 +162,7 @@ impl ApprovalService {
             Err(Error::StopNotFound) => {}
             Err(error) => return Err(error),
         }
+
         self.read_stops().await;
         Ok(())
     }

@@ -118,6 +118,7 @@ async fn deliver(
             () = sender.closed() => return Ok(()),
             update = watch.next(draining) => update?,
         };
+
         if buffered_bytes != watch.buffered_bytes() {
             buffered_bytes = watch.buffered_bytes();
             drop(page);

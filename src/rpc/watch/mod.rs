@@ -195,10 +195,12 @@ pub async fn start(
     let feed = &service.feed.for_reader(caller.principal());
     let WatchQuery { namespace, workspaces, include_descendants, types, from, after_cursor } =
         query;
+
     let caller = caller.into_calling(Rpc::WatchApprovals);
     let mut permissions = RenewedCaller::new(&service.access, caller, namespace.clone());
     let read_scope = permissions.read_scope()?;
     let filter = EventFilter { read_scope, workspaces, include_descendants, types };
+
     let mut pending = None;
     let cursor = match from {
         _ if !after_cursor.is_empty() => {
@@ -229,6 +231,7 @@ pub async fn start(
             Cursor::at_end(&namespace, &log)
         }
     };
+
     Ok(Watch::at(store, feed, filter, cursor, pending, permissions))
 }
 
@@ -265,6 +268,7 @@ impl Watch {
         if self.permissions.are_stale() {
             self.renew_permissions()?;
         }
+
         if !self.first.is_empty() && draining.is_cancelled() {
             return Err(Error::Draining);
         }
@@ -274,11 +278,13 @@ impl Watch {
         if let Some(first) = self.first.pop_front() {
             return Ok(first);
         }
+
         loop {
             if let Some(logged) = self.take_if_matching().await? {
                 let position = logged.position();
                 return Ok(self.update(Payload::Event(self.filter.redact(logged)), position));
             }
+
             let logged = tokio::select! {
                 biased;
                 () = draining.cancelled(), if !self.subscription.is_draining() => {

@@ -169,6 +169,7 @@ fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, Protoc
         let why = "calls must use POST";
         return refuse(StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented, why);
     }
+
     let unsupported = StatusCode::UNSUPPORTED_MEDIA_TYPE;
     let method = || proto::method(request.uri().path());
     let is_stream = || method().is_some_and(MethodDescriptor::is_server_streaming);
@@ -204,6 +205,7 @@ fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, Protoc
             return refuse(unsupported, Code::InvalidArgument, why);
         }
     };
+
     let Some(method) = method() else {
         return refuse(StatusCode::NOT_FOUND, Code::Unimplemented, "unknown method");
     };
@@ -212,6 +214,7 @@ fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, Protoc
              GetApproval or ListApprovals";
         return refuse(unsupported, Code::Unimplemented, why);
     }
+
     let headers = request.headers_mut();
     if headers.get(VERSION_HEADER).is_some_and(|version| version != "1") {
         let why = "connect-protocol-version must be 1";
@@ -224,6 +227,7 @@ fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, Protoc
         };
         headers.insert("grpc-timeout", timeout);
     }
+
     let is_compressed = match headers.remove(header::CONTENT_ENCODING) {
         None => false,
         Some(encoding) if encoding == "identity" => false,
@@ -233,6 +237,7 @@ fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, Protoc
             return refuse(StatusCode::NOT_IMPLEMENTED, Code::Unimplemented, why);
         }
     };
+
     headers.insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
     headers.remove(header::CONTENT_LENGTH);
     Ok(Protocol { codec: codec(method), is_compressed })
@@ -294,6 +299,7 @@ impl Protocol {
             Codec::Proto(method) => (method, false),
             Codec::Json(method) => (method, true),
         };
+
         let (head, body) = response.into_parts();
         let failed = |headers: &HeaderMap| {
             Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
@@ -309,6 +315,7 @@ impl Protocol {
             Err(status) => return self.error_response(status),
         };
         let message = message.slice(PREFIX_BYTES.min(message.len())..);
+
         if !is_json {
             return respond(StatusCode::OK, HeaderValue::from_static("application/proto"), message);
         }

@@ -158,6 +158,7 @@ impl CanonicalWriter {
             }
             value = Some(field);
         }
+
         match value {
             Some((NULL_TAG, WireType::Varint, _)) => self.write_scalar(&()),
             Some((NUMBER_TAG, WireType::SixtyFourBit, content)) => {

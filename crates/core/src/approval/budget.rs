@@ -29,6 +29,7 @@ impl Charge {
         let one_call = Amount::from(1);
         let used_calls = Amount::from(usage.calls);
         let max_calls = Amount::from(*max_calls);
+
         // The uses after the backup are lost, so the budget counts as used up.
         if usage.restore_time.is_some() {
             return Some(excess(ExcessCause::Restore, &max_calls, &one_call, &max_calls));

@@ -29,6 +29,7 @@ pub(super) fn count_represented<G: PartialEq>(groups: &[G], persons: &[Vec<&G>])
         }
         false
     }
+
     let mut assigned = vec![None; persons.len()];
     let mut represented = 0;
     for group in groups {

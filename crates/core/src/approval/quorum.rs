@@ -40,6 +40,7 @@ pub(super) fn check_trusted_and_not_requester(
     if people.distrusted.contains(&approver.principal) || people.is_contradictory(approver) {
         return Err(Error::NotAnApprover);
     }
+
     let requester = Actor {
         principal: request.operation.requested_by.clone(),
         alias: request.requester_alias.clone(),

@@ -81,10 +81,12 @@ impl Series {
         let open = || open.iter().filter(|approval| is_recent(approval.status.expire_time));
         let first = self.first_requests.get(&operation.denial_hash);
         let first = first.filter(|first| is_recent(first.update_time) || open().next().is_some());
+
         // A request has no entry if it predates the reload that put its action into this series.
         let unlisted = open().filter(|approval| approval.request.series != Some(series));
         let unlisted =
             unlisted.map(|one| (one.request.create_time, one.request.operation.request_hash)).min();
+
         let is_stale_after = |run: &&Run| {
             first.is_some_and(|first| first.preceding_run < Some(run.time))
                 || run.operation != operation.request_hash
@@ -172,10 +174,12 @@ impl Series {
                 None => previous.and_then(|run| run.last_consume_time),
             },
         };
+
         let first = self.first_requests.get(&operation.denial_hash);
         if is_plain || first.is_some_and(|first| first.request_hash == run.operation) {
             self.first_requests.remove(&operation.denial_hash);
         }
+
         let mut events = Vec::new();
         for other in open.filter(|open| open.request.operation.request_hash != run.operation) {
             // The entry is gone if the same operation ran for another requester. This request is
@@ -189,6 +193,7 @@ impl Series {
             });
             events.extend(make_stale(other, &run, now));
         }
+
         self.last_run = Some(Arc::new(run));
         events
     }

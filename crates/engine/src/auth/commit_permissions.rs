@@ -70,10 +70,12 @@ impl ScopeCheck {
             let scope = caller.scope_about(grants, &request.namespace, &request.operation);
             scope.filter(|scope| scope.covers(path))
         };
+
         // To a caller who may not see it, the approval appears not to exist.
         covering(READERS_AND_REQUESTER).ok_or(Error::ApprovalNotFound)?;
         let scope =
             covering(caller.accepted_grants()).ok_or_else(|| refusal(caller.accepted_grants()))?;
+
         if self.must_confirm {
             caller.confirm(&request.operation.action, now)?;
         }

@@ -65,6 +65,7 @@ impl Entry {
         if !is_hash {
             errors.add(&self.sha256.span(), "sha256 must be 64 hexadecimal digits");
         }
+
         let mut principal = |name: &Spanned<String>| {
             let principal = match name.get_ref().as_str() {
                 "" => Err("must not be empty".to_owned()),
@@ -82,6 +83,7 @@ impl Entry {
                 errors.add(&expires.span(), message);
             })
         });
+
         let identity = Identity::new(subject?, expires.transpose().ok()?);
         let identity = Identity { groups: groups?, ..identity };
         is_hash.then_some((TokenHash(hash), identity))

@@ -76,6 +76,7 @@ impl CheckpointFile {
         if self.unsaved.is_empty() {
             return Ok(());
         }
+
         let is_locked = || io::Error::new(ErrorKind::WouldBlock, "another process holds its lock");
         let mut locked = self.try_lock()?.ok_or_else(is_locked)?;
         let length = locked.metadata()?.len();
@@ -83,6 +84,7 @@ impl CheckpointFile {
         if length > 0 {
             locked.read_exact_at(&mut last_byte, length - 1)?;
         }
+
         // Appending to a torn line would make the new checkpoint unreadable.
         if last_byte != *b"\n" || length > MIN_COMPACTION_BYTES.max(2 * self.compacted_bytes) {
             self.compact(locked)?;

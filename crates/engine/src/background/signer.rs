@@ -105,6 +105,7 @@ impl Signer {
             let diverged = self.seen.first_diverged(&self.store, &trees).await?;
             restored = diverged.map(|tree| &tree.namespace);
         }
+
         let Some(namespace) = restored else { return Ok(trees) };
         Err(SignerError::Diverged(namespace.clone()))
     }
@@ -123,10 +124,12 @@ impl Signer {
         let mut last_saved = Instant::now();
         let file_outage = Outage::of("checkpoint_file", "evidence.checkpoint_file".into());
         let unsigned = METRICS.unsigned.with_label_values::<&str>(&[]);
+
         loop {
             unsigned.set(last_signed.elapsed().as_secs_f64());
             rounds.tick().await;
             let signed = self.round().await.inspect_err(|_| self.changed.insert_all());
+
             match self.seen.save() {
                 Ok(()) => {
                     last_saved = Instant::now();
@@ -137,6 +140,7 @@ impl Signer {
                         && last_saved.elapsed() < MAX_LOCK_WAIT => {}
                 Err(why) => file_outage.record_refusal(why),
             }
+
             match signed {
                 Ok(true) => last_signed = Instant::now(),
                 Ok(false) => {}

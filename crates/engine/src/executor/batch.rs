@@ -68,15 +68,18 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> 
         if jobs.is_empty() {
             return None;
         }
+
         attempts += 1;
         let job_traces: Vec<_> = jobs.iter().map(|job| job.trace.clone()).collect();
         let work = attempt(shared, &mut jobs, lane);
         let result = traces::batch("executor.commit", job_traces.iter(), work).await;
+
         // Unless its outcome is unknown, a failed attempt has changed nothing. Record that in each
         // call's state, so that a timeout can say so.
         if result.as_ref().is_err_and(|failure| !matches!(failure, StoreError::Unknown)) {
             jobs.iter().for_each(|job| job.permissions.call.roll_back());
         }
+
         match result {
             Ok(Ended { committed, changed }) => {
                 reply(shared, jobs, committed.as_ref());
@@ -159,6 +162,7 @@ async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended
     let Shared { store, seen, .. } = shared;
     let (tx, reads) = begin(store, jobs, lane).await?;
     let heads = reads.heads.clone();
+
     // `heads` has an entry for each log that the transaction has locked. Mark the other namespaces
     // as stuck. Only a batch in the namespace's own lane clears that mark.
     for Job { namespace, .. } in &*jobs {
@@ -168,6 +172,7 @@ async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended
             shared.stuck_logs.lock().remove(namespace);
         }
     }
+
     // A policy reload waits for these guards, so keep them until the outcome of COMMIT is known.
     let (_reload_guards, changes) = decide_jobs(jobs, reads);
     let events = &changes.entries;
@@ -177,10 +182,12 @@ async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended
         .filter(|job| job.is_deadline() && job.needs_commit())
         .filter_map(Job::target)
         .collect();
+
     if events.is_empty() && !jobs.iter().any(Job::needs_commit) {
         tx.rollback().await?;
         return Ok(Ended { committed: None, changed: BTreeSet::new() });
     }
+
     let new_events = tx.new_events(events, heads)?;
     let start = Instant::now();
     let committed = match batch::write_and_commit(tx, &new_events, &changes, &rescheduled).await {
@@ -199,6 +206,7 @@ async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended
         }
         committed => committed?,
     };
+
     for event in events.iter().filter_map(|(_, entry)| entry.of_approval()) {
         count(event);
         if event.kind == EventKind::Approved {
@@ -242,6 +250,7 @@ async fn begin(
         calls: job::calls(jobs),
         passkeys: jobs.iter().flat_map(Job::passkeys).copied().collect(),
     };
+
     loop {
         let begun = match lane {
             Lane::Shared => store.lock_and_read_with_short_wait(&subjects).await,

@@ -288,11 +288,13 @@ impl Shared {
         let mut running = JoinSet::new();
         let mut scheduler = Scheduler::new(MAX_BATCH_SIZE);
         let mut expected = None;
+
         loop {
             if let Some(expected) = expected.take() {
                 self.commits.gather(&lane, expected, MAX_BATCH_SIZE).await;
             }
             let Some(mut waiting) = self.commits.take(&lane) else { break };
+
             // Take out the jobs whose namespace became stuck while they were queued. Calls that
             // have not had a lookup get one, and the other jobs move to the namespace's own lane.
             let is_stuck =
@@ -304,11 +306,13 @@ impl Shared {
                     self.queue_for_batch(job);
                 }
             }
+
             let (batch, rest) = scheduler.split_batch(waiting);
             self.commits.put_back(&lane, rest);
             let began = Instant::now();
             let answered = batch.len();
             run(&mut running, concurrency, batch::run(self.clone(), batch, lane.clone())).await;
+
             // Wait for returning callers only after a large, fast batch in the shared lane. A slow
             // batch may not have answered anybody yet, and a namespace's own lane should end as
             // soon as it is empty.
@@ -317,6 +321,7 @@ impl Shared {
                     Some(ExpectedCallers::after(began, answered, self.commits.waiting(&lane)));
             }
         }
+
         running.detach_all();
     }
 }

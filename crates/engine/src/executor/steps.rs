@@ -84,6 +84,7 @@ fn admit<'a>(
     if is_blocked(job, reads) {
         return Err(Exclusion::Blocked);
     }
+
     let people = &*job.permissions.people;
     let key_of = |id: &Uuid| (job.namespace.clone(), *id);
     let path_of = |id: &Uuid| paths.get(&key_of(id)).map_or(&[][..], Vec::as_slice);

@@ -143,6 +143,7 @@ async fn run_batch(
             results = vec![Err(Error::from(failure)); jobs.len()];
         }
     }
+
     let unanswered = jobs.split_off(results.len());
     for (job, result) in jobs.into_iter().zip(results) {
         // The caller may have disconnected.

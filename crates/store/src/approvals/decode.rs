@@ -100,6 +100,7 @@ fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
     let Json(verdicts): Json<Vec<Verdict>> = columns.get("verdicts")?;
     let expire_time = columns.get("expire_time")?;
     let decide_time = columns.get("decide_time")?;
+
     let consume_time: Option<Timestamp> = columns.get("consume_time")?;
     let consumed_by = columns.parse_optional("consumed_by", Principal::parse)?;
     let consumed_key = columns.parse_optional("consumed_key", IdempotencyKey::parse)?;
@@ -108,8 +109,10 @@ fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
         (None, None) if consumed_key.is_none() => None,
         _ => return Err(StoreError::corrupt("a consumption lacks consume_time or consumed_by")),
     };
+
     let cooldown_end = columns.get("cooldown_end")?;
     let result = columns.parse_optional("result", str::parse::<OperationResult>)?;
+
     let close_time: Option<Timestamp> = columns.get("close_time")?;
     let by = columns.parse_optional("closed_by", Principal::parse)?;
     let alias = columns.parse_optional("closed_by_alias", Alias::parse)?;
@@ -123,6 +126,7 @@ fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
             "closed_by, close_reason or cancellation without close_time",
         ));
     }
+
     Ok(ApprovalStatus {
         state,
         version,

@@ -187,6 +187,7 @@ impl PageScan<'_> {
         let mut searched = 0;
         let mut in_other_workspaces: usize = 0;
         let mut size = wanted.min(MAX_WINDOW_SIZE);
+
         while searched < MAX_SCANNED_APPROVALS {
             let (mut window, next) = self.window(&source, before, size).await?;
             in_other_workspaces += self.remove_other_workspaces(&source, &mut window).await?;
@@ -199,10 +200,12 @@ impl PageScan<'_> {
                     && person.as_ref().is_none_or(is_about)
                     && on_behalf_of.as_ref().is_none_or(|name| name.as_str() == one.on_behalf_of)
             }));
+
             match next {
                 Some(next) if listed.len() < wanted => before = next,
                 Some(_) | None => return Ok(ScanResult { listed, searched_to: None }),
             }
+
             // A window looks up each workspace of its source, however few rows it returns.
             searched += size.max(source.workspaces().map_or(0, <[WorkspaceId]>::len));
             size = (4 * size).min(MAX_WINDOW_SIZE);
@@ -256,11 +259,13 @@ impl PageScan<'_> {
         let lists_earlier_requests = !start.is_nil()
             && *budget_uses != BudgetUses::Only
             && (states.is_empty() || states.contains(&State::Consumed));
+
         if lists_earlier_requests && before <= start {
             let window = newest_that_ran(on, namespace, *period, before, size, with_names).await?;
             let next = last_if_full(&window);
             return Ok((window, next));
         }
+
         let mut window = Vec::new();
         if *budget_uses != BudgetUses::Only {
             window = newest(on, namespace, source, start..before, size, with_names).await?;
@@ -271,6 +276,7 @@ impl PageScan<'_> {
             window.sort_by_key(|one| Reverse(one.id));
             window.truncate(size);
         }
+
         let next = last_if_full(&window).or(lists_earlier_requests.then_some(start));
         Ok((window, next))
     }

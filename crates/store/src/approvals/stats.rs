@@ -87,6 +87,7 @@ impl Store {
         // An id has only the millisecond. `Stats` compares the exact times.
         let first = first_id(period.start.as_millisecond());
         let mut before = first_id(period.end.as_millisecond() + 1);
+
         let mut stats = Stats::new(period);
         let mut read = 0;
         let is_truncated = loop {
@@ -98,9 +99,11 @@ impl Store {
             let ids =
                 selected(&lease, namespace, workspaces, ids.map_err(StoreError::corrupt)?).await?;
             drop(lease);
+
             let visible: BTreeSet<&str> = ids.iter().map(WorkspaceId::as_str).collect();
             let records = rows.iter().filter(|row| visible.contains(row.workspace));
             records.filter_map(|row| row.record).for_each(|record| stats.add(&record));
+
             read += rows.len();
             let Some(last) = rows.get(CHUNK_SIZE - 1) else { break false };
             if read >= MAX_ROWS || started.elapsed() >= timeout {
@@ -109,6 +112,7 @@ impl Store {
             }
             before = last.id;
         };
+
         let deleted_until = self.log(namespace).await?.floor_time;
         let deleted_until = deleted_until.filter(|time| *time >= stats.period.start);
         Ok(Counted { stats, is_truncated, deleted_until })

@@ -105,6 +105,7 @@ pub(super) async fn usages_of(tx: &Lease, calls: &Calls<'_>) -> Result<Option<Us
     if distinct.is_empty() {
         return Ok(None);
     }
+
     let (usages, now) = usages(tx, &distinct).await?;
     let usage = |account| usages.get(distinct.iter().position(|one| *one == account)?);
     let of_calls =
@@ -168,6 +169,7 @@ async fn usages(
             restore_time: columns.get("restore_time")?,
         })
     };
+
     let rows = on.rows(USAGES, &parameters).await?;
     let first = rows.first().ok_or_else(|| StoreError::corrupt("a budget without its usage"))?;
     let usages = rows.iter().map(Columns::of).map(usage).collect::<Result<_, StoreError>>()?;

@@ -120,6 +120,7 @@ pub(super) async fn request_counts(
     if calls.is_empty() {
         return Ok(Vec::new());
     }
+
     let (targets, queries): (Vec<Target<'_>>, Vec<CountQuery>) =
         count_queries(calls).into_iter().unzip();
     let parameters: [&(dyn ToSql + Sync); 6] = [
@@ -130,6 +131,7 @@ pub(super) async fn request_counts(
         &column(&queries, |query| query.safe_count),
         &column(&queries, |query| query.listed_actions.as_deref()),
     ];
+
     let mut counts_by_target = BTreeMap::new();
     for row in &tx.rows(REQUEST_COUNTS, &parameters).await? {
         let columns = Columns::of(row);
@@ -140,6 +142,7 @@ pub(super) async fn request_counts(
         };
         counts_by_target.insert(target, counts);
     }
+
     let mut counts_by_job = Vec::with_capacity(calls.len());
     for (job, call) in calls {
         let Some(counts) = counts_by_target.get(&Target::of(call)) else {

@@ -153,6 +153,7 @@ impl Store {
         let tx = self.new_batch_transaction().await?;
         let [lock] = prepare(&tx, [log::LOCK]).await?;
         let logs = subjects.logs();
+
         let pipeline = async {
             // If the lock times out, the later statements fail with "transaction is aborted".
             // `try_join!` could return one of those errors instead of the timeout.
@@ -171,6 +172,7 @@ impl Store {
             })?;
             Ok::<_, StoreError>((locked, first?))
         };
+
         let failure = match tx.pipelined(pipeline).await {
             // Success: every log exists and is locked.
             Ok((locked, first)) if locked.len() == logs.len() => return Ok((tx, locked, first)),
@@ -179,6 +181,7 @@ impl Store {
             // After any other error, drop the transaction, which closes its connection.
             Err(failure) => return Err(failure),
         };
+
         // The connection is healthy, so roll back to return it to the pool.
         tx.rollback().await?;
         Err(failure)

@@ -172,6 +172,7 @@ impl FirstReads {
         let logs = subjects.logs();
         let limit = ReadLimit::for_commands(subjects.targets.len() + calls.len());
         let related_limit = ReadLimit::for_commands(subjects.count_related_readers());
+
         // The batch's time is read after the count of pending requests, which reads the clock
         // itself. So a request that the count left out as expired is expired for the batch, too. If
         // budgets are read, their later time becomes the batch's time.
@@ -188,6 +189,7 @@ impl FirstReads {
             budgets::usages_of(tx, calls),
         );
         let targets = targets?;
+
         // Related approvals were read only in part, so whole copies replace them: first the targets
         // of commands, then each call's open approval and the one that its idempotency key
         // consumed.
@@ -200,11 +202,13 @@ impl FirstReads {
                 locked.approvals.insert(approval.key(), approval.clone().into());
             }
         }
+
         let mut blocked_calls = BTreeSet::new();
         for (job, key) in blocked {
             blocked_calls.insert(job);
             locked.blocked.insert(key);
         }
+
         let placements = placements?;
         let series = series?;
         let log::HeadsAndTime { heads, mut now, has_stops } = heads?;
@@ -214,6 +218,7 @@ impl FirstReads {
                 inputs_of(&mut inputs, job)?.usages = usages;
             }
         }
+
         Ok(Self { heads, now, has_stops, locked, inputs, blocked_calls, placements, series })
     }
 

@@ -85,6 +85,7 @@ fn filters_of(call: &Require) -> Vec<Filter<'_>> {
         series: None,
     };
     let by_denial_hash = |hash: &RequestHash| Filter { denial_hash: Some(*hash), ..empty };
+
     // Select by denial hash if it differs from the request hash, because only then is it stored.
     let same_operation = match operation.own_denial_hash() {
         Some(hash) => by_denial_hash(hash),
@@ -94,6 +95,7 @@ fn filters_of(call: &Require) -> Vec<Filter<'_>> {
             ..empty
         },
     };
+
     let mut filters = vec![same_operation];
     filters.extend(call.other_denial_hashes().iter().map(by_denial_hash));
     if let Some(membership) = &call.terms.series {

@@ -157,6 +157,7 @@ impl KnownSeries {
         let key = (namespace, decode::series_hash(columns.get("series_hash")?)?);
         let operation = hash("denial_hash")?;
         self.operations.insert((key.clone(), operation));
+
         let series = self.by_key.entry(key).or_default();
         series.last_run = decode::last_run(columns)?;
         if let Some(time) = columns.get("request_time")? {

@@ -331,12 +331,14 @@ impl Connector {
                 (index, attempted.unwrap_or_else(|_| Err(timeout_error())))
             }
         };
+
         let generation = self.generations.current();
         let first = self.last_host.load(Ordering::Relaxed);
         let delay = |index| if index == first { Duration::ZERO } else { CONNECTION_ATTEMPT_DELAY };
         let indexes = 0..self.hosts.len();
         let mut attempts: FuturesUnordered<_> =
             indexes.clone().map(|index| attempt_after(delay(index), index)).collect();
+
         let mut failures: Vec<Option<StoreError>> = indexes.map(|_| None).collect();
         while let Some((index, attempted)) = attempts.next().await {
             match attempted {
@@ -353,11 +355,13 @@ impl Connector {
                     failures[index] = Some(failure);
                 }
             }
+
             if failures.iter().all(Option::is_some) {
                 break;
             }
             attempts.push(attempt_after(CONNECTION_ATTEMPT_DELAY, index));
         }
+
         let names = self.hosts.iter().map(|host| &*host.name);
         Err(StoreError::of_hosts(names.zip(failures.into_iter().flatten())))
     }
@@ -366,6 +370,7 @@ impl Connector {
     async fn connect_to(&self, host: DatabaseHost) -> Result<Connection, StoreError> {
         let generation = self.generations.current();
         let (client, mut messages) = host.connect().await?;
+
         let warnings = Arc::new(AtomicU64::new(0));
         let counter = warnings.clone();
         let task = tokio::spawn(async move {
@@ -386,6 +391,7 @@ impl Connector {
                 }
             }
         });
+
         let client = ClientWrapper::new(client, task);
         let connection = Connection {
             client,
@@ -394,6 +400,7 @@ impl Connector {
             closed_sessions: self.closed_sessions.clone(),
             is_prepared_for_batches: AtomicBool::new(false),
         };
+
         schema::check_server(&connection).await?;
         let settings = SETTINGS.map(|(name, value)| format!("SET {name} = {value};")).concat();
         connection.batch_execute(&settings).await?;
@@ -429,6 +436,7 @@ fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
     let ports = config.get_ports();
     let hosts = config.get_hosts().iter().enumerate();
     let credentials = Arc::new(Credentials::new(url)?);
+
     let endpoints = hosts.map(|(index, host)| {
         let mut one = Config::new();
         let port = ports.get(index).or(ports.first()).copied().unwrap_or(DEFAULT_PORT);
@@ -444,6 +452,7 @@ fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
         };
         one.port(port);
         url.address(index, host).map(|address| one.hostaddr(address));
+
         one.ssl_mode(if url.needs_tls(index, host) { SslMode::Require } else { SslMode::Disable });
         config.get_dbname().map(|name| one.dbname(name));
         config.get_options().map(|options| one.options(options));
@@ -451,6 +460,7 @@ fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
         one.ssl_negotiation(config.get_ssl_negotiation());
         one.target_session_attrs(config.get_target_session_attrs());
         one.channel_binding(config.get_channel_binding());
+
         one.keepalives(config.get_keepalives());
         one.keepalives_idle(config.get_keepalives_idle());
         config.get_keepalives_interval().map(|interval| one.keepalives_interval(interval));
@@ -459,6 +469,7 @@ fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
         // The host is gone if it does not acknowledge data within this time.
         let unacknowledged = config.get_tcp_user_timeout().copied();
         one.tcp_user_timeout(unacknowledged.unwrap_or(STATEMENT_TIMEOUT));
+
         DatabaseHost { name: name.into(), config: one, credentials: credentials.clone() }
     });
     Ok(endpoints.collect())

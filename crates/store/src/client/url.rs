@@ -37,6 +37,7 @@ impl Url {
         let (mut config, root_certificate) = libpq_options::parse(url)
             .map_err(|error| Error::invalid(key, describe_parse_error(&error)))?;
         let root_certificate = root_certificate.map(PathBuf::from);
+
         let refusals = [
             (config.get_hosts().is_empty(), "has no host"),
             (
@@ -63,6 +64,7 @@ impl Url {
         if let Some((_, why)) = refusals.into_iter().find(|(applies, _)| *applies) {
             return Err(Error::invalid(key, why));
         }
+
         if root_certificate.is_some() {
             config.ssl_mode(SslMode::Require);
         }
@@ -83,6 +85,7 @@ impl Url {
         let hosts = hosts.join(",");
         let addresses = addresses.join(",");
         let ports = ports.join(",");
+
         let ssl_mode = match config.get_ssl_mode() {
             SslMode::Disable => "disable",
             SslMode::Prefer => "",
@@ -91,6 +94,7 @@ impl Url {
         let is_bound = config.get_channel_binding() == ChannelBinding::Require;
         let is_read_write = config.get_target_session_attrs() == TargetSessionAttrs::ReadWrite;
         let timeout = config.get_connect_timeout().map(|timeout| timeout.as_secs().to_string());
+
         let pairs = [
             ("host", hosts.as_str()),
             ("hostaddr", addresses.as_str()),
@@ -106,6 +110,7 @@ impl Url {
             ("target_session_attrs", if is_read_write { "read-write" } else { "" }),
             ("options", config.get_options().unwrap_or_default()),
         ];
+
         let pairs = pairs.into_iter().filter(|(_, value)| !value.is_empty()).map(|(key, value)| {
             format!("{key}='{}'", value.replace('\\', r"\\").replace('\'', r"\'"))
         });

@@ -195,6 +195,7 @@ pub(crate) fn event<'a>(
     let private_hash = hash(columns, "private_hash")?;
     let leaf_hash = hash(columns, "leaf_hash")?;
     check_no_stray_column(columns)?;
+
     let r#type = columns.parse("type", str::parse::<EventKind>)?;
     let workspace_id = text(columns, "workspace_id")?;
     let version = count(columns, "version")?;
@@ -211,6 +212,7 @@ pub(crate) fn event<'a>(
     let passkeys: Option<Json<Vec<Uuid>>> = columns.get("passkeys")?;
     let event_time = time(columns, "event_time")?;
     let stale_time = optional_time(columns, "stale_time")?;
+
     let cancellation = decode::cancellation(columns)?;
     if cancellation == Some(CancelCause::Unknown) {
         return Err(if r#type == EventKind::Cancelled {
@@ -219,6 +221,7 @@ pub(crate) fn event<'a>(
             StoreError::corrupt("a cancellation cause in an event that cancels nothing")
         });
     }
+
     let first = if r#type == EventKind::Requested { approval } else { None };
     let consumed = if r#type == EventKind::Consumed { approval } else { None };
     let leaf = Leaf {
@@ -240,6 +243,7 @@ pub(crate) fn event<'a>(
         request: first.map(|approval| LeafTerms::from(&*approval.request)),
         private: Hex::default(),
     };
+
     let private = Private {
         salt: salt.map(Hex),
         actor,
@@ -253,6 +257,7 @@ pub(crate) fn event<'a>(
         verdicts,
         request: first.map(|approval| PrivateRequest::from(&*approval.request)),
     };
+
     Ok(StoredEvent { revision, leaf, private, private_hash, leaf_hash })
 }
 

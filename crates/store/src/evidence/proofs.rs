@@ -105,6 +105,7 @@ impl Auditor {
         let name = tree.namespace.as_str();
         let log = Arc::new(read_log(&client, tree, checkpoints).await?);
         let requirements = Arc::new(requirements);
+
         let snapshot: String = client.query_one(SHARE, &[]).await?.try_get("snapshot")?;
         let next = Arc::new(Mutex::new(Some(Uuid::nil())));
         let readers = (0..AUDIT_CONNECTIONS).map(async |_| {
@@ -120,10 +121,12 @@ impl Auditor {
             self.release(client).await;
             Ok::<_, StoreError>(part)
         });
+
         let mut audit = Audit::new(log.clone(), requirements.clone());
         for part in try_join_all(readers).await? {
             audit.add(part);
         }
+
         // Streamed row by row, because there can be many budget uses, each with a context.
         let mut plain_events = pin!(client.query_raw(PLAIN_EVENTS.as_str(), [name]).await?);
         while let Some(row) = &plain_events.try_next().await? {
@@ -132,6 +135,7 @@ impl Auditor {
                 Err(failure) => audit.unreadable(revision_of(row), &failure.to_string()),
             }
         }
+
         tables::check(&client, name, &mut audit).await?;
         self.release(client).await;
         Ok(audit.end())
@@ -196,12 +200,14 @@ impl Store {
         let Some((_, note)) = &tree.signed else { return Ok(None) };
         let checkpoint = Checkpoint::of_note(note)
             .ok_or_else(|| StoreError::corrupt("a checkpoint is malformed"))?;
+
         let lease = self.reading_connection().await?;
         let name = tree.namespace.as_str();
         let approvals = lease.rows(&APPROVALS, &[&name, &id, &1_i64]).await?;
         let events = lease.rows(&EVENTS, &[&name, &id, &id]).await?;
         let uses = lease.rows(&USE_EVENT, &[&name, &id]).await?;
         drop(lease);
+
         if let Some(row) = uses.first() {
             let event = leaves::plain_event(row)?;
             let is_signed = event.leaf_hash.is_some() && event.revision <= checkpoint.size;
@@ -212,6 +218,7 @@ impl Store {
             let proof = self.prove(tree, &checkpoint, note, event.revision, &texts).await?;
             return Ok(Some(Receipt::new([(texts, proof)])));
         }
+
         let Some(row) = approvals.first() else { return Ok(None) };
         let approval = leaves::approval(row)?;
         let mut entries = Vec::new();
@@ -225,14 +232,17 @@ impl Store {
             {
                 break;
             }
+
             let of_roles = event.private.verdicts.iter().flat_map(|one| &one.role_workspace);
             for workspace in of_roles.chain([&event.leaf.workspace_id]) {
                 named.push(WorkspaceId::parse(workspace).map_err(StoreError::corrupt)?);
             }
+
             let texts = event.texts().map_err(StoreError::corrupt)?;
             let proof = self.prove(tree, &checkpoint, note, event.revision, &texts).await?;
             entries.push((texts, proof));
         }
+
         named.retain(|workspace| *workspace != approval.request.operation.workspace_id);
         if let Some(roots) = roots
             && !self.are_all_below(&tree.namespace, &named, roots).await?

@@ -336,6 +336,7 @@ fn logged_event(
     let passkeys: Option<Json<Vec<Uuid>>> = columns.get("passkeys")?;
     let passkeys = passkeys.map(|Json(ids)| ids).unwrap_or_default();
     let move_paths: Option<Json<_>> = columns.get("move_paths")?;
+
     let mut annotations = Annotations::default();
     let entry =
         match (event_type.parse::<WorkspaceEventKind>().ok(), StopEvent::resumes(event_type)) {
@@ -404,6 +405,7 @@ fn logged_event(
                 })
             }
         };
+
     let path = [entry.workspace_id().clone()].into();
     let origin = [origin(&entry).clone()].into();
     Ok(LoggedEvent { revision, tag, follows, entry, annotations, path, origin })

@@ -241,6 +241,7 @@ pub(super) async fn heads_and_time(
     let mut now = Timestamp::MIN;
     let mut has_stops = false;
     let mut last_events = BTreeMap::new();
+
     let after_restore = tx.losses.last_restore();
     let expected = tx.losses.confirmed.lock().expected(namespaces);
     let (logs, revisions, tags) = expected.parameters();
@@ -253,6 +254,7 @@ pub(super) async fn heads_and_time(
             tx.generation.retire();
             return Err(loss::missing_event_error());
         }
+
         let namespace = columns.parse("namespace", Namespace::parse)?;
         let log = from_columns(Columns::of(row))?;
         let last_event = ConfirmedEvent {
@@ -266,6 +268,7 @@ pub(super) async fn heads_and_time(
         now = columns.get("now")?;
         has_stops |= columns.get::<bool>("has_stops")?;
     }
+
     // No expected event was missing, so all of them count as found.
     *tx.progress.lock() = LogProgress { found: expected, heads: last_events, appended: Vec::new() };
     Ok(HeadsAndTime { heads, now, has_stops })

@@ -70,6 +70,7 @@ impl PrivateDatabase {
             return Err(missing(dir));
         }
         Directory::open(dir)?;
+
         let setup_lock = open_lock(&dir.join("setup.lock"))?;
         while !try_lock(&setup_lock)? {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -78,9 +79,11 @@ impl PrivateDatabase {
         if !try_lock(&server_lock)? {
             return Ok(None);
         }
+
         let (pg_bin, path) = postgres_search_paths();
         let installation = Installation::find_for(dir, pg_bin, &path)?;
         let cluster = Cluster::start(&installation, dir, DURABILITY, Keep::Data).await?;
+
         // A restore may have begun, and failed, while we waited for the lock.
         let must_exist = must_exist();
         let is_new = !must_exist && cluster.create_database(PRIVATE_DATABASE).await?;
@@ -92,6 +95,7 @@ impl PrivateDatabase {
             dir: dir.to_owned(),
             is_new,
         };
+
         if must_exist && !database.has_migration(|state| state != MigrationState::Missing).await? {
             return Err(missing(dir));
         }

@@ -219,6 +219,7 @@ async fn statuses(
     for row in rows {
         applied.insert(row.try_get("version")?, (row.try_get("name")?, row.try_get("checksum")?));
     }
+
     let status = |name: String, state| MigrationStatus { name, state };
     let mut all = Vec::new();
     for known in known {

@@ -284,6 +284,7 @@ impl Store {
         if stop.is_permanent() {
             return Err(Error::stopped(stop));
         }
+
         let log = self.lock_for_stop(&stop.namespace).await?;
         let tx = &log.tx;
         let time = log.now;
@@ -291,6 +292,7 @@ impl Store {
             log.tx.rollback().await?;
             return Err(Error::Unauthenticated);
         }
+
         let paths =
             crate::workspaces::paths_in_order(tx, &[(&stop.namespace, &stop.workspace_id)]).await?;
         let active = active_in(tx, &stop.namespace).await?;
@@ -301,12 +303,14 @@ impl Store {
                 return Err(refusal);
             }
         };
+
         let parameters: [&(dyn ToSql + Sync); 3] = [&stop.namespace.as_str(), &stop.id, &time];
         if tx.with_timeout(tx.execute(RESUME, &parameters)).await? == 0 {
             // The caller will report success, so the standby must have the earlier resume.
             log.tx.commit().await?;
             return Err(Error::StopNotFound);
         }
+
         let event = stop.resume_event(actor.principal.clone(), reason, time);
         let event =
             StopEvent { actor_alias: actor.alias.clone(), passkeys: passkeys.to_vec(), ..event };

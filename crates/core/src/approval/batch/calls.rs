@@ -29,15 +29,18 @@ impl Batch {
     ) -> Result<GateOutcome, Error> {
         // `evaluate` checks this too, but the statements before it can already record events.
         call.check_inputs(&inputs)?;
+
         self.cancel_stopped_for_others(call, &inputs.stops, people);
         if let Some(open) = &inputs.open {
             self.void_removed_passkeys(&open.key(), people);
         }
         self.update_inputs(call, &mut inputs);
+
         let Transition { events, answer } =
             gate::evaluate(call, &inputs, people, new_id, self.state.now);
         self.record_request_in_series(call, &inputs, &events);
         self.record(events);
+
         match &answer {
             Ok(GateOutcome::Approved { approval, replayed: false }) => {
                 self.update_block(call, &inputs);
@@ -91,12 +94,14 @@ impl Batch {
                 Entry::Workspace(_) | Entry::Stop(_) => {}
             }
         }
+
         let block = (namespace.clone(), operation.denial_hash);
         if self.changes.ended_blocks.contains(&block) {
             inputs.block_start = None;
         }
         let started = self.changes.started_blocks.get(&block);
         inputs.block_start = inputs.block_start.max(started.copied());
+
         if !call.reads_other_approvals() {
             return;
         }
@@ -104,6 +109,7 @@ impl Batch {
             let started = self.changes.started_blocks.get(&(namespace.clone(), *hash));
             inputs.variant_block_start = inputs.variant_block_start.max(started.copied());
         }
+
         let now = self.state.now;
         // The open approvals for the operation and for its path variants, from any requester.
         let with_variants: Vec<&PartialApproval> = open_approvals(&self.state.approvals, namespace)
@@ -116,6 +122,7 @@ impl Batch {
                 && request.operation != own
                 && !other.status.has_expired(now)
         });
+
         let same_denial_hash: Vec<&PartialApproval> = with_variants
             .into_iter()
             .filter(|open| open.request.denial_hash == operation.denial_hash)

@@ -29,6 +29,7 @@ impl Batch {
         if command.passkeys().iter().any(|id| self.state.removed_passkeys.contains(id)) {
             return Err(Error::Unauthenticated);
         }
+
         // A restore from a backup starts a stop. Until that stop is resumed, roles follow the
         // backup's workspace tree, which may be outdated. So nobody may lift a denial yet.
         if let (Command::LiftDenial { .. }, Some(stops)) = (command, self.state.stops.get(key))
@@ -36,6 +37,7 @@ impl Batch {
         {
             return Err(Error::stopped(restore));
         }
+
         self.void_removed_passkeys(key, people);
         // If a stop is about to cancel the approval, record that cancellation first, because it
         // starts a budget block. A withdrawal or another cancellation could close the approval
@@ -48,6 +50,7 @@ impl Batch {
             let ended = cancel_if_stopped(&self.state.whole(key)?.into(), stops, people, now);
             self.record(ended);
         }
+
         let approval = self.approval(key)?;
         self.check_other_denials(&approval, command, people)?;
         let Transition { events, answer } = transition::apply(
@@ -58,6 +61,7 @@ impl Batch {
             people,
             now,
         );
+
         if let Command::LiftDenial { approver, .. } = command
             && events.iter().any(|event| event.kind == EventKind::DenialLifted)
             && let Some(lifted) = lifted_denials::record(&approval, approver)
@@ -69,6 +73,7 @@ impl Batch {
         if let Some(denial) = denial {
             self.close_duplicates(&denial, people);
         }
+
         answer.map(|approval| self.with_last_run(approval))
     }
 

@@ -186,10 +186,12 @@ impl Batch {
             return;
         }
         let Ok(approval) = self.approval(key) else { return };
+
         let is_void = |verdict: &Verdict| verdict.passkeys.iter().any(|id| removed.contains(id));
         let reason = "an approver's passkey was removed";
         let event = voiding::void(&approval, is_void, reason, people, self.state.now);
         let Some(event) = event else { return };
+
         let used = approval.status.verdicts.iter().flat_map(|verdict| &verdict.passkeys);
         let passkeys = used.copied().filter(|id| removed.contains(id)).collect();
         self.record(vec![Event { passkeys, ..event }]);

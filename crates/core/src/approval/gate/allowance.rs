@@ -72,9 +72,11 @@ pub(super) fn answer_from_budget(
     if obstacle(call, inputs, events, now).is_some() {
         return None;
     }
+
     let mut budgets = call.terms.charges.iter().zip(&inputs.usages);
     let (Charge { budget, amount }, _) =
         budgets.find(|(charge, usage)| charge.excess(usage).is_none())?;
+
     let operation = &call.operation;
     match call.consumes {
         // A call that names an approval may not use a budget instead.

@@ -251,10 +251,12 @@ fn answer_for_closed(
         let answer = Err(Error::NotApproved(State::Expired));
         return Some(Transition { events: vec![expire(open, now)], answer });
     }
+
     let Some(named) = &inputs.named else {
         return Some(Transition::unchanged(Err(Error::ApprovalNotFound)));
     };
     let operation = &named.request.operation;
+
     // During its cooldown, a denial is returned to anyone who requests the same operation, so any
     // of them may name it.
     let has_same_denial_hash = operation.denial_hash == call.operation.denial_hash;
@@ -387,6 +389,7 @@ fn create_request(
         excess: allowance::explain_excess(call, inputs, &events, now).map(Box::new),
         create_time: now,
     };
+
     let escalate_time = first_step(&request);
     let initial = Approval {
         request: Arc::new(request),
@@ -397,15 +400,18 @@ fn create_request(
         additional_reasons: Vec::new(),
         erase_time: None,
     };
+
     let requester = &call.operation.requested_by;
     let requested = change(&initial, EventKind::Requested, Some(requester), now, |_| {});
     let mut approval = requested.approval.clone();
     events.push(requested);
+
     if let Some(parent) = &inputs.parent {
         let escalated = escalate(&approval, parent, now);
         approval = escalated.approval.clone();
         events.push(escalated);
     }
+
     Transition { events, answer: Ok(pending_answer(approval, inputs).into()) }
 }
 

@@ -60,6 +60,7 @@ pub fn apply(
         let events = [vec![expired], after.events].concat();
         return Transition { events, answer: after.answer };
     }
+
     let changed = match command {
         Command::Decide {
             approver,
@@ -81,6 +82,7 @@ pub fn apply(
                 .flat_map(|verdict| &verdict.groups)
                 .chain(groups)
                 .collect();
+
             let required = places_by_group(&*approval.request.approvers_from).into_keys();
             let verdict = Verdict {
                 approver: principal,
@@ -94,6 +96,7 @@ pub fn apply(
                 passkeys: passkeys.clone(),
                 signature: signature.clone(),
             };
+
             let submission =
                 verdict::Submission { verdict, request_hash: *request_hash, seen_run: *seen_run };
             verdict::record(approval, last_run, submission, people)
@@ -112,6 +115,7 @@ pub fn apply(
         Command::Cancel { cause, by } => Ok(cancel(approval, *cause, by.as_ref(), now)),
         Command::Recount => Ok(recount(approval, people, now)),
     };
+
     match changed {
         Ok(None) => Transition::unchanged(Ok(approval.clone())),
         Ok(Some(event)) => {

@@ -188,6 +188,7 @@ fn repeated_verdicts<'a>(
             && counts(verdict)
     });
     let earlier: Vec<&Verdict> = earlier.collect();
+
     let is_new_group =
         |group: &Principal| !earlier.iter().any(|verdict| verdict.groups.contains(group));
     let mut required = approval.request.approvers_from.iter();

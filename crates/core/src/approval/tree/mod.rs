@@ -220,6 +220,7 @@ impl Tree {
             plan.updates.push(NodeUpdate { id: id.clone(), node: new, event });
             return Ok(plan);
         };
+
         let mut current = old.clone();
         if old.parent_id != new.parent_id {
             plan.stops = carry_stops(change, paths, stops, now)?;
@@ -236,6 +237,7 @@ impl Tree {
         } else if old.tags != new.tags {
             plan.cancel = Some((change.cancel_command(CancelCause::WorkspaceTagsChanged), subtree));
         }
+
         if current != new {
             let kind = if old.is_deleted {
                 Some(WorkspaceEventKind::Created)
@@ -312,12 +314,14 @@ impl Tree {
         if !self.0.contains_key(root) {
             return vec![vec![root.clone()]];
         }
+
         let mut children: BTreeMap<&WorkspaceId, Vec<WorkspaceId>> = BTreeMap::new();
         for (id, node) in &self.0 {
             if let Some(parent) = &node.parent_id {
                 children.entry(parent).or_default().push(id.clone());
             }
         }
+
         let next_level = |level: &Vec<WorkspaceId>| {
             Some(level.iter().filter_map(|id| children.remove(id)).flatten().collect())
         };

@@ -55,14 +55,17 @@ pub(super) fn carry_stops(
     escaped.retain(|requester, originals| {
         own.get(requester).is_none_or(|own| !can_replace(own, originals))
     });
+
     if escaped.len() <= MAX_CARRIED_STOPS {
         let carry = |originals: Vec<&Stop>| merge(&originals, change, now).map(CarriedStop);
         return escaped.into_values().map(carry).collect();
     }
+
     // Any other stop of the workspace may be a stopped approver's own, which they can resume.
     if own.get(&None).is_some_and(|own| has_merged(own)) {
         return Ok(Vec::new());
     }
+
     let originals: Vec<&Stop> = escaped.into_values().flatten().collect();
     let merged = merge(&originals, change, now)?;
     let for_everybody =

@@ -128,11 +128,13 @@ impl Refresher {
         let mut last_miss_fetch: Option<Instant> = None;
         // The call that caused the next fetch.
         let mut waiting = None;
+
         loop {
             let due = self.renew(&publish).await;
             // The calls that asked during this fetch share its result.
             drop(waiting.take());
             while key_misses.try_recv().is_ok() {}
+
             while waiting.is_none() {
                 tokio::select! {
                     () = sleep_until(due) => break,

@@ -49,6 +49,7 @@ impl VerifyingKey {
         if !common.key_operations.as_ref().is_none_or(verifies) {
             return Err("does not allow verification".to_owned());
         }
+
         let (algorithm, expected_alg) = match &jwk.algorithm {
             AlgorithmParameters::RSA(rsa) => {
                 let bits = bits(&rsa.n);
@@ -68,6 +69,7 @@ impl VerifyingKey {
         if common.key_algorithm.is_some_and(|alg| alg != expected_alg) {
             return Err("is for an algorithm other than RS256, ES256 or EdDSA".to_owned());
         }
+
         let key = DecodingKey::from_jwk(&jwk).map_err(|error| error.to_string())?;
         let thumbprint =
             jwk.thumbprint(ThumbprintHash::SHA256).map_err(|error| error.to_string())?.into();

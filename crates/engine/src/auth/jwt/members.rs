@@ -87,6 +87,7 @@ impl JsonObject {
                  configure it to send only the groups assigned to this application"
             );
         }
+
         // Keycloak has roles in `realm_access`.
         let name = claim.rsplit('.').next().unwrap_or(claim);
         if let Some((parent, _)) = self.0.iter().find(|(_, value)| contains_field(value, name)) {
@@ -95,6 +96,7 @@ impl JsonObject {
                  at the top level"
             );
         }
+
         format!(
             "the claim {claim:?} is missing: configure the provider to add it to the token, and \
              request its scope in inbox.scopes"

@@ -194,6 +194,7 @@ impl Issuer {
                 claims.text("iss")?.unwrap_or_default(),
             )));
         }
+
         let audience_claim = match &self.audience_claim {
             Some(claim) if claims.get("aud").is_none() => claim.as_str(),
             Some(_) | None => "aud",
@@ -201,6 +202,7 @@ impl Issuer {
         if !has_audience(claims, audience_claim, &self.audiences)? {
             return Err(TokenError::Audience);
         }
+
         // Each check shifts the claimed time by `LEEWAY` in the direction that favours the token.
         let expires = claims.time("exp", LEEWAY)?.ok_or_else(|| missing("exp"))?;
         if now >= expires {
@@ -213,16 +215,19 @@ impl Issuer {
         if claims.time("nbf", -LEEWAY)?.is_some_and(|begins| now < begins) {
             return Err(TokenError::NotYetValid);
         }
+
         let claim = &self.subject_claim;
         let subject = claims.text(claim)?.ok_or_else(|| missing(claim))?;
         let principal = Principal::new(&self.name, subject);
         let principal =
             principal.map_err(|why| TokenError::Subject(claim.clone(), why.to_string()))?;
+
         let (alias, may_approve) = self.alias(claims);
         let (groups, missing_groups_reason) = match self.groups(claims) {
             Ok(groups) => (groups, None),
             Err(why) => (Vec::new(), Some(why)),
         };
+
         // An invalid `auth_time` is ignored, because services do not log in, and their tokens may
         // use that claim for something else.
         let login_time = claims.login_time();
@@ -482,6 +487,7 @@ impl Issuers {
         if self.by_issuer.is_empty() {
             return Err(Error::Unauthenticated);
         }
+
         let refused = |issuer: Option<&str>, why: TokenError| {
             if let Some(unsaid) = self.refusals.try_log(Instant::now()) {
                 tracing::info!(issuer, %why, unsaid, "refused a JWT");
