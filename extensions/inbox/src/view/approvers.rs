@@ -52,6 +52,7 @@ impl Approvers {
         if !card.is_pending || card.is_blocked() || decides_alone {
             return approvers;
         }
+
         approvers.needs_others = true;
         approvers.open_places = display::quorum::open_places(summary, text::name);
         if can_list {
@@ -73,6 +74,7 @@ fn verdict_rows(
     let counted = approval.counted_approvers(reader.caller().policy().people());
     let counted: Vec<String> = counted.iter().map(ToString::to_string).collect();
     let approving = summary.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
+
     let mut rows = Vec::new();
     for (verdict, line) in approving.zip(display::approvals(summary)) {
         let name = if verdict.approver == reader.caller().principal().as_str() {
@@ -82,6 +84,7 @@ fn verdict_rows(
         } else {
             name(summary, &line.by)
         };
+
         let counts = match summary.state() {
             ApprovalState::Pending | ApprovalState::Approved => {
                 !is_outdated(summary) && counted.contains(&verdict.approver)
@@ -98,6 +101,7 @@ fn verdict_rows(
             | ApprovalState::Cancelled
             | ApprovalState::Unspecified => false,
         };
+
         rows.push(VerdictRow { name, line, counts });
     }
     rows
@@ -154,6 +158,7 @@ fn unbound_groups_note(approval: &Approval, reader: &Reader<'_>) -> Option<Strin
     if unbound.is_empty() {
         return None;
     }
+
     let names: Vec<String> = unbound.iter().map(|group| text::name(group.subject())).collect();
     Some(format!(
         "The policy does not make the members of {} approvers here. If they cannot open this \

@@ -113,11 +113,13 @@ impl Card {
         let summary = as_of(now, reader.described(approval, &description), approval);
         let buttons = Buttons::of(reader, approval, &summary);
         let rule = policy.actions().get(&request.operation.action);
+
         let is_pending = summary.state() == ApprovalState::Pending;
         let is_unusable = summary.state() == ApprovalState::Approved
             && (is_outdated(&summary) || approval.missing(policy.people()).people > 0);
         let expires_soon = is_pending && expire_time.duration_since(now) < EXPIRY_WARNING_THRESHOLD;
         let time_left = display::time_left(&summary, now);
+
         let mut identifiers = display::identifiers(&summary);
         if summary.erase_time.is_none() {
             identifiers.splice(0..0, principals(&summary));
@@ -126,6 +128,7 @@ impl Card {
             display::requester_with_alias(&summary, subject(&summary.requested_by), text::name);
         let reasons = Vec::from_iter(http_request::given_reasons(&summary).into_iter().map(prose));
         let title_has_request = rule.is_some_and(has_request_in_title);
+
         Self {
             link: page_of(&request.namespace, &[request.id]),
             effect: rule.map(|rule| rule.description.clone()).unwrap_or_default(),
@@ -195,6 +198,7 @@ impl Card {
         if self.summary.erase_time.is_some() {
             return sentence(display::ERASED_REQUESTER);
         }
+
         let RowRequester { principal, alias, person } = RowRequester::new(&self.summary);
         let mut html = format!("<span>{}</span>", sentence(&text::name(subject(&principal))));
         if !alias.is_empty() {

@@ -91,6 +91,7 @@ impl Chart {
     pub(crate) fn requests(days: &[DayStats]) -> Self {
         let label = "Bar chart of requests per day by outcome. The table below has the figures.";
         let mut chart = Self::new(label, days);
+
         let most = days.iter().filter_map(|day| day.stats).map(|stats| stats.requests).max();
         let most = i64::from(most.unwrap_or(0).max(1));
         let mut steps = (0..10).flat_map(|power| [1, 2, 5].map(|digit| digit * 10_i64.pow(power)));
@@ -99,6 +100,7 @@ impl Chart {
         let scale = |count: i64| 100.0 * count as f64 / (ticks * step) as f64;
         let tick = |tick: i64| (100.0 - scale(tick * step), (tick * step).to_string());
         chart.y_ticks = (0..=ticks).map(tick).collect();
+
         let width = 80.0 / days.len() as f64;
         for (index, day) in days.iter().enumerate() {
             let x = centre(index, days) - width / 2.0;
@@ -119,9 +121,11 @@ impl Chart {
         let label =
             "Line chart of the time to a decision per day. The table below has the figures.";
         let mut chart = Self::new(label, days);
+
         let p90: Vec<_> = days.iter().map(|day| Some(day.stats?.decision_p90?.seconds)).collect();
         let median: Vec<_> =
             days.iter().map(|day| Some(day.stats?.decision_median?.seconds)).collect();
+
         let longest = p90.iter().flatten().copied().max().unwrap_or(0);
         let top = TIME_TICKS.iter().position(|(seconds, _)| *seconds >= longest);
         let top = top.unwrap_or(TIME_TICKS.len() - 1).max(2);
@@ -132,6 +136,7 @@ impl Chart {
         let ticks = TIME_TICKS[..=top].iter();
         chart.y_ticks =
             ticks.map(|(seconds, text)| (scale(*seconds), (*text).to_owned())).collect();
+
         let radius = if days.len() <= MAX_DAYS_WITH_LARGE_MARKS { 3.0 } else { 1.5 };
         for (class, series) in [("p90", p90), ("median", median)] {
             let point = |(index, seconds): (usize, &Option<i64>)| {

@@ -135,6 +135,7 @@ impl FullRequest {
         let parameters = Parameters::new(&operation.context, &rule);
         let is_command =
             parameters.blocks().any(|(_, block)| block.lines.iter().any(|it| it.is_command));
+
         let mut marked = None;
         let mut comparison = None;
         let earlier = earlier.as_ref().map(|one| (one, &one.request.operation.context));
@@ -151,6 +152,7 @@ impl FullRequest {
         }
         let (marked, replaced_words) = marked.unzip();
         let mut parameters = marked.unwrap_or(parameters);
+
         let http_request = HttpRequest::take(operation, &mut parameters);
         let rule = policy.display_rule(operation);
         let heading = match &http_request {
@@ -161,6 +163,7 @@ impl FullRequest {
             }
             Some(_) | None => None,
         };
+
         let details = OperationDetails {
             breadcrumbs: self.breadcrumbs.iter().map(|name| exact(name)).collect(),
             replaced_words,

@@ -35,9 +35,11 @@ impl HttpRequest {
         if text("tool").is_some() || text("field").is_some() {
             return None;
         }
+
         let query = text("query").map(|query| format!("?{query}")).unwrap_or_default();
         let line = exact(&format!("{} {}{query}", text("method")?, text("path")?));
         let backend = exact(text("backend")?);
+
         parameters.rows.retain(|row| row.line.is_highlighted || !LINE_ROWS.contains(&&*row.name));
         Some(Self { line, backend })
     }
@@ -75,6 +77,7 @@ pub(super) fn given_reasons(approval: &proto::Approval) -> Vec<&str> {
     if !approval.display_hints.as_ref().is_some_and(|hints| hints.proxied) {
         return reasons.collect();
     }
+
     let separator = format!(". {GIVEN_REASON_LABEL}");
     let line = approval.reason.split(separator.as_str()).next().unwrap_or_default();
     let prefix = format!("{line}. ");

@@ -41,12 +41,14 @@ impl Group {
         let age = first.age.clone();
         let expiry_warning = first.expiry_warning.clone();
         let has_different_reasons = cards.iter().any(|card| card.reason != first.reason);
+
         let operations = cards.iter().map(|card| (&card.summary, &card.parameters));
         let unusual = groups::unusual(operations);
         for (card, _) in cards.iter_mut().zip(unusual).filter(|(_, is_unusual)| *is_unusual) {
             card.flags.push(groups::UNUSUAL.to_owned());
         }
         cards.sort_by_key(|card| !card.is_flagged());
+
         Some(Self { heading, link, age, expiry_warning, has_different_reasons, cards })
     }
 

@@ -23,6 +23,7 @@ pub(crate) fn other_approvers(
     if missing.people == missing.of_groups {
         return Vec::new();
     }
+
     let (principals, groups) = policy.remaining_approvers(approval, path);
     // A group from placeholders consists of ids, and can reveal a hidden ancestor.
     let (from_placeholders, groups): (Vec<_>, Vec<_>) =
@@ -31,17 +32,20 @@ pub(crate) fn other_approvers(
     let principals = principals.iter().filter(|principal| **principal != own_principal);
     let mut names: Vec<String> =
         principals.map(|principal| text::name(principal.subject())).chain(groups).collect();
+
     let workspaces: Vec<String> =
         reader.workspace_and_parent(approval).into_iter().map(text::name).collect();
     if !from_placeholders.is_empty() && !workspaces.is_empty() {
         names.push(format!("an approver of {}", any_of(&workspaces)));
     }
+
     let mut seen = std::collections::HashSet::new();
     names.retain(|name| seen.insert(name.clone()));
     if names.len() > MAX_NAMES {
         let others = names.split_off(MAX_NAMES - 1).len();
         names.push(format!("{others} others"));
     }
+
     if reader_can_approve && !names.is_empty() {
         names.insert(0, "you".to_owned());
     }

@@ -30,6 +30,7 @@ impl Status {
             names_actor: false,
             events: display::follow_up(summary).into_iter().collect(),
         };
+
         match summary.state() {
             ApprovalState::Pending => (status.heading, status.explanation) = pending(card),
             ApprovalState::Approved if card.is_unusable => {
@@ -55,6 +56,7 @@ impl Status {
             | ApprovalState::Cancelled
             | ApprovalState::Unspecified => status.names_actor = !card.state.by.is_empty(),
         }
+
         if summary.cancellation.iter().any(|it| it.cause() == CancellationCause::Restore) {
             status.explanation += ". The operation may have run after that backup";
         } else if display::was_stopped(summary) {
@@ -91,11 +93,13 @@ fn pending(card: &Card) -> (String, String) {
                    confirm them by approving now";
         return ("One approver must approve again".to_owned(), why.to_owned());
     }
+
     let (given, needed) = display::quorum::given_and_needed(&card.summary);
     let missing = needed - given;
     if card.buttons.has_approved() {
         return (format!("You approved. Waiting for {missing} more"), String::new());
     }
+
     let more = if given > 0 { " more" } else { "" };
     let heading = match missing {
         _ if card.buttons.is_mine() => "Waiting for your decision".to_owned(),
