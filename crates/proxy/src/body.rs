@@ -107,6 +107,7 @@ impl RequestBody {
         let Some(mut body) = self.rest.take().filter(|body| !body.is_end_stream()) else {
             return Ok(());
         };
+
         let read = async move {
             let malformed = || {
                 Rejection::invalid(StatusCode::BAD_REQUEST, "the body is malformed or ends early")
@@ -125,6 +126,7 @@ impl RequestBody {
             }
             Ok((buffer, Some(body)))
         };
+
         let limit = deadline.map(Deadline::remaining).map_or(READ_TIMEOUT, |remaining| {
             remaining.saturating_sub(DEADLINE_MARGIN).max(remaining / 2).min(READ_TIMEOUT)
         });
@@ -185,6 +187,7 @@ impl Body for RequestBody {
         if !self.buffered.is_empty() {
             return Poll::Ready(Some(Ok(Frame::data(mem::take(&mut self.buffered)))));
         }
+
         let Self { rest: Some(rest), stage, is_http2, stalled, .. } = &mut *self else {
             return Poll::Ready(None);
         };
@@ -196,6 +199,7 @@ impl Body for RequestBody {
             return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())));
         };
         *stalled = None;
+
         let data = match frame.map(|frame| frame.map(Frame::into_data)) {
             Some(Ok(Ok(data))) => data,
             // Trailers are the last frame.
@@ -206,6 +210,7 @@ impl Body for RequestBody {
             }
             None => return Poll::Ready(None),
         };
+
         // A message begins with its compression flag. A backend that ignores the content type could
         // read anything else as JSON or a form, which the authority has not seen.
         match (*stage, data.first().copied()) {

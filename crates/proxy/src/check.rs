@@ -130,11 +130,13 @@ impl Checker {
         if is_unread || !is_in_doubt(&answer) {
             return answer.map_or_else(|error| Checked::Rejected(rejection(&error)), read);
         }
+
         let end = Instant::now() + RETRY_TIMEOUT;
         while is_unavailable(&answer) && Instant::now() < end {
             sleep(RETRY_DELAY).await;
             answer = self.call(request, consumes, RETRY_TIMEOUT).await;
         }
+
         let rejection = match answer.map(read) {
             // The client's key has passed, either in the lost check or in another request.
             Ok(Checked::Rejected(rejection)) if rejection.is(RejectionKind::Repeated) => {
@@ -144,6 +146,7 @@ impl Checker {
             Ok(checked) => return checked,
             Err(error) => rejection(&error),
         };
+
         METRICS.approvals_in_doubt.inc();
         let request = record.request();
         tracing::warn!(%request, "a check without a response may have consumed an approval; the request was not sent");
@@ -194,6 +197,7 @@ impl Checker {
             }
             HttpCheckServiceClient::new(channel).check_http_request(message).await
         };
+
         let start = Instant::now();
         let mut answer = self.authority.gate.call_service_once(timeout, message, send).await;
         if matches!(&answer, Err(Error::Unavailable(status)) if reason(status) == "CERTIFICATE_EXPIRED")
@@ -203,6 +207,7 @@ impl Checker {
             let remaining = timeout.saturating_sub(start.elapsed()).max(WAIT_MARGIN);
             answer = self.authority.gate.call_service_once(remaining, message, send).await;
         }
+
         match &answer {
             Ok(_) => self.outage.record_success(),
             Err(error @ Error::Unavailable(_)) => {

@@ -237,6 +237,7 @@ impl Gateway {
         let is_grpc = record.grpc_type.is_some();
         let is_connect_stream = grpc::is_connect_stream(&request.headers);
         let is_graphql = kind == CallKind::Graphql;
+
         let mut sent = if self.closing.is_cancelled() {
             Err(Failure::NotSent("the proxy is shutting down"))
         } else if has_left {
@@ -255,6 +256,7 @@ impl Gateway {
             let sending = self.upstream.send(request, Connection::New);
             self.closing.run_until_cancelled(sending).await.unwrap_or(Err(Failure::NoResponse))
         };
+
         let head = sent.as_ref().map(Response::status).map_err(|failure| *failure);
         let watcher = match &mut sent {
             Ok(response) if is_graphql => Some(Watcher::of_graphql(response)),
@@ -268,6 +270,7 @@ impl Gateway {
             Err(failure) => reject(record, failure.into()),
         })));
         drop(client);
+
         let outcome = match (head, watcher) {
             (Ok(status), Some(watcher)) if is_graphql => {
                 let answer = self.closing.run_until_cancelled(watcher.graphql_answer()).await;
@@ -282,6 +285,7 @@ impl Gateway {
             (Ok(status), None) => BackendOutcome::Http(status),
             (Err(failure), _) => BackendOutcome::Failure(failure),
         };
+
         let Some((result, detail)) = outcome.report(is_exclusive) else {
             METRICS.approvals_in_doubt.inc();
             return;

@@ -135,6 +135,7 @@ impl Rules {
                 (None, None) => headers.insert(TRANSFER_ENCODING, chunked),
             };
         }
+
         // Other upgrades are dropped. Java offers `h2c` with each request, and no case in the
         // policy can allow a request that has an undeclared header.
         let protocol = protocol.filter(|_| method == Method::GET && body.is_end_stream());
@@ -142,6 +143,7 @@ impl Rules {
             headers.insert(UPGRADE, protocol);
             upgrade
         });
+
         Ok(Prepared {
             id: Uuid::new_v4(),
             method,

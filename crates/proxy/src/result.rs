@@ -26,6 +26,7 @@ impl BackendOutcome {
         // A backend refuses a request while another one with its key runs, whose success can
         // replace only an unknown result.
         let refused = if is_exclusive { OperationResult::Failed } else { OperationResult::Unknown };
+
         Some(match self {
             Self::Tool(status) if status.is_success() => (
                 OperationResult::Unknown,

@@ -117,22 +117,26 @@ impl Upstream {
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
+
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         tcp.set_keepalive(Some(KEEPALIVE_INTERVAL));
+
         let mut http2_tls = tls.clone();
         http2_tls.alpn_protocols = vec![b"h2".to_vec()];
         let Origin { scheme, authority } = origin.clone();
         let address = Uri::builder().scheme(scheme).authority(authority).path_and_query("/");
         let http2 = Pool::new(address.build()?, HttpsConnector::from((tcp.clone(), http2_tls)));
+
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls);
         let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
         let mut builder = Client::builder(TokioExecutor::new());
         builder.set_host(false).pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
         let pooled = builder.build(connector.clone());
         let unpooled = builder.pool_max_idle_per_host(0).build(connector);
+
         let outage = Outage::with_recovery_time("backend", "the backend".into(), RECOVERY_TIME);
         Ok(Self { origin, options, outage, http2, pooled, unpooled })
     }
@@ -161,6 +165,7 @@ impl Upstream {
             }
             Err(error) => error,
         };
+
         // If the client disconnects or stalls, the body that we send fails. hyper then resets the
         // stream, or reports a user error.
         let is_only_this_request = error.chain().any(|cause| {
@@ -173,6 +178,7 @@ impl Upstream {
         if !is_only_this_request {
             self.outage.record_failure(format_args!("{error:#}"));
         }
+
         // Connecting includes the TLS handshake.
         let is_unsent = error.is::<NotConnected>()
             || error.downcast_ref::<legacy::Error>().is_some_and(legacy::Error::is_connect);

@@ -54,11 +54,13 @@ impl<'a> ShellLine<'a> {
     ) -> Option<Self> {
         let text = |name: &str| context.get(name).and_then(Value::as_str);
         let source = text(field).filter(|_| text(TOOL_FIELD) != Some(POWERSHELL_TOOL))?;
+
         let chosen = DIRECTORY_ARGUMENTS
             .into_iter()
             .filter_map(|name| context.get(INPUT_FIELD)?.get(name)?.as_str())
             .filter(|path| !path.is_empty() && Some(*path) != text(DIRECTORY_FIELD));
         let analysis = analyze_in(chosen, source, rules)?;
+
         // Another argument of the tool, such as `workdir`, can replace the directory.
         let stays = !analysis.changes_directory && !context.contains_key(INPUT_FIELD);
         Some(Self { source, directory: text(DIRECTORY_FIELD).filter(|_| stays), analysis })
@@ -107,6 +109,7 @@ impl<'a> ShellLine<'a> {
         // One pass, because a line can have thousands of both pieces and matches.
         let mut matches = matches.iter().peekable();
         let mut matched_until = 0_usize;
+
         for (line, number) in self.source.split('\n').zip(1..) {
             let line = line_start..line_start + line.len();
             line_start = line.end + 1;

@@ -42,6 +42,7 @@ pub fn mask(
             },
         )
     };
+
     let mut in_line = Vec::new();
     let mut in_description = Vec::new();
     let mut masked_line = escape_placeholders(line);
@@ -68,6 +69,7 @@ pub fn mask(
             }
         }
     }
+
     for range in plain_secrets(description) {
         in_description.push((range.clone(), placeholder(&description[range])));
     }

@@ -64,12 +64,14 @@ impl AuthorizationService {
                 return Outcome::Reject(Rejection::plain(RejectionKind::Refused, why));
             }
         }
+
         // If the client disconnects during the wait, this future is dropped. The guard then counts
         // the request.
         let request = counted.take_if(|_| waiting.wait != Wait::default());
         let mut guard = CountOnDrop { traffic: &self.traffic, request };
         let answer = waiting.ask(&self.approvals, deadline, slot, caller.clone(), call.clone());
         let answer = answer.await;
+
         let may_replay = idempotent || has_proxy_key;
         let request = guard.request.take().or(counted.take());
         // With separate checks, the proxy adds the approval id, not the sender. So count the
@@ -83,6 +85,7 @@ impl AuthorizationService {
             request.set_outcome(outcome, rule);
             request
         });
+
         let key = if has_proxy_key { "request id" } else { "Idempotency-Key" };
         let let_through = |which: &str| format!("{which} request with this {key} was let through");
         // The arms that don't return reject the request because another one has already passed.
@@ -150,6 +153,7 @@ impl AuthorizationService {
             }
             Err(error) => return Outcome::Reject(error.into()),
         };
+
         let earlier = self.approvals.earlier_approval(&caller, &call).await;
         Outcome::Reject(Rejection::repeated(why_repeated, earlier.as_ref()))
     }

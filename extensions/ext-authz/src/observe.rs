@@ -89,6 +89,7 @@ impl AuthorizationService {
             let gated_call = call.as_ref().and_then(|call| call.as_ref().ok());
             self.log_stopped(stop, caller, gated_call.map(|call| &call.operation));
         }
+
         let is_stopped = stop.is_some();
         let outcome = match call {
             _ if is_stopped => Some((TrafficOutcome::Stopped, None)),
@@ -99,6 +100,7 @@ impl AuthorizationService {
         if let Some((counted, (outcome, rule))) = counted.zip(outcome) {
             counted.set_outcome(outcome, rule);
         }
+
         caller.check_again()?;
         Ok(if is_stopped {
             Outcome::Reject(Rejection::stopped())
@@ -170,6 +172,7 @@ pub(super) fn gate_outcome(
             ));
         }
     };
+
     let outcome = match answer {
         GateAnswer::Execute { replayed: true, .. } if !may_replay => {
             return Some((TrafficOutcome::Refused, Some(RefusalRule::Repeated)));

@@ -84,10 +84,12 @@ impl AuthorizationService {
         let request = subject.request(&headers);
         let has_key = request.header(IDEMPOTENCY_KEY_HEADER).is_some();
         let reply = Reply { format: self.format(&request), removed, has_key };
+
         let backend = match named_backend(extensions, caller, &self.proxy.on_behalf_of) {
             Ok(backend) => backend,
             Err(rejection) => return Ok(Plan::uncounted(Outcome::Reject(rejection), reply)),
         };
+
         let settings = self.settings(check);
         let routed = match subject {
             Subject::HttpHead(_) => backend.decide_by_headers(&request, &settings),
@@ -96,6 +98,7 @@ impl AuthorizationService {
         let Some(routed) = routed else {
             return Ok(Plan::uncounted(Outcome::NeedsBody, reply));
         };
+
         let incoming =
             BackendRequest { check, caller, backend, request: &request, settings: &settings };
         self.choose_step(incoming, routed, reply, stops)
@@ -135,6 +138,7 @@ impl AuthorizationService {
             CallKind::Graphql if !request.is_grpc() => reply.format = ResponseFormat::Graphql,
             CallKind::Graphql | CallKind::Plain => {}
         }
+
         let step = match decision {
             Decision::Allow(upgrade) => {
                 caller.check_again()?;
@@ -186,6 +190,7 @@ impl AuthorizationService {
                 }
             }
         };
+
         Ok(Plan { step, reply, counted: Some(counted) })
     }
 
@@ -213,13 +218,16 @@ impl AuthorizationService {
             None => user(&self.proxy.on_behalf_of, request, attributes)
                 .map_err(Rejection::unknown_user)?,
         };
+
         // Users choose their keys independently, and for each backend.
         let user = on_behalf_of.as_ref().map_or("", |user| user.as_str());
         let owner = format!("{}\0{user}", backend.name.as_str());
         let key = request.header(IDEMPOTENCY_KEY_HEADER).map(|key| idempotency_key(&owner, key));
         let key = key.transpose()?;
+
         let sender = format!("{}\0{user}", caller.principal());
         backend.routes.bind_to_sender(&mut gated, request, settings, &sender);
+
         let operation = gated.operation(caller.principal().clone(), on_behalf_of);
         let proxied = Some(gated.proxied());
         let GatedRequest { namespace, reason, .. } = gated;

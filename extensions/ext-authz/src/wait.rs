@@ -61,10 +61,12 @@ impl Waiting {
             }
             return Ok(answer);
         }
+
         // A proxy that names an approval, or asks not to consume one, does its own waiting.
         if is_separate || wait.is_zero() || call.consumes != Consumes::Any {
             return approvals.ask_gate(deadline, slot, caller, call).await;
         }
+
         let until = Instant::now() + wait;
         let answer = approvals.ask_gate(deadline, slot, caller.clone(), call.clone()).await?;
         let wait = until.saturating_duration_since(Instant::now());
@@ -73,6 +75,7 @@ impl Waiting {
         };
         let id = id.parse().map_err(Error::internal)?;
         drop(answer);
+
         // Name the approval. If two identical requests wait, the first consumes the approval, and
         // the second must then fail instead of creating a new request.
         let call = ParsedRequire { consumes: Consumes::Only(id), wait, ..call };

@@ -135,6 +135,7 @@ impl RuleSet {
         if let Some(known) = known {
             return known;
         }
+
         let analysis = self.analyze(line);
         let stored = match &analysis {
             Ok(analysis) => StoredAnalysis::of(analysis, self).map(Ok),

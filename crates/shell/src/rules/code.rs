@@ -44,6 +44,7 @@ impl Code {
         let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_' || !byte.is_ascii();
         let mut starts_line = true;
         let mut template_start = None;
+
         while let Some(&byte) = bytes.get(at) {
             let rest = &text[at..];
             let mut length = 1;
@@ -71,9 +72,11 @@ impl Code {
             } else if b"();".contains(&byte) {
                 tokens.push(rest[..1].to_owned());
             }
+
             starts_line = byte == b'\n' || starts_line && byte.is_ascii_whitespace();
             at += length;
         }
+
         Self { tokens, strings, templates }
     }
 

@@ -150,6 +150,7 @@ impl Reader {
                 return Ok(Term { kind, alternatives: self.alternatives(rest)? });
             }
         }
+
         let alternatives = self.alternatives(text)?;
         let kind = match alternatives.iter().filter(|one| one.starts_with('-')).count() {
             0 => Kind::Operand,
@@ -196,6 +197,7 @@ fn check_option_values(words: &[&str], terms: &[Term]) -> Result<(), String> {
             ));
         }
     }
+
     for word in words {
         if let Some((others, last)) = word.rsplit_once('|')
             && let Some((names, value)) = word.split_once('=')

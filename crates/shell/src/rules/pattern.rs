@@ -77,6 +77,7 @@ impl<'a> Call<'a> {
         let program = program_name(words.first().unwrap_or(&""));
         // A task runner passes what follows `--` to the task, as options.
         let forwards = matches!(program.as_str(), "npm" | "pnpm" | "yarn");
+
         let mut options = Vec::new();
         let mut operands = Vec::new();
         let mut options_ended = false;
@@ -98,6 +99,7 @@ impl<'a> Call<'a> {
                 after_option = false;
             }
         }
+
         Self { program, options, operands, mentions }
     }
 
@@ -248,6 +250,7 @@ impl<'a> Call<'a> {
                 _ => {}
             }
         }
+
         if reading == Reading::Complete {
             reached.ends_with(&[true])
         } else {

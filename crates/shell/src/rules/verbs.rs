@@ -22,6 +22,7 @@ impl Call<'_> {
         {
             return Some(verb);
         }
+
         // `make` runs each of its operands. For others, the words after a verb are its targets.
         let runs_each = any_glob(&TASK_RUNNERS, &self.program);
         // After `--`, the option goes to a script that may ignore it.
@@ -29,6 +30,7 @@ impl Call<'_> {
         if !runs_each && (self.runs_tests() || shows_help) {
             return None;
         }
+
         let mut named = None;
         let mut is_new = |word: &str| {
             let named = named.get_or_insert_with(|| self.named_words());
@@ -46,6 +48,7 @@ impl Call<'_> {
             if is_value || is_looked_up && !runs_each {
                 continue;
             }
+
             // A bare `delete` counts anywhere.
             let verb = if expects_names {
                 whole_word(&STRONGEST, word)
@@ -57,6 +60,7 @@ impl Call<'_> {
                 Some(_) if !runs_each => return None,
                 _ => {}
             }
+
             if !operand.may_be_value && !runs_each {
                 if word == "help" && subcommands == 0 {
                     return None;
@@ -65,6 +69,7 @@ impl Call<'_> {
                 expects_names |= subcommands == MAX_SUBCOMMANDS || any_glob(&TAKE_NAMES, word);
             }
         }
+
         self.options.iter().find_map(|option| {
             let name = option.name.trim_start_matches('-');
             let action = words(name).into_iter().find(|word| word != "force")?;

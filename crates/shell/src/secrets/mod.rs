@@ -85,6 +85,7 @@ fn query_secrets(word: &str) -> Vec<(&str, Range<usize>)> {
     }
     let before_fragment = word.split('#').next().unwrap_or(word);
     let Some((path, query)) = before_fragment.split_once('?') else { return Vec::new() };
+
     let mut found = Vec::new();
     let mut start = path.len() + 1;
     for parameter in query.split('&') {
@@ -272,6 +273,7 @@ impl Secrets {
                 || text.starts_with("--selector=")
                 || pushes && word.assignment().is_some() && text.contains(':')
                 || program == "gcloud" && text.starts_with("--secret=");
+
             if program == "alias" || names_target {
                 self.keep_visible(word);
             } else if is_setting && !prints && !text.contains(char::is_control) {
@@ -322,6 +324,7 @@ impl Secrets {
         if is_parsed_again || is_expanded || may_run || is_in(&self.visible) {
             return false;
         }
+
         // A further `=` may start another setting, as in `--set token=a,replicas=0`.
         let is_plain = |c: char| c.is_alphanumeric() || "-_.~+/:@%^!#*?,".contains(c);
         let is_one_word = text.trim_end_matches('=').chars().all(is_plain)

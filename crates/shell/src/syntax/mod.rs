@@ -147,6 +147,7 @@ impl Script {
             repeats,
             ..Command::default()
         };
+
         for token in own.chain(redirects).filter_map(|index| self.tokens.get(index)) {
             let assigns = || word::assigned_name(&source.as_str()[token.span.clone()]).is_some();
             match &token.kind {
@@ -175,6 +176,7 @@ impl Script {
             let chain_end = chain_end.max(end);
             (child, Surroundings { scope_end, chain_end, pipeline_scope_end: 0, ..around.clone() })
         };
+
         let (bodies, redirects): (Vec<&Node>, &[Node]) = match &node.kind {
             NodeKind::List { items } => {
                 let chain_end = around.chain_end.max(node.span.end);
@@ -235,6 +237,7 @@ impl Script {
             // Tests and arithmetic run only their substitutions, which `words` has.
             _ => return Vec::new(),
         };
+
         around.redirects.extend(redirects.iter().map(|node| self.token_at(node.span.start)));
         bodies.into_iter().map(|body| scoped(body, &around, 0, 0)).collect()
     }
@@ -258,12 +261,14 @@ fn outline(source: &str, tokens: &[Token]) -> Result<String, ParseError> {
             }
             Kind::Word(_) => ("", ""),
         };
+
         operators += usize::from(matches!(kind, Kind::Operator | Kind::Redirect(..)));
         blocks += usize::from(start.starts_with('(') || BLOCK_KEYWORDS.contains(&start));
         outline.push_str(start);
         outline.extend(std::iter::repeat_n('x', written.len() - start.len() - end.len()));
         outline.push_str(end);
     }
+
     if operators > MAX_OPERATORS || blocks > MAX_BLOCKS { Err(TooComplex) } else { Ok(outline) }
 }
 

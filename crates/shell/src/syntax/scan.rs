@@ -77,6 +77,7 @@ impl Scanner<'_> {
         let mut open_parentheses = 0_usize;
         let mut open_cases = 0_usize;
         let mut starts_command = true;
+
         loop {
             while self.eat(" ") || self.eat("\t") || self.eat("\\\n") {}
             let start = self.at;
@@ -87,6 +88,7 @@ impl Scanner<'_> {
                 self.skip_to_line_end();
                 continue;
             }
+
             let kind = if let Some(redirect) = self.redirect(tokens.len(), &mut documents)? {
                 redirect
             } else if self.eat("((") {
@@ -110,6 +112,7 @@ impl Scanner<'_> {
             } else {
                 Kind::Word(self.word()?)
             };
+
             let written = &self.source.as_str()[start..self.at];
             match written {
                 "case" if starts_command => open_cases += 1,
@@ -119,6 +122,7 @@ impl Scanner<'_> {
             starts_command =
                 matches!(kind, Kind::Operator) || starts_command && KEYWORDS.contains(&written);
             tokens.push(Token { span: start..self.at, kind });
+
             if byte == b'\n' {
                 for document in mem::take(&mut documents) {
                     if let Kind::Redirect(_, word) = &mut tokens[document.token].kind {
@@ -154,6 +158,7 @@ impl Scanner<'_> {
             (">|", Redirect::Overwrite),
             (">", Redirect::Overwrite),
         ];
+
         let digits = (0..).take_while(|&at| self.peek(at).is_some_and(|b| b.is_ascii_digit()));
         let digits = digits.count();
         match (self.peek(digits), self.peek(digits + 1)) {
@@ -163,9 +168,11 @@ impl Scanner<'_> {
         }
         let (operator, redirect) =
             OPERATORS.into_iter().find(|(operator, _)| self.eat(operator)).ok_or(Syntax)?;
+
         while self.eat(" ") || self.eat("\t") || self.eat("\\\n") {}
         let start = self.at;
         let target = self.word()?;
+
         if matches!(operator, "<<" | "<<-") {
             let expands = !self.source.as_str()[start..self.at].contains(['\'', '"', '\\']);
             documents.push(PendingDocument { token, strips_tabs: operator == "<<-", expands });
@@ -190,6 +197,7 @@ impl Scanner<'_> {
                 self.at += if escapes { 2 } else { 1 };
             }
             let line = source[text_start..self.at].replace("\\\n", "");
+
             // Inside a substitution, bash also ends the body at `EOF)`.
             let closes = |rest: &str| enclosed && rest.contains(')');
             if line == delimiter {
@@ -202,6 +210,7 @@ impl Scanner<'_> {
                 break self.at;
             }
         };
+
         let mut body = Word::default();
         if document.expands {
             let mut scanner = Scanner { at: start, end: body_end, ..*self };

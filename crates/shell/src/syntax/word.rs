@@ -34,6 +34,7 @@ impl Word {
             rest.trim_start_matches(':').strip_prefix(['-', '=', '+'])
         });
         let Some(words) = words else { return Vec::new() };
+
         let mut found = Vec::new();
         let mut start = self.text.len() - "}".len() - words.len();
         for word in words.split([' ', '\t', '\n', '"', '\'']) {
@@ -72,6 +73,7 @@ impl Scanner<'_> {
     pub(super) fn word(&mut self) -> Result<Word, ParseError> {
         let mut word = Word::default();
         let start = self.at;
+
         while let Some(byte) = self.peek(0) {
             let here = self.at;
             match byte {
@@ -99,6 +101,7 @@ impl Scanner<'_> {
                 _ => self.unquoted(&mut word)?,
             }
         }
+
         if self.at == start { Err(Syntax) } else { Ok(word) }
     }
 

@@ -78,6 +78,7 @@ impl<'r> Walker<'_, 'r> {
         if sources.is_empty() || arguments.iter().any(names_target) {
             return self.fill(None);
         }
+
         let destination = self.expand(destination, context)?;
         for source in sources {
             if program != "mv" || !self.is_disposable(source, context)? {
@@ -153,12 +154,14 @@ impl<'r> Walker<'_, 'r> {
         if name.starts_with("/dev/") && !is_store(name) {
             return Ok(None);
         }
+
         self.spend(name.len())?;
         let expanded = self.expand(file, context)?;
         let mut paths = self.resolve(expanded.as_deref())?;
         let destroys = empties
             || is_store(expanded.as_deref().unwrap_or(name))
             || paths.iter().flatten().any(|path| self.roots.is_json_data(path));
+
         if let Some(rule) = self.rules.get(OVERWRITE_DATA).filter(|_| destroys) {
             let program = Word { text: Text::line(writer), ..Word::default() };
             self.delete(rule, writer.to_owned(), &[&program, file], context)?;
@@ -201,6 +204,7 @@ impl<'r> Walker<'_, 'r> {
             (1..words.len()).filter(|&at| !is_size(at)).map(|at| words[at]).collect();
         let targets = operands(&arguments);
         targets.iter().for_each(|target| self.secrets.keep_visible(target));
+
         let mut options =
             arguments.iter().map(|word| word.as_str()).filter(|word| word.starts_with('-'));
         let is_plain_rm = self.is_hook
@@ -208,6 +212,7 @@ impl<'r> Walker<'_, 'r> {
             && !context.elsewhere
             && context.supplied == Supplied::Nothing
             && options.all(|option| PLAIN_OPTIONS.contains(&option));
+
         for target in &targets {
             // Agents often write a scratch `.env` or key in a temporary directory.
             if !WRITERS.contains(&program) && self.names_irreplaceable_file(target, context)? {
@@ -217,6 +222,7 @@ impl<'r> Walker<'_, 'r> {
                 return Ok(false);
             }
         }
+
         Ok(match context.supplied {
             Supplied::Unknown => false,
             Supplied::DisposableArguments => !context.elsewhere,
@@ -249,6 +255,7 @@ impl<'r> Walker<'_, 'r> {
         if !all(&paths, |path| self.roots.is_ordinary_file(path)) {
             return Ok(false);
         }
+
         self.spend(self.deletions.written.len())?;
         let position = target.text.span().start;
         let is_own = |path: &str| {
@@ -260,6 +267,7 @@ impl<'r> Walker<'_, 'r> {
         if all(&paths, is_own) {
             return Ok(true);
         }
+
         self.deletions.source_files += 1;
         Ok(self.roots.has_repository
             && is_editable(name)

@@ -164,6 +164,7 @@ impl Walker<'_, '_> {
         {
             return Ok(None);
         }
+
         self.spend(self.line.len())?;
         let forms = [format!("${name}"), format!("${{{name}}}"), format!("${{{name}:?}}")];
         let length = forms.iter().find(|one| text.starts_with(*one)).map(String::len);
@@ -193,6 +194,7 @@ impl Walker<'_, '_> {
         if !self.is_hook {
             return Ok(None);
         }
+
         let is_temporary = word.as_str().starts_with(TEMPORARY_DIRECTORY)
             && word.text.is_expanded(0)
             && !self.variables.contains_key("TMPDIR");
@@ -204,6 +206,7 @@ impl Walker<'_, '_> {
             _ if is_temporary => ("/tmp", TEMPORARY_DIRECTORY.len()),
             _ => ("", 0),
         };
+
         // Any number can stand for the process id.
         let rest = word.as_str()[length..].replace("$$", "0");
         Ok((!rest.contains(['$', '`', '('])).then(|| format!("{start}{rest}")))

@@ -19,6 +19,7 @@ impl Walker<'_, '_> {
         if program(xargs).as_deref() != Some("xargs") || program(find).as_deref() != Some("find") {
             return Ok(false);
         }
+
         // Other actions and options print or read other paths.
         let prints = |word: &&str| {
             ["-print", "-fprint", "-exec", "-ok", "-ls"]
@@ -41,6 +42,7 @@ impl Walker<'_, '_> {
         let arguments: Vec<&str> = words[1..].iter().map(|word| word.as_str()).collect();
         let is_root = |word: &&&str| !word.starts_with(['-', '(', '!']);
         let (roots, expression) = arguments.split_at(arguments.iter().take_while(is_root).count());
+
         let is_plain = words.iter().all(|word| word.text.is_literal())
             && !expression.iter().any(|word| matches!(*word, "-follow" | "-files0-from" | ","));
         if context.elsewhere
@@ -53,12 +55,14 @@ impl Walker<'_, '_> {
         if expression == ["-type", "d", "-empty", "-delete"] {
             return Ok(true);
         }
+
         let names = required_names(expression);
         let longest = arguments.iter().map(|word| word.len()).max().unwrap_or(0);
         self.spend(roots.len() * (names.len() + 1) * (WORD_COST + longest))?;
         if roots.iter().chain(&names).any(|name| is_irreplaceable(name)) {
             return Ok(false);
         }
+
         for root in roots {
             let mut by_name = !names.is_empty();
             for name in &names {

@@ -102,12 +102,14 @@ impl Walker<'_, '_> {
         self.redirected(command, depth, inputs)?;
         let Some((program, arguments)) = command.words.split_first() else { return Ok(()) };
         let operands = || arguments.iter().skip_while(|word| word.as_str().starts_with('-'));
+
         // A program such as `pg_dump` stands for the file that it would write.
         let dumps =
             |word: &&&Word| ["dump", "dumpall"].iter().any(|end| word.as_str().ends_with(end));
         if let Some(word) = command.words.iter().find(dumps) {
             self.file(word, 0, inputs)?;
         }
+
         match program_name(program.as_str()).as_str() {
             program @ ("echo" | "yes" | "printf" | "which" | "command") => {
                 let texts = operands().map(|word| &word.text);
@@ -162,6 +164,7 @@ impl Walker<'_, '_> {
         let mut inputs = Vec::new();
         self.collect(context.stdin.to_vec(), &mut inputs)?;
         self.redirected(command, 1, &mut inputs)?;
+
         let position = |at: usize| earlier.partition_point(|other| other.span.start < at);
         let stages = &earlier[position(command.upstream.start)..position(command.upstream.end)];
         for stage in stages {
@@ -172,6 +175,7 @@ impl Walker<'_, '_> {
                 input.span = start.min(input.span.start)..input.span.end;
             }
         }
+
         if let [find] = stages
             && command
                 .redirects
@@ -243,12 +247,14 @@ impl Walker<'_, '_> {
             }
             inputs.extend(self.expansions(word, 1)?);
         }
+
         let mut context = context.clone();
         let lowercase = |input: &Input| input.text.as_str().to_ascii_lowercase();
         let reconnects = |text: String| RECONNECTIONS.iter().any(|word| text.contains(word));
         if !context.excepted.is_empty() && inputs.iter().map(lowercase).any(reconnects) {
             context.excepted = Rc::default();
         }
+
         for input in &inputs {
             let context = context.including(&input.span);
             self.code(language, &input.text, &context)?;
@@ -280,6 +286,7 @@ impl Walker<'_, '_> {
         self.secrets.note_interpreted(text);
         let code = Code::new(text.as_str());
         self.spend(WORD_COST + text.len() + code.token_count() * WORD_COST / 2)?;
+
         let mut has_built_in_rule = false;
         for rule in self.rules.iter() {
             let phrases = if language == Language::Query { &rule.queries } else { &rule.code };
@@ -294,11 +301,13 @@ impl Walker<'_, '_> {
         {
             self.report_built_in(OTHER_DELETE, literal_words([verb]), context);
         }
+
         if code.runs_strings_as_queries(language) {
             for string in code.strings.iter().chain(&code.templates) {
                 self.code(Language::Query, &text.slice(string.clone()), &context.deeper()?)?;
             }
         }
+
         if language == Language::Interpreted && code.runs_strings_as_commands() {
             let context =
                 Context { guessed: true, elsewhere: true, stdin: Rc::default(), ..context.clone() };

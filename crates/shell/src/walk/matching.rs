@@ -44,14 +44,17 @@ impl<'r> Walker<'_, 'r> {
         let [program, arguments @ ..] = words else { return Ok(()) };
         self.secrets.keep_visible(program);
         self.has_set_variables |= environment::is_set_by_program(program, arguments);
+
         let call = self.call(words, outer)?;
         let mut context = self.with_exceptions(&call, words, outer);
         if self.opens_scratch_database(&call.program, arguments, outer)? {
             context.excepted = SCRATCH_DATABASE_RULES.map(str::to_owned).into();
         }
+
         self.note_directory(&call.program, arguments, &context)?;
         self.note_moves(&call.program, arguments, &context)?;
         self.overwrite_arguments(&call.program, arguments, &context)?;
+
         if rules::is_known(&call.program) && !call.surely_installs() {
             self.apply(RULES, &call, words, &context)?;
         }
@@ -114,6 +117,7 @@ impl<'r> Walker<'_, 'r> {
             return;
         }
         let Some(verb) = call.verb() else { return };
+
         for rule in RULES {
             if let Some(pattern) = rule.verbs.iter().find(|pattern| call.resembles(pattern)) {
                 if call.has_terms(&pattern.terms) {
@@ -122,6 +126,7 @@ impl<'r> Walker<'_, 'r> {
                 return;
             }
         }
+
         // An unknown program's name is the requester's text, which no message may carry.
         let program = if rules::is_named(&call.program) { call.program.as_str() } else { "" };
         self.report_built_in(OTHER_DELETE, literal_words([program, verb]), context);

@@ -123,6 +123,7 @@ pub(crate) fn line<'r>(
     if line.len() > MAX_LINE_BYTES {
         return Err(TooLong);
     }
+
     let mut walker = Walker {
         line,
         rules,
@@ -141,6 +142,7 @@ pub(crate) fn line<'r>(
     };
     walker.directories.current.insert(Some(walker.roots.start.clone()));
     walker.script(&Text::line(line), &Context::default())?;
+
     let Walker { mut analysis, secrets, .. } = walker;
     let position = |rule: &Rule| rules.iter().position(|other| other.id == rule.id);
     analysis.matches.sort_by_key(|found| (found.span.start, found.span.end, position(found.rule)));
@@ -180,11 +182,13 @@ impl Walker<'_, '_> {
                 // Any earlier `cd` may have failed, or may have run in a subshell.
                 self.directories.current.clone_from(&visited);
             }
+
             // Substitutions run first, also those of a `for` or a `[[` before the command.
             while let Some((own, word)) = words.next_if(|(own, _)| own.start < span.end) {
                 let around = if own.start < span.start { own } else { &span };
                 self.substitutions(word, &source.span_of(around.clone()), &context)?;
             }
+
             let mut context = context.clone();
             if context.span.is_none() {
                 self.analysis.commands.push(span.clone());
@@ -198,6 +202,7 @@ impl Walker<'_, '_> {
                     .is_some_and(|program| matches!(program.as_str(), "cd" | "pushd"))
                 && before.chars().all(|c| c.is_whitespace() || "&;(".contains(c))
                 && operators_before(index + 1, &commands, source) == "&&";
+
             self.pipe_into(command, &commands[..index], source, &mut context)?;
             if !context.may_be_other_code && !context.stdin.is_empty() {
                 self.secrets.visit_saved_documents(command, &commands, is_store, context.depth);
@@ -205,6 +210,7 @@ impl Walker<'_, '_> {
             self.secrets.saved_files.note_reads(command, &commands, context.depth);
             self.command(command, source, context)?;
         }
+
         // The remaining substitutions may run in any directory that the script has visited.
         self.remember_directories(&mut visited)?;
         self.directories.current = visited;
@@ -256,6 +262,7 @@ impl Walker<'_, '_> {
                 self.secrets.visit_document(body, context.depth);
             }
         }
+
         let program = command.words.first().map_or("", |word| word.as_str());
         let declares = matches!(program, "export" | "local" | "declare" | "readonly");
         for word in command.assignments.iter().chain(command.words.iter().filter(|_| declares)) {
@@ -273,12 +280,14 @@ impl Walker<'_, '_> {
                 self.note_value(word, scope.end, context.depth)?;
             }
         }
+
         // The path of a Python virtual environment says nothing about production.
         if let ("source" | ".", [_, file]) = (program, &command.words[..])
             && !file.as_str().ends_with("/activate")
         {
             self.note_environment(file);
         }
+
         self.overwrite(command, source, &context)?;
         self.run(&command.words, &context)?;
         // `kubectl config use-context prod` redirects later commands, as a variable would.

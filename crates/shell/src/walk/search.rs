@@ -85,6 +85,7 @@ impl Walker<'_, '_> {
                 _ => Supplied::Unknown,
             };
         }
+
         // Until the container's name has passed, a program's name may be anything.
         let mut before_target = wrapper == Wrapper::Remote;
         let mut after_subcommand = false;
@@ -100,6 +101,7 @@ impl Walker<'_, '_> {
                     self.change_directory(Some(directory), false)?;
                 }
             }
+
             if word.assignment().is_some() && takes_variable(wrapper, program, previous) {
                 if !context.may_be_other_code {
                     self.secrets.note_assignment(word);
@@ -142,12 +144,14 @@ impl Walker<'_, '_> {
                 after_subcommand |= REMOTE_SUBCOMMANDS.contains(&text);
             }
         }
+
         for rule in self.rules.iter() {
             if let Some(pattern) = call.find_generic(&rule.commands) {
                 self.report(rule, call.words_of(pattern), outer);
             }
         }
         self.apply_verbs(call, outer);
+
         // Without a command, these start a shell.
         if wrapper == Wrapper::Remote || matches!(program, "sudo" | "su" | "at") {
             for input in outer.stdin.iter().filter(|input| !input.is_file_name) {
@@ -213,6 +217,7 @@ impl Walker<'_, '_> {
         };
         let argument = word.text.slice(start..word.text.len());
         let text = argument.as_str();
+
         if starts_query(text) {
             return self.code(Language::Query, &argument, &context);
         }

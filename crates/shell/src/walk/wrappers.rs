@@ -43,6 +43,7 @@ impl Walker<'_, '_> {
         let program = words[0];
         let arguments = &words[1..];
         self.run_generated(program, arguments, context)?;
+
         if call.matches(&DATABASE) {
             self.code_of(Language::Query, arguments, context)?;
         }
@@ -56,6 +57,7 @@ impl Walker<'_, '_> {
         if interprets {
             self.code_of(Language::Interpreted, arguments, context)?;
         }
+
         match call.program.as_str() {
             "find" | "fd" => self.find(words, context),
             "ssh" | "autossh" => self.ssh(arguments, context),
@@ -97,6 +99,7 @@ impl Walker<'_, '_> {
             let words: Vec<&Word> = default.iter().chain(arguments.iter().copied()).collect();
             self.run(&words, &context.deeper()?)?;
         }
+
         for input in self.expansions(program, 1)?.iter().filter(|input| !input.is_file_name) {
             // A variable that is set from itself leads nowhere.
             if input.text.is_literal() || !input.text.as_str().contains(program.as_str()) {
@@ -105,6 +108,7 @@ impl Walker<'_, '_> {
                 self.possible_script(&command, &context.including(&input.span))?;
             }
         }
+
         if !self.is_written_script(program) {
             return Ok(());
         }
@@ -116,6 +120,7 @@ impl Walker<'_, '_> {
             Some(shebang) => shebang.contains("sh"),
             None => name.rsplit_once('.').is_none_or(|(_, extension)| extension.ends_with("sh")),
         };
+
         if is_shell {
             self.scripts(&content, context)?;
         } else {
@@ -157,6 +162,7 @@ impl Walker<'_, '_> {
             let has_value = is_short && option.ends_with(['o', 'O']) || option.ends_with("file");
             at += if has_value { 2 } else { 1 };
         }
+
         let operands = arguments.get(at..).unwrap_or_default();
         match operands.split_first() {
             // `bash -n` only checks the syntax.
@@ -182,6 +188,7 @@ impl Walker<'_, '_> {
     fn ssh(&mut self, arguments: &[&Word], context: &Context) -> Walked {
         self.analysis.changes_directory = true;
         let context = Context { elsewhere: true, ..context.clone() };
+
         let mut at = 0;
         let mut has_host = false;
         while let Some(word) = arguments.get(at).map(|word| word.as_str()) {
@@ -196,6 +203,7 @@ impl Walker<'_, '_> {
             }
             at += 1;
         }
+
         match arguments.get(at..).unwrap_or_default() {
             [] => self.scripts(&context.stdin, &context),
             command => self.joined(command, &context),
@@ -215,6 +223,7 @@ impl Walker<'_, '_> {
         // `-execdir` runs in every directory that it finds.
         context.elsewhere |= words.iter().any(|word| word.as_str().ends_with("dir"))
             && context.supplied == Supplied::Unknown;
+
         for clause in words.split(|word| matches!(word.as_str(), ";" | "+")) {
             if let Some(at) = clause.iter().position(|word| ACTIONS.contains(&word.as_str())) {
                 self.run(&clause[at + 1..], &context)?;

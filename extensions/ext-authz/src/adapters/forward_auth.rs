@@ -71,16 +71,19 @@ fn parse_check(
         Some("1") => BodySent::NoBody,
         Some(_) | None => BodySent::HeadersOnly,
     };
+
     // These describe the check. A route must not read the proxy's token.
     for name in [header::AUTHORIZATION, header::HOST, header::TRANSFER_ENCODING] {
         headers.remove(name);
     }
     headers.insert(header::CONTENT_LENGTH, body.len().into());
+
     let mut request =
         ProxiedRequest { method, host, target, headers: Headers::default(), body, sent };
     for (name, value) in &headers {
         request.headers.append(name.to_string(), Bytes::copy_from_slice(value.as_bytes()));
     }
+
     Ok(ProxyCheck {
         protocol: Protocol::ForwardAuth,
         subject: Subject::Http(request),

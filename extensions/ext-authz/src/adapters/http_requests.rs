@@ -34,6 +34,7 @@ impl HttpCheckService for AuthorizationService {
         let deadline = timeout_header::of(call.metadata());
         let authenticated = auth_layer::authenticated(&mut call).map_err(to_status)?;
         require_backends(&authenticated.caller)?;
+
         let (metadata, _, request) = call.into_parts();
         let (subject, extensions) = parse(request).map_err(to_status)?;
         let check = ProxyCheck {
@@ -44,6 +45,7 @@ impl HttpCheckService for AuthorizationService {
             deadline,
             extensions,
         };
+
         let decided = self.decide(authenticated, check).await.map_err(to_status)?;
         Ok(Response::new(CheckHttpRequestResponse { answer: Some(answer(decided)) }))
     }
@@ -60,6 +62,7 @@ fn parse(request: CheckHttpRequestRequest) -> Result<(Subject, Extensions), Erro
         let sent = fields.check("body_extent", parse_extent(extent));
         let consumes = parse_consumes(fields, &request.approval_id, request.consume);
         let request_id = fields.optional("request_id", &request.request_id, parse_request_id);
+
         let http = ProxiedRequest {
             method: method?,
             host: request.host,
@@ -73,6 +76,7 @@ fn parse(request: CheckHttpRequestRequest) -> Result<(Subject, Extensions), Erro
         } else {
             Subject::Http(http)
         };
+
         let extensions = Extensions {
             backend: Some(backend?),
             user: Some(user?),

@@ -155,6 +155,7 @@ impl<'a> Adviser<'a> {
         } else if !self.may_attempt() {
             return Advice::text(TOO_MANY);
         }
+
         let path = Path::read(&example);
         let gated = backend.routes.routes.iter().filter(|route| route.effect.is_guarded());
         let gated = gated.filter(|route| !route.is_fallback());
@@ -179,6 +180,7 @@ impl<'a> Adviser<'a> {
                 toml: route_table(backend, &longer.request) + &keys,
             };
         }
+
         let Some(request) = literal_template(method, &group.target) else {
             return Advice::text("No policy allows this: a route cannot name this request.");
         };
@@ -188,6 +190,7 @@ impl<'a> Adviser<'a> {
                  pass. Add it by hand, and enforce a copy of that route that ends with {{name...}}."
             ));
         }
+
         let is_encoded = group.target.contains('%');
         // `allow` could open a gated read under a path variant, and `{+name}` can hold any path.
         let may_be_gated = backend.routes.routes.iter().any(|route @ Route { request, .. }| {
@@ -208,6 +211,7 @@ impl<'a> Adviser<'a> {
             let enforce = backend.may_reach_enforced(method, &example);
             Effect::Gate(Box::new(GateRule { enforce, ..gate }))
         };
+
         let route = Route { request, effect, websocket: false };
         if !add_if_it_helps(routes, &route, method, &example) {
             return Advice::text(if is_encoded {
@@ -218,6 +222,7 @@ impl<'a> Adviser<'a> {
                 format!("No route at the end of the policy can allow this.{warning}")
             });
         }
+
         let table = route_table(backend, &route.request);
         let mut advice = match route.effect.gate_rule() {
             Some(gate) if is_read => {
@@ -230,6 +235,7 @@ impl<'a> Adviser<'a> {
                 toml: table + "allow = true\n",
             },
         };
+
         // Don't offer `allow` for a path with `{id}`: that segment may really name an operation.
         if route.effect.gate_rule().is_some()
             && warning.is_empty()
@@ -249,6 +255,7 @@ impl<'a> Adviser<'a> {
         } else if !self.may_attempt() {
             return Advice::text(TOO_MANY);
         }
+
         let Some(gate) = self.new_gate(backend, name).filter(|_| is_name(name)) else {
             return Advice::text("The policy does not list the tool. Its name is not stored.");
         };
@@ -256,6 +263,7 @@ impl<'a> Adviser<'a> {
         let gate = GateRule { enforce, ..gate };
         routes
             .add_tool(Tool { tool: name.to_owned(), effect: Effect::Gate(Box::new(gate.clone())) });
+
         let table = format!("{}tool = {}\n", header(backend, "tools"), string(&name));
         let advice = self.hold(backend, "The policy does not list this tool.", &table, &gate);
         Advice { toml: advice.toml + ALLOW_INSTEAD, ..advice }
@@ -275,6 +283,7 @@ impl<'a> Adviser<'a> {
         let action = names.filter_map(|name| Action::parse(name).ok()).find(|action| {
             !self.policy.actions().contains_key(action) && !self.new_actions.contains(action)
         })?;
+
         let workspace =
             backend.only_workspace().map_or_else(|| backend.name.to_string(), String::from);
         Some(GateRule {
@@ -311,6 +320,7 @@ impl<'a> Adviser<'a> {
             toml += "required_context = []\n";
         }
         toml += &format!("{table}{}", gate_keys(backend, gate));
+
         let mut approvers = policy.bindings().iter().filter(|one| one.role == Role::Approver);
         let binding = if approvers.any(|binding| binding.actions == Selector::All) {
             ""

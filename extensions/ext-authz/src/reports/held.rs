@@ -57,6 +57,7 @@ impl<'a> Offers<'a> {
         let stored = denied.iter().filter_map(RequestLine::of);
         let stored = stored.filter(|line| line.backend == backend.name.as_str());
         let denied = counted.chain(stored.map(|line| (line.method, line.path))).collect();
+
         let is_dangerous = |(group, count): &&(Group, Count)| {
             // Skip paths with escapes such as `%2F`: a suggested `{id}` field cannot match them.
             !group.target.contains('%') && check_group_is_harmless(group, count).is_err()
@@ -84,6 +85,7 @@ impl<'a> Offers<'a> {
         if [TOOL_CALL, GRAPHQL].contains(&&*group.method) || group.target.is_empty() {
             return Err("");
         }
+
         let method = if group.method == "HEAD" { "GET" } else { &group.method };
         let example = example_path(&group.target);
         if self.backend.routes.allows(method, &example) {
@@ -91,6 +93,7 @@ impl<'a> Offers<'a> {
         } else if self.routes.allows(method, &example) {
             return Err("A route above covers this.");
         }
+
         check_group_is_harmless(group, count)?;
         let request = literal_template(method, &group.target).ok_or("No route can name it.")?;
         let is_covered = |(method, path): &(String, String)| {
@@ -100,6 +103,7 @@ impl<'a> Offers<'a> {
             return Err("Such a request was denied.");
         } else if self.dangerous.iter().any(is_covered) {
             return Err("Its route would also allow another held request that may be dangerous.");
+
         }
         let path = Path::read(&example);
         let names_it = |route: &Route| {
@@ -110,10 +114,12 @@ impl<'a> Offers<'a> {
         if self.routes.routes.iter().any(names_it) || self.routes.shadows(&request) {
             return Err(NAMED);
         }
+
         self.attempts += 1;
         if self.attempts > MAX_ATTEMPTS {
             return Err("Too many suggestions: apply those above, reload, and look again.");
         }
+
         let mut extended = self.routes.clone();
         extended.add_route(Route {
             request: request.clone(),

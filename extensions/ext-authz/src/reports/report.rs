@@ -77,6 +77,7 @@ fn report(
 ) -> Report {
     counts.sort_by_cached_key(|(group, count)| (Reverse(count.requests), group.clone()));
     let mut report = Report { unmatched: unmatched(backend, &counts), ..Report::default() };
+
     let mut refusals = Vec::new();
     let mut actions = BTreeMap::<String, ActionCount>::new();
     let mut held = Vec::new();
@@ -99,6 +100,7 @@ fn report(
     }
     report.actions = actions.into_iter().collect();
     report.actions.sort_by_key(|(_, count)| Reverse(count.held));
+
     // Advise on writes first: once a suggested route gates a path, a wildcard route no longer
     // allows reads of that path.
     refusals.sort_by_key(|(group, _)| READS.contains(&&*group.method));
@@ -108,6 +110,7 @@ fn report(
         (group, count, advice)
     });
     report.refusals = advised.collect();
+
     let mut offers = Offers::new(backend, routes, &held, &report.other_groups, denied);
     let held = held.into_iter().map(|(group, count)| {
         let advice = offers.advise(&group, &count);

@@ -54,8 +54,10 @@ pub(super) async fn traffic_report(
     if !caller.is_allowed_for_all(&namespace) {
         return Err(Error::RoleMissing);
     }
+
     // So that an operator sees the request that they have just sent.
     service.traffic.store().await;
+
     let policy = caller.policy().clone();
     let is_wanted = |backend: &Backend| {
         backend.namespace == namespace && name.as_ref().is_none_or(|name| backend.name == *name)
@@ -67,10 +69,12 @@ pub(super) async fn traffic_report(
             stored.push((index, counts));
         }
     }
+
     let search = ApprovalQuery { states: vec![State::Denied], ..ApprovalQuery::default() };
     let denied = service.approvals.find(&caller, &namespace, search, None, MAX_DENIALS).await?;
     let denied: Vec<Operation> =
         denied.approvals.iter().map(|approval| approval.request.operation.clone()).collect();
+
     // Trying the suggestions against a large policy takes a while.
     let backends = tokio::task::spawn_blocking(move || reports(&policy, stored, &denied)).await;
     caller.check_again()?;

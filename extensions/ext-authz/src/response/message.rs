@@ -51,6 +51,7 @@ impl Rejection {
         let Some(approval) = self.approval.as_deref().filter(|_| can_be_approved) else {
             return self.message();
         };
+
         let ApprovalSummary { id, namespace, url, .. } = approval;
         let place = if url.is_empty() {
             format!(
@@ -78,6 +79,7 @@ impl Rejection {
         };
         let verdicts = self.approval.as_deref().map(ApprovalSummary::sentences).unwrap_or_default();
         let details = verdicts + &self.hints.sentences();
+
         match self.kind {
             RejectionKind::Pending if !self.blocked_reason.is_empty() => format!(
                 "Approval {id} is pending, but it cannot be approved: {}. This attempt was not \
@@ -121,6 +123,7 @@ impl Rejection {
                 "Its result is unknown, so check whether it took effect"
             }
         };
+
         let approval = self.approval.as_ref().map(|about| format!(" with approval {}", about.id));
         let approval = approval.unwrap_or_default();
         format!("This request was not forwarded, because {reason}{approval}. {result}.")

@@ -257,6 +257,7 @@ impl Rejection {
         let (code, _) = codes(self.kind);
         let label = self.kind.label();
         let json = header("content-type", "application/json");
+
         let (code, mut headers, body) = match format {
             ResponseFormat::Http(pending, errors) => {
                 let code = if self.kind == RejectionKind::Pending { pending.0 } else { code };
@@ -304,6 +305,7 @@ impl Rejection {
                 (200, vec![json], body.to_string())
             }
         };
+
         headers.push(header(STATUS_HEADER, label));
         headers.extend(self.approval.map(|about| header(APPROVAL_ID_HEADER, &about.id)));
         headers.extend(self.retry_after.map(|wait| header("retry-after", &wait.to_string())));
@@ -319,6 +321,7 @@ impl Rejection {
         if !can_approve_on_page || !client.shows_pages || client.shown.is_some() {
             return None;
         }
+
         let message = format!("An approver must decide: {title}. This page shows the state.");
         let params = json!({ "mode": "url", "message": message, "url": url });
         let request = json!({ "method": "elicitation/create", "params": params });
@@ -334,6 +337,7 @@ impl Rejection {
         } else {
             codes(self.kind).1
         };
+
         let label = self.kind.label();
         let about = self.approval.iter();
         let about = about.flat_map(|one| [("approval_id", &one.id), ("action", &one.action)]);
@@ -344,6 +348,7 @@ impl Rejection {
         if let Some(seconds) = self.retry_after {
             details.set_retry_info(Some(Duration::from_secs(seconds)));
         }
+
         let status = tonic::Status::with_error_details(code, self.http_message(), details);
         let response = status.into_http::<()>();
         // gRPC-Web clients expect their own content type.
