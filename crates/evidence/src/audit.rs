@@ -256,8 +256,7 @@ impl Audit {
 
         let hash = if leaf_hash.is_some() { hash } else { Some(tree::leaf_hash(b"")) };
         let in_tree = self.log.tree.retained_leaves.get(index as usize).copied();
-        let is_same = |stored: Option<Hash>| stored.is_none() || stored == hash;
-        if !is_same(in_tree) || !is_same(leaf_hash) {
+        if (in_tree.is_some() && in_tree != hash) || (leaf_hash.is_some() && leaf_hash != hash) {
             return self
                 .record_error(revision, || format!("{} was altered, or its approval was", name()));
         }
@@ -459,10 +458,14 @@ fn difference(
     let closing = closing.as_deref();
     let closes =
         matches!(leaf.state, State::Expired | State::Withdrawn | State::Revoked | State::Cancelled);
-    let of_kind = |kind| events.iter().filter(move |event| event.leaf.r#type == kind);
-    let escalated =
-        of_kind(EventKind::Escalated).next_back().map(|event| &*event.leaf.workspace_id);
-    let added = of_kind(EventKind::ReasonAdded).filter_map(|event| event.private.note.as_deref());
+    let escalated = events
+        .iter()
+        .rfind(|event| event.leaf.r#type == EventKind::Escalated)
+        .map(|event| &*event.leaf.workspace_id);
+    let added = events
+        .iter()
+        .filter(|event| event.leaf.r#type == EventKind::ReasonAdded)
+        .filter_map(|event| event.private.note.as_deref());
     let reasons: Vec<&str> = approval.additional_reasons.iter().map(Text::as_str).collect();
     let escalated_to = escalated_to.as_ref().map(WorkspaceId::as_str);
 
@@ -480,13 +483,14 @@ fn difference(
         stale_time: stale_time.map(Timestamp::as_microsecond), leaf.stale_time;
         close_time: closing.map(|end| end.time.as_microsecond()), closes.then_some(leaf.event_time);
         closed_by: closing.and_then(|end| end.by.as_ref()).map(Principal::as_str),
-            private.actor.as_deref().filter(|_| closes);
+            if closes { private.actor.as_deref() } else { None };
         closed_by_alias: closing.and_then(|end| end.alias.as_ref()).map(Alias::as_str),
-            private.actor_alias.as_deref().filter(|_| closes);
+            if closes { private.actor_alias.as_deref() } else { None };
         close_reason: closing.and_then(|end| end.reason.as_ref()).map(Text::as_str),
-            private.note.as_deref().filter(|_| closes);
+            if closes { private.note.as_deref() } else { None };
         cancellation: closing.and_then(|end| end.cancellation), leaf.cancellation;
-        escalated_to: escalated_to, escalated.or(escalated_to.filter(|_| !is_complete));
+        escalated_to: escalated_to,
+            if is_complete { escalated } else { escalated.or(escalated_to) };
     }
     None
 }

@@ -48,15 +48,18 @@ impl ChangePrivate<'_> {
     /// Whether everything is as `erase` leaves it.
     fn is_erased(&self) -> bool {
         let Self { salt, actor, actor_alias, requester, stop_aliases, note, passkeys } = self;
-        let is_erased = |name: &str| name.strip_prefix(ERASED) == Some("erased");
         salt.is_none()
-            && is_erased(actor)
+            && is_erased_name(actor)
             && actor_alias.is_none()
-            && requester.is_none_or(is_erased)
+            && requester.is_none_or(is_erased_name)
             && stop_aliases.is_none()
             && note.is_none()
             && passkeys.is_none()
     }
+}
+
+fn is_erased_name(name: &str) -> bool {
+    name.strip_prefix(ERASED) == Some("erased")
 }
 
 /// The serialised parts, from the columns of the event. `erased_hash` is the hash that `erase` kept

@@ -170,7 +170,6 @@ pub struct Private<'a> {
 impl Private<'_> {
     /// Whether every field is as `erase` leaves it.
     pub fn is_erased(&self) -> bool {
-        let is_erased = |name: &str| name.starts_with(ERASED);
         let Self {
             salt,
             actor,
@@ -189,9 +188,9 @@ impl Private<'_> {
             && note.is_none()
             && passkeys.is_empty()
             && consumed_key.is_none()
-            && names.into_iter().all(|name| is_erased(name))
+            && names.into_iter().all(|name| name.starts_with(ERASED))
             && verdicts.iter().all(|verdict| {
-                is_erased(&verdict.approver)
+                verdict.approver.starts_with(ERASED)
                     && verdict.approver_alias.is_none()
                     && verdict.reason.is_empty()
                     && verdict.role_workspace.is_none()
@@ -200,7 +199,7 @@ impl Private<'_> {
                     && verdict.signature.is_none()
             })
             && request.as_ref().is_none_or(|asked| {
-                is_erased(&asked.requested_by)
+                asked.requested_by.starts_with(ERASED)
                     && asked.requester_alias.is_none()
                     && [&asked.on_behalf_of, &asked.reason].into_iter().all(|text| text.is_empty())
                     && asked.context == "{}"
@@ -415,7 +414,12 @@ fn private<'a>(
 ) -> Private<'a> {
     let status = &event.approval.status;
     let consumption = status.consumption.as_ref();
-    let key = consumption.and_then(|by| by.key.as_ref());
+    let key = if event.kind == EventKind::Consumed {
+        consumption.and_then(|by| by.key.as_ref())
+    } else {
+        None
+    };
+
     Private {
         salt: Some(Hex(*salt)),
         actor: event.actor.as_ref().map(|actor| actor.as_str().into()),
@@ -423,9 +427,7 @@ fn private<'a>(
         note: event.note.as_ref().map(|note| note.as_str().into()),
         passkeys: event.passkeys.clone(),
         consumed_by: consumption.map(|by| by.by.as_str().into()),
-        consumed_key: key
-            .filter(|_| event.kind == EventKind::Consumed)
-            .map(|key| IdempotencyKey::as_str(key).into()),
+        consumed_key: key.map(|key| IdempotencyKey::as_str(key).into()),
         verdicts: status.verdicts.iter().map(StoredVerdict::from).collect(),
         request: request.map(PrivateRequest::from),
     }

@@ -49,17 +49,22 @@ impl PublicKey {
     ///
     /// If the text is not such a key, or its hash does not match.
     pub fn parse(text: &str) -> Result<Self, KeyError> {
-        let invalid = || {
-            format!("{text:?} is not a public key such as approvals.example.com+1a2b3c4d+AbC...=")
-        };
-        let (name, rest) = text.split_once('+').ok_or_else(invalid).map_err(KeyError)?;
-        let (_, encoded) = rest.split_once('+').ok_or_else(invalid).map_err(KeyError)?;
-        let bytes = BASE64_STANDARD.decode(encoded).map_err(|_| invalid()).map_err(KeyError)?;
+        Self::decode(text).ok_or_else(|| {
+            KeyError(format!(
+                "{text:?} is not a public key such as approvals.example.com+1a2b3c4d+AbC...="
+            ))
+        })
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        let (name, rest) = text.split_once('+')?;
+        let (_, encoded) = rest.split_once('+')?;
+        let bytes = BASE64_STANDARD.decode(encoded).ok()?;
         let key = match bytes.split_first() {
             Some((&ED25519_TYPE, key)) if key.len() == 32 => Self::new(name, key),
-            _ => return Err(KeyError(invalid())),
+            _ => return None,
         };
-        if is_name(name) && key.to_string() == text { Ok(key) } else { Err(KeyError(invalid())) }
+        if is_name(name) && key.to_string() == text { Some(key) } else { None }
     }
 }
 
@@ -141,7 +146,6 @@ impl PrivateKey {
 ///
 /// If the note is malformed, or has no valid signature from a trusted key.
 pub fn verify<'a>(note: &'a str, keys: &[PublicKey]) -> Result<&'a str, VerifyError> {
-    let malformed = || VerifyError::Altered("a checkpoint is malformed".to_owned());
     let (before, signatures) = note.rsplit_once("\n\n").ok_or_else(malformed)?;
     let text = &note[..=before.len()];
 
@@ -164,4 +168,8 @@ pub fn verify<'a>(note: &'a str, keys: &[PublicKey]) -> Result<&'a str, VerifyEr
         return Ok(text);
     }
     Err(VerifyError::CannotVerify("the checkpoint is not signed by a trusted key".to_owned()))
+}
+
+fn malformed() -> VerifyError {
+    VerifyError::Altered("a checkpoint is malformed".to_owned())
 }

@@ -60,12 +60,12 @@ pub struct VerifiedReceipt {
 impl Receipt {
     /// Builds a receipt from all serialised events of an approval, oldest first, and their proofs.
     pub fn new(events: impl IntoIterator<Item = (Texts, InclusionProof)>) -> Self {
-        let entry = |(texts, proof): (Texts, InclusionProof)| ReceiptEvent {
+        let events = events.into_iter().map(|(texts, proof)| ReceiptEvent {
             leaf: texts.leaf,
             private: texts.private,
             proof: proof.to_string(),
-        };
-        Self { format: FORMAT.to_owned(), events: events.into_iter().map(entry).collect() }
+        });
+        Self { format: FORMAT.to_owned(), events: events.collect() }
     }
 
     /// Serialises the receipt for its file.
@@ -143,18 +143,7 @@ fn check_signatures(
         }
     }
 
-    let subject = events.first().and_then(|(leaf, private)| {
-        let terms = leaf.request.as_ref()?;
-        let request = private.as_ref()?.request.as_ref()?;
-        let workspace = WorkspaceId::parse(&*terms.workspace_id).ok()?;
-        let action = Action::parse(&*terms.action).ok()?;
-        let context = Context::from_canonical(&request.context);
-        Some(Subject {
-            namespace: checkpoint.history()?.0,
-            request_hash: RequestHash::of(&workspace, &action, &context),
-            deny_cooldown_ms: terms.deny_cooldown_ms,
-        })
-    });
+    let subject = signed_subject(checkpoint, events);
 
     let mut verdicts = Verdicts::new(subject, passkeys);
     let mut signatures = Vec::new();
@@ -178,6 +167,24 @@ fn check_signatures(
     Ok(signatures)
 }
 
+/// The operation that the verdicts must have signed. `None` if the receipt doesn't show it.
+fn signed_subject<'a>(
+    checkpoint: &'a Checkpoint,
+    events: &[(Leaf<'static>, Option<Private<'static>>)],
+) -> Option<Subject<'a>> {
+    let (leaf, private) = events.first()?;
+    let terms = leaf.request.as_ref()?;
+    let request = private.as_ref()?.request.as_ref()?;
+    let workspace = WorkspaceId::parse(&*terms.workspace_id).ok()?;
+    let action = Action::parse(&*terms.action).ok()?;
+    let context = Context::from_canonical(&request.context);
+    Some(Subject {
+        namespace: checkpoint.history()?.0,
+        request_hash: RequestHash::of(&workspace, &action, &context),
+        deny_cooldown_ms: terms.deny_cooldown_ms,
+    })
+}
+
 /// The fields that the leaves of approvals and of budget uses have in common.
 #[derive(Deserialize)]
 struct LeafHeader {
@@ -199,11 +206,6 @@ impl ReceiptEvent {
             .ok_or_else(|| VerifyError::Altered("a proof is malformed".to_owned()))?;
         let checkpoint = proof.verify(leaf_hash(self.leaf.as_bytes()), keys)?;
 
-        let unreadable = |why| {
-            VerifyError::CannotVerify(format!(
-                "an event has a newer format, so use a newer version: {why}"
-            ))
-        };
         let leaf = serde_json::from_str(&self.leaf).map_err(unreadable)?;
         let header = self.header().map_err(unreadable)?;
 
@@ -219,4 +221,8 @@ impl ReceiptEvent {
         };
         Ok((checkpoint, proof.index, leaf, private))
     }
+}
+
+fn unreadable(why: serde_json::Error) -> VerifyError {
+    VerifyError::CannotVerify(format!("an event has a newer format, so use a newer version: {why}"))
 }

@@ -41,18 +41,21 @@ impl Seal {
         let mut salts = vec![[0; 32]; entries.len()];
         aws_lc_rs::rand::fill(salts.as_flattened_mut()).map_err(|_| SealError::NoRandomness)?;
 
-        let seal = |(entry, salt): (&NewEntry, Salt)| {
-            let plain = || PlainLeaf::of(entry, batch_id);
-            let texts = match entry {
-                Entry::Approval(event) => Texts::of(event, batch_id, &salt).ok()?,
-                Entry::BudgetUsed(_) => use_leaf::texts(&plain(), Some(salt), None)?,
-                Entry::Workspace(_) | Entry::Stop(_) => {
-                    change_leaf::texts(&plain(), Some(salt), None)?
-                }
-            };
-            Some(Self { salt, leaf_hash: texts.hash() })
-        };
-        let seals: Option<Vec<Self>> = entries.zip(salts).map(seal).collect();
+        let seals: Option<Vec<Self>> =
+            entries.zip(salts).map(|(entry, salt)| Self::of(entry, batch_id, salt)).collect();
         seals.ok_or(SealError::Serialization)
+    }
+
+    fn of(entry: &NewEntry, batch_id: Uuid, salt: Salt) -> Option<Self> {
+        let texts = match entry {
+            Entry::Approval(event) => Texts::of(event, batch_id, &salt).ok()?,
+            Entry::BudgetUsed(_) => {
+                use_leaf::texts(&PlainLeaf::of(entry, batch_id), Some(salt), None)?
+            }
+            Entry::Workspace(_) | Entry::Stop(_) => {
+                change_leaf::texts(&PlainLeaf::of(entry, batch_id), Some(salt), None)?
+            }
+        };
+        Some(Self { salt, leaf_hash: texts.hash() })
     }
 }

@@ -266,7 +266,8 @@ impl ReplayedTables {
 
     /// Reports a row that is missing, after all stored rows were checked.
     pub(super) fn finish(&self) -> Result<(), String> {
-        if let Some(why) = self.unless_permanent_stop.as_ref().filter(|_| !self.has_permanent_stop)
+        if !self.has_permanent_stop
+            && let Some(why) = &self.unless_permanent_stop
         {
             return Err(why.clone());
         }
@@ -346,9 +347,6 @@ impl ReplayedTables {
     }
 
     fn check_totals(&self, row: &UseRow, totals: &Totals, deleted: Deleted) -> Result<(), String> {
-        let decimal = |text: &str| {
-            text.parse::<BigDecimal>().map_err(|_| format!("was altered: {text} is not a total"))
-        };
         let total_amount = decimal(&totals.total_amount)?;
         let stored_calls = totals.total_calls;
 
@@ -362,13 +360,18 @@ impl ReplayedTables {
             None => return Ok(()),
         };
 
-        let totals = |amount: BigDecimal, total_calls| Totals {
-            total_amount: amount.normalized().to_plain_string(),
-            total_calls,
-        };
-        let replayed = totals(amount + decimal(&row.amount.to_string())?, calls.saturating_add(1));
-        compare(&totals(total_amount, stored_calls), &replayed)
+        let replayed =
+            normalized_totals(amount + decimal(&row.amount.to_string())?, calls.saturating_add(1));
+        compare(&normalized_totals(total_amount, stored_calls), &replayed)
     }
+}
+
+fn decimal(text: &str) -> Result<BigDecimal, String> {
+    text.parse::<BigDecimal>().map_err(|_| format!("was altered: {text} is not a total"))
+}
+
+fn normalized_totals(amount: BigDecimal, total_calls: i64) -> Totals {
+    Totals { total_amount: amount.normalized().to_plain_string(), total_calls }
 }
 
 impl OpenApproval {

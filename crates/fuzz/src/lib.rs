@@ -10,6 +10,7 @@ use std::{
     cell::RefCell,
     collections::BTreeMap,
     hash::{BuildHasher, RandomState},
+    ops::Range,
 };
 
 use approval_api::escape::Sentence;
@@ -133,17 +134,13 @@ pub fn mutate(bytes: &[u8], mutations: &[Mutation]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for mutation in mutations {
         let length = bytes.len();
-        let part = |at: &Index, long: usize| {
-            let start = at.index(length + 1);
-            start..(start + long).min(length)
-        };
         match mutation {
             Mutation::FlipBit(at, bit) if length > 0 => bytes[at.index(length)] ^= 1 << bit,
             Mutation::FlipBit(..) => {}
             Mutation::Truncate(at) => bytes.truncate(at.index(length + 1)),
-            Mutation::Delete(at, long) => drop(bytes.drain(part(at, *long))),
+            Mutation::Delete(at, long) => drop(bytes.drain(part(at, *long, length))),
             Mutation::Duplicate(at, long) => {
-                let again = bytes[part(at, *long)].to_vec();
+                let again = bytes[part(at, *long, length)].to_vec();
                 let start = at.index(length + 1);
                 bytes.splice(start..start, again);
             }
@@ -154,6 +151,12 @@ pub fn mutate(bytes: &[u8], mutations: &[Mutation]) -> Vec<u8> {
         }
     }
     bytes
+}
+
+/// A range of up to `size` bytes in an input of `length` bytes.
+fn part(at: &Index, size: usize, length: usize) -> Range<usize> {
+    let start = at.index(length + 1);
+    start..(start + size).min(length)
 }
 
 /// Applies the mutations to a string, and replaces invalid UTF-8 as client libraries do.

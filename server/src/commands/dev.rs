@@ -101,19 +101,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
     let mut stop = pin!(stop);
 
     let dir = std::path::absolute(arguments.data_dir.clone().unwrap_or_else(default_data_dir))?;
-    if dir.join(CONFIG_FILE).exists() {
-        bail!(
-            "{} contains an installation, whose database dev could delete; run `serve` there",
-            dir.display()
-        );
-    }
-    if let Err(why) = check_path(&dir.join(DATA_DIR)) {
-        // The home directory's name is the usual cause, so the example is outside it.
-        bail!(
-            "{why}. Pass --data-dir, as in: \
-             make run ARGS=\"--data-dir /var/tmp/approvals-$(id -u)\""
-        );
-    }
+    check_data_dir(&dir)?;
     let _lock = lock(&dir)?;
 
     // Fail before the database starts, whose shutdown would bury this error in warnings.
@@ -187,6 +175,23 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
     with_database(&database, serving).await
 }
 
+fn check_data_dir(dir: &Path) -> Result<()> {
+    if dir.join(CONFIG_FILE).exists() {
+        bail!(
+            "{} contains an installation, whose database dev could delete; run `serve` there",
+            dir.display()
+        );
+    }
+    if let Err(why) = check_path(&dir.join(DATA_DIR)) {
+        // The home directory's name is the usual cause, so the example is outside it.
+        bail!(
+            "{why}. Pass --data-dir, as in: \
+             make run ARGS=\"--data-dir /var/tmp/approvals-$(id -u)\""
+        );
+    }
+    Ok(())
+}
+
 /// Waits until the terminal is closed. Without a terminal, SIGHUP only reloads the policy and the
 /// tokens.
 fn closed_terminal() -> Result<impl Future<Output = ()>> {
@@ -203,29 +208,31 @@ fn closed_terminal() -> Result<impl Future<Output = ()>> {
 
 /// Writes the files of `init`, with sample data. Keeps existing keys, tokens and policy.
 fn write_installation(dir: &Path, arguments: &DevArgs) -> Result<()> {
-    let write = |name: &str, content: &str| write_private(&dir.join(name), content.trim_end());
-    let is_missing = |name: &str| !dir.join(name).exists();
-    if is_missing(TOKENS_FILE) {
+    if !dir.join(TOKENS_FILE).exists() {
         for NewFile { name, content } in templates::tokens(&approvers()?, SAMPLE_TOKENS)? {
-            write(&name, &content)?;
+            write_in(dir, &name, &content)?;
         }
     }
     let redaction_key = templates::redaction_key();
-    if is_missing(&redaction_key.name) {
-        write(&redaction_key.name, &redaction_key.content)?;
+    if !dir.join(&redaction_key.name).exists() {
+        write_in(dir, &redaction_key.name, &redaction_key.content)?;
     }
     let [private_key, public_key] = templates::evidence_keys("localhost")?;
-    if is_missing(&private_key.name) {
-        write(&public_key.name, &public_key.content)?;
-        write(&private_key.name, &private_key.content)?;
+    if !dir.join(&private_key.name).exists() {
+        write_in(dir, &public_key.name, &public_key.content)?;
+        write_in(dir, &private_key.name, &private_key.content)?;
     }
-    if is_missing(POLICY_FILE) {
-        write(POLICY_FILE, &sample_policy()?)?;
+    if !dir.join(POLICY_FILE).exists() {
+        write_in(dir, POLICY_FILE, &sample_policy()?)?;
     }
     if let Some(topic) = &arguments.ntfy {
-        write(NTFY_FILE, topic)?;
+        write_in(dir, NTFY_FILE, topic)?;
     }
     Ok(())
+}
+
+fn write_in(dir: &Path, name: &str, content: &str) -> io::Result<()> {
+    write_private(&dir.join(name), content.trim_end())
 }
 
 /// Writes the configuration, followed by the sections of `extra_file`, and loads it.

@@ -113,13 +113,7 @@ async fn erase_all(
     print_line!("  stops:       {stops}");
 
     if !is_confirmed {
-        eprint!("This cannot be undone. Type the namespace's name to continue: ");
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer)?;
-        ensure!(
-            answer.trim() == namespace.as_str(),
-            "nothing was changed: type the namespace's name, or pass --yes"
-        );
+        ask_for_confirmation(namespace)?;
     }
 
     let removal = Removal::Namespace { namespace: namespace.clone() };
@@ -131,6 +125,17 @@ async fn erase_all(
     let erased = stop_and_erase(store, namespace).await;
     erased.context("the erasure is incomplete; run this command again")?;
     print_line!("Erased the namespace {namespace}.");
+    Ok(())
+}
+
+fn ask_for_confirmation(namespace: &Namespace) -> Result<()> {
+    eprint!("This cannot be undone. Type the namespace's name to continue: ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    ensure!(
+        answer.trim() == namespace.as_str(),
+        "nothing was changed: type the namespace's name, or pass --yes"
+    );
     Ok(())
 }
 

@@ -176,14 +176,9 @@ async fn audit_all(arguments: AuditArgs, config: &Path) -> Result<AuditOutcome> 
     let mut of_other_histories = seen.clone();
     // A log whose events are all gone still has its checkpoint.
     for tree in trees.iter().filter(|tree| tree.newest > 0 || tree.signed.is_some()) {
-        let is_its_own = |checkpoint: &Checkpoint| {
-            let mut names =
-                keys.iter().map(|key| origin(key.name(), tree.namespace.as_str(), tree.epoch));
-            names.any(|name| name == checkpoint.origin)
-        };
-        of_other_histories.retain(|checkpoint| !is_its_own(checkpoint));
+        of_other_histories.retain(|checkpoint| !belongs_to(checkpoint, tree, &keys));
         let checkpoints: Vec<Checkpoint> =
-            seen.iter().filter(|checkpoint| is_its_own(checkpoint)).cloned().collect();
+            seen.iter().filter(|checkpoint| belongs_to(checkpoint, tree, &keys)).cloned().collect();
 
         // Read for each log, because somebody may have registered a key during the last one.
         let passkeys = match &passkeys {
@@ -191,27 +186,8 @@ async fn audit_all(arguments: AuditArgs, config: &Path) -> Result<AuditOutcome> 
             None => public_keys(&store.logins()).await?,
         };
         let required = Requirements { passkeys, ..requirements.clone() };
-        let outcome =
-            match audit_log(&store, &auditor, tree, &keys, is_its_own, checkpoints, required).await
-            {
-                // Continue, because another log may have been altered, which is more serious.
-                Err(error) => {
-                    print_line!(
-                        "{}: cannot verify: {}",
-                        tree.namespace,
-                        Sentence(&format!("{error:#}"))
-                    );
-                    AuditOutcome::CannotVerify
-                }
-                Ok(Ok((counts, outcome))) => {
-                    print_line!("{}: {counts}", tree.namespace);
-                    outcome
-                }
-                Ok(Err(error)) => {
-                    print_line!("{}: {}", tree.namespace, Sentence(&error.to_string()));
-                    AuditOutcome::from(&error)
-                }
-            };
+        let audited = audit_log(&store, &auditor, tree, &keys, checkpoints, required).await;
+        let outcome = print_outcome(&tree.namespace, audited);
         worst = worst.min(Some(outcome)).or(Some(outcome));
     }
 
@@ -225,6 +201,33 @@ async fn audit_all(arguments: AuditArgs, config: &Path) -> Result<AuditOutcome> 
         }
     }
     worst.context("there are no events")
+}
+
+fn print_outcome(
+    namespace: &Namespace,
+    audited: Result<Result<(String, AuditOutcome), VerifyError>>,
+) -> AuditOutcome {
+    match audited {
+        // Continue, because another log may have been altered, which is more serious.
+        Err(error) => {
+            print_line!("{namespace}: cannot verify: {}", Sentence(&format!("{error:#}")));
+            AuditOutcome::CannotVerify
+        }
+        Ok(Ok((counts, outcome))) => {
+            print_line!("{namespace}: {counts}");
+            outcome
+        }
+        Ok(Err(error)) => {
+            print_line!("{namespace}: {}", Sentence(&error.to_string()));
+            AuditOutcome::from(&error)
+        }
+    }
+}
+
+/// Whether the checkpoint names this log, in its current history.
+fn belongs_to(checkpoint: &Checkpoint, tree: &Tree, keys: &[PublicKey]) -> bool {
+    let mut names = keys.iter().map(|key| origin(key.name(), tree.namespace.as_str(), tree.epoch));
+    names.any(|name| name == checkpoint.origin)
 }
 
 /// Which verdicts need a signature, according to the files and not the database.
@@ -281,18 +284,17 @@ async fn audit_log(
     auditor: &Auditor,
     tree: &Tree,
     keys: &[PublicKey],
-    is_its_own: impl Fn(&Checkpoint) -> bool,
     mut checkpoints: Vec<Checkpoint>,
     requirements: Requirements,
 ) -> Result<std::result::Result<(String, AuditOutcome), VerifyError>> {
     // Auditing the previous logs can take a long time, and servers sign new checkpoints meanwhile.
     let trees = store.trees(Some(&tree.namespace)).await?;
-    let tree = trees.first().unwrap_or(tree);
-    let Some((_, note)) = &tree.signed else {
+    let latest = trees.first().unwrap_or(tree);
+    let Some((_, note)) = &latest.signed else {
         return Ok(Err(VerifyError::CannotVerify("the log has no checkpoint".to_owned())));
     };
     match Checkpoint::verify(note, keys) {
-        Ok(checkpoint) if is_its_own(&checkpoint) => checkpoints.insert(0, checkpoint),
+        Ok(checkpoint) if belongs_to(&checkpoint, tree, keys) => checkpoints.insert(0, checkpoint),
         Ok(_) => {
             return Ok(Err(VerifyError::Altered(
                 "the checkpoint belongs to another log".to_owned(),
@@ -301,7 +303,7 @@ async fn audit_log(
         Err(error) => return Ok(Err(error)),
     }
 
-    let counts = auditor.audit(tree, &checkpoints, requirements).await?;
+    let counts = auditor.audit(latest, &checkpoints, requirements).await?;
     Ok(counts.map(|counts| {
         let outcome = if counts.is_complete() {
             AuditOutcome::Verified

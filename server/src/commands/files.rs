@@ -188,13 +188,16 @@ impl ConfiguredIssuer {
 }
 
 fn key_set(file: &Path, key_digests: &mut String) -> Result<KeySet, FileErrors> {
-    let file_error = |why: String| FileErrors(vec![format!("{}: {why}", file.display())]);
-    let json =
-        std::fs::read(file).map_err(|error| file_error(format!("cannot be read: {error}")))?;
+    parse_key_file(file, key_digests)
+        .map_err(|why| FileErrors(vec![format!("{}: {why}", file.display())]))
+}
+
+fn parse_key_file(file: &Path, key_digests: &mut String) -> Result<KeySet, String> {
+    let json = std::fs::read(file).map_err(|error| format!("cannot be read: {error}"))?;
     key_digests.push_str(&sha256_hex(&json));
-    let keys = KeySet::parse(&json).map_err(|error| file_error(error.to_string()))?;
+    let keys = KeySet::parse(&json).map_err(|error| error.to_string())?;
     if keys.is_empty() {
-        return Err(file_error("contains no usable key".to_owned()));
+        return Err("contains no usable key".to_owned());
     }
     Ok(keys)
 }
@@ -260,11 +263,14 @@ impl AccessFiles {
         let backends = policy.iter().map(|policy| policy.backends());
         errors.extend(backends.flat_map(|all| self.proxy.missing_settings(all)));
 
-        let with_text = |text: &str| Tokens::parse(text).map(|tokens| (tokens, text.to_owned()));
-        let tokens = self.tokens.as_ref().map_or_else(
-            || Some((Tokens::default(), String::new())),
-            |file| collect_errors(read(file, with_text), &mut errors),
-        );
+        let tokens = match &self.tokens {
+            Some(file) => {
+                let parsed =
+                    read(file, |text| Tokens::parse(text).map(|tokens| (tokens, text.to_owned())));
+                collect_errors(parsed, &mut errors)
+            }
+            None => Some((Tokens::default(), String::new())),
+        };
 
         let mut key_digests = String::new();
         let issuers = self.issuers.iter().map(|one| one.read(&mut key_digests));

@@ -70,11 +70,6 @@ impl Installation {
         principals: &[Principal],
         new_topic: NewTopic,
     ) -> Result<TopicChanges> {
-        let is_own = |person: &OnBehalfOf| {
-            let mut actors = principals.iter().map(Actor::without_alias);
-            person.as_str() == name
-                || actors.any(|actor| self.policy.people().is_name_of(person, &actor))
-        };
         let mut changes = TopicChanges::default();
         for (file, servers) in self.topics_files()? {
             let edit = Edit::new(&file, |text| {
@@ -87,7 +82,10 @@ impl Installation {
                 let mut old_name = None;
                 let text = toml_text::remove_tables(text, "topics", |entry| {
                     let person = OnBehalfOf::parse(toml_text::string(entry, "person"));
-                    let Some(person) = person.ok().filter(is_own) else { return false };
+                    let Ok(person) = person else { return false };
+                    if !self.is_same_person(&person, name, principals) {
+                        return false;
+                    }
                     changes.removed.push(match new_topic {
                         NewTopic::IfOneWasRemoved => Removal::of_lost_topic(entry),
                         NewTopic::Always | NewTopic::Never => Removal::of_topic(entry),
@@ -108,6 +106,13 @@ impl Installation {
             changes.edits.push(edit);
         }
         Ok(changes)
+    }
+
+    /// Whether a topic's `person` is the person with this name and these principals.
+    fn is_same_person(&self, person: &OnBehalfOf, name: &str, principals: &[Principal]) -> bool {
+        let mut actors = principals.iter().map(Actor::without_alias);
+        person.as_str() == name
+            || actors.any(|actor| self.policy.people().is_name_of(person, &actor))
     }
 
     /// Each topics file, with the servers of the endpoints that share it.

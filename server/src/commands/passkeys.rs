@@ -253,15 +253,22 @@ pub(super) fn is_usable(record: &PasskeyRecord) -> bool {
 }
 
 fn describe(record: &PasskeyRecord) -> String {
-    let time = |time: Timestamp| time.strftime("%F %R UTC").to_string();
     match record.register_time {
         Some(registered) => {
             let used = record.use_time.unwrap_or(registered);
             let name = quoted(&record.name);
-            format!("passkey {name}, registered {}, last used {}", time(registered), time(used))
+            format!(
+                "passkey {name}, registered {}, last used {}",
+                format_time(registered),
+                format_time(used)
+            )
         }
-        None => format!("invitation, expires {}", time(record.expire_time)),
+        None => format!("invitation, expires {}", format_time(record.expire_time)),
     }
+}
+
+fn format_time(time: Timestamp) -> String {
+    time.strftime("%F %R UTC").to_string()
 }
 
 async fn open(config: &Path) -> Result<(Config, OwnerStore)> {

@@ -19,7 +19,7 @@ use approval_routes::backend::Mode;
 use approval_runtime::http_server::LocalClient;
 use axum::{
     Router,
-    extract::DefaultBodyLimit,
+    extract::{DefaultBodyLimit, State},
     http::{Extensions, HeaderMap, header::ORIGIN},
     routing::post,
 };
@@ -117,16 +117,25 @@ fn modes(policy: &Policy) -> String {
 
 /// The server's side. It responds with the digest of the policy that has taken effect.
 pub(super) fn route(requests: mpsc::Sender<ReloadRequest>) -> Router {
-    let reload = move |extensions: Extensions, headers: HeaderMap, fingerprint: String| async move {
-        if !is_from_a_local_program(&extensions, &headers) {
-            return Err(StatusCode::FORBIDDEN);
-        }
-        let (reply, digest) = oneshot::channel();
-        // If this fails, the reply is dropped, too.
-        let _ = requests.send(ReloadRequest { fingerprint, reply }).await;
-        digest.await.map_err(|_| StatusCode::CONFLICT)
-    };
-    Router::new().route(PATH, post(reload)).layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+    Router::new()
+        .route(PATH, post(handle_reload))
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+        .with_state(requests)
+}
+
+async fn handle_reload(
+    State(requests): State<mpsc::Sender<ReloadRequest>>,
+    extensions: Extensions,
+    headers: HeaderMap,
+    fingerprint: String,
+) -> Result<String, StatusCode> {
+    if !is_from_a_local_program(&extensions, &headers) {
+        return Err(StatusCode::FORBIDDEN);
+    }
+    let (reply, digest) = oneshot::channel();
+    // If this fails, the reply is dropped, too.
+    let _ = requests.send(ReloadRequest { fingerprint, reply }).await;
+    digest.await.map_err(|_| StatusCode::CONFLICT)
 }
 
 /// Browsers send `Origin` with every POST, also to a name that was rebound to this machine.

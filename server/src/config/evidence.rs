@@ -46,7 +46,8 @@ impl EvidenceConfig {
     }
 
     pub fn checkpoint_file(&self) -> PathBuf {
-        let default = || self.key_file.with_file_name(Self::DEFAULT_CHECKPOINT_FILE);
-        self.checkpoint_file.clone().unwrap_or_else(default)
+        self.checkpoint_file
+            .clone()
+            .unwrap_or_else(|| self.key_file.with_file_name(Self::DEFAULT_CHECKPOINT_FILE))
     }
 }

@@ -102,9 +102,7 @@ pub(super) fn check(issuers: &BTreeMap<String, JwtConfig>) -> Result<(), String>
     let mut seen = BTreeMap::new();
     for (name, config) in issuers {
         let JwtConfig { issuer, audience, subject_claim, max_lifetime, .. } = config;
-        let allowed =
-            |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_';
-        if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(allowed) {
+        if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(is_name_char) {
             return Err(format!(
                 "auth.jwt.{name:?}: a name must have 1 to {MAX_NAME_CHARS} characters of a-z, \
                  0-9, '-' and '_'"
@@ -127,6 +125,10 @@ pub(super) fn check(issuers: &BTreeMap<String, JwtConfig>) -> Result<(), String>
         }
     }
     Ok(())
+}
+
+fn is_name_char(c: char) -> bool {
+    c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_'
 }
 
 #[cfg(test)]

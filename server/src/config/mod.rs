@@ -343,34 +343,38 @@ impl Config {
     }
 
     fn read(file: &Path, overrides: Vec<(String, String)>) -> Result<Self, String> {
-        let with_path = |why: String| format!("{}: {why}", file.display());
-        let text = fs::read_to_string(file);
-        let text = text.map_err(|error| with_path(format!("cannot be read: {error}")))?;
-        let mut table = document::parse(&text).map_err(|error| with_path(error.to_string()))?;
+        Self::read_and_check(file, overrides).map_err(|why| format!("{}: {why}", file.display()))
+    }
+
+    fn read_and_check(file: &Path, overrides: Vec<(String, String)>) -> Result<Self, String> {
+        let text = fs::read_to_string(file).map_err(|error| format!("cannot be read: {error}"))?;
+        let mut table = document::parse(&text).map_err(|error| error.to_string())?;
         database::remove_overridden(&mut table, &overrides);
         for (key, value) in overrides {
             set(&mut table, &key.to_lowercase(), value);
         }
-        let mut read: Self =
-            document::convert(table).map_err(|error| with_path(error.to_string()))?;
+        let parsed: Self = document::convert(table).map_err(|error| error.to_string())?;
 
-        let dir = file.parent().unwrap_or(Path::new("."));
-        if let Some(tokens) = &mut read.auth.tokens {
+        let config = parsed.resolve_paths(file.parent().unwrap_or(Path::new(".")))?;
+        config.check()?;
+        Ok(config)
+    }
+
+    fn resolve_paths(mut self, dir: &Path) -> Result<Self, String> {
+        if let Some(tokens) = &mut self.auth.tokens {
             tokens.file = dir.join(&tokens.file);
         }
-        for issuer in read.auth.jwt.values_mut() {
+        for issuer in self.auth.jwt.values_mut() {
             issuer.jwks.resolve_path(dir);
         }
-        read.server.tls = read.server.tls.map(|tls| tls.resolve_paths(dir));
-        read.database = read.database.resolve_paths(dir).map_err(with_path)?;
-        read.inbox = read.inbox.map(|inbox| inbox.resolve_paths(dir));
-        read.notify = read.notify.into_iter().map(|endpoint| endpoint.resolve_paths(dir)).collect();
-        read.evidence = read.evidence.map(|evidence| evidence.resolve_paths(dir));
-        read.proxy.redaction_key_file = read.proxy.redaction_key_file.map(|key| dir.join(key));
-        read.policy.file = read.policy.resolve_path(dir).map_err(with_path)?;
-
-        read.check().map_err(with_path)?;
-        Ok(read)
+        self.server.tls = self.server.tls.map(|tls| tls.resolve_paths(dir));
+        self.database = self.database.resolve_paths(dir)?;
+        self.inbox = self.inbox.map(|inbox| inbox.resolve_paths(dir));
+        self.notify = self.notify.into_iter().map(|endpoint| endpoint.resolve_paths(dir)).collect();
+        self.evidence = self.evidence.map(|evidence| evidence.resolve_paths(dir));
+        self.proxy.redaction_key_file = self.proxy.redaction_key_file.map(|key| dir.join(key));
+        self.policy.file = self.policy.resolve_path(dir)?;
+        Ok(self)
     }
 
     /// The configured files that must exist: the policy, tokens, keys, certificates and URLs.
@@ -476,7 +480,6 @@ pub fn log_format_in(file: &Path) -> LogFormat {
 /// Warns of the variables that have our prefix but no effect. They are not errors, because
 /// Kubernetes sets `APPROVAL_AUTHORITY_SERVICE_HOST` and others for a Service of our name.
 pub fn warn_of_ignored_variables() {
-    let is_ignored = |key: &str| !key.contains("__") && !CLIENT_ENV_VARS.contains(&key);
     let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let ignored: Vec<String> =
         names.filter(|name| name.strip_prefix(ENV_PREFIX).is_some_and(is_ignored)).collect();
@@ -486,6 +489,10 @@ pub fn warn_of_ignored_variables() {
             ignored.join(", ")
         );
     }
+}
+
+fn is_ignored(key: &str) -> bool {
+    !key.contains("__") && !CLIENT_ENV_VARS.contains(&key)
 }
 
 /// The key and value of an environment variable that overrides the file. A misspelt key is refused
@@ -545,8 +552,9 @@ pub fn temp_dir() -> PathBuf {
 
 /// The default directory of `dev`.
 pub fn default_data_dir() -> PathBuf {
-    let home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/share"));
-    let data = env::var_os("XDG_DATA_HOME").map(PathBuf::from).or_else(home);
+    let data = env::var_os("XDG_DATA_HOME")
+        .map(PathBuf::from)
+        .or_else(|| env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/share")));
     data.unwrap_or_else(|| PathBuf::from(".")).join("approval-authority-dev")
 }
 

@@ -43,9 +43,11 @@ impl Requirements {
     /// Whether a verdict must have a signature. `time` is in microseconds since 1970.
     pub(super) fn needs_signature(&self, action: &Action, approver: &str, time: i64) -> bool {
         let authenticator = approver.split_once(':').map_or("", |(authenticator, _)| authenticator);
-        let is_unlisted = |issuers: &Vec<String>| issuers.iter().all(|name| name != authenticator);
-        self.has_confirm(action, time)
-            && (authenticator == PASSKEYS || self.other_logins.as_ref().is_some_and(is_unlisted))
+        let is_unlisted = self
+            .other_logins
+            .as_ref()
+            .is_some_and(|issuers| issuers.iter().all(|name| name != authenticator));
+        self.has_confirm(action, time) && (authenticator == PASSKEYS || is_unlisted)
     }
 
     fn has_confirm(&self, action: &Action, time: i64) -> bool {
@@ -90,8 +92,11 @@ impl VerdictAudit {
         // Only the row says that it was erased: the service's login can write an event that looks
         // erased, but no call finds an approval without a hash.
         let is_erased = *request_hash.as_bytes() == [0; 32];
+        if is_erased {
+            return;
+        }
         let first = events.clone().find(|(_, _, private)| !private.verdicts.is_empty());
-        let Some((first, ..)) = first.filter(|_| !is_erased) else { return };
+        let Some((first, ..)) = first else { return };
 
         let id = approval.id();
         // The gate finds an approval by its hash, so a forger could name an action without
@@ -118,13 +123,15 @@ impl VerdictAudit {
             }
 
             for NewVerdict { verdict, time, proof } in new {
-                let place = || format!("revision {revision} of approval {id}");
                 match proof {
                     Err(
                         VerifyError::Altered(why)
                         | VerifyError::Unconfirmed(why)
                         | VerifyError::CannotVerify(why),
-                    ) => self.forged.push((revision, format!("{}: {why}", place()))),
+                    ) => {
+                        let why = format!("revision {revision} of approval {id}: {why}");
+                        self.forged.push((revision, why));
+                    }
                     Ok(Proof::Confirmed { .. }) => counts.signed_verdicts += 1,
                     Ok(Proof::Unsigned | Proof::NoContext | Proof::Claimed { .. }) => {
                         if !requirements.needs_signature(action, &verdict.approver, time) {
@@ -132,8 +139,8 @@ impl VerdictAudit {
                             continue;
                         }
                         let why = format!(
-                            "unsigned: {}: the verdict of {} lacks the signature that {action} needs",
-                            place(),
+                            "unsigned: revision {revision} of approval {id}: the verdict of {} \
+                             lacks the signature that {action} needs",
                             quoted(&verdict.approver)
                         );
                         self.unconfirmed.push((revision, why));

@@ -97,16 +97,14 @@ impl<'a> Verdicts<'a> {
         signature: &'a Signature,
         time: i64,
     ) -> Result<Proof, VerifyError> {
-        let sentence = |why: &str| format!("the signature of {} {why}", quoted(&verdict.approver));
-        let altered = |why: &str| VerifyError::Altered(sentence(why));
-        let statement = verify(signature).map_err(|error| altered(&error.to_string()))?;
+        let statement = verify(signature).map_err(|error| altered(verdict, &error.to_string()))?;
         if !self.statements.insert(&signature.statement) {
-            return Err(altered("was used before"));
+            return Err(altered(verdict, "was used before"));
         }
 
         let Some(subject) = self.subject else { return Ok(Proof::NoContext) };
         if let Some(what) = difference(&statement, &subject, leaf, verdict) {
-            return Err(altered(&format!("is for another {what}")));
+            return Err(altered(verdict, &format!("is for another {what}")));
         }
 
         let passkey = signature.assertion.passkey;
@@ -115,19 +113,29 @@ impl<'a> Verdicts<'a> {
         let Some(known) = list.find(passkey) else {
             let why =
                 format!("is from the passkey {passkey}, which is not in the list of passkeys");
-            return Err(VerifyError::CannotVerify(sentence(&why)));
+            return Err(VerifyError::CannotVerify(signature_problem(verdict, &why)));
         };
 
         if known.public_key != signature.assertion.public_key {
-            Err(altered(&format!("is not from the passkey {passkey}")))
+            Err(altered(verdict, &format!("is not from the passkey {passkey}")))
         } else if known.principal != statement.approver {
-            Err(altered(&format!("is from a passkey of {}", quoted(known.principal.as_str()))))
+            let why = format!("is from a passkey of {}", quoted(known.principal.as_str()));
+            Err(altered(verdict, &why))
         } else if !known.is_valid_at(time) {
-            Err(altered(&format!("is from a time when the passkey {passkey} was not registered")))
+            let why = format!("is from a time when the passkey {passkey} was not registered");
+            Err(altered(verdict, &why))
         } else {
             Ok(Proof::Confirmed { passkey, origin, remove_time: known.remove_time })
         }
     }
+}
+
+fn signature_problem(verdict: &StoredVerdict<'_>, why: &str) -> String {
+    format!("the signature of {} {why}", quoted(&verdict.approver))
+}
+
+fn altered(verdict: &StoredVerdict<'_>, why: &str) -> VerifyError {
+    VerifyError::Altered(signature_problem(verdict, why))
 }
 
 /// Whether an event is somebody's decision. Its last verdict is then new, and its actor's.

@@ -119,23 +119,23 @@ impl Archive {
     pub(super) fn write(self, to: &File) -> Result<()> {
         // The dump is compressed already.
         let mut tar = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
-        let time = self.time.as_second().cast_unsigned();
-        let header = |size, mode| {
-            let mut header = tar::Header::new_gnu();
-            header.set_size(size);
-            header.set_mode(mode);
-            header.set_mtime(time);
-            header
-        };
         for file in &self.files {
-            let mut header = header(file.content.len() as u64, file.mode & 0o777);
+            let mut header = self.header(file.content.len() as u64, file.mode & 0o777);
             tar.append_data(&mut header, file.entry_name(), &file.content[..])?;
         }
 
         let dump = self.dump()?;
-        tar.append_data(&mut header(dump.metadata()?.len(), 0o600), DUMP_ENTRY, dump)?;
+        tar.append_data(&mut self.header(dump.metadata()?.len(), 0o600), DUMP_ENTRY, dump)?;
         tar.into_inner()?.finish()?;
         Ok(to.sync_all()?)
+    }
+
+    fn header(&self, size: u64, mode: u32) -> tar::Header {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(size);
+        header.set_mode(mode);
+        header.set_mtime(self.time.as_second().cast_unsigned());
+        header
     }
 
     /// The dump, from its start.

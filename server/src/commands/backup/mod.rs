@@ -56,15 +56,14 @@ async fn back_up(file: &Path, config_file: &Path) -> Result<Vec<PathBuf>> {
 
     // A symbolic link stays, and its target is replaced.
     let target = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
-    let is_target = |path: &PathBuf| fs::canonicalize(dir.join(path)).is_ok_and(|it| it == target);
     let target_dir = directory_of(&target)?;
-    let cannot_write = || format!("cannot write in {}", target_dir.display());
-    let real_dir = fs::canonicalize(&target_dir).with_context(cannot_write)?;
+    let real_dir = fs::canonicalize(&target_dir).with_context(|| cannot_write(&target_dir))?;
     // There it could replace a file of PostgreSQL, and would be lost with the database.
-    let has_target = |dir: &PathBuf| fs::canonicalize(dir).is_ok_and(|it| real_dir.starts_with(it));
-    let is_in_database = config.database.data_dir.as_ref().is_some_and(has_target);
-    let is_own_file = paths.iter().any(is_target)
-        || is_target(&std::path::absolute(&config.database.removals_file)?);
+    let is_in_database = config.database.data_dir.as_ref().is_some_and(|data_dir| {
+        fs::canonicalize(data_dir).is_ok_and(|data_dir| real_dir.starts_with(data_dir))
+    });
+    let is_own_file = paths.iter().any(|path| resolves_to(&dir.join(path), &target))
+        || resolves_to(&std::path::absolute(&config.database.removals_file)?, &target);
     if target.exists() && !target.is_file() || is_own_file || is_in_database {
         bail!("it is not a regular file, or belongs to the installation; choose another name");
     }
@@ -78,7 +77,7 @@ async fn back_up(file: &Path, config_file: &Path) -> Result<Vec<PathBuf>> {
     }
 
     let programs = Programs::find(&config.database)?;
-    let dump = tempfile::tempfile_in(&target_dir).with_context(cannot_write)?;
+    let dump = tempfile::tempfile_in(&target_dir).with_context(|| cannot_write(&target_dir))?;
     if !config.database.removals_file.exists() {
         removals::record(&config, vec![Removal::Start]);
     }
@@ -88,12 +87,22 @@ async fn back_up(file: &Path, config_file: &Path) -> Result<Vec<PathBuf>> {
 
     // Only its owner can read it, and it is removed after an error.
     let new = tempfile::Builder::new().prefix(".backup-").tempfile_in(&target_dir)?;
-    Archive::new(dump, time, files).write(new.as_file()).with_context(cannot_write)?;
+    Archive::new(dump, time, files)
+        .write(new.as_file())
+        .with_context(|| cannot_write(&target_dir))?;
     let written = Archive::read(new.path(), &target_dir).context("cannot read the new archive")?;
     programs.check(written.dump()?).context("cannot read the new dump")?;
     new.persist(&target)?;
     File::open(&target_dir)?.sync_all()?;
     Ok(paths)
+}
+
+fn cannot_write(dir: &Path) -> String {
+    format!("cannot write in {}", dir.display())
+}
+
+fn resolves_to(path: &Path, target: &Path) -> bool {
+    fs::canonicalize(path).is_ok_and(|real_path| real_path == target)
 }
 
 /// The configuration, the files that it names, and the others that `init` writes. The configuration

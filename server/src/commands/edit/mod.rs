@@ -30,24 +30,25 @@ pub(super) struct Edit {
 
 impl Edit {
     pub(super) fn new(path: &Path, change: impl FnOnce(&str) -> Result<String>) -> Result<Self> {
-        let prepare = || -> Result<Self> {
-            // A symbolic link stays one.
-            let path = fs::canonicalize(path)?;
-            let old = fs::read_to_string(&path)?;
-            let metadata = fs::metadata(&path)?;
-            let mut new = change(&old)?;
-            if new.is_empty() {
-                // An empty file counts as truncated.
-                new.push('\n');
-            }
-            if new == old {
-                return Ok(Self { path, new_file: None, old_text: None });
-            }
-            let file = private_file_beside(&path, &new, &metadata)?;
-            file.as_file().set_permissions(metadata.permissions())?;
-            Ok(Self { path, new_file: Some(file), old_text: Some(old) })
-        };
-        prepare().with_context(|| format!("cannot change {}", path.display()))
+        Self::prepare(path, change).with_context(|| format!("cannot change {}", path.display()))
+    }
+
+    fn prepare(path: &Path, change: impl FnOnce(&str) -> Result<String>) -> Result<Self> {
+        // A symbolic link stays one.
+        let path = fs::canonicalize(path)?;
+        let old = fs::read_to_string(&path)?;
+        let metadata = fs::metadata(&path)?;
+        let mut new = change(&old)?;
+        if new.is_empty() {
+            // An empty file counts as truncated.
+            new.push('\n');
+        }
+        if new == old {
+            return Ok(Self { path, new_file: None, old_text: None });
+        }
+        let file = private_file_beside(&path, &new, &metadata)?;
+        file.as_file().set_permissions(metadata.permissions())?;
+        Ok(Self { path, new_file: Some(file), old_text: Some(old) })
     }
 
     /// A new private file with the owner of `like`, who must be able to back it up after a `sudo`.

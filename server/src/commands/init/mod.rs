@@ -150,18 +150,9 @@ async fn database_logins(owner_url: String) -> Result<[NewFile; 2]> {
 /// Creates all files or none, so that `init` can be repeated after a failure.
 fn create_all(files: &[NewFile]) -> Result<()> {
     let mut created = Vec::new();
-    let mut create = |NewFile { name, content }: &NewFile| -> io::Result<()> {
-        let mode = if name == CADDYFILE { 0o644 } else { 0o600 };
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(name)?;
-        created.push(name.clone());
-        // Some verifiers refuse a public key with a final newline.
-        let end = if name == PUBLIC_KEY_FILE { "" } else { "\n" };
-        write!(file, "{content}{end}")?;
-        file.sync_all()
-    };
-    let written = files
-        .iter()
-        .try_for_each(|file| create(file).with_context(|| format!("cannot write {}", file.name)));
+    let written = files.iter().try_for_each(|file| {
+        create(file, &mut created).with_context(|| format!("cannot write {}", file.name))
+    });
     if written.is_err() {
         for name in created {
             // The first error is the one to report.
@@ -170,6 +161,17 @@ fn create_all(files: &[NewFile]) -> Result<()> {
     }
     written?;
     Ok(File::open(".")?.sync_all()?)
+}
+
+/// Adds the name to `created` as soon as the file exists, even if writing it then fails.
+fn create(NewFile { name, content }: &NewFile, created: &mut Vec<String>) -> io::Result<()> {
+    let mode = if name == CADDYFILE { 0o644 } else { 0o600 };
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(name)?;
+    created.push(name.clone());
+    // Some verifiers refuse a public key with a final newline.
+    let end = if name == PUBLIC_KEY_FILE { "" } else { "\n" };
+    write!(file, "{content}{end}")?;
+    file.sync_all()
 }
 
 fn print_next_steps(

@@ -87,6 +87,14 @@ pub(super) async fn begin_histories(
     }
 
     print_line!("{}", owner_stops::list(&store.active_stops().await?));
+    print_next_steps();
+    for warning in warnings {
+        eprintln!("warning: {warning}");
+    }
+    Ok(())
+}
+
+fn print_next_steps() {
     print_line!("A namespace that was first used after the backup may not be stopped.");
     print_line!(
         "The tree of workspaces is as old as the backup, so former approvers may decide again. \
@@ -100,10 +108,6 @@ pub(super) async fn begin_histories(
          follow moved workspaces. Then end the restore's stops with:"
     );
     print_line!("  approval-authority force-resume --restore --reason \"the restore is complete\"");
-    for warning in warnings {
-        eprintln!("warning: {warning}");
-    }
-    Ok(())
 }
 
 /// Prints at once, because another attempt would not find the row again.
@@ -120,12 +124,9 @@ fn print_backup_time(config: &Config, backup_time: Option<Timestamp>, records: &
     }
 
     let file = config.database.removals_file.display();
-    // An archive has its time in whole seconds.
-    let is_after_backup =
-        |start: Timestamp| backup_time.is_none_or(|time| time.as_second() < start.as_second());
     let gap = match records.first().zip(records.last()) {
         None => "is missing".to_owned(),
-        Some((first, _)) if is_after_backup(first.time) => {
+        Some((first, _)) if is_after_backup(first.time, backup_time) => {
             format!("begins only at {}", first.time.strftime(TIME_FORMAT))
         }
         Some((_, last)) => {
@@ -139,6 +140,11 @@ fn print_backup_time(config: &Config, backup_time: Option<Timestamp>, records: &
         "{file} {gap}, so removals and erasures after the backup may be undone. If you have a \
          complete copy, put it there and run `migrate --new-history`."
     );
+}
+
+fn is_after_backup(start: Timestamp, backup_time: Option<Timestamp>) -> bool {
+    // An archive has its time in whole seconds.
+    backup_time.is_none_or(|time| time.as_second() < start.as_second())
 }
 
 /// Lists the principals that have a role and a credential, and the groups that have a role.

@@ -82,6 +82,11 @@ pub(super) async fn repeat_removals(
         }
     }
 
+    remove_tokens_and_topics(config, records)?;
+    Ok(warnings)
+}
+
+fn remove_tokens_and_topics(config: &Config, records: &[RemovalRecord]) -> Result<()> {
     // A job that only migrates need not have the server's files.
     if let Some(tokens) = config.auth.tokens.as_ref().filter(|tokens| tokens.file.is_file()) {
         remove_entries(&tokens.file, "tokens", "subject", Removal::of_token, records)?;
@@ -91,7 +96,7 @@ pub(super) async fn repeat_removals(
         remove_entries(file, "topics", "person", Removal::of_topic, records)?;
         replace_lost_topics(file, records)?;
     }
-    Ok(warnings)
+    Ok(())
 }
 
 /// Describes a failure that stored data has caused, and that would recur on every attempt.

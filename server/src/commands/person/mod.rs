@@ -77,18 +77,12 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
 
     let token = tokens::new_token();
     let token_file = token_file(installation, name);
-    let with_token = |text: &str| {
-        ensure!(!parse_tokens(text)?.has(agent), "it already has a token for {agent}");
-        let entry = tokens::entry(&name.agent(), &token, &[]).map_err(anyhow::Error::msg)?;
-        let text = toml_text::append(text, &entry);
-        parse_tokens(&text).map(|_| text)
-    };
     let mut edits = vec![
         Edit::secret(&token_file, &token, tokens_file)
             .with_context(|| format!("cannot write {}", token_file.display()))?,
         Edit::new(policy_file, |text| policy::add(text, name, &named_by(policy_file)))
             .context(NOT_CHANGED)?,
-        Edit::new(tokens_file, with_token).context(NOT_CHANGED)?,
+        Edit::new(tokens_file, |text| add_token(text, name, agent, &token)).context(NOT_CHANGED)?,
     ];
 
     // An earlier person of this name may still know their topic.
@@ -117,6 +111,14 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
         .with_context(|| format!("{name} was added, but needs `passkeys invite {name}`"))?;
     print_setup(url, name, &topics.added, &token_file);
     reloaded
+}
+
+/// Adds the agent's token to the text of a tokens file.
+fn add_token(text: &str, name: &Approver, agent: &Principal, token: &str) -> Result<String> {
+    ensure!(!parse_tokens(text)?.has(agent), "it already has a token for {agent}");
+    let entry = tokens::entry(&name.agent(), token, &[]).map_err(anyhow::Error::msg)?;
+    let text = toml_text::append(text, &entry);
+    parse_tokens(&text).map(|_| text)
 }
 
 async fn remove(installation: &Installation, name: &Approver) -> Result<()> {

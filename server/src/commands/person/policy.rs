@@ -49,10 +49,10 @@ pub(super) fn add(text: &str, name: &Approver, read: ReadFile<'_>) -> Result<Str
     }
 
     // Two entries are two people, so one person could count twice and approve their own requests.
-    let is_namesake =
-        |one: &Principal| old.people().are_same_person(&actor(one), &actor(&principals[0]));
     let mut people = old.people().listed.iter();
-    if let Some(person) = people.find(|person| person.principals.iter().any(is_namesake)) {
+    if let Some(person) = people
+        .find(|person| person.principals.iter().any(|one| are_namesakes(&old, one, &principals[0])))
+    {
         bail!(
             "{name} may be {}, who is in [[people]]; add {} to that entry, or choose another name",
             person.name.as_str(),
@@ -117,12 +117,13 @@ pub(super) fn remove(
         }
     }
 
-    let is_listed = |one: &Principal| others.iter().any(|other| other.principals.contains(one));
-    let is_unclear = |one: &&Principal| {
-        let is_namesake = |own: &Principal| old.people().are_same_person(&actor(one), &actor(own));
-        !principals.contains(one) && !is_listed(one) && principals.iter().any(is_namesake)
-    };
-    for namesake in bound(&old).chain(holders).filter(is_unclear).collect::<BTreeSet<_>>() {
+    let namesakes: BTreeSet<&Principal> = bound(&old)
+        .chain(holders)
+        .filter(|one| !principals.contains(*one))
+        .filter(|one| !others.iter().any(|other| other.principals.contains(*one)))
+        .filter(|one| principals.iter().any(|own| are_namesakes(&old, one, own)))
+        .collect();
+    for namesake in namesakes {
         kept_permissions.push(format!(
             "{namesake} may be {name} and keeps its permissions, so list it under its owner in [[people]]"
         ));
@@ -152,6 +153,10 @@ pub(super) fn remove(
         }
     }
     Ok(Removed { text, principals: Vec::from_iter(principals), obstacle, kept_permissions })
+}
+
+fn are_namesakes(policy: &Policy, one: &Principal, other: &Principal) -> bool {
+    policy.people().are_same_person(&actor(one), &actor(other))
 }
 
 /// Adds the person's entry in the `[[people]]` of `old` again. It grants nothing.

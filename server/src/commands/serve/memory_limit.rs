@@ -19,13 +19,16 @@ pub(super) fn allowed() -> usize {
 
 /// `None` if the system does not report one, for example outside Linux.
 fn allowed_below(root: &Path) -> Option<usize> {
-    let read = |file: PathBuf| fs::read_to_string(file).ok();
     let groups = read(root.join("proc/self/cgroup")).unwrap_or_default();
     let limits = groups.lines().flat_map(|group| cgroup_dirs(group, &root.join("sys/fs/cgroup")));
     let limits = limits.flat_map(|dir| CGROUP_LIMIT_FILES.map(|file| read(dir.join(file))));
     // An unlimited group has the value "max", or a huge number.
     let limits = limits.filter_map(|limit| limit?.trim().parse().ok());
     limits.chain(machine(&read(root.join("proc/meminfo"))?)).min()
+}
+
+fn read(file: PathBuf) -> Option<String> {
+    fs::read_to_string(file).ok()
 }
 
 /// The directories of a control group and of those above it. `group` is a line of
