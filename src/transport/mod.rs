@@ -5,7 +5,7 @@
 //! | limit | attack | test |
 //! |---|---|---|
 //! | `limits.connections`; idle connections are evicted ([`connections`]) | connections that do nothing | `connections` |
-//! | 10 s for TLS and the first bytes of HTTP/2 ([`listener`]) | connections that send nothing | `connections`, `tests/it/api/credentials/tls.rs` |
+//! | 10 s for TLS and the first bytes of HTTP/2 ([`listener`]) | connections that send nothing | `connections`, `tests/it/api/credentials/tls/handshakes.rs` |
 //! | a response to a ping (`grpc_server`) | clients whose machine has failed | `connections` |
 //! | 20 cancelled calls, 256 calls with protocol errors (`grpc_server`) | calls that end before they begin (CVE-2023-44487) | `frames` |
 //! | 16 KiB of headers, 1,024 streams, 64 KiB on a stream (`grpc_server`) | endless headers and requests | `frames` |

@@ -18,6 +18,8 @@ use crate::{
     server::ACTIONS,
 };
 
+mod receipts;
+
 /// Somebody who is signed in, without a browser.
 pub struct Reader<'a> {
     site: &'a OidcInbox,
@@ -238,74 +240,6 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{page}");
 }
 
-/// Its proofs have the names of all workspaces that were asked.
-#[tokio::test]
-#[ignore = "slow"]
-async fn receipt_requires_access_to_every_workspace_that_was_asked() {
-    let key = tempfile::tempdir().expect("a directory");
-    new_key(key.path()).await;
-    let payments = r#"
-        [[bindings]]
-        role = "approver"
-        principals = ["corp:carol"]
-        workspaces = ["payments"]
-        actions = ["*"]
-"#;
-    let site = OidcInbox::with(payments, &config_with_key_in(key.path())).await;
-    let admin = site.process.caller("admin").await;
-    for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
-    }
-    let held = site.request("w1", "delete_workspace").await;
-    let page = format!("/approvals/{held}");
-    let link = ["Download the receipt"];
-    let bob = site.process.caller("bob").await;
-    let denied = bob.deny(&site.request("w1", "secret_write").await).await.id;
-    let carol = Reader::new(&site, "carol", &[]).await;
-    check(&carol.read(&format!("/approvals/{denied}")).await, &link, &[]);
-    check(&carol.read(&page).await, &["Approve once"], &link);
-    site.database.move_clock("2 hours").await;
-    let escalated =
-        "SELECT count(*) FROM approval_authority.approvals AS a WHERE a.escalated_to = 'org'";
-    site.database.until_count(escalated, 1..).await;
-    let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    bob.deny(&held).await;
-    check(&alice.read(&page).await, &link, &[]);
-    let carol = Reader::new(&site, "carol", &[]).await;
-    check(&carol.read(&page).await, &["Delete workspace <bdi>w1</bdi>"], &link);
-    let receipt = carol.client.get(site.url(&format!("{page}/receipt")));
-    assert_eq!(carol.send(receipt).await.0, StatusCode::NOT_FOUND);
-}
-
-#[tokio::test]
-#[ignore = "slow"]
-async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
-    let key = tempfile::tempdir().expect("a directory");
-    new_key(key.path()).await;
-    let lead = "
-        [[bindings]]
-        role = 'viewer'
-        principals = ['corp:carol']
-        workspaces = ['org']
-";
-    let site = OidcInbox::with(lead, &config_with_key_in(key.path())).await;
-    let admin = site.process.caller("admin").await;
-    for (workspace, parent) in [("org", ""), ("staging", "org"), ("w1", "staging")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
-    }
-    let page = format!("/approvals/{}", site.request("w1", "delete_workspace").await);
-    admin.put_workspace("w1", "org").await.expect("moved");
-    let signed = "SELECT count(*) FROM approval_authority.trees WHERE signed_size = 6";
-    site.database.until_count(signed, 1..).await;
-    let carol = Reader::new(&site, "carol", &[]).await;
-    let receipt = || carol.client.get(site.url(&format!("{page}/receipt")));
-    check(&carol.read(&page).await, &["Download the receipt"], &[]);
-    assert_eq!(carol.send(receipt()).await.0, StatusCode::OK);
-
-    admin.put_workspace("staging", "").await.expect("moved");
-    assert_eq!(carol.send(receipt()).await.0, StatusCode::NOT_FOUND);
-}
-
 #[tokio::test]
 async fn late_decision_shows_the_current_state() {
     let site = OidcInbox::new().await;
@@ -487,31 +421,4 @@ async fn requests_expire_by_the_clock_of_the_database() {
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     check(&alice.read("/").await, &["1 request to review", "19 min left"], &[]);
     check(&alice.read(&page).await, &["19 min left", "Approve once"], &[]);
-}
-
-/// A receipt has the approvers' aliases.
-#[tokio::test]
-async fn requester_who_sees_only_their_own_requests_gets_no_receipt() {
-    let key = tempfile::tempdir().unwrap();
-    new_key(key.path()).await;
-    let roles = r#"
-        [[bindings]]
-        role = 'requester'
-        principals = ['corp:carol']
-        workspaces = ['*']
-        [[bindings]]
-        role = 'viewer'
-        principals = ['corp:carol']
-        workspaces = ['own']
-"#;
-    let site = OidcInbox::with(roles, &config_with_key_in(key.path())).await;
-    let token = site.provider.api_token(json!({ "sub": "carol" }));
-    let requester = crate::harness::Caller::with_token(site.process.address, &token).await;
-    let carol = Reader::new(&site, "carol", &[]).await;
-    for (workspace, has_receipt) in [("own", true), ("other", false)] {
-        let held = id(&requester.require(workspace, "delete_workspace").await);
-        site.process.caller("bob").await.deny(&held).await;
-        let page = carol.read(&format!("/approvals/{held}")).await;
-        assert_eq!(page.contains("Download the receipt"), has_receipt, "{page}");
-    }
 }
