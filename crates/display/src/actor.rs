@@ -79,7 +79,7 @@ impl RowRequester {
     pub fn new(approval: &Approval) -> Self {
         let mut principal = approval.requested_by.clone();
         let mut alias = approval.requester_alias.clone();
-        let subject = super::subject(&approval.requested_by);
+        let subject = subject(&approval.requested_by);
         let chars: Vec<char> = subject.chars().collect();
         if !alias.is_empty() && chars.len() > MAX_ROW_SUBJECT_CHARS {
             principal.truncate(principal.len() - subject.len());
@@ -101,7 +101,7 @@ impl RowRequester {
 
 /// The required groups that an approver was in: `dba, leads`. `name` formats a group's name.
 pub fn verdict_groups(verdict: &Verdict, name: fn(&str) -> String) -> String {
-    verdict.groups.iter().map(|group| name(super::subject(group))).collect::<Vec<_>>().join(", ")
+    verdict.groups.iter().map(|group| name(subject(group))).collect::<Vec<_>>().join(", ")
 }
 
 /// Like [`requester`], but starts with `principal`, and formats names with `name`.
@@ -153,6 +153,11 @@ pub fn join_names(principal: &str, alias: &str, person: &str, name: fn(&str) -> 
         text += &format!(" for {}", name(person));
     }
     text
+}
+
+/// A principal without its authenticator: `alice` for `corp:alice`.
+pub fn subject(principal: &str) -> &str {
+    principal.split_once(':').map_or(principal, |(_, subject)| subject)
 }
 
 #[cfg(test)]

@@ -114,7 +114,7 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         requested_utc: utc(approval.create_time),
         decided_utc: utc(approval.decide_time),
         ran_utc: utc(approval.consume_time),
-        closed_utc: utc(crate::close_time(approval)),
+        closed_utc: utc(crate::outcome::close_time(approval)),
         workspace: approval.workspace_id.clone(),
         action: approval.action.clone(),
         title: approval.title.clone(),

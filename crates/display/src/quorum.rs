@@ -151,6 +151,15 @@ fn to_count(number: i32) -> usize {
     usize::try_from(number).unwrap_or_default()
 }
 
+/// `1 of 2 approvals`, for the requester. Empty unless the request is pending, needs several
+/// approvers, and has at least one that counts.
+pub fn progress(approval: &Approval) -> String {
+    match (approval.state(), given_and_needed(approval)) {
+        (ApprovalState::Pending, (given @ 1.., needed)) => format!("{given} of {needed} approvals"),
+        _ => String::new(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use approval_api::proto::{DisplayHints, PolicyChange};
@@ -231,5 +240,38 @@ mod tests {
         assert_eq!(clauses(&approval), "1 of 2 approvals, waiting for someone in a");
         approval.display_hints.get_or_insert_default().set_policy_change(PolicyChange::Stricter);
         assert_eq!(clauses(&approval), "");
+    }
+
+    #[test]
+    fn progress_of_a_pending_request_is_never_complete() {
+        for (state, verdicts, approvals_required, expected) in [
+            (ApprovalState::Pending, 0, 2, ""),
+            (ApprovalState::Pending, 1, 2, "1 of 2 approvals"),
+            (ApprovalState::Pending, 2, 2, "1 of 2 approvals"),
+            (ApprovalState::Pending, 1, 1, ""),
+            (ApprovalState::Expired, 1, 2, ""),
+        ] {
+            let state = state.into();
+            let verdicts = vec![Default::default(); verdicts];
+            let approval = Approval { state, verdicts, approvals_required, ..Default::default() };
+            assert_eq!(progress(&approval), expected);
+        }
+    }
+
+    #[test]
+    fn progress_counts_people_and_not_verdicts() {
+        for (missing_approvers, expected) in
+            [(1, "2 of 3 approvals"), (2, "1 of 3 approvals"), (3, "")]
+        {
+            let hints = DisplayHints { missing_approvers, ..Default::default() };
+            let approval = Approval {
+                state: ApprovalState::Pending.into(),
+                verdicts: vec![Default::default(); 2],
+                approvals_required: 3,
+                display_hints: Some(hints),
+                ..Default::default()
+            };
+            assert_eq!(progress(&approval), expected);
+        }
     }
 }

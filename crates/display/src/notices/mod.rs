@@ -12,15 +12,19 @@ use approval_api::{
     },
 };
 use approval_core::approval::history::Ending;
-use jiff::tz::TimeZone;
-use prost_types::Timestamp;
 
-pub use self::budget::balance;
+use self::time::utc;
+pub use self::{
+    budget::balance,
+    time::{local_message, split_at_time},
+};
 use crate::context::{self, has_raw_values};
 
 mod budget;
+mod highlights;
 mod history;
 mod series;
+mod time;
 
 /// Why a record is shown without its action's `title`, `money` and `diff`.
 pub const RAW_VALUES: &str =
@@ -84,33 +88,6 @@ pub fn is_blocked(approval: &Approval) -> bool {
     approval.notices().iter().any(|notice| {
         matches!(notice.kind(), NoticeKind::BlockedByPolicy | NoticeKind::TooFewApprovers)
     })
-}
-
-/// The words before a notice's time, that time, and the words after it. `None` if it has no time.
-pub fn split_at_time(notice: &Notice) -> Option<(&str, Timestamp, &str)> {
-    let time = notice.time?;
-    // A requester's title can imitate the time, but always comes before it.
-    let (before, after) = notice.message.rsplit_once(&utc(time))?;
-    Some((before, time, after))
-}
-
-/// A notice's message with its time in another zone. Escaped.
-pub fn local_message(notice: &Notice, zone: TimeZone) -> String {
-    let message = match split_at_time(notice) {
-        Some((before, time, after)) => format!("{before}{}{after}", format_time(time, zone)),
-        None => notice.message.clone(),
-    };
-    Sentence(&message).to_string()
-}
-
-/// `21:04 UTC on 3 Dec 2026`.
-fn format_time(time: Timestamp, zone: TimeZone) -> String {
-    let time = jiff::Timestamp::from_second(time.seconds).unwrap_or_default();
-    time.to_zoned_datetime(zone).strftime("%H:%M %Z on %-d %b %Y").to_string()
-}
-
-fn utc(time: Timestamp) -> String {
-    format_time(time, TimeZone::UTC)
 }
 
 fn note(kind: NoticeKind, label: &str, message: impl Into<String>) -> Notice {
@@ -197,7 +174,7 @@ fn about_context(approval: &Approval, facts: &Facts<'_>) -> Vec<Notice> {
         notices.push(note(
             NoticeKind::Highlights,
             "Highlighted",
-            crate::highlights(approval) + ".",
+            highlights::message(approval) + ".",
         ));
     }
     for notice in &mut notices {
@@ -232,6 +209,8 @@ fn json_at(context: &Context, path: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use approval_api::proto::{BudgetExcess, BudgetExcessCause, Run, SeriesStatus};
+    use jiff::tz::TimeZone;
+    use prost_types::Timestamp;
 
     use super::*;
 

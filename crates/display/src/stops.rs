@@ -1,10 +1,13 @@
-//! Describes the scope of a stop.
+//! Describes the scope and the effect of a stop.
 
 use std::fmt;
 
 use approval_api::{escape::quoted, proto::Stop};
 
 use crate::workspace_names::id_with_name;
+
+/// Maximum number of open approvals that are counted for a stop.
+pub const MAX_COUNTED_APPROVALS: u32 = 1_000;
 
 /// Displays as `everything in w1 for sam in the namespace acme`. Its fields are not escaped.
 #[derive(Clone, Copy, Debug)]
@@ -45,4 +48,19 @@ impl fmt::Display for StopScope<'_> {
         }
         Ok(())
     }
+}
+
+/// Describes the effect of a stop. `ended` is the number of requests and approvals that it cancels,
+/// or `None` if unknown.
+pub fn stop_impact(ended: Option<u32>, warning: &str) -> String {
+    let ended = match ended {
+        None => "Open requests and approvals will be cancelled".to_owned(),
+        Some(0) => "No requests or approvals are open".to_owned(),
+        Some(1) => "1 open request or approval will be cancelled".to_owned(),
+        Some(MAX_COUNTED_APPROVALS) => {
+            format!("{MAX_COUNTED_APPROVALS} or more open requests and approvals will be cancelled")
+        }
+        Some(count) => format!("{count} open requests and approvals will be cancelled"),
+    };
+    if warning.is_empty() { format!("{ended}.") } else { format!("{ended}: {warning}.") }
 }
