@@ -1,11 +1,9 @@
 //! What the server and the reverse proxy both need to serve connections: the accept loop, TLS, the
 //! admin port, the log and metrics.
 //!
-//! The feature `server` adds traces, blocking work and the restart of background tasks.
+//! The feature `server` adds traces and the restart of background tasks.
 
 pub mod admin;
-#[cfg(feature = "server")]
-pub mod blocking;
 pub mod certificate;
 pub mod connections;
 pub mod expiry;

@@ -12,7 +12,6 @@ use approval_core::{
     approval::{CancelCause, Entry, Event, EventKind, State},
     error::Error,
 };
-use approval_runtime::blocking;
 use approval_service::{
     extension::{
         deliveries::{EndpointLease, LoggedEvent, Position},
@@ -27,6 +26,7 @@ use uuid::Uuid;
 use super::{
     EndpointWorker, MAX_READ_SIZE,
     announced::Announced,
+    blocking,
     follow_ups::FollowUps,
     source::{Source, reread_erased},
     stop_queue::StopQueue,

@@ -7,14 +7,13 @@
 use std::{mem, slice, time::Duration};
 
 use approval_core::{approval::Event, error::Error};
-use approval_runtime::blocking;
 use approval_service::extension::{deliveries::LoggedEvent, log_retry};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{
-    EndpointWorker,
+    EndpointWorker, blocking,
     source::{Source, reread_erased},
 };
 use crate::{

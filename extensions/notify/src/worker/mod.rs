@@ -9,6 +9,7 @@
 //! | `stop_queue` | the order in which people are notified of stops |
 //! | `new_passkeys` | announces each new passkey |
 //! | `source` | keeps erased data out of unsent messages |
+//! | `blocking` | keeps a large message from delaying other tasks |
 
 use std::{sync::Arc, time::Duration};
 
@@ -42,6 +43,7 @@ use super::{
 };
 
 mod announced;
+mod blocking;
 mod digest;
 mod follow_ups;
 mod new_passkeys;

@@ -7,7 +7,7 @@ use tokio::{
 
 /// Runs `work` after handing this thread's other tasks to another thread. A single-threaded runtime
 /// cannot do that, so its tasks wait.
-pub fn run<T>(work: impl FnOnce() -> T) -> T {
+pub(super) fn run<T>(work: impl FnOnce() -> T) -> T {
     if Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
         block_in_place(work)
     } else {
