@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use super::{
     escape::escape_and_truncate,
-    message::{Message, Notice, Style},
+    message::{Message, Section, Style},
 };
 use crate::delivery::{SEND_TIMEOUT, SendError};
 
@@ -169,7 +169,7 @@ impl Mailer {
         }
 
         let mut body = message.text(now, &STYLE) + "\n";
-        if message.notices.iter().any(Notice::is_pending) {
+        if message.sections.iter().any(Section::is_pending) {
             body += "\nReplying to this mail does not approve or deny anything.\n";
         }
         mail.body(body)

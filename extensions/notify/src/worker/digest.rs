@@ -35,11 +35,11 @@ use crate::{
     Delays,
     delivery::Backoff,
     endpoint::Channel,
-    formats::message::{Message, Notice},
+    formats::message::{Message, Section},
 };
 
 /// The maximum number of approvals in one message. The others are in the next one.
-const MAX_NOTICES_PER_MESSAGE: usize = 1_000;
+const MAX_SECTIONS_PER_MESSAGE: usize = 1_000;
 
 /// The maximum total size of their parameters, which are kept only to find outliers.
 const MAX_PARAMETER_BYTES_PER_MESSAGE: usize = 2 * 1024 * 1024;
@@ -49,8 +49,8 @@ const MAX_PARAMETER_BYTES_PER_MESSAGE: usize = 2 * 1024 * 1024;
 struct Digest {
     /// How far each log was read.
     positions: HashMap<Namespace, Position>,
-    /// One notice for each approval. The ids are in the order of the requests.
-    notices: BTreeMap<Uuid, Notice>,
+    /// One section for each approval. The ids are in the order of the requests.
+    sections: BTreeMap<Uuid, Section>,
     sources: HashMap<Uuid, Source>,
     /// Stops and resumes are sent without waiting for more events.
     stops: StopQueue,
@@ -66,17 +66,18 @@ impl Digest {
     /// Whether a request must not wait for the message interval: it has high severity, or the
     /// approvers have dealt with the previous message.
     fn skips_interval(&self) -> bool {
-        let mut requests = self.notices.values().filter(|notice| notice.is_pending());
+        let mut requests = self.sections.values().filter(|section| section.is_pending());
         requests.any(|request| request.is_severe || self.undecided.is_empty())
     }
 
     /// Beyond the size limit, the largest requests are announced without being compared. Sending
     /// early instead would let a few large requests skip the message interval.
-    fn insert(&mut self, id: Uuid, notice: Notice) {
-        self.notices.insert(id, notice);
-        let bytes: usize = self.notices.values().map(Notice::parameter_bytes).sum();
+    fn insert(&mut self, id: Uuid, section: Section) {
+        self.sections.insert(id, section);
+        let bytes: usize = self.sections.values().map(Section::parameter_bytes).sum();
         if bytes > MAX_PARAMETER_BYTES_PER_MESSAGE
-            && let Some(largest) = self.notices.values_mut().max_by_key(|one| one.parameter_bytes())
+            && let Some(largest) =
+                self.sections.values_mut().max_by_key(|one| one.parameter_bytes())
         {
             largest.forget_parameters();
         }
@@ -85,7 +86,7 @@ impl Digest {
     fn is_due(&self, last_message: Option<Instant>, delays: Delays) -> bool {
         let interval_start = last_message.filter(|_| !self.skips_interval());
         // A full digest must not wait: further events would not be read, and one may be a stop.
-        self.notices.len() >= MAX_NOTICES_PER_MESSAGE
+        self.sections.len() >= MAX_SECTIONS_PER_MESSAGE
             || self
                 .since
                 .is_some_and(|(_, since)| Instant::now() >= due(since, interval_start, delays))
@@ -136,7 +137,7 @@ impl EndpointWorker {
 
             if sent.is_ok() && digest.is_due(last_message, self.delays) {
                 self.refresh_erased(&mut digest).await?;
-                sent = self.send_notices(&mut backoff, channel, &mut digest, follow_ups).await;
+                sent = self.send_sections(&mut backoff, channel, &mut digest, follow_ups).await;
                 if sent.is_ok() {
                     last_message = Some(Instant::now());
                 }
@@ -150,14 +151,14 @@ impl EndpointWorker {
                 continue;
             }
 
-            if digest.notices.is_empty() {
+            if digest.sections.is_empty() {
                 let positions = digest.take_positions();
                 if !positions.is_empty() && !self.store.move_cursors(lease, &positions).await? {
                     return Ok(());
                 }
                 digest.since = None;
             }
-            if digest.notices.is_empty() && digest.stops.is_empty() {
+            if digest.sections.is_empty() && digest.stops.is_empty() {
                 follow_ups.send_if_due(self.delays.message_interval);
             }
 
@@ -200,25 +201,25 @@ impl EndpointWorker {
         Ok(sent)
     }
 
-    async fn send_notices(
+    async fn send_sections(
         &self,
         backoff: &mut Backoff,
         channel: &Channel,
         digest: &mut Digest,
         follow_ups: &mut FollowUps,
     ) -> Result<(), Duration> {
-        if digest.notices.is_empty() {
+        if digest.sections.is_empty() {
             return Ok(());
         }
 
-        let notices = digest.notices.values().cloned().collect();
+        let sections = digest.sections.values().cloned().collect();
         let decisions = self.without_erased_data(follow_ups.overtake()).await;
         let message = blocking::run(|| {
-            Message::with_decisions(notices, &decisions, self.public_url.as_ref())
+            Message::with_decisions(sections, &decisions, self.public_url.as_ref())
         });
         self.send_message(backoff, channel, &message).await?;
 
-        let waiting = digest.notices.iter().filter(|(_, notice)| notice.is_pending());
+        let waiting = digest.sections.iter().filter(|(_, section)| section.is_pending());
         digest.undecided = waiting.map(|(id, _)| *id).collect();
         if channel.is_chat() {
             digest.announced.add_to_chat(&digest.undecided);
@@ -226,17 +227,17 @@ impl EndpointWorker {
             digest.announced.add_notification(id, &digest.undecided);
         }
 
-        digest.notices.clear();
+        digest.sections.clear();
         digest.sources.clear();
         Ok(())
     }
 
-    /// Reads the events of notices again if anything in their logs was erased meanwhile.
+    /// Reads the events of sections again if anything in their logs was erased meanwhile.
     async fn refresh_erased(&self, digest: &mut Digest) -> Result<(), Error> {
         let events = reread_erased(&self.store, digest.sources.values_mut().collect()).await?;
         for logged in events.into_iter().flatten() {
             let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
-            digest.insert(event.approval.id(), self.notice(event, &logged).await?);
+            digest.insert(event.approval.id(), self.section(event, &logged).await?);
         }
         Ok(())
     }
@@ -289,7 +290,7 @@ impl EndpointWorker {
         }
 
         while !unread.is_empty()
-            && digest.notices.len() < MAX_NOTICES_PER_MESSAGE
+            && digest.sections.len() < MAX_SECTIONS_PER_MESSAGE
             && !self.draining.is_cancelled()
         {
             let count = unread.len().min(usize::from(MAX_READ_SIZE));
@@ -318,7 +319,7 @@ impl EndpointWorker {
         }
 
         unread.iter().for_each(|(log, _)| self.changed.insert(log));
-        if digest.notices.is_empty() {
+        if digest.sections.is_empty() {
             digest.since = None;
         }
         self.report_oldest_event(digest);
@@ -353,9 +354,9 @@ impl EndpointWorker {
 
         let approval = &event.approval;
         if approval.state() != State::Pending {
-            let notice = digest.notices.get(&approval.id());
-            if notice.is_some_and(Notice::is_pending) {
-                digest.notices.remove(&approval.id());
+            let section = digest.sections.get(&approval.id());
+            if section.is_some_and(Section::is_pending) {
+                digest.sections.remove(&approval.id());
                 digest.sources.remove(&approval.id());
             }
         }
@@ -371,11 +372,11 @@ impl EndpointWorker {
 
         let policy = self.policy.get();
         // An unsent message must have the current warnings and count of approvals.
-        let changes_notice = matches!(
+        let changes_section = matches!(
             event.kind,
             EventKind::MarkedStale | EventKind::Reviewed | EventKind::VerdictVoided
         );
-        let is_outdated = changes_notice && digest.notices.contains_key(&approval.id());
+        let is_outdated = changes_section && digest.sections.contains_key(&approval.id());
         let recipient = self.endpoint.recipient.as_ref();
         let is_wanted = self.endpoint.subscribes_to(event, logged)
             && recipient.is_none_or(|person| {
@@ -383,18 +384,18 @@ impl EndpointWorker {
             });
         if !is_wanted && !is_outdated {
             if needs_follow_up {
-                follow_ups.add(self.decision_notice(event, logged).await, source);
+                follow_ups.add(self.decision_section(event, logged).await, source);
             }
             return Ok(());
         }
 
-        digest.insert(approval.id(), self.notice(event, logged).await?);
+        digest.insert(approval.id(), self.section(event, logged).await?);
         digest.sources.insert(approval.id(), source);
         digest.since.get_or_insert((event.time, Instant::now()));
         Ok(())
     }
 
-    async fn notice(&self, event: &Event, logged: &LoggedEvent) -> Result<Notice, Error> {
+    async fn section(&self, event: &Event, logged: &LoggedEvent) -> Result<Section, Error> {
         let approval = &event.approval;
         let mut breadcrumbs =
             self.store.display_names(&approval.request.namespace, &logged.origin).await?;
@@ -416,7 +417,7 @@ impl EndpointWorker {
                 .await?;
         }
 
-        Ok(Notice::new(
+        Ok(Section::new(
             event,
             &logged.annotations,
             &Background { path: &path, history: &history, compared: None },

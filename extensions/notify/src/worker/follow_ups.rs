@@ -19,14 +19,14 @@ use super::{
 use crate::{
     delivery::Backoff,
     endpoint::Channel,
-    formats::message::{Message, Notice},
+    formats::message::{Message, Section},
 };
 
 /// The maximum number of unsent follow-ups. Further ones are dropped.
 const MAX_FOLLOW_UPS: usize = 1_000;
 
 /// What became of some requests, and the events that say so.
-type Decisions = Vec<(Notice, Source)>;
+type Decisions = Vec<(Section, Source)>;
 
 pub(super) enum FollowUp {
     /// A message to a chat, which is abandoned when the token is cancelled.
@@ -54,7 +54,7 @@ impl FollowUps {
 
     /// Keeps only each request's latest decision, so a truncated message cannot show an outdated
     /// one.
-    pub(super) fn add(&mut self, decision: Notice, source: Source) {
+    pub(super) fn add(&mut self, decision: Section, source: Source) {
         self.waiting.retain(|(earlier, _)| earlier.approval_id() != decision.approval_id());
         if self.waiting.len() < MAX_FOLLOW_UPS {
             self.waiting.push((decision, source));
@@ -107,36 +107,37 @@ impl EndpointWorker {
         }
     }
 
-    pub(super) async fn decision_notice(&self, event: &Event, logged: &LoggedEvent) -> Notice {
+    pub(super) async fn decision_section(&self, event: &Event, logged: &LoggedEvent) -> Section {
         let request = &event.approval.request;
         let workspace = slice::from_ref(&request.operation.workspace_id);
         // If this fails, the title has the whole id instead.
         let names =
             self.store.display_names(&request.namespace, workspace).await.unwrap_or_default();
         let name = names.first().map_or("", String::as_str);
-        Notice::of_decision(event, &logged.annotations, name, &self.policy.get())
+        Section::of_decision(event, &logged.annotations, name, &self.policy.get())
     }
 
     async fn send_decisions(&self, channel: &Channel, decisions: Decisions) {
-        let notices = self.without_erased_data(decisions).await;
-        if !notices.is_empty() {
-            let message = blocking::run(|| Message::about(notices, None));
+        let sections = self.without_erased_data(decisions).await;
+        if !sections.is_empty() {
+            let message = blocking::run(|| Message::about(sections, None));
             let _ = self.send_message(&mut Backoff::default(), channel, &message).await;
         }
     }
 
     /// Reads the decisions again if anything in their logs was erased meanwhile. Drops them if that
     /// fails.
-    pub(super) async fn without_erased_data(&self, decisions: Decisions) -> Vec<Notice> {
-        let (mut notices, mut sources): (Vec<Notice>, Vec<Source>) = decisions.into_iter().unzip();
+    pub(super) async fn without_erased_data(&self, decisions: Decisions) -> Vec<Section> {
+        let (mut sections, mut sources): (Vec<Section>, Vec<Source>) =
+            decisions.into_iter().unzip();
         let refreshed = async {
             let events = reread_erased(&self.store, sources.iter_mut().collect()).await?;
-            for (notice, logged) in notices.iter_mut().zip(events) {
+            for (section, logged) in sections.iter_mut().zip(events) {
                 let Some(logged) = logged else { continue };
                 let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
-                *notice = self.decision_notice(event, &logged).await;
+                *section = self.decision_section(event, &logged).await;
             }
-            Ok(notices)
+            Ok(sections)
         };
         refreshed.await.unwrap_or_else(|error: Error| {
             log_retry(&error, "cannot check follow-ups for erasures, so they are dropped");

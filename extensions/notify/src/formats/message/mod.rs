@@ -18,10 +18,10 @@ use approval_service::{
 use jiff::Timestamp;
 use uuid::Uuid;
 
-pub(crate) use self::notice::Notice;
+pub(crate) use self::section::Section;
 use super::escape::{escape, escape_lines};
 
-mod notice;
+mod section;
 
 /// How many titles or namespaces one list in a message has.
 const MAX_LIST_ITEMS: usize = 3;
@@ -36,7 +36,7 @@ pub struct Message {
     /// Details that do not belong to an approval.
     details: LabeledFields,
     /// One for each approval or group, by priority and then by age.
-    pub(crate) notices: Vec<Notice>,
+    pub(crate) sections: Vec<Section>,
     /// What became of the requests of earlier messages. Empty if there is no news.
     decisions: String,
     /// The page with all of them. `None` if there is no inbox page.
@@ -97,42 +97,42 @@ fn detail_lines(details: &LabeledFields, style: &Style, max_bytes: usize) -> Vec
 
 impl Message {
     /// A message about some approvals, at least one. The most important come first.
-    pub(crate) fn about(mut notices: Vec<Notice>, public_url: Option<&PublicUrl>) -> Self {
-        notices.sort_by_key(Notice::priority);
+    pub(crate) fn about(mut sections: Vec<Section>, public_url: Option<&PublicUrl>) -> Self {
+        sections.sort_by_key(Section::priority);
 
-        let waiting = notices.iter().filter(|notice| notice.is_pending()).count();
-        let fixed_subject = match (waiting, notices.len()) {
+        let waiting = sections.iter().filter(|section| section.is_pending()).count();
+        let fixed_subject = match (waiting, sections.len()) {
             (0, 1) => "1 approval has changed".to_owned(),
             (0, all) => format!("{all} approvals have changed"),
             (1, _) => "1 request is waiting for a decision".to_owned(),
             (waiting, _) => format!("{waiting} requests are waiting for a decision"),
         };
-        let subject = match &notices[..] {
+        let subject = match &sections[..] {
             [one] => one.heading.clone(),
             _ => fixed_subject.clone(),
         };
 
-        let link = match &notices[..] {
+        let link = match &sections[..] {
             [one] => one.link.clone(),
             [first, ..] => public_url.map(|url| url.join(&link("/", &first.namespace, &[]))),
             [] => None,
         };
 
-        let severe = notices.iter().filter(|notice| notice.is_severe).count();
-        let subject = match notices.len() {
+        let severe = sections.iter().filter(|section| section.is_severe).count();
+        let subject = match sections.len() {
             2.. if severe > 0 => format!("{subject}, {severe} of high severity"),
             _ => subject,
         };
 
-        let sequence_id = (waiting == notices.len()).then(Uuid::new_v4);
-        let groups = groups::group(notices, |notice| &notice.approval).into_iter();
-        let notices = groups.flat_map(|group| Notice::of_group(group, public_url)).collect();
+        let sequence_id = (waiting == sections.len()).then(Uuid::new_v4);
+        let groups = groups::group(sections, |section| &section.approval).into_iter();
+        let sections = groups.flat_map(|group| Section::of_group(group, public_url)).collect();
         Self {
             subject,
             fixed_subject,
             details: Vec::new(),
             decisions: String::new(),
-            notices,
+            sections,
             link,
             is_severe: severe > 0,
             sequence_id,
@@ -143,16 +143,16 @@ impl Message {
     /// those with the title or the operation of a new request, which would seem to be decided.
     /// Revocations always stay, and come first, because the chat may last have read "Approved".
     pub(crate) fn with_decisions(
-        notices: Vec<Notice>,
-        decisions: &[Notice],
+        sections: Vec<Section>,
+        decisions: &[Section],
         public_url: Option<&PublicUrl>,
     ) -> Self {
-        let titles: HashSet<&String> = notices.iter().map(|new| &new.approval.title).collect();
-        let hashes: HashSet<_> = notices.iter().map(|new| &new.approval.request_hash).collect();
+        let titles: HashSet<&String> = sections.iter().map(|new| &new.approval.title).collect();
+        let hashes: HashSet<_> = sections.iter().map(|new| &new.approval.request_hash).collect();
 
         let mut revocations = Vec::new();
         let mut others = Vec::new();
-        for Notice { approval, heading, .. } in decisions {
+        for Section { approval, heading, .. } in decisions {
             // A request of an earlier message may have the same title, and still be waiting.
             let id = display::short_id(&approval.id);
             if approval.state() == ApprovalState::Revoked {
@@ -165,7 +165,7 @@ impl Message {
         }
 
         let decisions = abridged([revocations, others].concat());
-        Self { decisions, ..Self::about(notices, public_url) }
+        Self { decisions, ..Self::about(sections, public_url) }
     }
 
     /// Shorter versions for a receiver that rejects it: without earlier requests, without requester
@@ -175,7 +175,7 @@ impl Message {
             subject: self.fixed_subject.clone(),
             details: Vec::new(),
             decisions: String::new(),
-            notices: Vec::new(),
+            sections: Vec::new(),
             ..self.clone()
         };
         let alone =
@@ -193,7 +193,7 @@ impl Message {
             fixed_subject,
             details: Vec::new(),
             decisions: String::new(),
-            notices: Vec::new(),
+            sections: Vec::new(),
             link: None,
             is_severe: false,
             sequence_id: None,
@@ -212,7 +212,7 @@ impl Message {
             fixed_subject: "New passkey".to_owned(),
             details,
             decisions: String::new(),
-            notices: Vec::new(),
+            sections: Vec::new(),
             link: None,
             is_severe: false,
             sequence_id: None,
@@ -265,7 +265,7 @@ impl Message {
             fixed_subject,
             details,
             decisions: String::new(),
-            notices: Vec::new(),
+            sections: Vec::new(),
             link,
             is_severe: false,
             sequence_id: None,
@@ -281,18 +281,19 @@ impl Message {
     }
 
     fn truncated_text(&self, now: Timestamp, style: &Style, max_bytes: usize) -> String {
-        let size = |notices: &[Notice]| notices.iter().map(|notice| notice.size).sum::<usize>();
-        let several = size(&self.notices) > 1;
+        let size =
+            |sections: &[Section]| sections.iter().map(|section| section.size).sum::<usize>();
+        let several = size(&self.sections) > 1;
         let link = self.link.as_deref().and_then(style.link);
         let mut lines = detail_lines(&self.details, style, max_bytes);
-        lines.extend(link.clone().filter(|_| self.notices.is_empty()));
+        lines.extend(link.clone().filter(|_| self.sections.is_empty()));
         let mut text = lines.join("\n");
 
-        for (shown, notice) in self.notices.iter().enumerate() {
-            let next = notice.text(several, now, style, max_bytes);
+        for (shown, section) in self.sections.iter().enumerate() {
+            let next = section.text(several, now, style, max_bytes);
             if shown > 0 {
                 text.push_str("\n\n");
-                let mut rest = format!("and {} more", size(&self.notices[shown..]));
+                let mut rest = format!("and {} more", size(&self.sections[shown..]));
                 if let Some(link) = &link {
                     rest = rest + "\n" + link;
                 }

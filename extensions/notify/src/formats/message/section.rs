@@ -32,10 +32,10 @@ const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
 
 const WARNING_LABEL: &str = "Warning";
 
-/// The notice about one approval. Its strings have passed [`escape`], but not the receiver's own
+/// The section about one approval. Its strings have passed [`escape`], but not the receiver's own
 /// escaping.
 #[derive(Clone, Debug)]
-pub(crate) struct Notice {
+pub(crate) struct Section {
     /// Such as "Approval wanted: Delete workspace w1".
     pub(super) heading: String,
     details: LabeledFields,
@@ -52,7 +52,7 @@ pub(crate) struct Notice {
     pub(super) namespace: Namespace,
 }
 
-/// The order of a message's notices. A message that is too long loses the last ones.
+/// The order of a message's sections. A message that is too long loses the last ones.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Priority {
     HighSeverity,
@@ -116,8 +116,8 @@ fn actors(event: &Event, approval: &Approval) -> String {
     display::Actor::of(approval, principal, alias).name().to_owned()
 }
 
-impl Notice {
-    /// The notice for an event. `breadcrumbs` has the names of the workspace and its ancestors,
+impl Section {
+    /// The section for an event. `breadcrumbs` has the names of the workspace and its ancestors,
     /// from the root.
     pub(crate) fn new(
         event: &Event,
@@ -183,7 +183,7 @@ impl Notice {
         }
     }
 
-    /// A short notice for the approvers that a request was decided or closed.
+    /// A short section that tells the approvers that a request was decided or closed.
     pub(crate) fn of_decision(
         event: &Event,
         annotations: &Annotations,
@@ -208,15 +208,15 @@ impl Notice {
         }
     }
 
-    /// One notice for a [group](groups::group), which names the requests that are unlike the rest.
-    /// Requests with a warning keep their own notices, which follow it.
-    pub(super) fn of_group(notices: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
-        let [first, _, ..] = &notices[..] else { return notices };
+    /// One section for a [group](groups::group), which names the requests that are unlike the rest.
+    /// Requests with a warning keep their own sections, which follow it.
+    pub(super) fn of_group(sections: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
+        let [first, _, ..] = &sections[..] else { return sections };
         let mut common = first.details.clone();
-        common.retain(|detail| notices.iter().all(|one| one.details.contains(detail)));
+        common.retain(|detail| sections.iter().all(|one| one.details.contains(detail)));
 
-        let mut details = group_titles(&notices);
-        if notices.iter().any(|one| one.approval.requester_alias != first.approval.requester_alias)
+        let mut details = group_titles(&sections);
+        if sections.iter().any(|one| one.approval.requester_alias != first.approval.requester_alias)
         {
             details.push(("Requested by", escape(&quoted(&first.approval.requested_by))));
         }
@@ -235,12 +235,12 @@ impl Notice {
                 (notice.warning || !notice.label.is_empty()) && !common.contains(line)
             })
         };
-        let warned: Vec<Self> = notices.iter().filter(has_own_warning).cloned().collect();
+        let warned: Vec<Self> = sections.iter().filter(has_own_warning).cloned().collect();
 
         let group = Self {
-            heading: escape(&groups::heading(&first.approval, notices.len(), quoted)),
+            heading: escape(&groups::heading(&first.approval, sections.len(), quoted)),
             details,
-            size: notices.len() - warned.len(),
+            size: sections.len() - warned.len(),
             link: public_url.map(|url| url.join(&group_page(&first.approval, &first.namespace))),
             ..first.clone()
         };
@@ -301,10 +301,10 @@ impl Notice {
 }
 
 /// The titles of a group's requests, with the outliers first.
-fn group_titles(notices: &[Notice]) -> LabeledFields {
+fn group_titles(sections: &[Section]) -> LabeledFields {
     let mut compared = Vec::new();
     let mut too_large = Vec::new();
-    for Notice { approval, parameters, .. } in notices {
+    for Section { approval, parameters, .. } in sections {
         match parameters.as_deref() {
             Some(parameters) => compared.push((approval, parameters)),
             None => too_large.push(escape(&approval.title)),
