@@ -105,21 +105,7 @@ async fn decide(
     common: CommonArgs,
 ) -> Result<(), CommandFailure> {
     let DecisionTargets { approvals, hashes } = target;
-    if hashes.is_empty() && !ask::is_interactive() {
-        let why = "there is no terminal to confirm in: review the request with `show`, then pass its \
-             hash with --request-hash";
-        return Err(CommandFailure::new(Exit::Usage, why));
-    }
-    if !hashes.is_empty() && hashes.len() != approvals.len() {
-        let approvals = approvals.len();
-        let hashes = hashes.len();
-        let why = format!(
-            "got {hashes} --request-hash for {approvals} approvals: pass one for each, in the \
-             same order"
-        );
-        return Err(CommandFailure::new(Exit::Usage, why));
-    }
-
+    check_hash_count(hashes.len(), approvals.len())?;
     let reason = Reason::new(reason)?;
     let CommonArgs { output, connection } = common;
     let authority = connection.open().await?;
@@ -160,6 +146,23 @@ async fn decide(
         Ok(())
     })
     .await
+}
+
+/// Each approval needs a `--request-hash`, unless all of them are confirmed in a terminal.
+fn check_hash_count(hashes: usize, approvals: usize) -> Result<(), CommandFailure> {
+    if hashes == 0 && !ask::is_interactive() {
+        let why = "there is no terminal to confirm in: review the request with `show`, then pass its \
+             hash with --request-hash";
+        return Err(CommandFailure::new(Exit::Usage, why));
+    }
+    if hashes != 0 && hashes != approvals {
+        let why = format!(
+            "got {hashes} --request-hash for {approvals} approvals: pass one for each, in the \
+             same order"
+        );
+        return Err(CommandFailure::new(Exit::Usage, why));
+    }
+    Ok(())
 }
 
 impl Verdict {

@@ -189,21 +189,7 @@ async fn call_until_decided(
     let gate = &authority.gate;
     let end = Instant::now() + wait;
 
-    let mut is_outage_reported = false;
-    let first = loop {
-        let started = Instant::now();
-        match gate.require_with_key(operation, key).await {
-            Err(error @ Error::Unavailable(_)) if Instant::now() < end => {
-                // The cause may be a wrong option, which the user should not have to wait for.
-                if !mem::replace(&mut is_outage_reported, true) {
-                    let failure = authority.failure(error);
-                    print_stderr(&format!("retrying: {}", failure.message()));
-                }
-                sleep_until(end.min(started + MIN_CALL_INTERVAL)).await;
-            }
-            first => break first?,
-        }
-    };
+    let first = call_until_reachable(authority, operation, key, end).await?;
 
     let approval = match answer::validate(operation, first.clone())? {
         Answer::Pending(approval) if !wait.is_zero() => approval,
@@ -224,6 +210,30 @@ async fn call_until_decided(
             return response;
         }
         sleep_until(end.min(started + MIN_CALL_INTERVAL)).await;
+    }
+}
+
+/// Makes the first call, and retries it until `end` while the authority is unavailable.
+async fn call_until_reachable(
+    authority: &Authority,
+    operation: &ValidOperation,
+    key: &str,
+    end: Instant,
+) -> Result<RequireApprovalResponse, Error> {
+    let mut is_outage_reported = false;
+    loop {
+        let started = Instant::now();
+        match authority.gate.require_with_key(operation, key).await {
+            Err(error @ Error::Unavailable(_)) if Instant::now() < end => {
+                // The cause may be a wrong option, which the user should not have to wait for.
+                if !mem::replace(&mut is_outage_reported, true) {
+                    let failure = authority.failure(error);
+                    print_stderr(&format!("retrying: {}", failure.message()));
+                }
+                sleep_until(end.min(started + MIN_CALL_INTERVAL)).await;
+            }
+            response => return response,
+        }
     }
 }
 

@@ -225,29 +225,26 @@ impl Drop for ReportGuard {
 
 /// The HTTP response for a held operation. Handlers that call a [`Gate`] themselves can use it too.
 pub fn response<Body: From<String>>(held: &ApprovalError) -> Response<Body> {
-    let with_approval = |status: &str, approval: &Approval, reason: &str| {
-        serde_json::json!({
-            "status": status,
-            "approval_id": approval.id,
-            "action": approval.action,
-            "reason": reason,
-        })
-    };
-    let error_body = |status: &str, code: &str, message: &str| {
-        serde_json::json!({
-            "status": status,
-            "code": code,
-            "message": message,
-        })
-    };
-    let code_of = |error: &Error, default: &str| match error.reason() {
-        reason if reason.is_empty() => default.to_owned(),
-        reason => reason,
-    };
-    let (code, body) = match held {
+    let (code, body) = status_and_body(held);
+    let mut response = Response::new(Body::from(body.to_string()));
+    *response.status_mut() = code;
+
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    if let ApprovalError::Denied(denied) = held {
+        // Rounded up, because a client that returns too early is refused again.
+        let seconds =
+            denied.retry_after.as_secs() + u64::from(denied.retry_after.subsec_nanos() > 0);
+        headers.insert(header::RETRY_AFTER, seconds.into());
+    }
+    response
+}
+
+fn status_and_body(held: &ApprovalError) -> (StatusCode, serde_json::Value) {
+    match held {
         ApprovalError::Pending(pending) => {
             let approval = &*pending.approval;
-            let mut body = with_approval("pending_approval", approval, &approval.reason);
+            let mut body = approval_body("pending_approval", approval, &approval.reason);
             for (name, value) in [
                 ("url", &pending.url),
                 ("blocked_reason", &pending.blocked_reason),
@@ -260,7 +257,7 @@ pub fn response<Body: From<String>>(held: &ApprovalError) -> Response<Body> {
             (StatusCode::ACCEPTED, body)
         }
         ApprovalError::Denied(denied) => {
-            (StatusCode::FORBIDDEN, with_approval("denied", &denied.approval, denied.reason()))
+            (StatusCode::FORBIDDEN, approval_body("denied", &denied.approval, denied.reason()))
         }
         ApprovalError::Call(Error::InvalidOperation(why)) => {
             (StatusCode::BAD_REQUEST, error_body("invalid", "FIELD_INVALID", why))
@@ -268,14 +265,14 @@ pub fn response<Body: From<String>>(held: &ApprovalError) -> Response<Body> {
         ApprovalError::Call(error @ Error::Refused(status))
             if status.code() == Code::InvalidArgument =>
         {
-            let code = code_of(error, "FIELD_INVALID");
+            let code = error_code(error, "FIELD_INVALID");
             (StatusCode::BAD_REQUEST, error_body("invalid", &code, status.message()))
         }
         // The message stays in the log, because it can contain a stop's reason.
         ApprovalError::Call(error @ Error::Refused(_)) => {
             tracing::warn!(%error, reason = error.reason(), "an operation is refused");
             let message = "the approval authority refused the call";
-            (StatusCode::FORBIDDEN, error_body("refused", &code_of(error, "REFUSED"), message))
+            (StatusCode::FORBIDDEN, error_body("refused", &error_code(error, "REFUSED"), message))
         }
         ApprovalError::Call(
             error @ (Error::Unauthenticated(_) | Error::Unavailable(_) | Error::InvalidResponse(_)),
@@ -284,19 +281,31 @@ pub fn response<Body: From<String>>(held: &ApprovalError) -> Response<Body> {
             let message = "the approval authority is unavailable";
             (StatusCode::SERVICE_UNAVAILABLE, error_body("unavailable", "UNAVAILABLE", message))
         }
-    };
-
-    let mut response = Response::new(Body::from(body.to_string()));
-    *response.status_mut() = code;
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    if let ApprovalError::Denied(denied) = held {
-        // Rounded up, because a client that returns too early is refused again.
-        let seconds =
-            denied.retry_after.as_secs() + u64::from(denied.retry_after.subsec_nanos() > 0);
-        headers.insert(header::RETRY_AFTER, seconds.into());
     }
-    response
+}
+
+fn approval_body(status: &str, approval: &Approval, reason: &str) -> serde_json::Value {
+    serde_json::json!({
+        "status": status,
+        "approval_id": approval.id,
+        "action": approval.action,
+        "reason": reason,
+    })
+}
+
+fn error_body(status: &str, code: &str, message: &str) -> serde_json::Value {
+    serde_json::json!({
+        "status": status,
+        "code": code,
+        "message": message,
+    })
+}
+
+fn error_code(error: &Error, default: &str) -> String {
+    match error.reason() {
+        reason if reason.is_empty() => default.to_owned(),
+        reason => reason,
+    }
 }
 
 #[cfg(test)]

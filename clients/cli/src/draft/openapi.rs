@@ -84,16 +84,10 @@ pub(super) fn read<'a>(
                 parameters.filter_map(|one| resolve(document, one)).collect();
             // Approvers see only requests that are held.
             if method != "GET" {
-                parameters.iter().for_each(|&parameter| finder.search_parameter(parameter));
-                let body = resolve(document, &definition["requestBody"]);
-                let types = body.and_then(|body| body["content"].as_object());
-                types.into_iter().flatten().for_each(|(_, one)| finder.search(&one["schema"]));
+                search_request(&mut finder, document, definition, &parameters);
             }
 
-            let is_multi = |one: &&Value| one["in"] == "path" && one["x-multi-segment"] == true;
-            let multi_segment = parameters.into_iter().filter(is_multi);
-            let multi_segment: Vec<&str> =
-                multi_segment.filter_map(|one| one["name"].as_str()).collect();
+            let multi_segment = multi_segment_names(&parameters);
             let route_path = RoutePath::parse(&format!("{base}/{path}"), &multi_segment);
 
             let [summary, id] =
@@ -121,6 +115,28 @@ pub(super) fn read<'a>(
         found.warnings.insert(warning.to_owned());
     }
     Ok(Description { secrets: finder.names, ..found })
+}
+
+/// Searches an operation's parameters and request body for secrets.
+fn search_request<'a>(
+    finder: &mut SecretFinder<'a>,
+    document: &'a Value,
+    definition: &'a Value,
+    parameters: &[&'a Value],
+) {
+    parameters.iter().for_each(|&parameter| finder.search_parameter(parameter));
+    let body = resolve(document, &definition["requestBody"]);
+    let types = body.and_then(|body| body["content"].as_object());
+    types.into_iter().flatten().for_each(|(_, one)| finder.search(&one["schema"]));
+}
+
+/// The names of the path parameters whose values can contain slashes.
+fn multi_segment_names<'a>(parameters: &[&'a Value]) -> Vec<&'a str> {
+    parameters
+        .iter()
+        .filter(|&&one| one["in"] == "path" && one["x-multi-segment"] == true)
+        .filter_map(|&one| one["name"].as_str())
+        .collect()
 }
 
 /// The object that a value refers to, or the value itself. `None`: it is in another document,

@@ -193,15 +193,7 @@ async fn send_test_request(
 
     let state = authority.get(&approval.id).await?.state();
     if matches!(state, ApprovalState::Pending | ApprovalState::Approved) {
-        let withdrawal = WithdrawApprovalRequest {
-            namespace: authority.namespace.clone(),
-            approval_id: approval.id.clone(),
-            reason: "it was only a test".to_owned(),
-        };
-        let withdrawn = authority.call(withdrawal, async |mut approvals, request| {
-            approvals.withdraw_approval(request).await
-        });
-        withdrawn.await?;
+        withdraw_test_request(authority, &approval.id).await?;
     }
 
     if !blocked_reason.is_empty() {
@@ -213,6 +205,19 @@ async fn send_test_request(
         ApprovalState::Denied => "Connected. The test request was denied.\n",
         _ => "Connected, but nobody decided the test request.\n",
     })?)
+}
+
+async fn withdraw_test_request(authority: &Authority, id: &str) -> Result<(), CommandFailure> {
+    let withdrawal = WithdrawApprovalRequest {
+        namespace: authority.namespace.clone(),
+        approval_id: id.to_owned(),
+        reason: "it was only a test".to_owned(),
+    };
+    let withdrawn = authority.call(withdrawal, async |mut approvals, request| {
+        approvals.withdraw_approval(request).await
+    });
+    withdrawn.await?;
+    Ok(())
 }
 
 /// Other commands can send a token in clear text, for networks that encrypt it. A laptop's don't.

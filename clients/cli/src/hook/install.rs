@@ -161,6 +161,14 @@ pub(super) async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), 
         }
     }
 
+    check_cannot_decide(authority, unknown_id).await
+}
+
+/// Fails if the credential has the approver role. `unknown_id` must not name an approval.
+async fn check_cannot_decide(
+    authority: &Authority,
+    unknown_id: String,
+) -> Result<(), CommandFailure> {
     let unknown = ShownApproval {
         namespace: authority.namespace.clone(),
         id: unknown_id,

@@ -12,7 +12,7 @@ use approval_api::{
 };
 use approval_client::Error;
 use approval_core::approval::gate::Consumes;
-use tonic::{Request, Status, codegen::Bytes};
+use tonic::{Request, Response, Status, codegen::Bytes, transport::Channel};
 use uuid::Uuid;
 
 use super::log;
@@ -91,40 +91,50 @@ impl Checker {
             wait: wait.try_into().ok(),
             warning: warning.map(ToString::to_string).unwrap_or_default(),
         };
-        let send = |channel, mut request: Request<CheckToolCallRequest>| async move {
-            // A load balancer in front of several authorities routes by this header.
-            if !self.authority.namespace.is_empty() {
-                let namespace = self
-                    .authority
-                    .namespace
-                    .parse()
-                    .map_err(|_| Status::invalid_argument("invalid --namespace"))?;
-                request.metadata_mut().insert(NAMESPACE_KEY, namespace);
-            }
-            ToolCallServiceClient::new(channel).check_tool_call(request).await
-        };
-
-        match self.authority.gate.call_service(wait, request, send).await {
+        let response = self
+            .authority
+            .gate
+            .call_service(wait, request, |channel, request| self.send(channel, request));
+        match response.await {
             Ok(response) => read(response),
-            Err(error) => {
-                let server = &self.authority.server;
-                log(format_args!("{server}: {}", Sentence(&error.to_string())));
-                match error {
-                    Error::Unavailable(_)
-                        if consumes.may_consume() && consumes.named().is_some() =>
-                    {
-                        let id = consumes.named().unwrap_or_default();
-                        Checked::refused(format_args!(
-                            "the approval authority at {server} cannot be reached, and may have \
-                             consumed approval {id}"
-                        ))
-                    }
-                    Error::Unavailable(_) => Checked::refused(format_args!(
-                        "the approval authority at {server} cannot be reached"
-                    )),
-                    error => Checked::refused(error),
-                }
+            Err(error) => self.refuse_after_error(error, consumes),
+        }
+    }
+
+    async fn send(
+        &self,
+        channel: Channel,
+        mut request: Request<CheckToolCallRequest>,
+    ) -> Result<Response<CheckToolCallResponse>, Status> {
+        // A load balancer in front of several authorities routes by this header.
+        if !self.authority.namespace.is_empty() {
+            let namespace = self
+                .authority
+                .namespace
+                .parse()
+                .map_err(|_| Status::invalid_argument("invalid --namespace"))?;
+            request.metadata_mut().insert(NAMESPACE_KEY, namespace);
+        }
+        ToolCallServiceClient::new(channel).check_tool_call(request).await
+    }
+
+    /// Logs why the check failed, and refuses the tool call.
+    fn refuse_after_error(&self, error: Error, consumes: Consumes) -> Checked {
+        let server = &self.authority.server;
+        log(format_args!("{server}: {}", Sentence(&error.to_string())));
+
+        match error {
+            Error::Unavailable(_) if consumes.may_consume() && consumes.named().is_some() => {
+                let id = consumes.named().unwrap_or_default();
+                Checked::refused(format_args!(
+                    "the approval authority at {server} cannot be reached, and may have \
+                     consumed approval {id}"
+                ))
             }
+            Error::Unavailable(_) => Checked::refused(format_args!(
+                "the approval authority at {server} cannot be reached"
+            )),
+            error => Checked::refused(error),
         }
     }
 

@@ -38,7 +38,16 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
         ensure!(missing.is_empty(), "{}", missing.join("\n"));
     }
 
-    let mut printed = describe(&policy);
+    let mut printed = describe(&policy) + &notes(&policy);
+    for warning in warnings(file, &text, &policy, config.as_ref()) {
+        printed += &format!("\nwarning: {warning}\n");
+    }
+    Ok(std::io::stdout().write_all(printed.as_bytes())?)
+}
+
+/// Advice about settings that are valid, but probably incomplete.
+fn notes(policy: &Policy) -> String {
+    let mut printed = String::new();
     if policy.lacks_namespace_stop() {
         printed += "\nnote: nobody can stop a whole namespace in an emergency. That needs an approver \
              binding with workspaces = [\"*\"] and actions = [\"*\"]\n";
@@ -52,10 +61,14 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
             );
         }
     }
+    printed
+}
 
-    let mut warnings = file::warnings(&text, &policy);
+/// `text` is the content of `file`, from which `policy` was parsed.
+fn warnings(file: &Path, text: &str, policy: &Policy, config: Option<&Config>) -> Vec<String> {
+    let mut warnings = file::warnings(text, policy);
     let mut unread = None;
-    if let Some(config) = &config {
+    if let Some(config) = config {
         let tokens = config.token_names();
         unread = tokens.as_ref().err().map(|why| format!("the tokens were not checked: {why}"));
         let known = KnownNames {
@@ -63,25 +76,37 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
             issuers_with_groups: config.issuers_with_groups.clone(),
             tokens: tokens.ok(),
         };
-        warnings.extend(file::unknown_names(&text, &known));
+        warnings.extend(file::unknown_names(text, &known));
     }
 
     let warnings = warnings.iter().map(|warning| format!("{}: {warning}", file.display()));
-    let lacks_key = config.as_ref().is_some_and(|config| config.proxy.redaction_key_file.is_none());
+    let lacks_key = config.is_some_and(|config| config.proxy.redaction_key_file.is_none());
     let no_key = (lacks_key && policy.backends().gate_rules().next().is_some()).then(|| {
         "proxy.redaction_key_file is not set, so a gated request is refused if it carries a credential \
          that must be hidden, such as a password in its body"
             .to_owned()
     });
     let observed = policy.backends().observed().map(Backend::observed_warning);
-    for warning in warnings.chain(unread).chain(no_key).chain(observed) {
-        printed += &format!("\nwarning: {warning}\n");
-    }
-
-    Ok(std::io::stdout().write_all(printed.as_bytes())?)
+    warnings.chain(unread).chain(no_key).chain(observed).collect()
 }
 
 fn describe(policy: &Policy) -> String {
+    let rules = rule_table(policy);
+    let cases = case_table(policy);
+    let bindings = binding_table(policy);
+    let people = people_table(policy);
+
+    let distrusted = list(policy.people().distrusted.iter().map(name));
+    let digest = policy.digest();
+    let unlisted = policy.unlisted_actions().as_str();
+    format!(
+        "digest            {digest}\nunlisted actions  {unlisted}\ndistrusted        {distrusted}\n\n\
+         {rules}{cases}\n{bindings}{people}{}",
+        policy.backends().iter().map(backend).collect::<String>()
+    )
+}
+
+fn rule_table(policy: &Policy) -> String {
     let mut rules = Table::new([
         "ACTION",
         "APPROVALS",
@@ -98,17 +123,22 @@ fn describe(policy: &Policy) -> String {
     }
     // No action can have this name.
     rules.row(rule_row("(defaults)", policy.defaults()));
+    rules.to_string()
+}
 
+/// The refusals and cases of all actions. Empty if there are none.
+fn case_table(policy: &Policy) -> String {
     let mut cases = Table::new(["ACTION", "CASE", "APPROVALS", "WHEN"]);
-    let listed = policy.actions().iter().flat_map(|(action, rule)| {
-        rule.cases.iter().enumerate().map(move |(index, case)| (action, index + 1, case))
-    });
     for (action, rule) in policy.actions() {
         for ActionRefusal { when, reason } in &rule.refusals {
             let refuse = format!("(refuse) {}", name(reason));
             cases.row([action.to_string(), EMPTY_CELL.to_owned(), refuse, when.text().to_string()]);
         }
     }
+
+    let listed = policy.actions().iter().flat_map(|(action, rule)| {
+        rule.cases.iter().enumerate().map(move |(index, case)| (action, index + 1, case))
+    });
     for (action, number, case) in listed {
         let approvals = match &case.terms {
             CaseTerms::Allow if case.extra_fields.is_empty() => "(allow)".to_owned(),
@@ -132,43 +162,44 @@ fn describe(policy: &Policy) -> String {
             case.when.text().to_string(),
         ]);
     }
+
     let has_cases =
         policy.actions().values().any(|rule| !rule.cases.is_empty() || !rule.refusals.is_empty());
-    let cases = if has_cases { format!("\n{cases}") } else { String::new() };
+    if has_cases { format!("\n{cases}") } else { String::new() }
+}
 
+fn binding_table(policy: &Policy) -> String {
     let mut bindings =
         Table::new(["ROLE", "PRINCIPALS", "GROUPS", "NAMESPACES", "WORKSPACES", "ACTIONS"]);
     for binding in policy.bindings() {
         bindings.row(binding_row(binding));
     }
-    let holds = |role: Role| policy.bindings().iter().any(|binding| binding.role == role);
-    let bindings = match policy.bindings() {
+
+    match policy.bindings() {
         [] => "no bindings: nobody has a role\n".to_owned(),
-        _ if holds(Role::Requester) && !holds(Role::Approver) => {
+        _ if is_bound(policy, Role::Requester) && !is_bound(policy, Role::Approver) => {
             format!("{bindings}\nno approver: every request waits until it expires\n")
         }
         _ => format!("{bindings}{}", tight_quorums(policy)),
-    };
+    }
+}
 
+fn is_bound(policy: &Policy, role: Role) -> bool {
+    policy.bindings().iter().any(|binding| binding.role == role)
+}
+
+/// Empty if the policy lists no people.
+fn people_table(policy: &Policy) -> String {
     let mut people = Table::new(["PERSON", "PRINCIPALS", "ALIASES"]);
     for person in &policy.people().listed {
         let principals = person.principals.iter().map(name);
         let aliases = person.aliases.iter().map(name);
         people.row([person.name.to_string(), list(principals), list(aliases)]);
     }
-    let people = match policy.people().listed.as_slice() {
+    match policy.people().listed.as_slice() {
         [] => String::new(),
         _ => format!("\n{people}"),
-    };
-
-    let distrusted = list(policy.people().distrusted.iter().map(name));
-    let digest = policy.digest();
-    let unlisted = policy.unlisted_actions().as_str();
-    format!(
-        "digest            {digest}\nunlisted actions  {unlisted}\ndistrusted        {distrusted}\n\n\
-         {rules}{cases}\n{bindings}{people}{}",
-        policy.backends().iter().map(backend).collect::<String>()
-    )
+    }
 }
 
 /// The actions whose requests may never reach their quorum.

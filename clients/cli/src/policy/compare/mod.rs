@@ -1,6 +1,6 @@
 //! `policy compare`: applies another policy to the recorded requests.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use approval_api::{
     escape::{Sentence, quoted},
@@ -17,19 +17,21 @@ use approval_display::{
     record::{HistoryRecord, retention_warning},
     short_id,
 };
-use approval_policy::{Case, CaseTerms, Policy, Requirement, file, groups_in, parse::duration};
+use approval_policy::{CaseTerms, Policy, Requirement, file, groups_in, parse::duration};
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 
 use self::treatment::{Comparison, Counts, NewTreatment, OldTreatment, approvals};
 use crate::{
-    authority::ConnectionArgs,
+    authority::{Authority, ConnectionArgs},
     exit::{CommandFailure, Exit},
     output::{paged, table::Table, times},
 };
 
 mod budgets;
 mod treatment;
+
+const PAGE_SIZE: usize = 500;
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -49,115 +51,155 @@ pub(crate) struct Compare {
 
 impl Compare {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let parse = |text: &str| file::parse_with(text, &files::named_by(&self.file));
         let policy =
-            files::read(&self.file, parse).map_err(|why| CommandFailure::new(Exit::Usage, why))?;
+            files::read(&self.file, |text| file::parse_with(text, &files::named_by(&self.file)))
+                .map_err(|why| CommandFailure::new(Exit::Usage, why))?;
 
         let authority = self.connection.open().await?;
-        let reads_tree = policy.actions().keys().any(|action| policy.reads_placement(action));
-        let workspaces = if reads_tree { authority.workspaces().await? } else { Vec::new() };
+        let workspaces =
+            if reads_tree(&policy) { authority.workspaces().await? } else { Vec::new() };
         let tree = Tree(workspaces.iter().filter_map(node).collect());
 
         let oldest = Timestamp::now().checked_sub(self.since).unwrap_or_default();
-        let mut request = ListApprovalsRequest {
-            start_time: Some(times::to_proto(oldest.max(Timestamp::UNIX_EPOCH))),
-            budget_uses: BudgetUses::Included.into(),
-            ..Default::default()
-        };
-        let mut table = Table::new(["ID", "REQUEST", "RECORDED", "NEW POLICY"]);
-        let mut counts = Counts::default();
-        let deleted_until = loop {
-            let page = authority.page(&request, PAGE_SIZE).await?;
-            for record in HistoryRecord::all(&page) {
-                let recorded = Recorded::of(record);
-                if recorded.is_erased() {
-                    counts.erased += 1;
-                    continue;
-                }
-                let new = recorded.under(&policy, &tree);
-                match recorded.treatment.compare(&new) {
-                    Comparison::Same => {
-                        counts.same += 1;
-                        continue;
-                    }
-                    Comparison::Different => counts.different += 1,
-                    Comparison::DependsOnBudget => counts.over_budget += 1,
-                }
-                table.row([
-                    short_id(record.id()).to_owned(),
-                    Sentence(recorded.title).to_string(),
-                    recorded.treatment.to_string(),
-                    new.to_string(),
-                ]);
-            }
-            if page.next_page_token.is_empty() {
-                // The last page has the oldest rows, and retention may have run since the first.
-                break page.deleted_until_time;
-            }
-            request.page_token = page.next_page_token;
-        };
+        let start_time = times::to_proto(oldest.max(Timestamp::UNIX_EPOCH));
+        let Differences { table, counts, deleted_until } =
+            compare_history(&authority, &policy, &tree, start_time).await?;
+        let current_policy = authority.policy().await?.text;
 
         let has_rows = counts.different + counts.over_budget > 0;
         let mut text = if has_rows { format!("{table}\n") } else { String::new() };
         text += &counts.to_string();
-        let current = authority.policy().await?.text;
-        text += &match (current.as_str(), parse(&current)) {
-            ("", _) => "The limits of budgets are not compared, because that needs the role \
-                        viewer or admin for all namespaces and workspaces.\n"
-                .to_owned(),
-            (_, Ok(current)) => budgets::changes(&current, &policy),
-            (_, Err(_)) => "The limits of budgets are not compared, because the server's policy \
-                            cannot be parsed here; put the files that it names beside the new one.\n"
-                .to_owned(),
-        };
-
-        let namespace = match authority.namespace.as_str() {
-            "" => "default",
-            namespace => namespace,
-        };
-        text += &format!(
-            "This covers the requests that you can see in the namespace {}, since {}.\n",
-            quoted(namespace),
-            times::date(request.start_time)
-        );
+        text += &budget_changes(&current_policy, &policy, &self.file);
+        text += &coverage(&authority, start_time);
         if let Some(warning) = deleted_until.map(retention_warning) {
             text += &format!("{warning}\n");
         }
-
-        text.push_str(
-            "Only refusals, budgets, quorums, required groups and self-approval are compared. \
-             Roles are not.\n",
-        );
-        text.push_str(
-            "Operations that needed no approval and no budget are not recorded, so they are missing here.\n",
-        );
-        if reads_tree {
-            text.push_str(
-                "Conditions read today's path and tags. If a workspace is deleted, or you cannot \
-                 see all its ancestors, such cases did not match and such refusals did.\n",
-            );
-        }
-        if policy.actions().values().flat_map(|rule| &rule.cases).any(|case| case.budget.is_some())
-        {
-            text.push_str(
-                "This cannot predict how long a budget lasts, because each operation is compared \
-                 with an unused one.\n",
-            );
-        }
-        let allows = |case: &Case| case.terms == CaseTerms::Allow;
-        let has_routes = !policy.backends().is_empty();
-        if has_routes && policy.actions().values().any(|rule| rule.cases.iter().any(allows)) {
-            text.push_str(
-                "Cases with allow may match other proxy requests, because the complete request \
-                 is not recorded.\n",
-            );
-        }
-
+        text += &caveats(&policy);
         Ok(paged(&text)?)
     }
 }
 
-const PAGE_SIZE: usize = 500;
+/// How the new policy would have treated the recorded requests.
+struct Differences {
+    /// A row for each request whose treatment changes or depends on a budget.
+    table: Table<4>,
+    counts: Counts,
+    /// Set if retention has deleted a part of the history.
+    deleted_until: Option<prost_types::Timestamp>,
+}
+
+async fn compare_history(
+    authority: &Authority,
+    policy: &Policy,
+    tree: &Tree,
+    start_time: prost_types::Timestamp,
+) -> Result<Differences, CommandFailure> {
+    let mut request = ListApprovalsRequest {
+        start_time: Some(start_time),
+        budget_uses: BudgetUses::Included.into(),
+        ..Default::default()
+    };
+    let mut table = Table::new(["ID", "REQUEST", "RECORDED", "NEW POLICY"]);
+    let mut counts = Counts::default();
+
+    loop {
+        let page = authority.page(&request, PAGE_SIZE).await?;
+        for record in HistoryRecord::all(&page) {
+            let recorded = Recorded::of(record);
+            if recorded.is_erased() {
+                counts.erased += 1;
+                continue;
+            }
+
+            let new = recorded.under(policy, tree);
+            match recorded.treatment.compare(&new) {
+                Comparison::Same => {
+                    counts.same += 1;
+                    continue;
+                }
+                Comparison::Different => counts.different += 1,
+                Comparison::DependsOnBudget => counts.over_budget += 1,
+            }
+            table.row([
+                short_id(record.id()).to_owned(),
+                Sentence(recorded.title).to_string(),
+                recorded.treatment.to_string(),
+                new.to_string(),
+            ]);
+        }
+
+        if page.next_page_token.is_empty() {
+            // The last page has the oldest rows, and retention may have run since the first.
+            return Ok(Differences { table, counts, deleted_until: page.deleted_until_time });
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
+/// `current` is the text of the server's policy, which is empty if the caller may not read it.
+fn budget_changes(current: &str, new: &Policy, new_file: &Path) -> String {
+    if current.is_empty() {
+        return "The limits of budgets are not compared, because that needs the role \
+                viewer or admin for all namespaces and workspaces.\n"
+            .to_owned();
+    }
+    match file::parse_with(current, &files::named_by(new_file)) {
+        Ok(current) => budgets::changes(&current, new),
+        Err(_) => "The limits of budgets are not compared, because the server's policy \
+                   cannot be parsed here; put the files that it names beside the new one.\n"
+            .to_owned(),
+    }
+}
+
+/// Says which requests were compared.
+fn coverage(authority: &Authority, start_time: prost_types::Timestamp) -> String {
+    let namespace = match authority.namespace.as_str() {
+        "" => "default",
+        namespace => namespace,
+    };
+    format!(
+        "This covers the requests that you can see in the namespace {}, since {}.\n",
+        quoted(namespace),
+        times::date(Some(start_time))
+    )
+}
+
+/// Lists what the comparison cannot show for this policy.
+fn caveats(policy: &Policy) -> String {
+    let mut text = String::from(
+        "Only refusals, budgets, quorums, required groups and self-approval are compared. \
+         Roles are not.\n\
+         Operations that needed no approval and no budget are not recorded, so they are missing \
+         here.\n",
+    );
+    if reads_tree(policy) {
+        text.push_str(
+            "Conditions read today's path and tags. If a workspace is deleted, or you cannot \
+             see all its ancestors, such cases did not match and such refusals did.\n",
+        );
+    }
+
+    let cases: Vec<_> = policy.actions().values().flat_map(|rule| &rule.cases).collect();
+    if cases.iter().any(|case| case.budget.is_some()) {
+        text.push_str(
+            "This cannot predict how long a budget lasts, because each operation is compared \
+             with an unused one.\n",
+        );
+    }
+    let has_routes = !policy.backends().is_empty();
+    if has_routes && cases.iter().any(|case| case.terms == CaseTerms::Allow) {
+        text.push_str(
+            "Cases with allow may match other proxy requests, because the complete request \
+             is not recorded.\n",
+        );
+    }
+    text
+}
+
+/// Whether any condition reads a workspace's path or tags.
+fn reads_tree(policy: &Policy) -> bool {
+    policy.actions().keys().any(|action| policy.reads_placement(action))
+}
 
 fn node(workspace: &proto::Workspace) -> Option<(WorkspaceId, Node)> {
     let tags = workspace.tags.iter().flat_map(|tags| &tags.names).flat_map(Tag::parse).collect();

@@ -10,7 +10,7 @@ use approval_api::{
 use approval_core::approval::{Terms, workspace::Placement};
 use approval_policy::{Policy, Requirement, groups_in};
 use approval_routes::{
-    GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, RefusalKind, Treatment,
+    GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, RefusalKind, Treatment, backend::Backend,
 };
 use aws_lc_rs::hmac;
 use serde_json::Value;
@@ -38,15 +38,7 @@ impl RequestInput {
         backend_option: &str,
     ) -> Result<Explanation> {
         let Self { method, path, body, .. } = self;
-        let mut headers: HashMap<String, String> = HashMap::new();
-        for (name, value) in &self.headers {
-            let name = name.to_ascii_lowercase();
-            let joined =
-                headers.remove(&name).map(|first| format!("{first}{HEADER_SEPARATOR}{value}"));
-            headers.insert(name, joined.unwrap_or_else(|| value.clone()));
-        }
-        // Clients send it with each body.
-        headers.entry("content-length".to_owned()).or_insert_with(|| body.len().to_string());
+        let headers = self.joined_headers();
         let headers: Vec<(&str, &str)> =
             headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         let host = headers.iter().find(|(name, _)| *name == "host").map_or("", |(_, value)| value);
@@ -63,15 +55,7 @@ impl RequestInput {
             let why = "the policy has no routes or tools, so proxy checks are disabled";
             return Ok(Explanation::unlisted(Outcome::Refuse, format!("refuse: {why}")));
         }
-        let names: Vec<&str> =
-            policy.backends().iter().map(|backend| backend.name.as_str()).collect();
-        let advice = format!("set {backend_option} to one of {}", names.join(", "));
-        let name = match (self.backend.as_deref(), names.as_slice()) {
-            (Some(name), _) | (None, &[name]) => name,
-            (None, _) => bail!("the policy has several backends: {advice}"),
-        };
-        let backend =
-            policy.backends().get(Some(name)).map_err(|why| anyhow!("{why}: {advice}"))?;
+        let backend = self.choose_backend(policy, backend_option)?;
 
         // Only the server can read the key, and each hidden value looks the same without it.
         // A policy without a configuration is explained as if there were one.
@@ -93,6 +77,31 @@ impl RequestInput {
             explanation.text += &format!("\nIt {verb} open a WebSocket.");
         }
         Ok(explanation)
+    }
+
+    /// The headers by lower-case name, with the values of a repeated header joined.
+    fn joined_headers(&self) -> HashMap<String, String> {
+        let mut headers: HashMap<String, String> = HashMap::new();
+        for (name, value) in &self.headers {
+            let name = name.to_ascii_lowercase();
+            let joined =
+                headers.remove(&name).map(|first| format!("{first}{HEADER_SEPARATOR}{value}"));
+            headers.insert(name, joined.unwrap_or_else(|| value.clone()));
+        }
+        // Clients send it with each body.
+        headers.entry("content-length".to_owned()).or_insert_with(|| self.body.len().to_string());
+        headers
+    }
+
+    fn choose_backend<'a>(&self, policy: &'a Policy, backend_option: &str) -> Result<&'a Backend> {
+        let names: Vec<&str> =
+            policy.backends().iter().map(|backend| backend.name.as_str()).collect();
+        let advice = format!("set {backend_option} to one of {}", names.join(", "));
+        let name = match (self.backend.as_deref(), names.as_slice()) {
+            (Some(name), _) | (None, &[name]) => name,
+            (None, _) => bail!("the policy has several backends: {advice}"),
+        };
+        policy.backends().get(Some(name)).map_err(|why| anyhow!("{why}: {advice}"))
     }
 }
 
