@@ -136,8 +136,9 @@ impl ConnectionArgs {
         if !self.namespace.is_empty() {
             arguments.push(format!("--namespace={}", self.namespace));
         }
+        let token_file = if self.cert.is_none() { self.token_file.as_ref() } else { None };
         for (name, file) in [
-            ("--token-file", self.token_file.as_ref().filter(|_| self.cert.is_none())),
+            ("--token-file", token_file),
             ("--ca", self.ca.as_ref()),
             ("--cert", self.cert.as_ref()),
             ("--key", self.key.as_ref()),
@@ -152,7 +153,6 @@ impl ConnectionArgs {
 
     /// Prepares the connection. Nothing is sent yet.
     pub async fn open(self) -> Result<Authority, CommandFailure> {
-        let usage = |why: String| CommandFailure::new(Exit::Usage, why);
         let server = url(&self.server);
         let mut gate = Gate::builder(&server).deadline(CALL_TIMEOUT);
         if self.allow_plaintext {
@@ -181,10 +181,13 @@ impl ConnectionArgs {
 
         let gate = gate.connect().await.map_err(|error| match error {
             // The gate's message names a method of its builder, not the option.
-            ConfigError::Plaintext { url } => usage(format!(
-                "{url}: is a remote address without TLS; use https, or set --allow-plaintext"
-            )),
-            error => usage(error.to_string()),
+            ConfigError::Plaintext { url } => CommandFailure::new(
+                Exit::Usage,
+                format!(
+                    "{url}: is a remote address without TLS; use https, or set --allow-plaintext"
+                ),
+            ),
+            error => CommandFailure::new(Exit::Usage, error),
         })?;
         Ok(Authority { gate, server, namespace: self.namespace })
     }
@@ -268,9 +271,12 @@ impl Authority {
     where
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
-        let call = |channel, request| call(ApprovalServiceClient::new(channel), request);
-        let response = self.gate.call_service(Duration::ZERO, |_| request.clone(), call).await;
-        response.map_err(|error| self.failure(error))
+        let response = self.gate.call_service(
+            Duration::ZERO,
+            |_| request.clone(),
+            |channel, request| call(ApprovalServiceClient::new(channel), request),
+        );
+        response.await.map_err(|error| self.failure(error))
     }
 
     /// Like [`Self::call`], for the experimental reports.
@@ -282,9 +288,12 @@ impl Authority {
     where
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
-        let call = |channel, request| call(ReportServiceClient::new(channel), request);
-        let response = self.gate.call_service(Duration::ZERO, |_| request.clone(), call).await;
-        response.map_err(|error| self.failure(error))
+        let response = self.gate.call_service(
+            Duration::ZERO,
+            |_| request.clone(),
+            |channel, request| call(ReportServiceClient::new(channel), request),
+        );
+        response.await.map_err(|error| self.failure(error))
     }
 
     pub(super) async fn status(&self) -> Result<GetStatusResponse, CommandFailure> {

@@ -197,11 +197,11 @@ impl ApprovalChange {
                 let call =
                     authority.call(request, async |mut api, it| api.withdraw_approval(it).await);
                 let advice = "only the requester can withdraw it; an approver can deny it instead";
-                let advise = |failure: CommandFailure| match failure.exit {
+                let response = call.await.map_err(|failure| match failure.exit {
                     Exit::Refused => failure.with_advice(advice),
                     _ => failure,
-                };
-                call.await.map_err(advise)?.approval
+                })?;
+                response.approval
             }
             Self::LiftDenial => {
                 let request = LiftDenialRequest { namespace, approval_id, reason };

@@ -176,11 +176,11 @@ impl Authority {
         wanted: Wanted<'_>,
     ) -> Result<Approval, CommandFailure> {
         let states = wanted.states;
-        let is_open = |state: &ApprovalState| {
-            [ApprovalState::Pending, ApprovalState::Approved].contains(state)
-        };
+        let are_all_open = states
+            .iter()
+            .all(|state| matches!(state, ApprovalState::Pending | ApprovalState::Approved));
         // Few are open at once.
-        let all = if states.iter().all(is_open) { usize::MAX } else { MAX_SEARCHED_APPROVALS };
+        let all = if are_all_open { usize::MAX } else { MAX_SEARCHED_APPROVALS };
 
         for (searched, limit) in [(states, all), (&[], MAX_SEARCHED_APPROVALS)] {
             let listed = self.in_states(searched, limit).await;

@@ -139,21 +139,28 @@ fn describe(backend: &BackendTraffic) -> String {
 /// Empty unless a client sends headers that keep its approvals from matching.
 fn differing_headers(groups: &[RequestGroup]) -> String {
     let groups = groups.iter().filter(|group| group.outcome == "headers_differ");
-    let with_heading = |heading: &str, are_volatile: bool| {
-        let lines = groups.clone().filter_map(|group| {
-            let mut names = group.header_names.clone();
-            names.retain(|name| is_volatile(name) == are_volatile);
-            let line = format!("  {}: {}; {}", request(group), names.join(", "), frequency(group));
-            (!names.is_empty()).then(|| comment(&line))
-        });
-        let mut lines = lines.peekable();
-        if lines.peek().is_some() { section(heading, lines) } else { String::new() }
-    };
     let volatile = "Held again because a timestamp or request id changed. If its value never \
         repeats, `ignore` the header: an approval then covers any value";
     let others = "Held again because these headers changed. They may choose the operation, so \
         don't ignore them";
-    with_heading(volatile, true) + &with_heading(others, false)
+
+    let mut text = String::new();
+    for (heading, are_volatile) in [(volatile, true), (others, false)] {
+        let mut lines = Vec::new();
+        for group in groups.clone() {
+            let mut names = group.header_names.clone();
+            names.retain(|name| is_volatile(name) == are_volatile);
+            if !names.is_empty() {
+                let line =
+                    format!("  {}: {}; {}", request(group), names.join(", "), frequency(group));
+                lines.push(comment(&line));
+            }
+        }
+        if !lines.is_empty() {
+            text += &section(heading, lines.into_iter());
+        }
+    }
+    text
 }
 
 /// Whether a header is named like a timestamp or a request id. Its values are never stored.

@@ -109,8 +109,10 @@ fn check_size(context: &Value) -> Result<(), CommandFailure> {
 }
 
 fn context(text: &str) -> Result<Value, String> {
-    let read = |file: &str| fs::read_to_string(file).map_err(|error| error.to_string());
-    let text = text.strip_prefix('@').map_or_else(|| Ok(text.to_owned()), read)?;
+    let text = match text.strip_prefix('@') {
+        Some(file) => fs::read_to_string(file).map_err(|error| error.to_string())?,
+        None => text.to_owned(),
+    };
     json::parse(text.as_bytes()).map_err(|error| match error.classify() {
         Category::Data => error.to_string(),
         _ => format!("is not valid JSON: {error}"),
@@ -271,16 +273,14 @@ pub(super) fn describe_outcome(
     replayed: bool,
     blocked_reason: &str,
 ) -> (Option<Exit>, String) {
-    let allowed = |approval: &Approval| format!("allowed: {}", operation_for_requester(approval));
     let already = "this attempt was allowed before, and may have been executed";
     match answer {
         Answer::Permitted(None) if replayed => (None, format!("allowed: {already}\n")),
         Answer::Permitted(None) => (None, "allowed: no approval is required\n".to_owned()),
-        Answer::Permitted(Some(approval)) if replayed => {
-            (None, format!("{}; {already}\n{}", allowed(&approval), notes(&approval)))
-        }
         Answer::Permitted(Some(approval)) => {
-            (None, format!("{}; execute it now, once\n{}", allowed(&approval), notes(&approval)))
+            let what = operation_for_requester(&approval);
+            let advice = if replayed { already } else { "execute it now, once" };
+            (None, format!("allowed: {what}; {advice}\n{}", notes(&approval)))
         }
         Answer::Pending(approval) => {
             let denial = after(".", &display::previous_denial(&approval));

@@ -26,7 +26,6 @@ pub fn validate(
     validated: &ValidOperation,
     response: RequireApprovalResponse,
 ) -> Result<Answer, Error> {
-    let invalid = |why: &str| Error::InvalidResponse(why.to_owned());
     let outcome = Outcome::try_from(response.outcome)
         .map_err(|_| Error::InvalidResponse(format!("unknown outcome {}", response.outcome)))?;
     let Some(approval) = response.approval.map(Box::new) else {
@@ -61,6 +60,10 @@ pub fn validate(
         Outcome::NotRequired => Err(invalid("it includes an approval, although none is required")),
         Outcome::Unspecified => Err(invalid("it has no outcome")),
     }
+}
+
+fn invalid(why: &str) -> Error {
+    Error::InvalidResponse(why.to_owned())
 }
 
 /// Whether an approval is for this operation.

@@ -201,10 +201,9 @@ impl Builder {
             ));
         }
 
-        let config_error = |why: &str| ConfigError::Invalid(format!("{url}: {why}"));
-        let invalid = |_| config_error(EXPECTED_URL);
-        let uri: Uri = url.parse().map_err(invalid)?;
-        let endpoint = Endpoint::from(address(&uri).map_err(invalid)?)
+        let uri: Uri = url.parse().map_err(|_| invalid_url(url, EXPECTED_URL))?;
+        let address = address(&uri).map_err(|_| invalid_url(url, EXPECTED_URL))?;
+        let endpoint = Endpoint::from(address)
             .origin(uri.clone())
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
@@ -218,19 +217,23 @@ impl Builder {
                 let name = ServerName::try_from(name.to_owned());
                 Ok((
                     endpoint,
-                    Some(name.map_err(|_| config_error("the server's name is invalid"))?),
+                    Some(name.map_err(|_| invalid_url(url, "the server's name is invalid"))?),
                 ))
             }
             (Some("http"), Some(host)) if !self.allow_plaintext && !is_loopback(host) => {
                 Err(ConfigError::Plaintext { url: url.to_owned() })
             }
             (Some("http"), Some(_)) if self.tls.is_set() => {
-                Err(config_error("is not an https URL"))
+                Err(invalid_url(url, "is not an https URL"))
             }
             (Some("http"), Some(_)) => Ok((endpoint.connect_timeout(CONNECT_TIMEOUT), None)),
-            _ => Err(config_error(EXPECTED_URL)),
+            _ => Err(invalid_url(url, EXPECTED_URL)),
         }
     }
+}
+
+fn invalid_url(url: &str, why: &str) -> ConfigError {
+    ConfigError::Invalid(format!("{url}: {why}"))
 }
 
 /// The TCP address of a URL. Its scheme is always `http`, or tonic would add its own TLS.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tonic::Status;
 use tonic_types::StatusExt;
 
-use crate::proto::{self, Approval, Decision};
+use crate::proto::{Approval, Decision};
 
 /// Why an operation must not be executed. Tell the requester about `Pending` and `Denied`, and
 /// treat `Call` like your other errors.
@@ -46,8 +46,11 @@ pub struct Denied {
 impl Denied {
     /// The reason that the approver gave.
     pub fn reason(&self) -> &str {
-        let is_denial = |verdict: &&proto::Verdict| verdict.decision() == Decision::Deny;
-        self.approval.verdicts.iter().find(is_denial).map_or("", |verdict| &verdict.reason)
+        self.approval
+            .verdicts
+            .iter()
+            .find(|verdict| verdict.decision() == Decision::Deny)
+            .map_or("", |verdict| &verdict.reason)
     }
 }
 

@@ -140,8 +140,7 @@ where
         let gate = self.layer.gate.clone();
         let (caller, waiting) = oneshot::channel::<()>();
         let allow_and_execute = async move {
-            let is_abandoned = || caller.is_closed();
-            let permit = match gate.require(operation).send(is_abandoned).await {
+            let permit = match gate.require(operation).send(|| caller.is_closed()).await {
                 Ok(permit) => permit,
                 Err(held) => return Ok(response(&held)),
             };

@@ -52,10 +52,10 @@ impl Gate {
             wait: wait.try_into().ok(),
             ..operation.message.clone()
         };
-        let send = |channel, request| async move {
+        self.call_service(wait, message, |channel, request| async move {
             ApprovalServiceClient::<Channel>::new(channel).require_approval(request).await
-        };
-        self.call_service(wait, message, send).await
+        })
+        .await
     }
 
     /// Like [`Gate::call`] for a call that can wait, such as `CheckToolCall`.

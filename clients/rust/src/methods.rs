@@ -138,8 +138,7 @@ impl Gate {
                 Ok((page.next_page_token, page.stops))
             }
         });
-        let items = |page: Vec<proto::Stop>| stream::iter(page.into_iter().map(Ok::<_, Error>));
-        pages.map_ok(items).try_flatten()
+        pages.map_ok(|page| stream::iter(page.into_iter().map(Ok::<_, Error>))).try_flatten()
     }
 
     /// Returns the gated actions, with the details needed to request and display them.

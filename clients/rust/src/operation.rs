@@ -125,17 +125,16 @@ impl Operation {
         let on_behalf_of = self.user.0.as_ref().map(OnBehalfOf::parse).transpose();
         let reason = Text::parse(&self.reason);
 
-        let wrong = |field: &str, why: Option<String>| why.map(|why| format!("{field} {why}"));
         let errors: Vec<String> = [
-            wrong("namespace", namespace.as_ref().err().map(ToString::to_string)),
-            wrong("workspace_id", workspace.as_ref().err().map(ToString::to_string)),
-            wrong("action", action.as_ref().err().map(ToString::to_string)),
-            wrong("context", self.context.as_ref().err().map(ToString::to_string)),
-            wrong("on_behalf_of", on_behalf_of.as_ref().err().map(ToString::to_string)),
-            wrong("reason", reason.as_ref().err().map(ToString::to_string)),
+            ("namespace", namespace.as_ref().err().map(ToString::to_string)),
+            ("workspace_id", workspace.as_ref().err().map(ToString::to_string)),
+            ("action", action.as_ref().err().map(ToString::to_string)),
+            ("context", self.context.as_ref().err().map(ToString::to_string)),
+            ("on_behalf_of", on_behalf_of.as_ref().err().map(ToString::to_string)),
+            ("reason", reason.as_ref().err().map(ToString::to_string)),
         ]
         .into_iter()
-        .flatten()
+        .filter_map(|(field, why)| why.map(|why| format!("{field} {why}")))
         .collect();
         let (Ok(namespace), Ok(workspace), Ok(action), Ok(context), Ok(on_behalf_of), Ok(_)) =
             (namespace, workspace, action, &self.context, on_behalf_of, reason)

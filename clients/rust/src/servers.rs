@@ -221,8 +221,10 @@ impl Servers {
             let is_foreign = reason(&status).is_empty();
             if is_refusal(&status) {
                 // Only the authority can say what became of an earlier attempt.
-                let unknown_outcome = unknown_outcome.filter(|_| is_foreign);
-                return Err(unknown_outcome.map_or(Error::Refused(status), Error::Unavailable));
+                if is_foreign && let Some(unknown_outcome) = unknown_outcome {
+                    return Err(Error::Unavailable(unknown_outcome));
+                }
+                return Err(Error::Refused(status));
             }
 
             tried += 1;
@@ -233,7 +235,7 @@ impl Servers {
                 _ => Duration::ZERO,
             };
             // The deadline has cut this attempt short, so the previous one says more.
-            let earlier = foreign_error.filter(|_| is_foreign && Instant::now() >= end);
+            let earlier = if is_foreign && Instant::now() >= end { foreign_error } else { None };
             if !is_temporary(&status) || Instant::now() + delay >= end {
                 return Err(Error::Unavailable(unknown_outcome.or(earlier).unwrap_or(status)));
             }
@@ -301,11 +303,14 @@ impl Servers {
     where
         Fut: Future<Output = Result<Resp, Status>>,
     {
-        let send = |credential| send(credential).map_err(explain_error_page);
-        match send(credential.clone()).await {
+        match send(credential.clone()).map_err(explain_error_page).await {
             Err(status) if status.code() == Code::Unauthenticated => {
                 let newer = self.credential().await?;
-                if newer == credential { Err(status) } else { send(newer).await }
+                if newer == credential {
+                    Err(status)
+                } else {
+                    send(newer).map_err(explain_error_page).await
+                }
             }
             answer => answer,
         }

@@ -192,10 +192,10 @@ impl Subscription {
             if closed.is_cancelled() {
                 self.stream = StreamState::Ended;
             }
-            let Some(received) = received.filter(|_| !matches!(self.stream, StreamState::Ended))
-            else {
+            if matches!(self.stream, StreamState::Ended) {
                 return Err(SubscriptionError::Closed);
-            };
+            }
+            let received = received.ok_or(SubscriptionError::Closed)?;
 
             let failure = match received {
                 Ok(WatchApprovalsResponse { message: Some(message), cursor }) => {
@@ -228,7 +228,11 @@ impl Subscription {
 
     /// Records a failure, and returns an error if it ends the subscription.
     fn terminal_error(&mut self, status: &Status) -> Option<SubscriptionError> {
-        let since = self.unauthenticated_since.take().filter(|_| !self.has_received);
+        if self.has_received {
+            self.unauthenticated_since = None;
+        }
+        let since = self.unauthenticated_since.take();
+
         let refused = || SubscriptionError::Refused(status.clone());
         match (status.code(), reason(status).as_str()) {
             (Code::InvalidArgument, "CURSOR_INVALID") => Some(SubscriptionError::CursorInvalid),

@@ -145,13 +145,17 @@ impl fmt::Debug for Token {
 /// Whether a path names no file, and contains one of the authority's tokens or a JWT. An error must
 /// not quote such a path.
 pub fn is_misplaced_token(path: &Path) -> bool {
-    let is_separator = |c: char| !c.is_ascii_alphanumeric() && !"_-.".contains(c);
-    let is_token = |word: &str| {
-        let is_generated = word.starts_with("aa_") && word.len() >= GENERATED_TOKEN_BYTES;
-        let is_jwt = word.starts_with("eyJ") && word.matches('.').count() >= 2;
-        is_generated || is_jwt
-    };
-    path.to_string_lossy().split(is_separator).any(is_token) && !path.exists()
+    path.to_string_lossy().split(is_separator).any(looks_like_token) && !path.exists()
+}
+
+fn is_separator(c: char) -> bool {
+    !c.is_ascii_alphanumeric() && !"_-.".contains(c)
+}
+
+fn looks_like_token(word: &str) -> bool {
+    let is_generated = word.starts_with("aa_") && word.len() >= GENERATED_TOKEN_BYTES;
+    let is_jwt = word.starts_with("eyJ") && word.matches('.').count() >= 2;
+    is_generated || is_jwt
 }
 
 async fn read(path: &PathBuf) -> Result<Credential, String> {

@@ -92,8 +92,7 @@ impl Gate {
                 Ok((page.next_page_token, page.workspaces))
             }
         });
-        let items = |page: Vec<Workspace>| stream::iter(page.into_iter().map(Ok::<_, Error>));
-        pages.map_ok(items).try_flatten()
+        pages.map_ok(|page| stream::iter(page.into_iter().map(Ok::<_, Error>))).try_flatten()
     }
 
     /// Deletes a workspace, and cancels its open approvals. It then refuses new requests, so call

@@ -3,8 +3,8 @@
 /// Quotes a word for `sh`. Gemini CLI 0.72.0 and Qwen Code 0.24.4 expand `$HOME` in their settings
 /// even between single quotes, so the quotes are closed and reopened after each `$`.
 pub fn quote(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@=".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
+    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:@=".contains(c));
+    if !word.is_empty() && is_plain {
         return word.to_owned();
     }
     format!("'{}'", word.replace('\'', r"'\''").replace('$', "$''"))

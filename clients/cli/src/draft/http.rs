@@ -116,8 +116,9 @@ fn hold_writes(draft: &mut Writer<'_>) {
 fn routes<'a>(operations: &'a [Operation<'a>], method: &str) -> Vec<Route<'a>> {
     let mut routes = BTreeMap::<Vec<Shape>, Route<'a>>::new();
     for operation in operations.iter().filter(|operation| operation.method == method) {
-        let new = || Route { path: operation.path.clone(), operations: Vec::new() };
-        let route = routes.entry(operation.path.merge_key()).or_insert_with(new);
+        let route = routes
+            .entry(operation.path.merge_key())
+            .or_insert_with(|| Route { path: operation.path.clone(), operations: Vec::new() });
         route.path.merge(&operation.path);
         route.operations.push(operation);
     }
@@ -172,13 +173,10 @@ fn held_reads<'r, 'a>(writing: &'r [Route<'a>]) -> Result<Vec<(&'r Route<'a>, Te
 
 /// The described reads that the wildcard would not allow, because their path resembles a held one.
 fn closed_reads(held: &[(&Route<'_>, Template)], reading: &[Route<'_>]) -> Vec<Template> {
-    let table = |request: &str, keys: &str| {
-        format!("[[backends.api.routes]]\nrequest = {}\n{keys}\n", toml::Value::from(request))
-    };
     let gate = "action = \"held\"\nworkspace_id = \"w\"";
     let mut text = "[actions.held]\n".to_owned();
-    text.extend(held.iter().map(|(_, one)| table(&one.to_string(), gate)));
-    let Ok(policy) = file::parse(&(text + &table("GET /{rest...}", "allow = true"))) else {
+    text.extend(held.iter().map(|(_, one)| route_table(&one.to_string(), gate)));
+    let Ok(policy) = file::parse(&(text + &route_table("GET /{rest...}", "allow = true"))) else {
         return Vec::new();
     };
     let Some(backend) = policy.backends().iter().next() else { return Vec::new() };
@@ -200,9 +198,13 @@ fn closed_reads(held: &[(&Route<'_>, Template)], reading: &[Route<'_>]) -> Vec<T
     closed
 }
 
+fn route_table(request: &str, keys: &str) -> String {
+    format!("[[backends.api.routes]]\nrequest = {}\n{keys}\n", toml::Value::from(request))
+}
+
 fn offer_queries(draft: &mut Writer<'_>, posts: &[Route<'_>]) {
-    let is_query = |route: &&Route<'_>| route.operations.iter().all(|one| one.wording.is_query());
-    let (queries, writes): (Vec<_>, Vec<_>) = posts.iter().partition(is_query);
+    let (queries, writes): (Vec<_>, Vec<_>) =
+        posts.iter().partition(|route| route.operations.iter().all(|one| one.wording.is_query()));
     let writes: Vec<Vec<Shape>> = writes.iter().map(|route| route.path.shapes()).collect();
 
     let mut offered: Vec<Template> = Vec::new();

@@ -156,15 +156,16 @@ fn without_query(url: &str) -> &str {
 }
 
 fn check_version(document: &Value) -> Result<(), String> {
-    // In YAML, `swagger: 2.0` is a number.
-    let has_major = |key: &str, major: char| {
-        document[key].to_string().trim_matches('"').split('.').next() == Some(&major.to_string())
-    };
-    if has_major("openapi", '3') || has_major("swagger", '2') {
+    if has_major_version(document, "openapi", '3') || has_major_version(document, "swagger", '2') {
         return Ok(());
     }
     Err("the document is neither OpenAPI 3 nor Swagger 2: it lacks `openapi: 3.x` or `swagger: 2.0`"
         .to_owned())
+}
+
+fn has_major_version(document: &Value, key: &str, major: char) -> bool {
+    // In YAML, `swagger: 2.0` is a number.
+    document[key].to_string().trim_matches('"').split('.').next() == Some(&major.to_string())
 }
 
 /// The base path from the operation, its path item or the document, whichever has one first.

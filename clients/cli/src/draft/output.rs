@@ -161,10 +161,13 @@ fn comment_line(text: &str) -> String {
 /// The first line of a text, shortened, and without hidden characters.
 pub(super) fn plain(text: &str) -> String {
     let line = text.trim_start().lines().next().unwrap_or_default();
-    let is_dropped = |c: char| c.is_control() || is_invisible(c);
-    let words = line.split_whitespace().map(|word| word.replace(is_dropped, ""));
+    let words = line.split_whitespace().map(|word| word.replace(is_unprintable, ""));
     let words: Vec<String> = words.filter(|word| !word.is_empty()).collect();
     shorten(&words.join(" "), MAX_COMMENT_CHARS)
+}
+
+fn is_unprintable(c: char) -> bool {
+    c.is_control() || is_invisible(c)
 }
 
 /// One line that is safe in a comment and in a terminal.
@@ -182,10 +185,10 @@ pub(super) fn shorten(text: &str, max_chars: usize) -> String {
 
 /// A TOML string. The `toml` crate would leave C1 controls and bidirectional overrides unescaped.
 pub(super) fn quote(text: &str) -> String {
-    let escape = |c: char| match c {
+    let escaped = text.chars().map(|c| match c {
         '"' | '\\' => format!("\\{c}"),
-        c if c.is_control() || is_invisible(c) => format!("\\U{:08X}", u32::from(c)),
+        c if is_unprintable(c) => format!("\\U{:08X}", u32::from(c)),
         c => c.to_string(),
-    };
-    format!("\"{}\"", text.chars().map(escape).collect::<String>())
+    });
+    format!("\"{}\"", escaped.collect::<String>())
 }

@@ -84,17 +84,24 @@ pub(super) fn last_literal(path: &str) -> String {
 
 /// Whether a route for one path may also match the requests of the other.
 pub(super) fn may_overlap(one: &[Shape], other: &[Shape]) -> bool {
-    let has_rest = |path: &[Shape]| matches!(path.last(), Some(Shape::Rest(..)));
-    let conflicts = |pair: (&Shape, &Shape)| match pair {
+    (one.len() == other.len() || has_rest(one) || has_rest(other))
+        && !one.iter().zip(other).any(|(one, other)| conflicts(one, other))
+}
+
+fn has_rest(path: &[Shape]) -> bool {
+    matches!(path.last(), Some(Shape::Rest(..)))
+}
+
+/// Whether two segments at the same position keep their paths from overlapping.
+fn conflicts(one: &Shape, other: &Shape) -> bool {
+    match (one, other) {
         (Shape::Literal(one), Shape::Literal(other)) => one != other,
         (Shape::Field(_, suffix), Shape::Literal(other) | Shape::Field(_, other))
         | (Shape::Rest(_, suffix), Shape::Rest(_, other)) => !other.ends_with(suffix.as_str()),
         // Backends prefer a fixed segment to a field.
         (Shape::Literal(_), Shape::Field(..) | Shape::Rest(..)) => true,
         (Shape::Field(..), Shape::Rest(..)) | (Shape::Rest(..), _) => false,
-    };
-    (one.len() == other.len() || has_rest(one) || has_rest(other))
-        && !one.iter().zip(other).any(conflicts)
+    }
 }
 
 impl Segment {

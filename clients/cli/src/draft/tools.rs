@@ -52,9 +52,8 @@ pub(crate) fn from_tools(tools: &[Value], options: &Options) -> Result<Draft, Dr
 
     draft.redact(&secrets);
 
-    let only_reads = |tool: &&Value| tool["annotations"]["readOnlyHint"] == true;
     let (allowed, held): (Vec<_>, Vec<_>) =
-        by_name.into_values().partition(|(_, same)| same.iter().all(only_reads));
+        by_name.into_values().partition(|(_, same)| same.iter().all(|tool| is_read_only(tool)));
     for (name, _) in held {
         draft.table("", "tools", "tool", name);
         draft.gate("call");
@@ -71,4 +70,8 @@ pub(crate) fn from_tools(tools: &[Value], options: &Options) -> Result<Draft, Dr
     }
 
     Ok(draft.finish())
+}
+
+fn is_read_only(tool: &Value) -> bool {
+    tool["annotations"]["readOnlyHint"] == true
 }

@@ -36,9 +36,11 @@ impl<'a> Export<'a> {
 
     pub(super) async fn write_csv(mut self) -> Result<(), CommandFailure> {
         write(&export::header()?)?;
-        let write_page = |page: &_| write(&export::rows(&HistoryRecord::all(page))?);
-        self.write_pages(write_page, |token| format!("for the rest, add --page-token {token}"))
-            .await?;
+        self.write_pages(
+            |page| write(&export::rows(&HistoryRecord::all(page))?),
+            |token| format!("for the rest, add --page-token {token}"),
+        )
+        .await?;
         if self.written == 0 {
             print_stderr(&format!("no matching approvals {}", self.authority.in_namespace()));
         }

@@ -270,17 +270,11 @@ impl List {
         let listing = Listing::new(&authority, &listed.approvals).await;
 
         let records = HistoryRecord::all(&listed);
-        let text = |record: &HistoryRecord<'_>| match record {
-            HistoryRecord::Approval(approval) => {
-                entry(record.id(), past_or_pending(approval, &listing))
-            }
-            HistoryRecord::BudgetUse(used) => entry(record.id(), budget_use(used)),
-        };
         paged(&match records.as_slice() {
             [] if listed.next_page_token.is_empty() => {
                 format!("no matching approvals {}\n", authority.in_namespace())
             }
-            records => records.iter().map(text).collect(),
+            records => records.iter().map(|record| history_entry(record, &listing)).collect(),
         })?;
 
         if records.len() < limit && !listed.next_page_token.is_empty() {
@@ -306,21 +300,26 @@ fn can_approve(approval: &Approval) -> bool {
 
 /// The pending requests, grouped. In a pipe, each request keeps its own complete line.
 fn grouped(approvals: &[Approval], is_abridged: bool, listing: &Listing) -> String {
-    let all = display::groups::group(approvals.iter().collect(), |approval| *approval);
-    let text = |group: Vec<&Approval>| {
+    let mut text = String::new();
+    for group in display::groups::group(approvals.iter().collect(), |approval| *approval) {
         if group.len() > 1 && io::stdout().is_terminal() {
-            return groups::text(&group, is_abridged, listing);
+            text += &groups::text(&group, is_abridged, listing);
+            continue;
         }
-        let line = |(approval, mark): (&Approval, &str)| {
-            entry(
-                &approval.id,
-                [pending(approval, listing), vec![mark.to_owned(), row_note(approval).to_owned()]]
-                    .concat(),
-            )
-        };
-        groups::marked(&group, listing).into_iter().map(line).collect()
-    };
-    all.into_iter().map(text).collect()
+        for (approval, mark) in groups::marked(&group, listing) {
+            let mut parts = pending(approval, listing);
+            parts.extend([mark.to_owned(), row_note(approval).to_owned()]);
+            text += &entry(&approval.id, parts);
+        }
+    }
+    text
+}
+
+fn history_entry(record: &HistoryRecord<'_>, listing: &Listing) -> String {
+    match record {
+        HistoryRecord::Approval(approval) => entry(record.id(), past_or_pending(approval, listing)),
+        HistoryRecord::BudgetUse(used) => entry(record.id(), budget_use(used)),
+    }
 }
 
 fn requester(approval: &Approval) -> String {

@@ -232,8 +232,8 @@ fn safe_url(url: &str) -> Result<String, &'static str> {
 /// Each server has its own file, so that a hook never sends one server's token to another.
 fn token_file_name(url: &str) -> String {
     let server = url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/');
-    let is_unusual = |c: char| !c.is_ascii_alphanumeric() && !".-".contains(c);
-    format!("agent-{}.token", server.replace(is_unusual, "_"))
+    let name = server.replace(|c: char| !c.is_ascii_alphanumeric() && !".-".contains(c), "_");
+    format!("agent-{name}.token")
 }
 
 fn is_yes(answer: &str) -> bool {

@@ -3,7 +3,8 @@
 use std::{
     cell::Cell,
     env,
-    fs::{self, OpenOptions},
+    fmt::Display,
+    fs::{self, File, OpenOptions},
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
@@ -192,12 +193,9 @@ fn warn(text: &str) {
 /// Replaces our hooks in the agent's settings. Returns the file, and whether it had any.
 fn edit(agent: Agent, entries: &[Entry]) -> Result<(PathBuf, bool), CommandFailure> {
     let file = agent.settings_file()?;
-    let unchanged = |why: String| {
-        CommandFailure::new(Exit::Failure, format!("{} was not changed: {why}", file.display()))
-    };
     let old = match fs::read_to_string(&file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        read => read.map_err(|error| unchanged(error.to_string()))?,
+        read => read.map_err(|error| not_changed(&file, error))?,
     };
 
     let binary = binary()?;
@@ -207,11 +205,16 @@ fn edit(agent: Agent, entries: &[Entry]) -> Result<(PathBuf, bool), CommandFailu
         had_hook.set(had_hook.get() || is_ours);
         is_ours
     };
-    let new = agent.format().replace(&old, entries, &is_ours).map_err(unchanged)?;
+    let new =
+        agent.format().replace(&old, entries, &is_ours).map_err(|why| not_changed(&file, why))?;
     if new != old && (had_hook.get() || !entries.is_empty()) {
-        write(&file, &new).map_err(|error| unchanged(error.to_string()))?;
+        write(&file, &new).map_err(|error| not_changed(&file, error))?;
     }
     Ok((file, had_hook.get()))
+}
+
+fn not_changed(file: &Path, why: impl Display) -> CommandFailure {
+    CommandFailure::new(Exit::Failure, format!("{} was not changed: {why}", file.display()))
 }
 
 /// Replaces a file atomically, preserving its mode and any symbolic link to it.
@@ -220,15 +223,18 @@ fn write(file: &Path, text: &str) -> io::Result<()> {
     file.parent().map_or(Ok(()), fs::create_dir_all)?;
     let temporary = file.with_extension(Uuid::new_v4().to_string());
     let mut new = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let mut replace = || {
-        if let Ok(old) = fs::metadata(&file) {
-            new.set_permissions(old.permissions())?;
-        }
-        new.write_all(text.as_bytes())?;
-        new.sync_all()?;
-        fs::rename(&temporary, &file)
-    };
-    replace().inspect_err(|_| drop(fs::remove_file(&temporary)))
+    fill_replacement(&mut new, &file, text)
+        .and_then(|()| fs::rename(&temporary, &file))
+        .inspect_err(|_| drop(fs::remove_file(&temporary)))
+}
+
+/// Gives `new` the permissions of the file that it will replace, and writes `text` to disk.
+fn fill_replacement(new: &mut File, replaced: &Path, text: &str) -> io::Result<()> {
+    if let Ok(old) = fs::metadata(replaced) {
+        new.set_permissions(old.permissions())?;
+    }
+    new.write_all(text.as_bytes())?;
+    new.sync_all()
 }
 
 /// Whether a command runs `hook` of this binary, or of another copy of it.

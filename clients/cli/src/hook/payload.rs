@@ -139,10 +139,13 @@ impl ToolCall {
 
     /// Whether the tool returns before the command has finished.
     pub(super) fn runs_in_background(&self) -> bool {
-        let is_set = |field| self.input.get(field).is_some_and(|value| *value != false);
         MONITOR_TOOLS.contains(&self.tool.as_str())
-            || is_set("run_in_background")
-            || is_set("is_background")
+            || self.is_set("run_in_background")
+            || self.is_set("is_background")
+    }
+
+    fn is_set(&self, field: &str) -> bool {
+        self.input.get(field).is_some_and(|value| *value != false)
     }
 
     /// Identifies the call in the events before and after it. The id alone does not, because models

@@ -62,11 +62,10 @@ fn stated_result(
     event: &ToolEvent,
     call: &ToolCall,
 ) -> Option<proto::OperationResult> {
-    let has_field = |name: &str| !event.tool_response[name].is_null();
     let has_failed = match event.name.as_str() {
         "PostToolUseFailure" => true,
         "PostToolUse" => event.tool_response["isError"] == true,
-        "AfterTool" => has_field("error"),
+        "AfterTool" => !event.tool_response["error"].is_null(),
         _ => return None,
     };
 
@@ -83,7 +82,7 @@ fn stated_result(
         || match agent {
             // Claude Code also moves a command to the background when it takes too long.
             Agent::Claude | Agent::Qwen => {
-                !call.runs_in_background() && !has_field("backgroundTaskId")
+                !call.runs_in_background() && event.tool_response["backgroundTaskId"].is_null()
             }
             // These send the same event for any exit code.
             Agent::Codex | Agent::Gemini | Agent::Copilot => false,

@@ -53,10 +53,7 @@ pub(super) fn has_placeholder(text: &str) -> bool {
 }
 
 fn load_key(state_dir: Option<&Path>) -> Result<hmac::Key, CommandFailure> {
-    let failure = |why: String| {
-        CommandFailure::new(Exit::Failure, format!("cannot mask the command's secrets: {why}"))
-    };
-    let directory = state_dir.ok_or_else(|| failure("HOME is not set".to_owned()))?;
+    let directory = state_dir.ok_or_else(|| cannot_mask("HOME is not set".to_owned()))?;
     let file = directory.join(KEY_FILE);
     let read = match fs::read(&file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -66,9 +63,15 @@ fn load_key(state_dir: Option<&Path>) -> Result<hmac::Key, CommandFailure> {
     };
     match read {
         Ok(key) if key.len() == KEY_BYTES => Ok(hmac::Key::new(hmac::HMAC_SHA256, &key)),
-        Ok(_) => Err(failure(format!("{} is damaged; delete it to get a new key", file.display()))),
-        Err(error) => Err(failure(format!("{}: {error}", file.display()))),
+        Ok(_) => {
+            Err(cannot_mask(format!("{} is damaged; delete it to get a new key", file.display())))
+        }
+        Err(error) => Err(cannot_mask(format!("{}: {error}", file.display()))),
     }
+}
+
+fn cannot_mask(why: String) -> CommandFailure {
+    CommandFailure::new(Exit::Failure, format!("cannot mask the command's secrets: {why}"))
 }
 
 /// Hooks run concurrently. A link appears complete and replaces nothing, so all get the same key.

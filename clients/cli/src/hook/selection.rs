@@ -85,8 +85,8 @@ impl Selection {
     ) -> Result<Vec<Match<'r>>, ParseError> {
         let home = env::home_dir();
         // The home directory can have a second path, through a symbolic link.
-        let is_home = |root: &Path| home.as_ref().is_some_and(|home| is_same_file(home, root));
-        let root = git_root(Path::new(directory)).filter(|root| !is_home(root));
+        let root = git_root(Path::new(directory))
+            .filter(|root| !home.as_ref().is_some_and(|home| is_same_file(home, root)));
         let location = Location {
             directory,
             git_root: root.and_then(Path::to_str),
@@ -131,8 +131,11 @@ impl Selection {
 }
 
 fn is_same_file(one: &Path, other: &Path) -> bool {
-    let identity = |path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    identity(one) == identity(other)
+    device_and_inode(one) == device_and_inode(other)
+}
+
+fn device_and_inode(path: &Path) -> Option<(u64, u64)> {
+    fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
 
 #[derive(Args)]

@@ -149,12 +149,6 @@ fn replace_in_json(
     let hooks = settings.object_value_or_create("hooks").ok_or("`hooks` is not an object")?;
     check_unique_keys(&hooks)?;
 
-    let is_our_handler = |handler: &CstNode| {
-        let command = COMMAND_KEYS.into_iter().find_map(|key| {
-            handler.as_object()?.get(key)?.value()?.as_string_lit()?.decoded_value().ok()
-        });
-        command.is_some_and(|command| is_ours(&command))
-    };
     let mut missing: Vec<&Entry> = entries.iter().collect();
     for property in hooks.properties() {
         let (Some(event), Some(list)) = (property.decoded_name(), property.array_value()) else {
@@ -167,7 +161,9 @@ fn replace_in_json(
             };
             let handlers =
                 object.array_value("hooks").map_or_else(|| vec![element], |list| list.elements());
-            let (ours, others): (Vec<_>, Vec<_>) = handlers.into_iter().partition(is_our_handler);
+            let (ours, others): (Vec<_>, Vec<_>) = handlers
+                .into_iter()
+                .partition(|handler| command_of(handler).is_some_and(|command| is_ours(&command)));
             if ours.is_empty() || !others.is_empty() {
                 ours.into_iter().for_each(CstNode::remove);
             } else if let Some(index) = missing.iter().position(|entry| entry.event == event) {
@@ -187,15 +183,22 @@ fn replace_in_json(
         let list = hooks.array_value_or_create(event);
         list.ok_or_else(|| format!("`hooks.{event}` is not a list"))?.append(to_cst(value));
     }
-    if let Some(property) = settings.get("hooks").filter(|_| hooks.properties().is_empty()) {
+    if hooks.properties().is_empty()
+        && let Some(property) = settings.get("hooks")
+    {
         property.remove();
     }
     Ok(root.to_string())
 }
 
+fn command_of(handler: &CstNode) -> Option<String> {
+    COMMAND_KEYS.into_iter().find_map(|key| {
+        handler.as_object()?.get(key)?.value()?.as_string_lit()?.decoded_value().ok()
+    })
+}
+
 /// Checks the switches of Claude Code and Qwen Code, and that of Gemini CLI.
 fn check_hooks_are_enabled(settings: &CstObject) -> Result<(), String> {
-    let flag = |object: &CstObject, key| Some(object.get(key)?.value()?.as_boolean_lit()?.value());
     if flag(settings, "disableAllHooks") == Some(true) {
         return Err("`disableAllHooks` is true, so the hook would not run".to_owned());
     }
@@ -203,6 +206,10 @@ fn check_hooks_are_enabled(settings: &CstObject) -> Result<(), String> {
         Some(false) => Err("`hooksConfig.enabled` is false, so the hook would not run".to_owned()),
         _ => Ok(()),
     }
+}
+
+fn flag(object: &CstObject, key: &str) -> Option<bool> {
+    Some(object.get(key)?.value()?.as_boolean_lit()?.value())
 }
 
 /// With duplicate keys, we would edit the first but the agent would read the second.

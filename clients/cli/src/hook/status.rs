@@ -94,8 +94,8 @@ async fn inspect(
     let is_ours = |command: &str| runs_hook(command, &this_binary);
     let mut gates = agent.format().handlers(&text).map_err(problem)?;
     gates.retain(|handler| {
-        let is_other = |name| handler.command().contains(&format!(" hook {name} "));
-        is_ours(handler.command()) && !is_other("report") && !is_other("wake")
+        let command = handler.command();
+        is_ours(command) && !command.contains(" hook report ") && !command.contains(" hook wake ")
     });
     let handler = match &gates[..] {
         [] => return Ok(false),

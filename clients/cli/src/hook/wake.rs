@@ -135,7 +135,7 @@ fn announcement(agent: Agent, approval: &Approval) -> Option<String> {
         ApprovalState::Denied => {
             let denial = approval.verdicts.iter().find(|v| v.decision() == Decision::Deny);
             // Codex presents the message as the user's own words.
-            let denial = denial.filter(|_| agent == Agent::Claude);
+            let denial = if agent == Agent::Claude { denial } else { None };
             Some(message::denied(approval, denial.map_or("", |verdict| &verdict.reason)))
         }
         ApprovalState::Expired => Some(message::closed(approval, "has expired")),

@@ -125,22 +125,23 @@ async fn redeem(page: &InboxOrigin, code: &str, verifier: &str) -> Result<String
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
         .body(form.finish());
 
-    let unreachable = |error: reqwest::Error| {
-        let why = root_cause(&error).unwrap_or_else(|| error.to_string());
-        let why = format!("{page} cannot be reached: {}", Sentence(&why));
-        CommandFailure::new(Exit::TryAgain, why)
-    };
-    let response = request.send().await.map_err(unreachable)?;
+    let response = request.send().await.map_err(|error| cannot_reach(page, error))?;
     let status = response.status();
     let kind = response.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     let is_text = kind.is_some_and(|kind| kind.starts_with(b"text/plain"));
-    let text = response.text().await.map_err(unreachable)?;
+    let text = response.text().await.map_err(|error| cannot_reach(page, error))?;
 
     match (is_text, status.is_success()) {
         (true, true) => Ok(text),
         (true, false) => Err(refused(Sentence(&text))),
         (false, _) => Err(refused(format_args!("{page}/token returned {status}"))),
     }
+}
+
+fn cannot_reach(page: &InboxOrigin, error: reqwest::Error) -> CommandFailure {
+    let why = root_cause(&error).unwrap_or_else(|| error.to_string());
+    let why = format!("{page} cannot be reached: {}", Sentence(&why));
+    CommandFailure::new(Exit::TryAgain, why)
 }
 
 fn refused(why: impl std::fmt::Display) -> CommandFailure {

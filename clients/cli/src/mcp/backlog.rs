@@ -35,8 +35,10 @@ struct ReservedLine {
 
 impl Backlog {
     pub(super) fn new() -> Self {
-        let limit = |bytes| Arc::new(Semaphore::new(bytes));
-        Self { checked: limit(MAX_CHECKED_BYTES), unchecked: limit(MAX_LINE_BYTES) }
+        Self {
+            checked: Arc::new(Semaphore::new(MAX_CHECKED_BYTES)),
+            unchecked: Arc::new(Semaphore::new(MAX_LINE_BYTES)),
+        }
     }
 
     /// For a line that the authority must check. The error says why it is refused.

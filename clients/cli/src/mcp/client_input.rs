@@ -126,18 +126,20 @@ impl Envelope {
     fn read(line: &[u8]) -> Self {
         let message = serde_json::from_slice::<&RawValue>(line).ok();
         let message = message.and_then(json::members).unwrap_or_default();
-        let id_in = |raw: &RawValue| {
-            let id = serde_json::from_str::<Value>(raw.get()).ok();
-            id.filter(|id| id.is_string() || id.is_number())
-        };
-        let id = message.get("id").and_then(|id| id_in(id));
+        let id = message.get("id").and_then(|id| Self::parse_id(id));
         let method = message.get("method").and_then(|method| json::text(method));
         let is_cancellation = method.as_deref() == Some("notifications/cancelled");
-        let params = message.get("params").filter(|_| is_cancellation);
-        let cancels = params.and_then(|params| id_in(json::members(params)?.remove("requestId")?));
+        let params = if is_cancellation { message.get("params") } else { None };
+        let cancels =
+            params.and_then(|params| Self::parse_id(json::members(params)?.remove("requestId")?));
         let has_outcome = message.contains_key("result") || message.contains_key("error");
         let is_response = id.is_some() && method.is_none() && has_outcome;
         Self { id: id.unwrap_or_default(), is_response, cancels }
+    }
+
+    fn parse_id(raw: &RawValue) -> Option<Value> {
+        let id = serde_json::from_str::<Value>(raw.get()).ok();
+        id.filter(|id| id.is_string() || id.is_number())
     }
 
     /// Sends an error to the side that waits for a response with this id.

@@ -45,6 +45,9 @@ impl Schemas {
         let mut search = Search { root: &schema, unknown: Vec::new(), count: 0 };
         search.visit(vec![&schema], arguments, "");
         let Search { unknown, count, .. } = search;
+        if count == 0 {
+            return None;
+        }
 
         let more = match count - unknown.len() {
             0 => String::new(),
@@ -54,7 +57,7 @@ impl Schemas {
         let text = format!(
             "the server may ignore arguments that the tool's schema does not name: {names}{more}."
         );
-        Text::parse(text).ok().filter(|_| count > 0)
+        Text::parse(text).ok()
     }
 }
 
@@ -70,11 +73,8 @@ impl<'a> Search<'a> {
     /// Compares a value with the schemas that can apply to it.
     fn visit(&mut self, schemas: Vec<&'a Value>, value: &RawValue, path: &str) {
         let schemas = self.expand(schemas);
-        let all = |keyword: &str| -> Vec<&'a Value> {
-            schemas.iter().filter_map(|&schema| schema.get(keyword)).collect()
-        };
-        let items = all("items");
-        let properties = all("properties");
+        let items = Self::values_of(&schemas, "items");
+        let properties = Self::values_of(&schemas, "properties");
         if !items.is_empty() {
             for (index, item) in json::items(value).into_iter().flatten().enumerate() {
                 self.visit(items.clone(), item, &format!("{path}[{index}]"));
@@ -83,8 +83,10 @@ impl<'a> Search<'a> {
 
         // Below the arguments themselves, an object can be a map with any keys.
         let is_map = properties.is_empty()
-            || !all("patternProperties").is_empty()
-            || all("additionalProperties").iter().any(|others| others.as_bool() != Some(false));
+            || !Self::values_of(&schemas, "patternProperties").is_empty()
+            || Self::values_of(&schemas, "additionalProperties")
+                .iter()
+                .any(|others| others.as_bool() != Some(false));
         for (name, value) in json::members(value).unwrap_or_default() {
             let named: Vec<_> = properties.iter().filter_map(|&all| all.get(&name)).collect();
             let inner = if path.is_empty() { name } else { format!("{path}.{name}") };
@@ -94,6 +96,11 @@ impl<'a> Search<'a> {
                 self.add(&inner);
             }
         }
+    }
+
+    /// The keyword's value in each schema that has it.
+    fn values_of(schemas: &[&'a Value], keyword: &str) -> Vec<&'a Value> {
+        schemas.iter().filter_map(|&schema| schema.get(keyword)).collect()
     }
 
     /// Adds the schemas that these refer to or combine, each once.

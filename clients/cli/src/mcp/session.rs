@@ -90,7 +90,10 @@ struct Permit<'a> {
 
 /// The key of a request's id. JavaScript answers the id `1.0` with `1`.
 fn key(id: &Value) -> String {
-    id.as_f64().filter(|_| id.is_f64()).map_or_else(|| id.to_string(), |id| id.to_string())
+    match id.as_f64() {
+        Some(number) if id.is_f64() => number.to_string(),
+        _ => id.to_string(),
+    }
 }
 
 impl Session {

@@ -212,20 +212,30 @@ pub(crate) fn verify_hash(approval: &Approval) -> Result<(), CommandFailure> {
         return Ok(());
     }
     let context = canonical(approval)?;
-    let hash = || {
-        let workspace =
-            WorkspaceId::parse(&approval.workspace_id).map_err(|error| error.to_string())?;
-        let action = Action::parse(&approval.action).map_err(|error| error.to_string())?;
-        Ok::<_, String>(RequestHash::of(&workspace, &action, &context))
-    };
-    match hash() {
-        Ok(hash) if hash.to_string() == approval.request_hash => Ok(()),
+    match request_hash(approval, &context) {
+        Some(hash) if hash.to_string() == approval.request_hash => Ok(()),
         _ => Err(CommandFailure::new(
             Exit::Failure,
             "its hash does not match its contents. Do not decide it; report this to the \
              authority's operator",
         )),
     }
+}
+
+/// `None` if the approval's workspace or action is not a valid name.
+fn request_hash(approval: &Approval, context: &Context) -> Option<RequestHash> {
+    let workspace = WorkspaceId::parse(&approval.workspace_id).ok()?;
+    let action = Action::parse(&approval.action).ok()?;
+    Some(RequestHash::of(&workspace, &action, context))
+}
+
+fn status_text(approval: &Approval, line: &StatusLine, time: &str) -> String {
+    statement(
+        &name_with_groups(approval, &line.by),
+        time,
+        &line.note,
+        &Visible(&line.reason).to_string(),
+    )
 }
 
 fn canonical(approval: &Approval) -> Result<Context, CommandFailure> {
@@ -254,19 +264,11 @@ impl Lines {
             None => format!("until {}", times::moment(approval.expire_time)),
             time => times::moment(time),
         };
-        let format_line = |line: &StatusLine, time: &str| {
-            statement(
-                &name_with_groups(approval, &line.by),
-                time,
-                &line.note,
-                &Visible(&line.reason).to_string(),
-            )
-        };
         let word = state.word;
-        let rest = format_line(&state, &time);
+        let rest = status_text(approval, &state, &time);
         self.add("state", &format!("{style}{word} {rest}{style:#}"));
         for line in display::approvals(approval).chain(display::follow_up(approval)) {
-            self.add(line.word, &format_line(&line, &times::moment(line.time)));
+            self.add(line.word, &status_text(approval, &line, &times::moment(line.time)));
         }
     }
 

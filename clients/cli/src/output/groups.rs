@@ -66,8 +66,10 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
         if !difference.is_empty() {
             text += &format!("{INDENT}{difference}\n");
         }
-        for notice in notices(approval).into_iter().filter(|_| has_warning) {
-            text += &format!("{INDENT}{notice}\n");
+        if has_warning {
+            for notice in notices(approval) {
+                text += &format!("{INDENT}{notice}\n");
+            }
         }
         if !is_reason_shared && !approval.reason.is_empty() {
             text += &format!("{INDENT}{}\n", abbreviate(&approval.reason));

@@ -382,6 +382,6 @@ fn list(items: impl Iterator<Item = String>) -> String {
 /// A name, in quotes if it looks like several names or like an empty cell.
 fn name(name: &impl fmt::Display) -> String {
     let name = name.to_string();
-    let plain = |c: char| !c.is_whitespace() && !matches!(c, ',' | '"');
-    if name.chars().all(plain) && name != EMPTY_CELL { name } else { format!("{name:?}") }
+    let is_plain = name.chars().all(|c| !c.is_whitespace() && !matches!(c, ',' | '"'));
+    if is_plain && name != EMPTY_CELL { name } else { format!("{name:?}") }
 }

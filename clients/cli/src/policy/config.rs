@@ -91,7 +91,6 @@ impl Config {
         let ConfigFile { policy, proxy, auth, inbox } =
             document::parse(&text).map_err(|error| anyhow!("{name}: {error}"))?;
         let dir = file.parent().unwrap_or(Path::new("."));
-        let resolve = |table: FileTable| table.file.map(|file| dir.join(file));
 
         let issuers_with_groups = auth
             .jwt
@@ -111,11 +110,11 @@ impl Config {
         }
 
         Ok(Self {
-            policy: resolve(policy),
+            policy: policy.file.map(|file| dir.join(file)),
             proxy,
             authenticators,
             issuers_with_groups,
-            tokens: resolve(auth.tokens),
+            tokens: auth.tokens.file.map(|file| dir.join(file)),
         })
     }
 

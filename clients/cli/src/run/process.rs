@@ -158,13 +158,16 @@ pub(super) fn prepare(argv: &[String]) -> Result<Command, CommandFailure> {
 }
 
 fn find(program: &str) -> Option<PathBuf> {
-    let is_executable = |path: &Path| path.is_file() && access(path, AccessFlags::X_OK).is_ok();
     if program.contains('/') {
         return is_executable(Path::new(program)).then(|| PathBuf::from(program));
     }
     // An unset `PATH` must not select a file in the working directory.
     let directories = search_path().into_iter().filter(|path| !path.as_os_str().is_empty());
     directories.map(|directory| directory.join(program)).find(|path| is_executable(path))
+}
+
+fn is_executable(path: &Path) -> bool {
+    path.is_file() && access(path, AccessFlags::X_OK).is_ok()
 }
 
 /// Runs the command until it exits, unless a signal or unseen input has already arrived.

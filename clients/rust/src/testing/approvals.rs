@@ -84,24 +84,24 @@ impl State {
             Some(id) => self.find(&request.namespace, id)?,
             None => self.approvals.len(),
         };
-        let is_listed = |approval: &&Approval| {
-            let is_in = |id: &String| {
-                approval.workspace_id == *id
-                    || request.include_descendants && self.is_in_subtree(approval, id)
-            };
-            approval.namespace == or_default(&request.namespace)
-                && request.budget_uses() != proto::BudgetUses::Only
-                && (request.workspace_ids.is_empty() || request.workspace_ids.iter().any(is_in))
-                && (request.states.is_empty() || request.states.contains(&approval.state))
-                && (request.actions.is_empty() || request.actions.contains(&approval.action))
-                && (request.on_behalf_of.is_empty()
-                    || request.on_behalf_of == approval.on_behalf_of)
-        };
-        let listed = self.approvals[..end].iter().rev().filter(is_listed);
+        let listed = self.approvals[..end].iter().rev().filter(|one| self.is_listed(one, request));
         let mut approvals: Vec<Approval> = listed.map(|one| self.for_reader(one)).collect();
         let next_page_token =
             truncate_to_page(&mut approvals, request.page_size, |last| last.id.clone());
         Ok(proto::ListApprovalsResponse { approvals, next_page_token, ..Default::default() })
+    }
+
+    fn is_listed(&self, approval: &Approval, request: &proto::ListApprovalsRequest) -> bool {
+        let is_in_workspaces = request.workspace_ids.iter().any(|id| {
+            approval.workspace_id == *id
+                || request.include_descendants && self.is_in_subtree(approval, id)
+        });
+        approval.namespace == or_default(&request.namespace)
+            && request.budget_uses() != proto::BudgetUses::Only
+            && (request.workspace_ids.is_empty() || is_in_workspaces)
+            && (request.states.is_empty() || request.states.contains(&approval.state))
+            && (request.actions.is_empty() || request.actions.contains(&approval.action))
+            && (request.on_behalf_of.is_empty() || request.on_behalf_of == approval.on_behalf_of)
     }
 
     pub(super) fn decide(

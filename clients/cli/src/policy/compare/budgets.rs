@@ -10,18 +10,20 @@ use approval_policy::Policy;
 pub(super) fn changes(current: &Policy, new: &Policy) -> String {
     let [current, new] = [current, new].map(limits);
     let budgets: BTreeSet<_> = current.keys().chain(new.keys()).collect();
-    let line = |key @ (action, name): &(&Action, &str)| {
+
+    let mut text = String::new();
+    for key @ (action, name) in budgets {
         let change = match (current.get(key), new.get(key)) {
             (Some(before), Some(after)) if before != after => {
                 format!("changes from {before} to {after}")
             }
             (None, Some(after)) => format!("is new: {after}"),
             (Some(_), None) => "is removed".to_owned(),
-            (Some(_), Some(_)) | (None, None) => return None,
+            (Some(_), Some(_)) | (None, None) => continue,
         };
-        Some(format!("The budget {} of {action} {change}.\n", quoted(name)))
-    };
-    budgets.into_iter().filter_map(line).collect()
+        text += &format!("The budget {} of {action} {change}.\n", quoted(name));
+    }
+    text
 }
 
 /// The limits of each budget, by its action and name.

@@ -112,8 +112,7 @@ pub(super) fn run(arguments: ExplainArgs) -> Result<()> {
 }
 
 fn explain(arguments: ExplainArgs) -> Result<Explanation> {
-    let found = || CONFIG_FILES.into_iter().map(PathBuf::from).find(|file| file.exists());
-    let config = match arguments.config.or_else(found) {
+    let config = match arguments.config.or_else(find_config) {
         Some(file) => Some(Config::load(&file)?),
         None if arguments.policy.is_some() => None,
         None => bail!("this directory has no {}: pass --policy or --config", CONFIG_FILES[0]),
@@ -138,4 +137,9 @@ fn explain(arguments: ExplainArgs) -> Result<Explanation> {
         body,
     };
     request.explain(&policy, config.as_ref(), &arguments.tags, "--backend")
+}
+
+/// Looks for a configuration file in the working directory.
+fn find_config() -> Option<PathBuf> {
+    CONFIG_FILES.into_iter().map(PathBuf::from).find(|file| file.exists())
 }

@@ -172,11 +172,11 @@ pub(super) fn case_explanation(
                 text += &format!("\ncase {number} does not match{}: {when}", Sentence(&values));
             }
             (CaseMatch::Unread(fields), _) => {
-                // The field with the remaining parts of a proxied request.
-                let is_rest =
-                    |name: &&str| *name == REQUEST_FIELD && operation.own_denial_hash().is_some();
+                // `rest` is the field with the remaining parts of a proxied request.
                 let (rest, named): (Vec<&str>, Vec<&str>) =
-                    fields.iter().map(String::as_str).partition(is_rest);
+                    fields.iter().map(String::as_str).partition(|name| {
+                        *name == REQUEST_FIELD && operation.own_denial_hash().is_some()
+                    });
                 if !named.is_empty() {
                     text += &format!(
                         "\ncase {number} would allow it, but does not read these context \
@@ -184,7 +184,9 @@ pub(super) fn case_explanation(
                         Sentence(&named.join(", "))
                     );
                 }
-                if let Some(gated) = gated.filter(|_| !rest.is_empty()) {
+                if !rest.is_empty()
+                    && let Some(gated) = gated
+                {
                     text += &format!(
                         "\ncase {number} would allow it, but the route neither reads nor ignores {}",
                         Sentence(&gated.undeclared.join(", "))
