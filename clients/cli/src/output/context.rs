@@ -34,9 +34,9 @@ pub(super) fn full(Parameters { rows, diff }: &Parameters) -> String {
         lines.push(format!("{style}{flag}{name}:{space}{}{style:#}", line.text));
         lines.extend(value.iter().map(|value| block(&value.lines, false)));
     }
-    if let Some(FieldDiff { name, note, block: changes, is_numbered }) = diff {
-        lines.push(format!("{name}: {}. {note}.", changes.summary()));
-        lines.push(block(&changes.lines, *is_numbered));
+    if let Some(diff) = diff {
+        lines.push(diff_heading(diff));
+        lines.push(block(&diff.block.lines, diff.is_numbered));
     }
     if lines.is_empty() { "none".to_owned() } else { lines.join("\n") }
 }
@@ -44,7 +44,7 @@ pub(super) fn full(Parameters { rows, diff }: &Parameters) -> String {
 /// The first changed lines of a long diff. Empty for a short one.
 pub(super) fn change_summary(diff: &FieldDiff) -> String {
     let Some(summary) = diff.change_summary() else { return String::new() };
-    let mut lines = vec![format!("{}: {}. {}.", diff.name, diff.block.summary(), diff.note)];
+    let mut lines = vec![diff_heading(diff)];
     for excerpt in &summary.excerpts {
         lines.push(format!("{} {}: {}", sign(excerpt.change), excerpt.place, excerpt.text));
     }
@@ -52,6 +52,10 @@ pub(super) fn change_summary(diff: &FieldDiff) -> String {
         lines.push(summary.rest);
     }
     lines.join("\n")
+}
+
+fn diff_heading(diff: &FieldDiff) -> String {
+    format!("{}: {}. {}.", diff.name, diff.block.summary(), diff.note)
 }
 
 pub(super) fn comparison(comparison: &Comparison, detail: ComparisonDetail) -> String {
