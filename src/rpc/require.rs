@@ -83,8 +83,9 @@ pub(super) async fn prepare_approval(
             ..Default::default()
         }
     });
-    let consume_nothing = |call| ParsedRequire { consumes: Consumes::Nothing, ..call };
-    parse_and_answer(service, request, consume_nothing).await.map(Into::into)
+    parse_and_answer(service, request, |call| ParsedRequire { consumes: Consumes::Nothing, ..call })
+        .await
+        .map(Into::into)
 }
 
 /// Handles both RPCs. `PrepareApproval` uses `adjust` to make the parsed call consume nothing.
@@ -239,8 +240,11 @@ impl ApprovalService {
             // Keep both reservations until the work ends.
             let _reserved_memory = reserved_memory;
             let _wait_slot = wait_slot;
-            let answer = |caller, _| service.answer(caller, &call, until, &disconnected);
-            let response = service.repeat_until_done(caller, answer).await;
+            let response = service
+                .repeat_until_done(caller, |caller, _| {
+                    service.answer(caller, &call, until, &disconnected)
+                })
+                .await;
             if let Err(Error::Stopped { id, .. } | Error::StoppedAfterUse { id, .. }) = &response {
                 service.stops.refusal_log.record(StoppedCall {
                     namespace: &call.namespace,
@@ -268,8 +272,9 @@ impl ApprovalService {
         let call = parsed.to_require(caller, caller.policy().base_terms(&parsed.operation));
         let job = JobId::unique();
         let inputs = self.store.look_up(&[(job, &call)].into()).await.ok()?.inputs.remove(&job)?;
-        let is_own = |named: &Approval| named.request.operation.is_same_as(&parsed.operation);
-        inputs.consumed_with_key.or(inputs.named.filter(is_own))
+        let named =
+            inputs.named.filter(|named| named.request.operation.is_same_as(&parsed.operation));
+        inputs.consumed_with_key.or(named)
     }
 
     /// Applies the policy, then calls the gate. If `until` is set, a pending call waits for a
@@ -314,33 +319,40 @@ impl ApprovalService {
         };
 
         if let Err(Error::Refused { reason } | Error::RefusedAfterUse { reason }) = &outcome {
-            METRICS.gate_refused.inc();
-            let Operation { workspace_id, action, requested_by, .. } = &parsed.operation;
-            tracing::info!(
-                namespace = %parsed.namespace,
-                workspace = %workspace_id,
-                %action,
-                principal = %requested_by,
-                %reason,
-                "the policy refused an operation"
-            );
+            Self::record_refusal(parsed, reason);
         }
         let outcome = match outcome? {
             Attempt::Done(outcome) => outcome,
             Attempt::Again(cause) => return Ok(Attempt::Again(cause)),
         };
+        Self::count_outcome(&outcome);
 
-        match &outcome {
+        let blocked_reason = self.blocked_reason(&caller, &outcome).await;
+        self.gate_answer(&outcome, parsed.consumes, blocked_reason, caller.policy())
+            .map(Attempt::Done)
+    }
+
+    fn record_refusal(parsed: &ParsedRequire, reason: &str) {
+        METRICS.gate_refused.inc();
+        let Operation { workspace_id, action, requested_by, .. } = &parsed.operation;
+        tracing::info!(
+            namespace = %parsed.namespace,
+            workspace = %workspace_id,
+            %action,
+            principal = %requested_by,
+            %reason,
+            "the policy refused an operation"
+        );
+    }
+
+    fn count_outcome(outcome: &GateOutcome) {
+        match outcome {
             GateOutcome::Approved { replayed: false, .. } => METRICS.gate_approved.inc(),
             GateOutcome::Approved { replayed: true, .. } => METRICS.gate_replayed.inc(),
             GateOutcome::Pending { .. } | GateOutcome::Unused(_) => METRICS.gate_pending.inc(),
             GateOutcome::Allowed(_) | GateOutcome::BudgetHasRoom => METRICS.gate_exempt.inc(),
             GateOutcome::Denied { .. } => METRICS.gate_denied.inc(),
         }
-
-        let blocked_reason = self.blocked_reason(&caller, &outcome).await;
-        self.gate_answer(&outcome, parsed.consumes, blocked_reason, caller.policy())
-            .map(Attempt::Done)
     }
 
     /// Why a pending request cannot be approved. It only explains the outcome, so a failed read
@@ -363,21 +375,10 @@ impl ApprovalService {
         until: Instant,
         disconnected: &CancellationToken,
     ) -> Result<Attempt<GateOutcome>, Error> {
-        // Applies the policy and asks the gate. `None` means that no approval is needed any more.
-        let try_gate = |caller: Caller, consumes: Consumes| async move {
-            let terms = match self.apply_policy(&caller, parsed).await? {
-                Requirement::Gated(terms) => terms,
-                Requirement::Unlisted | Requirement::Exempt => return Ok(Attempt::Done(None)),
-            };
-            let call = Require { consumes, ..parsed.to_require(&caller, terms) };
-            let permissions = caller.commit_permissions();
-            Ok(self.executor.submit_call(call, permissions, disconnected).await?.map(Some))
-        };
-
         // Starts over if the policy is reloaded or the workspace moves during an attempt.
         let ask_until_done = |consumes| async move {
             self.repeat_until_done(self.renewed(caller)?, move |caller, _| {
-                try_gate(caller, consumes)
+                self.try_gate(caller, parsed, consumes, disconnected)
             })
             .await
         };
@@ -394,6 +395,24 @@ impl ApprovalService {
         WaitingCall { namespace, operation, consumes: *consumes, until }
             .ask(&self.feed, ask_until_done, stop_waiting)
             .await
+    }
+
+    /// Applies the policy and asks the gate. `None` means that no approval is needed any more.
+    async fn try_gate(
+        &self,
+        caller: Caller,
+        parsed: &ParsedRequire,
+        consumes: Consumes,
+        disconnected: &CancellationToken,
+    ) -> Result<Attempt<Option<GateOutcome>>, Error> {
+        let terms = match self.apply_policy(&caller, parsed).await? {
+            Requirement::Gated(terms) => terms,
+            Requirement::Unlisted | Requirement::Exempt => return Ok(Attempt::Done(None)),
+        };
+
+        let call = Require { consumes, ..parsed.to_require(&caller, terms) };
+        let permissions = caller.commit_permissions();
+        Ok(self.executor.submit_call(call, permissions, disconnected).await?.map(Some))
     }
 
     /// The answer for an operation that needs no approval, unless it is stopped.

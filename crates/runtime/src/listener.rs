@@ -140,18 +140,7 @@ async fn handshake(
         }
     };
 
-    // Clients that don't speak HTTP/2 start with a request, which can be shorter than the preface.
-    let mut first_bytes = Vec::with_capacity(PREFACE.len());
-    while first_bytes.len() < PREFACE.len() && PREFACE.starts_with(&first_bytes) {
-        if (&mut stream)
-            .take((PREFACE.len() - first_bytes.len()) as u64)
-            .read_buf(&mut first_bytes)
-            .await?
-            == 0
-        {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-    }
+    let first_bytes = read_first_bytes(&mut stream).await?;
 
     let connection = slot.connection().clone();
     Ok(ClientConnection {
@@ -167,6 +156,19 @@ async fn handshake(
         peer: Peer { certificate, connection },
         _slot: slot,
     })
+}
+
+/// Reads until the bytes are the HTTP/2 preface, or differ from it.
+async fn read_first_bytes(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    // Clients that don't speak HTTP/2 start with a request, which can be shorter than the preface.
+    let mut first_bytes = Vec::with_capacity(PREFACE.len());
+    while first_bytes.len() < PREFACE.len() && PREFACE.starts_with(&first_bytes) {
+        let missing = (PREFACE.len() - first_bytes.len()) as u64;
+        if (&mut *stream).take(missing).read_buf(&mut first_bytes).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(first_bytes)
 }
 
 /// A client that connects to an address of its own machine has that address, or a loopback address.

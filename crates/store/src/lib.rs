@@ -185,31 +185,31 @@ fn new_pool(connector: &Connector, size: usize) -> Result<Pool<Connector>, Build
 impl Store {
     /// Creates a pool that connects lazily.
     pub fn new(config: &StoreConfig) -> Result<Self, Error> {
-        let connector = |key, url, file| {
-            Connector::new(key, &Url { file, ..Url::parse(key, url, config.ca.clone())? })
-        };
         let listener = match &config.notify_url {
             None => None,
             Some(url) => {
-                Some(connector("database.notify_url", url, config.notify_url_file.clone())?)
+                let key = "database.notify_url";
+                let url = Url::parse(key, url, config.ca.clone())?;
+                Some(Connector::new(key, &Url { file: config.notify_url_file.clone(), ..url })?)
             }
         };
-        let connector = connector("database.url", &config.url, config.url_file.clone())?;
+
+        let key = "database.url";
+        let url = Url::parse(key, &config.url, config.ca.clone())?;
+        let connector = Connector::new(key, &Url { file: config.url_file.clone(), ..url })?;
         let listener = listener.unwrap_or_else(|| connector.clone());
 
         let pool = new_pool(&connector, config.pool_size).map_err(Error::internal)?;
         let readers = config.pool_size.saturating_sub(RESERVED_CONNECTIONS).max(1);
-        let [readers, lookups, for_background] = [readers, LOOKUP_CONNECTIONS, LOOKUP_CONNECTIONS]
-            .map(|permits| Arc::new(Semaphore::new(permits)));
         let announcer = log::wakeup::Announcer::default();
 
         Ok(Self {
             pool,
             connector,
             listener,
-            readers,
-            lookups,
-            for_background,
+            readers: Arc::new(Semaphore::new(readers)),
+            lookups: Arc::new(Semaphore::new(LOOKUP_CONNECTIONS)),
+            for_background: Arc::new(Semaphore::new(LOOKUP_CONNECTIONS)),
             share: None,
             shares: Arc::default(),
             lock_waits: Arc::new(lock_wait::LockWaits::new(config.pool_size)),
@@ -345,21 +345,37 @@ impl Store {
     ///
     /// Fails if another store has done so.
     pub fn register_metrics(&self) -> prometheus::Result<()> {
-        let gauge = |name: &str, help: &str, read: fn(Status) -> usize| {
-            let pool = self.pool.clone();
-            let read = Box::new(move || read(pool.status()) as f64);
-            prometheus::register(Box::new(PullingGauge::new(name, help, read)?))
-        };
-        let limit = "Maximum size of the database connection pool";
-        gauge("approval_authority_database_pool_limit", limit, |pool| pool.max_size)?;
-        let connections = "Open connections in the pool";
-        gauge("approval_authority_database_pool_connections", connections, |pool| pool.size)?;
-        let in_use = "Connections in use";
-        gauge("approval_authority_database_pool_in_use", in_use, |pool| {
-            pool.size.saturating_sub(pool.available)
-        })?;
-        let waiting = "Transactions and reads waiting for a connection";
-        gauge("approval_authority_database_pool_waiting", waiting, |pool| pool.waiting)
+        self.register_pool_gauge(
+            "approval_authority_database_pool_limit",
+            "Maximum size of the database connection pool",
+            |pool| pool.max_size,
+        )?;
+        self.register_pool_gauge(
+            "approval_authority_database_pool_connections",
+            "Open connections in the pool",
+            |pool| pool.size,
+        )?;
+        self.register_pool_gauge(
+            "approval_authority_database_pool_in_use",
+            "Connections in use",
+            |pool| pool.size.saturating_sub(pool.available),
+        )?;
+        self.register_pool_gauge(
+            "approval_authority_database_pool_waiting",
+            "Transactions and reads waiting for a connection",
+            |pool| pool.waiting,
+        )
+    }
+
+    fn register_pool_gauge(
+        &self,
+        name: &str,
+        help: &str,
+        read: fn(Status) -> usize,
+    ) -> prometheus::Result<()> {
+        let pool = self.pool.clone();
+        let read = Box::new(move || read(pool.status()) as f64);
+        prometheus::register(Box::new(PullingGauge::new(name, help, read)?))
     }
 
     /// Announces new revisions.

@@ -160,7 +160,6 @@ impl ProtocolError {
 
 /// Detects the protocol of a request, and gives it gRPC headers.
 fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, ProtocolError> {
-    let refuse = |http, code, why| Err(ProtocolError::new(http, code, why));
     if request.headers().contains_key(header::ORIGIN) {
         let why = "calls from web pages are not allowed";
         return refuse(StatusCode::FORBIDDEN, Code::PermissionDenied, why);
@@ -170,28 +169,11 @@ fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, Protoc
         return refuse(StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented, why);
     }
 
-    let unsupported = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-    let method = || proto::method(request.uri().path());
-    let is_stream = || method().is_some_and(MethodDescriptor::is_server_streaming);
     let codec: fn(&'static MethodDescriptor) -> Codec = match media_type(request.headers()) {
-        Some("application/grpc" | "application/grpc+proto") => {
-            if request.version() != Version::HTTP_2 {
-                let why = "gRPC needs HTTP/2; over HTTP/1.1, send application/json";
-                return refuse(StatusCode::HTTP_VERSION_NOT_SUPPORTED, Code::Unimplemented, why);
-            }
-            let encoding = request.headers().get(GRPC_ENCODING);
-            // Only `AuthLayer` decompresses.
-            let is_protected = || !grants_for(request.uri().path()).is_empty();
-            let is_compressed =
-                encoding.is_some_and(|encoding| encoding == "gzip") && is_protected();
-            if is_compressed {
-                request.headers_mut().remove(GRPC_ENCODING);
-            }
-            return Ok(Protocol { codec: Codec::Grpc, is_compressed });
-        }
+        Some("application/grpc" | "application/grpc+proto") => return accept_grpc(request),
         Some("application/json") => Codec::Json,
         Some("application/proto") => Codec::Proto,
-        Some("application/connect+json" | "application/connect+proto") if is_stream() => {
+        Some("application/connect+json" | "application/connect+proto") if is_stream(request) => {
             let why = "this stream is only available over gRPC";
             let in_stream = request.headers().get(header::CONTENT_TYPE).cloned();
             return Err(ProtocolError {
@@ -202,20 +184,43 @@ fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, Protoc
         _ => {
             let why =
                 "content-type must be application/json, application/proto or application/grpc";
-            return refuse(unsupported, Code::InvalidArgument, why);
+            return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::InvalidArgument, why);
         }
     };
 
-    let Some(method) = method() else {
+    let Some(method) = proto::method(request.uri().path()) else {
         return refuse(StatusCode::NOT_FOUND, Code::Unimplemented, "unknown method");
     };
-    if is_stream() {
+    if method.is_server_streaming() {
         let why = "this call is a stream, which is only available over gRPC; over plain HTTP, call \
              GetApproval or ListApprovals";
-        return refuse(unsupported, Code::Unimplemented, why);
+        return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::Unimplemented, why);
     }
 
-    let headers = request.headers_mut();
+    accept_connect(request.headers_mut(), codec(method))
+}
+
+fn is_stream(request: &http::Request<Body>) -> bool {
+    proto::method(request.uri().path()).is_some_and(MethodDescriptor::is_server_streaming)
+}
+
+fn accept_grpc(request: &mut http::Request<Body>) -> Result<Protocol, ProtocolError> {
+    if request.version() != Version::HTTP_2 {
+        let why = "gRPC needs HTTP/2; over HTTP/1.1, send application/json";
+        return refuse(StatusCode::HTTP_VERSION_NOT_SUPPORTED, Code::Unimplemented, why);
+    }
+
+    let is_gzip = request.headers().get(GRPC_ENCODING).is_some_and(|encoding| encoding == "gzip");
+    // Only `AuthLayer` decompresses, so this applies only to the calls that it protects.
+    let is_compressed = is_gzip && !grants_for(request.uri().path()).is_empty();
+    if is_compressed {
+        request.headers_mut().remove(GRPC_ENCODING);
+    }
+    Ok(Protocol { codec: Codec::Grpc, is_compressed })
+}
+
+/// Checks the headers of a Connect call, and replaces them with their gRPC equivalents.
+fn accept_connect(headers: &mut HeaderMap, codec: Codec) -> Result<Protocol, ProtocolError> {
     if headers.get(VERSION_HEADER).is_some_and(|version| version != "1") {
         let why = "connect-protocol-version must be 1";
         return refuse(StatusCode::BAD_REQUEST, Code::InvalidArgument, why);
@@ -240,7 +245,11 @@ fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, Protoc
 
     headers.insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
     headers.remove(header::CONTENT_LENGTH);
-    Ok(Protocol { codec: codec(method), is_compressed })
+    Ok(Protocol { codec, is_compressed })
+}
+
+fn refuse(http: StatusCode, code: Code, why: &'static str) -> Result<Protocol, ProtocolError> {
+    Err(ProtocolError::new(http, code, why))
 }
 
 /// The media type without parameters. None if it is missing, or there are several.
@@ -254,7 +263,11 @@ fn media_type(headers: &HeaderMap) -> Option<&str> {
 fn timeout(milliseconds: &HeaderValue) -> Option<HeaderValue> {
     let text = milliseconds.to_str().ok()?;
     let is_number = text.len() <= 10 && text.bytes().all(|digit| digit.is_ascii_digit());
-    let milliseconds: u64 = text.parse().ok().filter(|_| is_number)?;
+    if !is_number {
+        return None;
+    }
+
+    let milliseconds: u64 = text.parse().ok()?;
     let timeout = match milliseconds {
         ..100_000_000 => format!("{milliseconds}m"),
         _ => format!("{}S", milliseconds / 1_000),
@@ -301,14 +314,11 @@ impl Protocol {
         };
 
         let (head, body) = response.into_parts();
-        let failed = |headers: &HeaderMap| {
-            Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
-        };
-        if let Some(status) = failed(&head.headers) {
+        if let Some(status) = error_status(&head.headers) {
             return self.error_response(status);
         }
         let message = match body.collect().await {
-            Ok(whole) => match whole.trailers().and_then(failed) {
+            Ok(whole) => match whole.trailers().and_then(error_status) {
                 None => whole.to_bytes(),
                 Some(status) => return self.error_response(status),
             },
@@ -421,18 +431,24 @@ struct WireErrorDetail {
 
 fn error(status: &Status) -> WireError {
     let all = pb::Status::decode(status.details()).unwrap_or_default().details;
-    let detail = |detail: prost_types::Any| {
-        let name = detail.type_url.rsplit('/').next().unwrap_or_default();
-        let known = DETAIL_DESCRIPTORS.as_ref().and_then(|pool| pool.get_message_by_name(name));
-        let read = known.and_then(|known| DynamicMessage::decode(known, &*detail.value).ok());
-        WireErrorDetail {
-            r#type: name.to_owned(),
-            value: STANDARD_NO_PAD.encode(&detail.value),
-            debug: read,
-        }
-    };
-    let details = all.into_iter().map(detail).collect();
+    let details = all.into_iter().map(error_detail).collect();
     WireError { code: code_name(status.code()), message: status.message().to_owned(), details }
+}
+
+fn error_detail(detail: prost_types::Any) -> WireErrorDetail {
+    let name = detail.type_url.rsplit('/').next().unwrap_or_default();
+    let known = DETAIL_DESCRIPTORS.as_ref().and_then(|pool| pool.get_message_by_name(name));
+    let read = known.and_then(|known| DynamicMessage::decode(known, &*detail.value).ok());
+    WireErrorDetail {
+        r#type: name.to_owned(),
+        value: STANDARD_NO_PAD.encode(&detail.value),
+        debug: read,
+    }
+}
+
+/// The gRPC status in a response's headers or trailers, unless it is OK.
+fn error_status(headers: &HeaderMap) -> Option<Status> {
+    Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
 }
 
 fn json_bytes(json: &impl Serialize) -> Bytes {

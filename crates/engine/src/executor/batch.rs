@@ -105,16 +105,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> 
                 failure.log("retrying a batch");
             }
             Err(StoreError::Unknown) => {
-                // Only jobs with a prepared success are in doubt. The rest were refused, blocked or
-                // told to start over, so the commit has no effect on them.
-                for job in jobs {
-                    let is_in_doubt = job.needs_commit();
-                    job.fail(if is_in_doubt {
-                        Error::OutcomeUnknown
-                    } else {
-                        Error::StoreUnavailable
-                    });
-                }
+                fail_after_unknown_commit(jobs);
                 return None;
             }
             Err(failure) => {
@@ -122,6 +113,15 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lane: &Lane) -> 
                 return None;
             }
         }
+    }
+}
+
+/// Only jobs with a prepared success are in doubt. The rest were refused, blocked or told to start
+/// over, so the commit has no effect on them.
+fn fail_after_unknown_commit(jobs: Vec<Job>) {
+    for job in jobs {
+        let is_in_doubt = job.needs_commit();
+        job.fail(if is_in_doubt { Error::OutcomeUnknown } else { Error::StoreUnavailable });
     }
 }
 
@@ -162,16 +162,7 @@ async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended
     let Shared { store, seen, .. } = shared;
     let (tx, reads) = begin(store, jobs, lane).await?;
     let heads = reads.heads.clone();
-
-    // `heads` has an entry for each log that the transaction has locked. Mark the other namespaces
-    // as stuck. Only a batch in the namespace's own lane clears that mark.
-    for Job { namespace, .. } in &*jobs {
-        if !heads.contains_key(namespace) {
-            shared.stuck_logs.lock().insert(namespace.clone());
-        } else if *lane != Lane::Shared {
-            shared.stuck_logs.lock().remove(namespace);
-        }
-    }
+    update_stuck_logs(shared, jobs, &reads, lane);
 
     // A policy reload waits for these guards, so keep them until the outcome of COMMIT is known.
     let (_reload_guards, changes) = decide_jobs(jobs, reads);
@@ -193,15 +184,7 @@ async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended
     let committed = match batch::write_and_commit(tx, &new_events, &changes, &rescheduled).await {
         Err(StoreError::Unknown) => {
             let outcome = find_outcome(store, &new_events, start).await;
-            let counter = match &outcome {
-                Ok(_) => &METRICS.unknown_commit_committed,
-                Err(StoreError::Unavailable { .. }) => &METRICS.unknown_commit_rolled_back,
-                Err(_) => &METRICS.unknown_commit_unresolved,
-            };
-            // Once for each namespace, regardless of which others share the batch.
-            let answered = jobs.iter().filter(|job| job.needs_commit());
-            let namespaces: BTreeSet<&Namespace> = answered.map(|job| &job.namespace).collect();
-            counter.inc_by(namespaces.len() as u64);
+            count_unknown_commit(&outcome, jobs);
             outcome?
         }
         committed => committed?,
@@ -216,6 +199,31 @@ async fn attempt(shared: &Shared, jobs: &mut [Job], lane: &Lane) -> Result<Ended
     }
     let changed = changes.entries.into_iter().map(|(namespace, _)| namespace).collect();
     Ok(Ended { committed: Some(committed), changed })
+}
+
+/// Marks a namespace as stuck if the transaction has not locked its log, so `reads.heads` has no
+/// entry for it. Only a batch in the namespace's own lane clears that mark.
+fn update_stuck_logs(shared: &Shared, jobs: &[Job], reads: &BatchReads, lane: &Lane) {
+    for Job { namespace, .. } in jobs {
+        if !reads.heads.contains_key(namespace) {
+            shared.stuck_logs.lock().insert(namespace.clone());
+        } else if *lane != Lane::Shared {
+            shared.stuck_logs.lock().remove(namespace);
+        }
+    }
+}
+
+fn count_unknown_commit(outcome: &Result<Committed, StoreError>, jobs: &[Job]) {
+    let counter = match outcome {
+        Ok(_) => &METRICS.unknown_commit_committed,
+        Err(StoreError::Unavailable { .. }) => &METRICS.unknown_commit_rolled_back,
+        Err(_) => &METRICS.unknown_commit_unresolved,
+    };
+
+    // Once for each namespace, regardless of which others share the batch.
+    let answered = jobs.iter().filter(|job| job.needs_commit());
+    let namespaces: BTreeSet<&Namespace> = answered.map(|job| &job.namespace).collect();
+    counter.inc_by(namespaces.len() as u64);
 }
 
 /// Counts an event after its commit.
@@ -238,15 +246,12 @@ async fn begin(
     jobs: &[Job],
     lane: &Lane,
 ) -> Result<(BatchTransaction, BatchReads), StoreError> {
-    let keys = |which: fn(&Job) -> bool| {
-        jobs.iter().filter(move |job| which(job)).filter_map(Job::target).collect()
-    };
     let subjects = Subjects {
         namespaces: jobs.iter().map(|job| job.namespace.clone()).collect(),
         targets: jobs.iter().filter_map(Job::target).collect(),
-        denied: keys(Job::denies),
-        with_stops: keys(Job::needs_stops),
-        with_path: keys(Job::needs_path),
+        denied: targets_where(jobs, Job::denies),
+        with_stops: targets_where(jobs, Job::needs_stops),
+        with_path: targets_where(jobs, Job::needs_path),
         calls: job::calls(jobs),
         passkeys: jobs.iter().flat_map(Job::passkeys).copied().collect(),
     };
@@ -262,6 +267,10 @@ async fn begin(
             begun => return begun,
         }
     }
+}
+
+fn targets_where(jobs: &[Job], condition: fn(&Job) -> bool) -> Vec<ApprovalKey> {
+    jobs.iter().filter(|job| condition(job)).filter_map(Job::target).collect()
 }
 
 /// Begins a namespace's own batch, which needs all its locks. It waits for them, but never for an

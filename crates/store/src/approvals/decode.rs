@@ -100,32 +100,10 @@ fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
     let Json(verdicts): Json<Vec<Verdict>> = columns.get("verdicts")?;
     let expire_time = columns.get("expire_time")?;
     let decide_time = columns.get("decide_time")?;
-
-    let consume_time: Option<Timestamp> = columns.get("consume_time")?;
-    let consumed_by = columns.parse_optional("consumed_by", Principal::parse)?;
-    let consumed_key = columns.parse_optional("consumed_key", IdempotencyKey::parse)?;
-    let consumption = match (consume_time, consumed_by) {
-        (Some(time), Some(by)) => Some(Consumption { time, by, key: consumed_key }),
-        (None, None) if consumed_key.is_none() => None,
-        _ => return Err(StoreError::corrupt("a consumption lacks consume_time or consumed_by")),
-    };
-
+    let consumption = read_consumption(columns)?;
     let cooldown_end = columns.get("cooldown_end")?;
     let result = columns.parse_optional("result", str::parse::<OperationResult>)?;
-
-    let close_time: Option<Timestamp> = columns.get("close_time")?;
-    let by = columns.parse_optional("closed_by", Principal::parse)?;
-    let alias = columns.parse_optional("closed_by_alias", Alias::parse)?;
-    if alias.is_some() && by.is_none() {
-        return Err(StoreError::corrupt("closed_by_alias without closed_by"));
-    }
-    let reason = columns.parse_optional("close_reason", Text::parse)?;
-    let cancellation = cancellation(columns)?;
-    if close_time.is_none() && (by.is_some() || reason.is_some() || cancellation.is_some()) {
-        return Err(StoreError::corrupt(
-            "closed_by, close_reason or cancellation without close_time",
-        ));
-    }
+    let closing = read_closing(columns)?;
 
     Ok(ApprovalStatus {
         state,
@@ -136,11 +114,42 @@ fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
         consumption,
         cooldown_end,
         result,
-        closing: close_time.map(|time| Box::new(Closing { time, by, alias, reason, cancellation })),
+        closing: closing.map(Box::new),
         escalated_to: columns.parse_optional("escalated_to", WorkspaceId::parse)?,
         escalate_time: columns.get("escalate_time")?,
         stale_time: columns.get("stale_time")?,
     })
+}
+
+fn read_consumption(columns: &Columns<'_>) -> Result<Option<Consumption>, StoreError> {
+    let consume_time: Option<Timestamp> = columns.get("consume_time")?;
+    let consumed_by = columns.parse_optional("consumed_by", Principal::parse)?;
+    let consumed_key = columns.parse_optional("consumed_key", IdempotencyKey::parse)?;
+
+    match (consume_time, consumed_by) {
+        (Some(time), Some(by)) => Ok(Some(Consumption { time, by, key: consumed_key })),
+        (None, None) if consumed_key.is_none() => Ok(None),
+        _ => Err(StoreError::corrupt("a consumption lacks consume_time or consumed_by")),
+    }
+}
+
+fn read_closing(columns: &Columns<'_>) -> Result<Option<Closing>, StoreError> {
+    let close_time: Option<Timestamp> = columns.get("close_time")?;
+    let by = columns.parse_optional("closed_by", Principal::parse)?;
+    let alias = columns.parse_optional("closed_by_alias", Alias::parse)?;
+    if alias.is_some() && by.is_none() {
+        return Err(StoreError::corrupt("closed_by_alias without closed_by"));
+    }
+
+    let reason = columns.parse_optional("close_reason", Text::parse)?;
+    let cancellation = cancellation(columns)?;
+    if close_time.is_none() && (by.is_some() || reason.is_some() || cancellation.is_some()) {
+        return Err(StoreError::corrupt(
+            "closed_by, close_reason or cancellation without close_time",
+        ));
+    }
+
+    Ok(close_time.map(|time| Closing { time, by, alias, reason, cancellation }))
 }
 
 /// Reads a whole approval.

@@ -191,15 +191,7 @@ impl PageScan<'_> {
         while searched < MAX_SCANNED_APPROVALS {
             let (mut window, next) = self.window(&source, before, size).await?;
             in_other_workspaces += self.remove_other_workspaces(&source, &mut window).await?;
-            listed.extend(window.into_iter().filter(|one| {
-                let Filter { states, actions, on_behalf_of, period, .. } = self.filter;
-                let is_about = |person: &String| fold(&one.names).contains(person);
-                (states.is_empty() || one.state.is_none_or(|state| states.contains(&state)))
-                    && period.includes(one.request_time, one.run_time)
-                    && (actions.is_empty() || actions.contains(&one.action))
-                    && person.as_ref().is_none_or(is_about)
-                    && on_behalf_of.as_ref().is_none_or(|name| name.as_str() == one.on_behalf_of)
-            }));
+            listed.extend(window.into_iter().filter(|one| self.matches(one, person.as_deref())));
 
             match next {
                 Some(next) if listed.len() < wanted => before = next,
@@ -220,6 +212,16 @@ impl PageScan<'_> {
             }
         }
         Ok(ScanResult { listed, searched_to: Some(before) })
+    }
+
+    /// Applies the filter, except for its workspaces. `person` is the filter's person, case-folded.
+    fn matches(&self, one: &ListedApproval, person: Option<&str>) -> bool {
+        let Filter { states, actions, on_behalf_of, period, .. } = self.filter;
+        (states.is_empty() || one.state.is_none_or(|state| states.contains(&state)))
+            && period.includes(one.request_time, one.run_time)
+            && (actions.is_empty() || actions.contains(&one.action))
+            && person.is_none_or(|person| fold(&one.names).contains(person))
+            && on_behalf_of.as_ref().is_none_or(|name| name.as_str() == one.on_behalf_of)
     }
 
     /// Removes the approvals of workspaces that are not selected, and returns their number.

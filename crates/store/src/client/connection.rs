@@ -334,12 +334,14 @@ impl Connector {
 
         let generation = self.generations.current();
         let first = self.last_host.load(Ordering::Relaxed);
-        let delay = |index| if index == first { Duration::ZERO } else { CONNECTION_ATTEMPT_DELAY };
-        let indexes = 0..self.hosts.len();
-        let mut attempts: FuturesUnordered<_> =
-            indexes.clone().map(|index| attempt_after(delay(index), index)).collect();
+        let mut attempts = FuturesUnordered::new();
+        let mut failures: Vec<Option<StoreError>> = Vec::new();
+        for index in 0..self.hosts.len() {
+            let delay = if index == first { Duration::ZERO } else { CONNECTION_ATTEMPT_DELAY };
+            attempts.push(attempt_after(delay, index));
+            failures.push(None);
+        }
 
-        let mut failures: Vec<Option<StoreError>> = indexes.map(|_| None).collect();
         while let Some((index, attempted)) = attempts.next().await {
             match attempted {
                 Ok(session) => {
@@ -454,25 +456,30 @@ fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
         url.address(index, host).map(|address| one.hostaddr(address));
 
         one.ssl_mode(if url.needs_tls(index, host) { SslMode::Require } else { SslMode::Disable });
-        config.get_dbname().map(|name| one.dbname(name));
-        config.get_options().map(|options| one.options(options));
-        one.application_name(config.get_application_name().unwrap_or("approval-authority"));
-        one.ssl_negotiation(config.get_ssl_negotiation());
-        one.target_session_attrs(config.get_target_session_attrs());
-        one.channel_binding(config.get_channel_binding());
-
-        one.keepalives(config.get_keepalives());
-        one.keepalives_idle(config.get_keepalives_idle());
-        config.get_keepalives_interval().map(|interval| one.keepalives_interval(interval));
-        config.get_keepalives_retries().map(|retries| one.keepalives_retries(retries));
-        one.connect_timeout(config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT));
-        // The host is gone if it does not acknowledge data within this time.
-        let unacknowledged = config.get_tcp_user_timeout().copied();
-        one.tcp_user_timeout(unacknowledged.unwrap_or(STATEMENT_TIMEOUT));
+        copy_shared_options(config, &mut one);
 
         DatabaseHost { name: name.into(), config: one, credentials: credentials.clone() }
     });
     Ok(endpoints.collect())
+}
+
+/// Copies the options that are the same for every host, and fills in our defaults.
+fn copy_shared_options(config: &Config, one: &mut Config) {
+    config.get_dbname().map(|name| one.dbname(name));
+    config.get_options().map(|options| one.options(options));
+    one.application_name(config.get_application_name().unwrap_or("approval-authority"));
+    one.ssl_negotiation(config.get_ssl_negotiation());
+    one.target_session_attrs(config.get_target_session_attrs());
+    one.channel_binding(config.get_channel_binding());
+
+    one.keepalives(config.get_keepalives());
+    one.keepalives_idle(config.get_keepalives_idle());
+    config.get_keepalives_interval().map(|interval| one.keepalives_interval(interval));
+    config.get_keepalives_retries().map(|retries| one.keepalives_retries(retries));
+    one.connect_timeout(config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT));
+    // The host is gone if it does not acknowledge data within this time.
+    let unacknowledged = config.get_tcp_user_timeout().copied();
+    one.tcp_user_timeout(unacknowledged.unwrap_or(STATEMENT_TIMEOUT));
 }
 
 fn timeout_error() -> StoreError {

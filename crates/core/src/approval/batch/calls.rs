@@ -85,7 +85,7 @@ impl Batch {
     /// Updates a call's inputs with what the earlier calls of this batch did. Then computes the
     /// inputs that depend on other approvals: `has_other_request_over_budget` and `continuation`.
     fn update_inputs(&self, call: &Require, inputs: &mut RequireInputs) {
-        let Require { namespace, operation, terms, .. } = call;
+        let Require { namespace, operation, .. } = call;
         let own = operation.key();
         for (_, entry) in self.changes.entries.iter().filter(|(other, _)| other == namespace) {
             match entry {
@@ -102,9 +102,15 @@ impl Batch {
         let started = self.changes.started_blocks.get(&block);
         inputs.block_start = inputs.block_start.max(started.copied());
 
-        if !call.reads_other_approvals() {
-            return;
+        if call.reads_other_approvals() {
+            self.update_from_other_approvals(call, inputs);
         }
+    }
+
+    /// Updates the inputs that depend on path variants, other requesters and the series.
+    fn update_from_other_approvals(&self, call: &Require, inputs: &mut RequireInputs) {
+        let Require { namespace, operation, terms, .. } = call;
+        let own = operation.key();
         for hash in call.other_denial_hashes() {
             let started = self.changes.started_blocks.get(&(namespace.clone(), *hash));
             inputs.variant_block_start = inputs.variant_block_start.max(started.copied());

@@ -74,16 +74,7 @@ pub fn apply(
             signature,
         } => {
             let Actor { principal, alias } = approver.clone();
-            // A principal's credentials can carry different groups. The verdict keeps each required
-            // group that the principal has now, or had in its earlier verdict with this decision.
-            let earlier = approval.status.verdicts.iter();
-            let presented: Vec<&Principal> = earlier
-                .filter(|verdict| verdict.approver == principal && verdict.decision == *decision)
-                .flat_map(|verdict| &verdict.groups)
-                .chain(groups)
-                .collect();
-
-            let required = places_by_group(&*approval.request.approvers_from).into_keys();
+            let groups = verdict_groups(approval, &principal, *decision, groups);
             let verdict = Verdict {
                 approver: principal,
                 alias,
@@ -92,7 +83,7 @@ pub fn apply(
                 reason: reason.clone(),
                 time: now,
                 role_workspace: role_workspace.cloned(),
-                groups: required.filter(|group| presented.contains(group)).cloned().collect(),
+                groups,
                 passkeys: passkeys.clone(),
                 signature: signature.clone(),
             };
@@ -124,6 +115,25 @@ pub fn apply(
         }
         Err(error) => Transition::unchanged(Err(error)),
     }
+}
+
+/// A principal's credentials can carry different groups. The verdict keeps each required group
+/// that the principal has now, or had in its earlier verdict with this decision.
+fn verdict_groups(
+    approval: &Approval,
+    approver: &Principal,
+    decision: Decision,
+    current_groups: &[Principal],
+) -> Vec<Principal> {
+    let earlier = approval.status.verdicts.iter();
+    let presented: Vec<&Principal> = earlier
+        .filter(|verdict| verdict.approver == *approver && verdict.decision == decision)
+        .flat_map(|verdict| &verdict.groups)
+        .chain(current_groups)
+        .collect();
+
+    let required = places_by_group(&*approval.request.approvers_from).into_keys();
+    required.filter(|group| presented.contains(group)).cloned().collect()
 }
 
 fn withdraw(

@@ -132,9 +132,11 @@ impl<'t> Unverified<'t> {
 }
 
 fn decode(part: &str, what: &str) -> Result<JsonObject, TokenError> {
-    let malformed = |why: String| TokenError::Malformed(format!("{what}: {why}"));
-    let json = URL_SAFE_NO_PAD.decode(part).map_err(|error| malformed(error.to_string()))?;
-    JsonObject::parse(&json).map_err(malformed)
+    URL_SAFE_NO_PAD
+        .decode(part)
+        .map_err(|error| error.to_string())
+        .and_then(|json| JsonObject::parse(&json))
+        .map_err(|why| TokenError::Malformed(format!("{what}: {why}")))
 }
 
 #[derive(Clone, Debug)]
@@ -203,18 +205,7 @@ impl Issuer {
             return Err(TokenError::Audience);
         }
 
-        // Each check shifts the claimed time by `LEEWAY` in the direction that favours the token.
-        let expires = claims.time("exp", LEEWAY)?.ok_or_else(|| missing("exp"))?;
-        if now >= expires {
-            return Err(TokenError::Expired);
-        }
-        let lifetime = |exp: Timestamp| exp.duration_since(now);
-        if claims.time("exp", -LEEWAY)?.is_some_and(|exp| lifetime(exp) > self.max_lifetime) {
-            return Err(TokenError::LongLived);
-        }
-        if claims.time("nbf", -LEEWAY)?.is_some_and(|begins| now < begins) {
-            return Err(TokenError::NotYetValid);
-        }
+        let expires = self.check_validity_period(claims, now)?;
 
         let claim = &self.subject_claim;
         let subject = claims.text(claim)?.ok_or_else(|| missing(claim))?;
@@ -241,6 +232,28 @@ impl Issuer {
             login_time,
             missing_groups_reason,
         })
+    }
+
+    /// Returns when the token expires, including the leeway.
+    fn check_validity_period(
+        &self,
+        claims: &JsonObject,
+        now: Timestamp,
+    ) -> Result<Timestamp, TokenError> {
+        // Each check shifts the claimed time by `LEEWAY` in the direction that favours the token.
+        let expires = claims.time("exp", LEEWAY)?.ok_or_else(|| missing("exp"))?;
+        if now >= expires {
+            return Err(TokenError::Expired);
+        }
+        if let Some(exp) = claims.time("exp", -LEEWAY)?
+            && exp.duration_since(now) > self.max_lifetime
+        {
+            return Err(TokenError::LongLived);
+        }
+        if claims.time("nbf", -LEEWAY)?.is_some_and(|begins| now < begins) {
+            return Err(TokenError::NotYetValid);
+        }
+        Ok(expires)
     }
 
     /// The name that the issuer vouches for, and whether it is enough to approve.
@@ -299,12 +312,12 @@ fn has_audience(
     claim: &str,
     audiences: &[String],
 ) -> Result<bool, TokenError> {
-    let accepted = |audience: &Value| audiences.iter().any(|one| audience == one);
-    match claims.get(claim).ok_or_else(|| missing(claim))? {
-        audience @ Value::String(_) => Ok(accepted(audience)),
-        Value::Array(audiences) => Ok(audiences.iter().any(accepted)),
-        _ => Err(TokenError::Malformed(format!("{claim} is neither a string nor a list"))),
-    }
+    let claimed = match claims.get(claim).ok_or_else(|| missing(claim))? {
+        audience @ Value::String(_) => std::slice::from_ref(audience),
+        Value::Array(list) => list.as_slice(),
+        _ => return Err(TokenError::Malformed(format!("{claim} is neither a string nor a list"))),
+    };
+    Ok(claimed.iter().any(|audience| audiences.iter().any(|accepted| audience == accepted)))
 }
 
 /// The key that signed a token. The token names it, unless the issuer has only one.
@@ -488,19 +501,21 @@ impl Issuers {
             return Err(Error::Unauthenticated);
         }
 
-        let refused = |issuer: Option<&str>, why: TokenError| {
-            if let Some(unsaid) = self.refusals.try_log(Instant::now()) {
-                tracing::info!(issuer, %why, unsaid, "refused a JWT");
-            }
-            match why {
-                TokenError::KeysNotFetched => Error::IssuerKeysUnavailable,
-                _ => Error::Unauthenticated,
-            }
-        };
-        let token = Unverified::parse(token).map_err(|why| refused(None, why))?;
-        let issuer = self.of(&token).map_err(|why| refused(None, why))?;
+        let token = Unverified::parse(token).map_err(|why| self.refuse(None, why))?;
+        let issuer = self.of(&token).map_err(|why| self.refuse(None, why))?;
         let verified = issuer.identify(&token, now).await;
-        verified.map_err(|why| refused(Some(&issuer.name), why))
+        verified.map_err(|why| self.refuse(Some(&issuer.name), why))
+    }
+
+    /// Logs why a token was refused, and returns the error that the caller may see.
+    fn refuse(&self, issuer: Option<&str>, why: TokenError) -> Error {
+        if let Some(unsaid) = self.refusals.try_log(Instant::now()) {
+            tracing::info!(issuer, %why, unsaid, "refused a JWT");
+        }
+        match why {
+            TokenError::KeysNotFetched => Error::IssuerKeysUnavailable,
+            _ => Error::Unauthenticated,
+        }
     }
 
     /// Whether a verified token is still valid: it has not expired, its issuer is still configured,
