@@ -205,9 +205,12 @@ impl FieldParser {
 
     /// Refuses a list of enums with more than `MAX_ENUM_VALUES` values.
     pub fn check_enum_count(&mut self, field: &str, values: &[i32]) -> Option<()> {
-        let is_short = values.len() <= MAX_ENUM_VALUES;
-        let why = || format!("must not have more than {MAX_ENUM_VALUES} values");
-        self.check(field, is_short.then_some(()).ok_or_else(why))
+        let checked = if values.len() <= MAX_ENUM_VALUES {
+            Ok(())
+        } else {
+            Err(format!("must not have more than {MAX_ENUM_VALUES} values"))
+        };
+        self.check(field, checked)
     }
 
     /// Names in a list; at most 1,000. Only the first few invalid ones are reported.
@@ -276,11 +279,10 @@ impl FieldParser {
         tokens: &PageTokens,
         parse: impl FnOnce(&[u8]) -> Option<T>,
     ) -> Option<Option<T>> {
-        let parse = |token: &str| {
+        self.optional("page_token", token, |token| {
             let last = tokens.decode(token).and_then(|position| parse(&position));
             last.ok_or_else(|| "is not a next_page_token of a list with these filters".to_owned())
-        };
-        self.optional("page_token", token, parse)
+        })
     }
 
     /// The page size: 50 if unset, and capped at 500.

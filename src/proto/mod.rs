@@ -61,10 +61,12 @@ static METHODS: LazyLock<HashMap<String, MethodDescriptor>> = LazyLock::new(|| {
     let services = OPAQUE_CONTEXT_POOL.iter().flat_map(DescriptorPool::services);
     let services = services.filter(|service| service.package_name().starts_with("approvals."));
     let methods = services.flat_map(|service| service.methods().collect::<Vec<_>>());
-    let path = |method: &MethodDescriptor| {
-        format!("/{}/{}", method.parent_service().full_name(), method.name())
-    };
-    methods.map(|method| (path(&method), method)).collect()
+    methods
+        .map(|method| {
+            let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+            (path, method)
+        })
+        .collect()
 });
 
 /// The call with this path.

@@ -88,12 +88,12 @@ impl ApprovalService {
         id: Uuid,
         reason: Text,
     ) -> Result<proto::Approval, Error> {
-        let command = |caller: &Caller| Command::Revoke {
+        self.command(caller, Rpc::RevokeApproval, namespace, id, |caller| Command::Revoke {
             approver: caller.actor(),
             is_identified: caller.may_approve(),
             reason: reason.clone(),
-        };
-        self.command(caller, Rpc::RevokeApproval, namespace, id, command).await
+        })
+        .await
     }
 
     /// `LiftDenial`, after parsing.
@@ -136,11 +136,11 @@ impl ApprovalService {
         id: Uuid,
         build_command: impl Fn(&Caller) -> Command,
     ) -> Result<proto::Approval, Error> {
-        let attempt = |caller: Caller, last_cause| {
+        self.repeat_until_done(caller.into_calling(rpc), |caller, last_cause| {
             let command = build_command(&caller);
             self.attempt_command(caller, namespace, id, command, last_cause)
-        };
-        self.repeat_until_done(caller.into_calling(rpc), attempt).await
+        })
+        .await
     }
 
     async fn attempt_command(

@@ -121,7 +121,7 @@ impl ApprovalService {
         let input =
             VerdictInput { decision, reason, request_hash, last_run, allow_retry, signature };
         // A reload can change the caller's groups or alias, so each attempt rebuilds the command.
-        let build_command = |caller: &Caller| caller.verdict(input.clone());
-        self.command(caller, Rpc::Decide, namespace, id, build_command).await
+        self.command(caller, Rpc::Decide, namespace, id, |caller| caller.verdict(input.clone()))
+            .await
     }
 }

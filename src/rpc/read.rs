@@ -175,9 +175,10 @@ impl ApprovalService {
             let namespace = fields.namespace(&request.namespace);
             let workspaces = fields.workspace_filter(&request.workspace_ids);
             let states = fields.states(&request.states);
-            let parse = |name: &str| Action::parse(name);
             let actions =
-                fields.names_up_to(MAX_FILTER_ACTIONS, "actions", &request.actions, parse);
+                fields.names_up_to(MAX_FILTER_ACTIONS, "actions", &request.actions, |name| {
+                    Action::parse(name)
+                });
             let person = fields.optional("person", &request.person, |name| OnBehalfOf::parse(name));
             let on_behalf_of = fields
                 .optional("on_behalf_of", &request.on_behalf_of, |name| OnBehalfOf::parse(name));
@@ -240,21 +241,19 @@ pub fn list_response(
     let mut last = None;
 
     let rest = loop {
-        let mut has_room_for = |length: usize| {
-            bytes += length;
-            last.is_none() || bytes <= MAX_PAGE_BYTES
-        };
         let next_use = uses.peek().map(|event| event.used.id);
         if let Some(approval) = approvals.next_if(|approval| Some(approval.id()) > next_use) {
             let message = reader.message(approval)?;
-            if !has_room_for(message.encoded_len()) {
+            bytes += message.encoded_len();
+            if last.is_some() && bytes > MAX_PAGE_BYTES {
                 break last;
             }
             response.approvals.push(message);
             last = Some(approval.id());
         } else if let Some(event) = uses.next() {
             let message = convert::budget_use(event, reader.caller().policy())?;
-            if !has_room_for(message.encoded_len()) {
+            bytes += message.encoded_len();
+            if last.is_some() && bytes > MAX_PAGE_BYTES {
                 break last;
             }
             response.budget_uses.push(message);
@@ -297,14 +296,12 @@ pub(super) async fn select(
     };
 
     let paths = store.paths(namespace, &[requested, roots].concat()).await?;
-    let below = |some: &[WorkspaceId], others: &[WorkspaceId]| -> Vec<WorkspaceId> {
-        some.iter().filter(|id| is_below(&paths, id, others)).cloned().collect()
-    };
-    let visible = below(requested, roots);
+    let visible = requested.iter().filter(|id| is_below(&paths, id, roots));
     // Two subtrees are disjoint, or one contains the other.
     Ok(if include_descendants {
-        Selection::Below([visible, below(roots, requested)].concat())
+        let contained_roots = roots.iter().filter(|id| is_below(&paths, id, requested));
+        Selection::Below(visible.chain(contained_roots).cloned().collect())
     } else {
-        Selection::These(visible)
+        Selection::These(visible.cloned().collect())
     })
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::{names::Namespace, proto, selector::Selector};
-use approval_core::{approval::stop::Stop, error::Error};
+use approval_core::error::Error;
 use approval_engine::auth::{Caller, ReadScope, permissions::Rpc};
 use approval_policy::{Binding, Role};
 use approval_store::{Store, WRITE_OUTAGE, approvals::listing::Selection};
@@ -64,7 +64,8 @@ impl ApprovalService {
         let as_requester = StopVisibility::read(&store, &requester, namespace, &stops).await?;
 
         let actor = caller.actor();
-        let view = |stop: &Stop| {
+        let mut views = Vec::new();
+        for stop in &stops {
             // A refused call reveals the principal and the reason too, but not the alias.
             if as_requester.overlaps(stop)
                 && stop.applies_to(&actor, None, caller.policy().people())
@@ -73,12 +74,12 @@ impl ApprovalService {
                 if !as_reader.overlaps(stop) {
                     view.stopped_by_alias.clear();
                 }
-                Some(view)
+                views.push(view);
             } else {
-                as_reader.view(stop)
+                views.extend(as_reader.view(stop));
             }
-        };
-        Ok(stops.iter().filter_map(view).collect())
+        }
+        Ok(views)
     }
 }
 

@@ -142,13 +142,14 @@ impl WorkspaceService {
             actor_alias: caller.actor().alias,
         };
         let executor = &self.approvals.executor;
-        let submit = |caller: Caller, _| async move {
-            let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
-            executor
-                .change_tree(namespace, change.clone(), scope, caller.commit_permissions())
-                .await
-        };
-        self.approvals.repeat_until_done(caller.clone(), submit).await
+        self.approvals
+            .repeat_until_done(caller.clone(), |caller, _| async move {
+                let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
+                executor
+                    .change_tree(namespace, change.clone(), scope, caller.commit_permissions())
+                    .await
+            })
+            .await
     }
 }
 

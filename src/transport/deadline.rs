@@ -126,8 +126,10 @@ pub(crate) async fn with_deadline<Resp: Send + 'static>(
         (Err(_), OnTimeout::Continue(error)) => return Err(error),
         (Err(_), OnTimeout::Cancel(call)) => {
             let until = limit(call.time_out()? + IN_DOUBT_TIMEOUT, 1.0 - NETWORK_SHARE);
-            let timed_out = |_| Ok(Err(call.timeout_error().unwrap_or(Error::OutcomeUnknown)));
-            timeout_at(until, work).await.unwrap_or_else(timed_out)
+            match timeout_at(until, work).await {
+                Ok(finished) => finished,
+                Err(_) => Ok(Err(call.timeout_error().unwrap_or(Error::OutcomeUnknown))),
+            }
         }
     };
 

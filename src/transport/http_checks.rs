@@ -91,8 +91,12 @@ async fn serve(
 
     let backend = request.extensions_mut().remove::<NamedBackend>().map(|NamedBackend(name)| name);
     let has_key = request.headers().contains_key(IDEMPOTENCY_KEY_HEADER);
-    let respond = |authenticated, headers, body| {
-        (handler.respond)(HttpCheck { authenticated, backend, headers, body })
-    };
-    Ok(auth.serve_http(request, respond, |error| (handler.refuse)(error, has_key)).await)
+    let response = auth.serve_http(
+        request,
+        |authenticated, headers, body| {
+            (handler.respond)(HttpCheck { authenticated, backend, headers, body })
+        },
+        |error| (handler.refuse)(error, has_key),
+    );
+    Ok(response.await)
 }

@@ -92,10 +92,10 @@ impl MemoryBudget {
     fn close_largest(&mut self) {
         let largest = self.by_principal.iter().max_by_key(|(_, share)| share.held);
         let largest = largest.and_then(|(principal, share)| {
-            let rank = |(held, connection): &&(usize, Arc<ConnectionHandle>)| {
-                (!connection.is_authenticated(), *held)
-            };
-            let (held, connection) = share.connections.values().max_by_key(rank)?;
+            let (held, connection) = share
+                .connections
+                .values()
+                .max_by_key(|(held, connection)| (!connection.is_authenticated(), *held))?;
             Some((principal.clone(), *held, connection.clone()))
         });
         let Some((principal, held, connection)) = largest else { return };

@@ -52,11 +52,11 @@ struct MethodMetrics {
 
 impl MethodMetrics {
     fn new(service: &str, name: &str, kind: &str) -> Arc<Self> {
-        let handled = |code| METRICS.calls_handled.with_label_values(&[kind, service, name, code]);
         Arc::new(Self {
             service: service.to_owned(),
             name: name.to_owned(),
-            handled: CODE_LABELS.map(handled),
+            handled: CODE_LABELS
+                .map(|code| METRICS.calls_handled.with_label_values(&[kind, service, name, code])),
             seconds: METRICS.calls_seconds.with_label_values(&[kind, service, name]),
         })
     }

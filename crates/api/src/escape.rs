@@ -114,20 +114,24 @@ fn is_inexact(c: char) -> bool {
 fn escape_lines(text: &str, is_hidden: impl Fn(char) -> bool) -> String {
     let mut lines = Vec::new();
     let mut empty = 0;
-    let count_empty = |empty: usize, lines: &mut Vec<String>| match empty {
-        0..=MAX_EMPTY_LINES => lines.extend(std::iter::repeat_n(String::new(), empty)),
-        _ => lines.push(format!("⟨{empty} empty lines⟩")),
-    };
     for line in text.split('\n') {
         if line.is_empty() {
             empty += 1;
             continue;
         }
-        count_empty(mem::take(&mut empty), &mut lines);
+        push_empty_lines(&mut lines, mem::take(&mut empty));
         lines.push(escape_line(line, &is_hidden, false));
     }
-    count_empty(empty, &mut lines);
+    push_empty_lines(&mut lines, empty);
     lines.join("\n")
+}
+
+/// Adds `count` empty lines, or one line with their number if there are too many.
+fn push_empty_lines(lines: &mut Vec<String>, count: usize) {
+    match count {
+        0..=MAX_EMPTY_LINES => lines.extend(std::iter::repeat_n(String::new(), count)),
+        _ => lines.push(format!("⟨{count} empty lines⟩")),
+    }
 }
 
 /// `is_single_line` means that this is the value's only line. Its leading spaces are then not

@@ -119,9 +119,12 @@ impl Unit {
 }
 
 fn is_decimal(amount: &str) -> bool {
-    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|c| c.is_ascii_digit());
     let unsigned = amount.strip_prefix('-').unwrap_or(amount);
     amount.len() <= MAX_PLAIN_CHARS && unsigned.splitn(2, '.').all(is_digits)
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|c| c.is_ascii_digit())
 }
 
 fn as_sent(amount: &str) -> String {

@@ -232,18 +232,19 @@ fn check_namespace(text: &str) -> Result<(), NameError> {
 }
 
 fn check_backend_name(text: &str) -> Result<(), NameError> {
-    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(c);
-    check_alphabet(text, MAX_BACKEND_NAME_CHARS, "a-z, 0-9, '_' and '-'", allowed)
+    check_alphabet(text, MAX_BACKEND_NAME_CHARS, "a-z, 0-9, '_' and '-'", |c| is_name_char(c, "_-"))
 }
 
 fn check_action(text: &str) -> Result<(), NameError> {
-    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_.-".contains(c);
-    check_alphabet(text, MAX_ACTION_CHARS, "a-z, 0-9, '_', '.' and '-'", allowed)
+    check_alphabet(text, MAX_ACTION_CHARS, "a-z, 0-9, '_', '.' and '-'", |c| is_name_char(c, "_.-"))
 }
 
 fn check_tag(text: &str) -> Result<(), NameError> {
-    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_.-".contains(c);
-    check_alphabet(text, MAX_TAG_CHARS, "a-z, 0-9, '_', '.' and '-'", allowed)
+    check_alphabet(text, MAX_TAG_CHARS, "a-z, 0-9, '_', '.' and '-'", |c| is_name_char(c, "_.-"))
+}
+
+fn is_name_char(c: char, punctuation: &str) -> bool {
+    c.is_ascii_lowercase() || c.is_ascii_digit() || punctuation.contains(c)
 }
 
 fn check_workspace_id(text: &str) -> Result<(), NameError> {

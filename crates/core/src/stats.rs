@@ -72,8 +72,7 @@ pub fn period(
     until: Option<Timestamp>,
     now: Timestamp,
 ) -> Result<Range<Timestamp>, PeriodError> {
-    let midnight = || Offset::UTC.to_timestamp(day(now).tomorrow().ok()?.into()).ok();
-    let until = until.or_else(midnight).unwrap_or(now);
+    let until = until.or_else(|| next_midnight(now)).unwrap_or(now);
     let since = since.or_else(|| until.checked_sub(DAY * DEFAULT_PERIOD_DAYS).ok());
 
     match since {
@@ -83,6 +82,10 @@ pub fn period(
         Some(since) if since < until => Ok(since..until),
         Some(_) | None => Err(PeriodError::StartTooLate),
     }
+}
+
+fn next_midnight(now: Timestamp) -> Option<Timestamp> {
+    Offset::UTC.to_timestamp(day(now).tomorrow().ok()?.into()).ok()
 }
 
 fn day(time: Timestamp) -> Date {

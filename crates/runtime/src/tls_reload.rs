@@ -2,7 +2,7 @@
 //! reloaded when the files change, because tools that renew certificates cannot always send a
 //! signal.
 
-use std::{io, path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::anyhow;
 use jiff::Timestamp;
@@ -40,15 +40,13 @@ pub async fn watched(files: TlsConfig, setting: &'static str) -> anyhow::Result<
     let (sender, tls) = watch::channel(Arc::new(config));
 
     tokio::spawn(async move {
-        let report = |end| {
-            expiry::report("certificate", [(format!("{setting}.cert").as_str(), end)].into_iter());
-            Instant::now()
-        };
-        let mut last_report = report(end);
+        report_expiry(setting, end);
+        let mut last_report = Instant::now();
         loop {
             sleep(POLL_INTERVAL).await;
             if last_report.elapsed() >= expiry::REMINDER_INTERVAL {
-                last_report = report(end);
+                report_expiry(setting, end);
+                last_report = Instant::now();
             }
 
             let contents = PemFiles::read(&files).await;
@@ -63,7 +61,8 @@ pub async fn watched(files: TlsConfig, setting: &'static str) -> anyhow::Result<
                     sender.send_replace(Arc::new(config));
                     tracing::info!("reloaded the certificates");
                     end = its_end;
-                    last_report = report(end);
+                    report_expiry(setting, end);
+                    last_report = Instant::now();
                 }
                 Err(why) => tracing::error!("{setting}: {why}; kept the old certificates"),
             }
@@ -71,6 +70,10 @@ pub async fn watched(files: TlsConfig, setting: &'static str) -> anyhow::Result<
         }
     });
     Ok(tls)
+}
+
+fn report_expiry(setting: &str, end: Timestamp) {
+    expiry::report("certificate", [(format!("{setting}.cert").as_str(), end)].into_iter());
 }
 
 /// The content of each file, or why it cannot be read.
@@ -111,6 +114,5 @@ impl PemFiles {
 }
 
 async fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let describe = |error: io::Error| format!("{} cannot be read: {error}", path.display());
-    fs::read(path).await.map_err(describe)
+    fs::read(path).await.map_err(|error| format!("{} cannot be read: {error}", path.display()))
 }

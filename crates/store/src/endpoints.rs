@@ -317,9 +317,11 @@ impl Deliveries {
         cursors: &[(&str, Position, Option<Retry>)],
     ) -> Result<bool, StoreError> {
         let retries = column(cursors, |(.., retry)| *retry);
-        let delay = |retry: Retry| {
-            interval_milliseconds(retry.due.saturating_duration_since(Instant::now()))
-        };
+        let delays = column(&retries, |retry| {
+            retry.map(|retry| {
+                interval_milliseconds(retry.due.saturating_duration_since(Instant::now()))
+            })
+        });
         let parameters: [&(dyn ToSql + Sync); 8] = [
             &lease.endpoint,
             &lease.id,
@@ -327,7 +329,7 @@ impl Deliveries {
             &column(cursors, |(_, position, _)| position.revision),
             &column(cursors, |(_, position, _)| position.tag),
             &column(&retries, |retry| retry.map_or(0, |retry| retry.failures.cast_signed())),
-            &column(&retries, |retry| retry.map(delay)),
+            &delays,
             &column(&retries, |retry| retry.and_then(|retry| retry.event_time)),
         ];
         Ok(self.store.write(MOVE, &parameters).await? > 0)

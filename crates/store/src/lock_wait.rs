@@ -68,14 +68,14 @@ impl Store {
     ) -> Result<LockedLog<'a>, StoreError> {
         let deadline = Instant::now() + LOCK_RETRY_TIMEOUT;
         let mut reserved = LockWait { queued: None, permits: &self.lock_waits.for_stops };
-        let shared = || self.lock_waits.shared.try_acquire().ok();
-        let mut permit = shared();
+        let shared = &self.lock_waits.shared;
+        let mut permit = shared.try_acquire().ok();
         while permit.is_none() {
             match self.lock_log(namespace, LockMode::SkipLocked).await {
                 Err(StoreError::Busy(_)) if Instant::now() < deadline => {}
                 locked => return locked,
             }
-            permit = reserved.permit().await.or_else(shared);
+            permit = reserved.permit().await.or_else(|| shared.try_acquire().ok());
         }
         drop(reserved);
 

@@ -61,9 +61,9 @@ impl Store {
         if self.placement_queue.push(call) {
             tokio::spawn(self.clone().start_reads());
         }
-        let dropped =
-            || StoreError::Internal("a read of the tree ended without a reply".to_owned());
-        result.await.unwrap_or_else(|_| Err(dropped()))
+        result.await.unwrap_or_else(|_| {
+            Err(StoreError::Internal("a read of the tree ended without a reply".to_owned()))
+        })
     }
 
     /// Returns a workspace with its ancestors, itself first. Roles are looked up along this path.

@@ -118,8 +118,10 @@ impl Store {
         ids: &[WorkspaceId],
     ) -> Result<Vec<String>, StoreError> {
         let names = self.registered_names(namespace, ids).await?;
-        let name = |id| names.get(id).filter(|name| !name.is_empty()).cloned();
-        Ok(column(ids, |id| name(id).unwrap_or_else(|| id.to_string())))
+        Ok(column(ids, |id| match names.get(id) {
+            Some(name) if !name.is_empty() => name.clone(),
+            Some(_) | None => id.to_string(),
+        }))
     }
 
     /// The display names of those workspaces that are in the tree. A name can be empty.

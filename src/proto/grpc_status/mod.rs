@@ -148,14 +148,13 @@ pub fn message(error: &Error) -> String {
 
 /// The invalid fields. Empty for an error that is not about fields.
 fn violations(error: &Error) -> Vec<Violation> {
-    let violation_of =
-        |field: &str| vec![Violation { field: field.to_owned(), description: error.to_string() }];
-    match error {
-        Error::Invalid(violations) => violations.clone(),
-        Error::CursorInvalid => violation_of("after_cursor"),
-        Error::WorkspaceCycle => violation_of("workspace.parent_id"),
-        _ => Vec::new(),
-    }
+    let field = match error {
+        Error::Invalid(violations) => return violations.clone(),
+        Error::CursorInvalid => "after_cursor",
+        Error::WorkspaceCycle => "workspace.parent_id",
+        _ => return Vec::new(),
+    };
+    vec![Violation { field: field.to_owned(), description: error.to_string() }]
 }
 
 fn code(kind: ErrorKind) -> Code {

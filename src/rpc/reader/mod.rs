@@ -237,8 +237,10 @@ impl<'a> Reader<'a> {
 
     /// Empty if the workspace has no name, or the caller may not know it.
     pub fn workspace_name(&self, approval: &Approval) -> &str {
-        let name = self.names.get(&approval.request.operation.workspace_id);
-        name.filter(|_| self.may_list(approval)).map_or("", String::as_str)
+        match self.names.get(&approval.request.operation.workspace_id) {
+            Some(name) if self.may_list(approval) => name,
+            Some(_) | None => "",
+        }
     }
 
     /// The display names, or else the ids, of an approval's workspace and its parent, as far as the

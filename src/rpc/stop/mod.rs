@@ -67,11 +67,11 @@ impl ApprovalService {
             stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
         let stop = Stop { aliases, reason, ..stop };
 
-        let attempt = || async {
+        let stop = commit(&self.store, &stop.namespace, caller, || async {
             let _commit = caller.commit_permissions().begin_commit()?.or_fail()?;
             self.store.stop(stop.clone()).await
-        };
-        let stop = commit(&self.store, &stop.namespace, caller, attempt).await?;
+        })
+        .await?;
 
         tracing::warn!(actor = %stop.stopped_by, namespace = %stop.namespace, "operations are stopped");
         self.read_stops().await;
@@ -154,9 +154,10 @@ impl ApprovalService {
             stop.check_resumer(resumer, active, caller.policy().people())?;
             caller.commit_permissions().begin_commit()?.or_fail()
         };
-        let resume =
-            || self.store.resume_if(stop, &actor, caller.passkeys(), reason.clone(), permit);
-        match commit(&self.store, namespace, caller, resume).await {
+        let resumed = commit(&self.store, namespace, caller, || {
+            self.store.resume_if(stop, &actor, caller.passkeys(), reason.clone(), permit)
+        });
+        match resumed.await {
             Ok(()) => tracing::warn!(actor = %caller.principal(), %namespace, "operations resumed"),
             // The stop exists, so an earlier call has resumed it.
             Err(Error::StopNotFound) => {}

@@ -107,9 +107,8 @@ async fn deliver(
     write_timeout: Duration,
     draining: &CancellationToken,
 ) -> Result<(), Error> {
-    let reserve = |bytes| slot.reserve(bytes).map_err(|_| Error::SubscriberTooSlow);
     let mut buffered_bytes = 0;
-    let mut page = reserve(0)?;
+    let mut page = reserve(slot, 0)?;
     loop {
         let Some(permit) = wait_for_capacity(&mut watch, sender, write_timeout).await? else {
             return Ok(());
@@ -122,11 +121,15 @@ async fn deliver(
         if buffered_bytes != watch.buffered_bytes() {
             buffered_bytes = watch.buffered_bytes();
             drop(page);
-            page = reserve(buffered_bytes)?;
+            page = reserve(slot, buffered_bytes)?;
         }
-        let held = reserve(update.bytes())?;
+        let held = reserve(slot, update.bytes())?;
         permit.send((Box::new(update), held));
     }
+}
+
+fn reserve(slot: &Arc<CallSlot>, bytes: usize) -> Result<ReservedMemory, Error> {
+    slot.reserve(bytes).map_err(|_| Error::SubscriberTooSlow)
 }
 
 /// Waits for space for a message. `None` if the client has disconnected.

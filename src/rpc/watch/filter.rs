@@ -55,9 +55,12 @@ impl EventFilter {
         if applies_to_all {
             return has_type && self.read_scope.scope != Scope::Subtrees(Vec::new());
         }
-        let is_visible = |path| self.is_own(logged) || self.is_in_scope(logged, path);
+
         // Both must hold on the same side of a move, or a filter could reveal the other side.
-        has_type && logged.paths().any(|path| self.selects(path) && is_visible(path))
+        has_type
+            && logged.paths().any(|path| {
+                self.selects(path) && (self.is_own(logged) || self.is_in_scope(logged, path))
+            })
     }
 
     fn has_type(&self, logged: &LoggedEvent) -> bool {

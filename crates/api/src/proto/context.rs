@@ -3,11 +3,8 @@
 
 use std::fmt;
 
-use prost::{
-    DecodeError,
-    encoding::{
-        DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
-    },
+use prost::encoding::{
+    DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
 };
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
@@ -203,19 +200,17 @@ impl CanonicalWriter {
 
 /// Reads the next field of a message: its number, type and content.
 fn read_field<'a>(encoded: &mut &'a [u8]) -> Result<(u32, WireType, &'a [u8]), ContextError> {
-    let read = |encoded: &mut &'a [u8]| {
-        let (tag, wire_type) = decode_key(encoded)?;
-        let mut content = *encoded;
-        skip_field(wire_type, tag, encoded, DecodeContext::default())?;
-        // The content is the bytes that `skip_field` has just passed.
-        content = &content[..content.len() - encoded.len()];
-        if wire_type == WireType::LengthDelimited {
-            // Drop the length prefix.
-            decode_varint(&mut content)?;
-        }
-        Ok::<_, DecodeError>((tag, wire_type, content))
-    };
-    read(encoded).map_err(undecodable)
+    let (tag, wire_type) = decode_key(encoded).map_err(undecodable)?;
+    let mut content = *encoded;
+    skip_field(wire_type, tag, encoded, DecodeContext::default()).map_err(undecodable)?;
+
+    // The content is the bytes that `skip_field` has just passed.
+    content = &content[..content.len() - encoded.len()];
+    if wire_type == WireType::LengthDelimited {
+        // Drop the length prefix.
+        decode_varint(&mut content).map_err(undecodable)?;
+    }
+    Ok((tag, wire_type, content))
 }
 
 /// Reads the key and the encoded value of a map entry.

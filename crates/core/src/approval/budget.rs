@@ -18,38 +18,43 @@ impl Charge {
     /// Why the charge exceeds the budget, or `None` if it does not.
     pub fn excess(&self, usage: &Usage) -> Option<Excess> {
         let Budget { name, max_sum, max_calls, .. } = &self.budget;
-        let excess = |cause, used: &Amount, amount: &Amount, max_total: &Amount| Excess {
+        let one_call = Amount::from(1);
+        let used_calls = Amount::from(usage.calls);
+        let max_calls = Amount::from(*max_calls);
+
+        let (cause, used, amount, max_total) = if usage.restore_time.is_some() {
+            // The uses after the backup are lost, so the budget counts as used up.
+            (ExcessCause::Restore, &max_calls, &one_call, &max_calls)
+        } else if let Some(max_sum) = max_sum
+            && &usage.sum + &self.amount > *max_sum
+        {
+            (ExcessCause::Sum, &usage.sum, &self.amount, max_sum)
+        } else if &used_calls + &one_call > max_calls {
+            (ExcessCause::Calls, &used_calls, &one_call, &max_calls)
+        } else {
+            return None;
+        };
+
+        Some(Excess {
             budget: name.clone(),
             cause,
             used: used.clone(),
             amount: amount.clone(),
             max_total: max_total.clone(),
             since: usage.restore_time.or(usage.since),
-        };
-        let one_call = Amount::from(1);
-        let used_calls = Amount::from(usage.calls);
-        let max_calls = Amount::from(*max_calls);
-
-        // The uses after the backup are lost, so the budget counts as used up.
-        if usage.restore_time.is_some() {
-            return Some(excess(ExcessCause::Restore, &max_calls, &one_call, &max_calls));
-        }
-        if let Some(max_sum) = max_sum
-            && &usage.sum + &self.amount > *max_sum
-        {
-            return Some(excess(ExcessCause::Sum, &usage.sum, &self.amount, max_sum));
-        }
-        if &used_calls + &one_call > max_calls {
-            return Some(excess(ExcessCause::Calls, &used_calls, &one_call, &max_calls));
-        }
-        None
+        })
     }
 
     /// Describes a reason that does not depend on the usage.
     pub(super) fn excess_without_totals(&self, cause: ExcessCause) -> Excess {
-        let budget = self.budget.name.clone();
-        let zero = || Amount::from(0);
-        Excess { budget, cause, used: zero(), max_total: zero(), amount: zero(), since: None }
+        Excess {
+            budget: self.budget.name.clone(),
+            cause,
+            used: Amount::from(0),
+            max_total: Amount::from(0),
+            amount: Amount::from(0),
+            since: None,
+        }
     }
 
     /// Whether a block that began at `start` is still active.

@@ -91,11 +91,10 @@ impl NameSet {
     /// Whether [`Words::mentions`] holds for any of the names.
     pub(super) fn is_mentioned_in(&self, text: &Words) -> bool {
         let all = &text.words;
-        let begins_word = |(start, first): &(usize, char)| {
-            !is_one_word(all[..*start].chars().next_back(), Some(*first))
-        };
-        let starts = all.char_indices().filter(begins_word);
-        let mut candidates = starts.flat_map(|(start, _)| self.prefixes_of(&all[start..]));
+        let word_starts = all
+            .char_indices()
+            .filter(|(start, first)| !is_one_word(all[..*start].chars().next_back(), Some(*first)));
+        let mut candidates = word_starts.flat_map(|(start, _)| self.prefixes_of(&all[start..]));
         candidates.any(|name| text.contains_words(name))
             || self.symbols.iter().any(|name| text.contains(name))
     }
@@ -103,12 +102,16 @@ impl NameSet {
     /// The names that are prefixes of `text`.
     fn prefixes_of<'t>(&self, text: &'t str) -> impl Iterator<Item = &'t str> {
         let prefixes = text.char_indices().map(|(at, last)| &text[..at + last.len_utf8()]);
-        let begins_a_name = |prefix: &'t str| {
-            let from = (Bound::Included(prefix), Bound::Unbounded);
-            let next = self.words.range::<str, _>(from).next()?;
-            next.starts_with(prefix).then_some((next == prefix).then_some(prefix))
-        };
-        prefixes.map_while(begins_a_name).flatten()
+        prefixes
+            .map_while(|prefix| Some((prefix, self.first_name_starting_with(prefix)?)))
+            .filter(|(prefix, name)| prefix == name)
+            .map(|(prefix, _)| prefix)
+    }
+
+    fn first_name_starting_with(&self, prefix: &str) -> Option<&str> {
+        let from = (Bound::Included(prefix), Bound::Unbounded);
+        let next = self.words.range::<str, _>(from).next()?;
+        if next.starts_with(prefix) { Some(next) } else { None }
     }
 }
 
@@ -119,11 +122,11 @@ pub(super) fn personal_part(name: &str) -> &str {
     if let Some((matrix_user, _server)) = name.strip_prefix('@').and_then(|id| id.split_once(':')) {
         return matrix_user;
     }
-    let is_non_empty = |part: &&str| !part.is_empty();
-    let mailbox = name.split('@').find(is_non_empty).unwrap_or(name);
-    let last = mailbox.rsplit([':', '\\', '/', '|']).find(is_non_empty).unwrap_or(mailbox);
+    let mailbox = name.split('@').find(|part| !part.is_empty()).unwrap_or(name);
+    let last =
+        mailbox.rsplit([':', '\\', '/', '|']).find(|part| !part.is_empty()).unwrap_or(mailbox);
     let is_host_name = last == name && !name.contains(' ') && name.matches('.').count() > 1;
-    last.split(if is_host_name { '.' } else { '+' }).find(is_non_empty).unwrap_or(last)
+    last.split(if is_host_name { '.' } else { '+' }).find(|part| !part.is_empty()).unwrap_or(last)
 }
 
 /// Strips the tag and the domain from every email address in a string.
@@ -139,8 +142,11 @@ pub(super) fn without_mail_domains(text: &str) -> String {
 /// Whether two adjacent characters belong to the same word. Scripts without case, such as Chinese,
 /// are written without spaces, so that a name may begin anywhere in them.
 pub(super) fn is_one_word(left: Option<char>, right: Option<char>) -> bool {
-    let continues = |c: Option<char>| c.is_some_and(|c| c.is_lowercase() || c.is_numeric());
-    continues(left) && continues(right)
+    left.is_some_and(continues_word) && right.is_some_and(continues_word)
+}
+
+fn continues_word(c: char) -> bool {
+    c.is_lowercase() || c.is_numeric()
 }
 
 #[cfg(test)]

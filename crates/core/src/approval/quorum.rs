@@ -45,12 +45,12 @@ pub(super) fn check_trusted_and_not_requester(
         principal: request.operation.requested_by.clone(),
         alias: request.requester_alias.clone(),
     };
-    let mentions_approver = |text| people.mentions(text, approver);
+    let on_behalf_of = request.operation.on_behalf_of.as_ref();
     if requester.principal == approver.principal {
         Err(Error::SelfApproval)
     } else if people.are_same_person(&requester, approver) {
         Err(Error::SamePerson)
-    } else if request.operation.on_behalf_of.as_ref().is_some_and(mentions_approver) {
+    } else if on_behalf_of.is_some_and(|text| people.mentions(text, approver)) {
         Err(Error::RequestedForCaller)
     } else {
         Ok(())

@@ -78,23 +78,25 @@ impl Series {
     ) -> Option<Continuation> {
         let is_recent = |time| now < after(time, CONTINUATION_WINDOW);
         // Expiry is recorded some time after it happens.
-        let open = || open.iter().filter(|approval| is_recent(approval.status.expire_time));
+        let recent: Vec<_> =
+            open.iter().filter(|approval| is_recent(approval.status.expire_time)).collect();
         let first = self.first_requests.get(&operation.denial_hash);
-        let first = first.filter(|first| is_recent(first.update_time) || open().next().is_some());
+        let first = first.filter(|first| is_recent(first.update_time) || !recent.is_empty());
 
         // A request has no entry if it predates the reload that put its action into this series.
-        let unlisted = open().filter(|approval| approval.request.series != Some(series));
+        let unlisted = recent.iter().filter(|approval| approval.request.series != Some(series));
         let unlisted =
             unlisted.map(|one| (one.request.create_time, one.request.operation.request_hash)).min();
 
-        let is_stale_after = |run: &&Run| {
+        let listed = first.map(|first| (first.time, first.request_hash));
+        let (first_request_time, first_request_hash) = listed.into_iter().chain(unlisted).min()?;
+
+        let superseding_run = self.last_run.as_deref().filter(|run| {
             first.is_some_and(|first| first.preceding_run < Some(run.time))
                 || run.operation != operation.request_hash
                     && unlisted.is_some_and(|(time, _)| time <= run.time)
-        };
-        let listed = first.map(|first| (first.time, first.request_hash));
-        let (first_request_time, first_request_hash) = listed.into_iter().chain(unlisted).min()?;
-        let stale_time = self.last_run.as_deref().filter(is_stale_after).map(|run| run.time);
+        });
+        let stale_time = superseding_run.map(|run| run.time);
         Some(Continuation { first_request_time, first_request_hash, stale_time })
     }
 

@@ -22,9 +22,12 @@ impl Stop {
     /// Whether it names a workspace on a `path`: a workspace, followed by its ancestors. With
     /// `ignores_case`, the first may differ in the case of ASCII letters.
     pub fn is_on_path(&self, path: &[WorkspaceId], ignores_case: bool) -> bool {
-        let is_alike =
-            |own: &WorkspaceId| own.as_str().eq_ignore_ascii_case(self.workspace_id.as_str());
-        path.contains(&self.workspace_id) || (ignores_case && path.first().is_some_and(is_alike))
+        let stopped = &self.workspace_id;
+        path.contains(stopped)
+            || (ignores_case
+                && path
+                    .first()
+                    .is_some_and(|own| own.as_str().eq_ignore_ascii_case(stopped.as_str())))
     }
 
     /// Whether a restore created it. It covers the whole namespace, and only the schema's owner may
@@ -79,18 +82,21 @@ impl Stop {
         active: &[Self],
         people: &People,
     ) -> Result<(), Error> {
-        let may_be_theirs = |stop: &Self| {
-            stop.requester.is_some() && resumer.is_none_or(|actor| stop.may_name(actor, people))
-        };
         if let Some(restore) = active.iter().find(|stop| stop.is_from_restore()) {
             Err(Error::stopped(restore))
-        } else if may_be_theirs(self) {
+        } else if self.may_target(resumer, people) {
             Err(Error::OwnStop)
-        } else if self.is_merged && active.iter().any(may_be_theirs) {
+        } else if self.is_merged && active.iter().any(|stop| stop.may_target(resumer, people)) {
             Err(Error::OwnMergedStop)
         } else {
             Ok(())
         }
+    }
+
+    /// Whether this stop names a requester who may be `resumer`. An unidentified resumer (`None`)
+    /// may be anybody.
+    fn may_target(&self, resumer: Option<&Actor>, people: &People) -> bool {
+        self.requester.is_some() && resumer.is_none_or(|actor| self.may_name(actor, people))
     }
 
     /// Whether it cancels an approval in its scope, which it does if the approval is open and

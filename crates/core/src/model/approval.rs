@@ -228,9 +228,11 @@ pub struct Verdict {
 
 impl Verdict {
     fn text_bytes(&self) -> usize {
-        let signed = |one: &Signature| one.statement.len() + one.assertion.client_data_json.0.len();
+        let signed = self.signature.as_deref().map_or(0, |signature| {
+            signature.statement.len() + signature.assertion.client_data_json.0.len()
+        });
         let groups: usize = self.groups.iter().map(|group| group.as_str().len()).sum();
-        self.reason.as_str().len() + groups + self.signature.as_deref().map_or(0, signed)
+        self.reason.as_str().len() + groups + signed
     }
 }
 

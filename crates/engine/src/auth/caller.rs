@@ -256,10 +256,11 @@ impl Caller {
 
     /// The namespaces in which the caller has a role for this call, in order.
     pub fn namespaces(&self) -> Selector<Namespace> {
-        let is_granted =
-            |binding: &&Binding| self.accepted_grants.iter().any(|(role, _)| *role == binding.role);
         let mut namespaces = BTreeSet::new();
-        for binding in self.bindings().filter(is_granted) {
+        for binding in self.bindings() {
+            if !self.accepted_grants.iter().any(|(role, _)| *role == binding.role) {
+                continue;
+            }
             match &binding.namespaces {
                 Selector::All => return Selector::All,
                 Selector::Some(listed) => namespaces.extend(listed.iter().cloned()),

@@ -66,15 +66,9 @@ impl Entry {
             errors.add(&self.sha256.span(), "sha256 must be 64 hexadecimal digits");
         }
 
-        let mut principal = |name: &Spanned<String>| {
-            let principal = match name.get_ref().as_str() {
-                "" => Err("must not be empty".to_owned()),
-                name => Principal::new(AUTHENTICATOR, name).map_err(|error| error.to_string()),
-            };
-            principal.map_err(|why| errors.add(&name.span(), format!("the name {why}"))).ok()
-        };
-        let subject = principal(&self.subject);
-        let groups: Option<Vec<Principal>> = self.groups.iter().map(principal).collect();
+        let subject = Self::read_principal(&self.subject, errors);
+        let groups: Option<Vec<Principal>> =
+            self.groups.iter().map(|group| Self::read_principal(group, errors)).collect();
         let expires = self.expires.map(|expires| {
             let time = expires.get_ref().to_string().parse::<Timestamp>();
             time.map_err(|_| {
@@ -87,6 +81,14 @@ impl Entry {
         let identity = Identity::new(subject?, expires.transpose().ok()?);
         let identity = Identity { groups: groups?, ..identity };
         is_hash.then_some((TokenHash(hash), identity))
+    }
+
+    fn read_principal(name: &Spanned<String>, errors: &mut FileErrors) -> Option<Principal> {
+        let principal = match name.get_ref().as_str() {
+            "" => Err("must not be empty".to_owned()),
+            name => Principal::new(AUTHENTICATOR, name).map_err(|error| error.to_string()),
+        };
+        principal.map_err(|why| errors.add(&name.span(), format!("the name {why}"))).ok()
     }
 }
 
@@ -123,11 +125,10 @@ impl Tokens {
 
     /// The subjects and groups of all tokens, including expired ones.
     pub fn names(&self) -> TokenNames {
-        let without_prefix = |name: &Principal| name.subject().to_owned();
         let groups = self.by_hash.values().flat_map(|identity| &identity.groups);
         TokenNames {
-            subjects: self.holders().map(without_prefix).collect(),
-            groups: groups.map(without_prefix).collect(),
+            subjects: self.holders().map(|holder| holder.subject().to_owned()).collect(),
+            groups: groups.map(|group| group.subject().to_owned()).collect(),
         }
     }
 

@@ -77,8 +77,9 @@ impl CheckpointFile {
             return Ok(());
         }
 
-        let is_locked = || io::Error::new(ErrorKind::WouldBlock, "another process holds its lock");
-        let mut locked = self.try_lock()?.ok_or_else(is_locked)?;
+        let Some(mut locked) = self.try_lock()? else {
+            return Err(io::Error::new(ErrorKind::WouldBlock, "another process holds its lock"));
+        };
         let length = locked.metadata()?.len();
         let mut last_byte = [0];
         if length > 0 {

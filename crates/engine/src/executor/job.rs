@@ -224,9 +224,10 @@ impl Job {
             (_, Answer::WorkspaceMoved) => self.send_back(RetryCause::WorkspaceMoved),
             (Task::Require(call, reply), Answer::Gate(result)) => {
                 // A consumed approval or a use of a budget must belong to this call.
-                let checked =
-                    |outcome| call.check_answer(&outcome).map(|()| Attempt::Done(outcome));
-                reply.prepare(result.and_then(checked))
+                reply.prepare(result.and_then(|outcome| {
+                    call.check_answer(&outcome)?;
+                    Ok(Attempt::Done(outcome))
+                }))
             }
             (Task::Command(.., reply), Answer::Command(result)) => {
                 reply.prepare(result.map(Attempt::Done))

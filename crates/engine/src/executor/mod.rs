@@ -236,12 +236,12 @@ fn received<T>(
     result: Result<Result<T, Error>, oneshot::error::RecvError>,
     call_state: &CallState,
 ) -> Result<T, Error> {
-    let dropped = || {
-        call_state
+    match result {
+        Ok(reply) => reply,
+        Err(_) => Err(call_state
             .timeout_error()
-            .unwrap_or_else(|| Error::internal("a batch ended without a reply"))
-    };
-    result.unwrap_or_else(|_| Err(dropped()))
+            .unwrap_or_else(|| Error::internal("a batch ended without a reply"))),
+    }
 }
 
 impl Shared {
@@ -297,9 +297,9 @@ impl Shared {
 
             // Take out the jobs whose namespace became stuck while they were queued. Calls that
             // have not had a lookup get one, and the other jobs move to the namespace's own lane.
-            let is_stuck =
-                |job: &mut Job| is_shared && self.stuck_logs.lock().contains(&job.namespace);
-            for job in waiting.extract_if(.., is_stuck) {
+            let stuck = waiting
+                .extract_if(.., |job| is_shared && self.stuck_logs.lock().contains(&job.namespace));
+            for job in stuck {
                 if job.may_be_looked_up() {
                     self.look_up(vec![job]);
                 } else {

@@ -86,8 +86,6 @@ fn admit<'a>(
     }
 
     let people = &*job.permissions.people;
-    let key_of = |id: &Uuid| (job.namespace.clone(), *id);
-    let path_of = |id: &Uuid| paths.get(&key_of(id)).map_or(&[][..], Vec::as_slice);
     match &job.task {
         Task::Require(call, _) => {
             let inputs = Box::new(inputs.ok_or(Exclusion::Blocked)?);
@@ -96,16 +94,19 @@ fn admit<'a>(
         }
         Task::Command(id, command, _) => {
             let reload_guard = begin_commit(job)?;
-            let key = key_of(id);
+            let key = (job.namespace.clone(), *id);
+            let path = paths.get(&key).map(Vec::as_slice).unwrap_or_default();
             let role_workspace =
-                check_scope(job, &key, path_of(id), &reads.snapshot).map_err(Exclusion::Refused)?;
+                check_scope(job, &key, path, &reads.snapshot).map_err(Exclusion::Refused)?;
             if may_be_outdated(job, &key, &reads.snapshot) {
                 return Err(Exclusion::SentBack(RetryCause::TermsUnchecked));
             }
             Ok(Ready { step: Step::Command { key, command, role_workspace, people }, reload_guard })
         }
         Task::Deadlines(id, _) => {
-            let step = Step::Deadlines { key: key_of(id), path: path_of(id) };
+            let key = (job.namespace.clone(), *id);
+            let path = paths.get(&key).map(Vec::as_slice).unwrap_or_default();
+            let step = Step::Deadlines { key, path };
             Ok(Ready { step, reload_guard: begin_commit(job)? })
         }
     }
@@ -115,12 +116,15 @@ fn admit<'a>(
 /// A denial, or a call with a budget or a series, also depends on other approvals. Such a job waits
 /// if the batch failed to lock any approval in the namespace.
 fn is_blocked(job: &Job, reads: &BatchReads) -> bool {
+    if !reads.heads.contains_key(&job.namespace) {
+        return true;
+    }
+
     let target = job.target();
-    let is_needed = |key: &ApprovalKey| {
+    reads.blocked.iter().any(|key| {
         let (namespace, _) = key;
         target.as_ref() == Some(key) || (job.needs_related() && *namespace == job.namespace)
-    };
-    !reads.heads.contains_key(&job.namespace) || reads.blocked.iter().any(is_needed)
+    })
 }
 
 fn begin_commit(job: &Job) -> Result<Commit, Exclusion> {

@@ -105,13 +105,15 @@ impl Tailer {
         let queued = std::iter::from_fn(|| self.queue.lock().pop_front());
         let tails: Vec<_> =
             queued.filter_map(|tail| tail.upgrade()).take(MAX_READ_SIZE.into()).collect();
+
         // Only now may they be queued again, or one read could have the same log twice.
-        let with_ticket = |tail: &Arc<Tail>| {
+        let mut with_tickets = Vec::with_capacity(tails.len());
+        for tail in &tails {
             let mut state = tail.state();
             state.is_queued = false;
-            (tail.clone(), state.last_ticket)
-        };
-        tails.iter().map(with_ticket).collect()
+            with_tickets.push((tail.clone(), state.last_ticket));
+        }
+        with_tickets
     }
 
     async fn read(&self, store: &Store, tails: &[(Arc<Tail>, Ticket)]) {

@@ -362,10 +362,16 @@ SELECT {arrays}"
 /// plan was made.
 pub(crate) static UPDATE: LazyLock<String> = LazyLock::new(|| {
     let columns = names("", updated());
-    let value = |Column { name, is_in_partial, .. }: &Column| {
-        if *is_in_partial { format!("n.{name}") } else { format!("coalesce(n.{name}, a.{name})") }
-    };
-    let values = Vec::from_iter(updated().map(value)).join(", ");
+    let values = updated()
+        .map(|Column { name, is_in_partial, .. }| {
+            if *is_in_partial {
+                format!("n.{name}")
+            } else {
+                format!("coalesce(n.{name}, a.{name})")
+            }
+        })
+        .collect::<Vec<_>>()
+        .join(", ");
     let arrays = unnest_list(4, updated().map(|column| column.sql_type));
     format!(
         "\

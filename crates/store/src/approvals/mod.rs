@@ -105,8 +105,10 @@ impl Store {
         &self,
         principals: &[Principal],
     ) -> Result<Vec<(Namespace, Uuid)>, StoreError> {
-        let verdict = |approver| json!([{ "approver": approver, "decision": Decision::Approve }]);
-        let verdicts: Vec<Value> = principals.iter().map(verdict).collect();
+        let verdicts: Vec<Value> = principals
+            .iter()
+            .map(|approver| json!([{ "approver": approver, "decision": Decision::Approve }]))
+            .collect();
         self.open_with_verdict(&verdicts, &["APPROVED"]).await
     }
 

@@ -107,11 +107,12 @@ pub(super) async fn usages_of(tx: &Lease, calls: &Calls<'_>) -> Result<Option<Us
     }
 
     let (usages, now) = usages(tx, &distinct).await?;
-    let usage = |account| usages.get(distinct.iter().position(|one| *one == account)?);
-    let of_calls =
-        calls.iter().map(|(job, call)| (*job, accounts(call).map_while(usage).cloned().collect()));
-    let of_calls = of_calls.collect();
-    Ok(Some(Usages { of_calls, now }))
+    let of_calls = calls.iter().map(|(job, call)| {
+        let of_call = accounts(call)
+            .map_while(|account| usages.get(distinct.iter().position(|one| *one == account)?));
+        (*job, of_call.cloned().collect())
+    });
+    Ok(Some(Usages { of_calls: of_calls.collect(), now }))
 }
 
 /// Binds `END_BLOCKS`, unless no block ends.
@@ -159,19 +160,20 @@ async fn usages(
         &column(accounts, |(.., budget)| &budget.name),
         &column(accounts, |(.., budget)| milliseconds(budget.window)),
     ];
-    let usage = |columns: Columns<'_>| {
-        let sum = columns.parse("sum", str::parse)?;
-        let calls = columns.count("calls")?;
-        Ok(Usage {
-            sum,
-            calls,
-            since: columns.get("use_time")?,
-            restore_time: columns.get("restore_time")?,
-        })
-    };
 
     let rows = on.rows(USAGES, &parameters).await?;
     let first = rows.first().ok_or_else(|| StoreError::corrupt("a budget without its usage"))?;
-    let usages = rows.iter().map(Columns::of).map(usage).collect::<Result<_, StoreError>>()?;
+    let usages = rows.iter().map(Columns::of).map(read_usage).collect::<Result<_, StoreError>>()?;
     Ok((usages, Columns::of(first).get("now")?))
+}
+
+fn read_usage(columns: Columns<'_>) -> Result<Usage, StoreError> {
+    let sum = columns.parse("sum", str::parse)?;
+    let calls = columns.count("calls")?;
+    Ok(Usage {
+        sum,
+        calls,
+        since: columns.get("use_time")?,
+        restore_time: columns.get("restore_time")?,
+    })
 }

@@ -84,11 +84,10 @@ fn filters_of(call: &Require) -> Vec<Filter<'_>> {
         denial_hash: None,
         series: None,
     };
-    let by_denial_hash = |hash: &RequestHash| Filter { denial_hash: Some(*hash), ..empty };
 
     // Select by denial hash if it differs from the request hash, because only then is it stored.
     let same_operation = match operation.own_denial_hash() {
-        Some(hash) => by_denial_hash(hash),
+        Some(hash) => Filter { denial_hash: Some(*hash), ..empty },
         None => Filter {
             workspace: operation.workspace_id.as_str(),
             request_hash: Some(operation.request_hash),
@@ -97,7 +96,9 @@ fn filters_of(call: &Require) -> Vec<Filter<'_>> {
     };
 
     let mut filters = vec![same_operation];
-    filters.extend(call.other_denial_hashes().iter().map(by_denial_hash));
+    for hash in call.other_denial_hashes() {
+        filters.push(Filter { denial_hash: Some(*hash), ..empty });
+    }
     if let Some(membership) = &call.terms.series {
         filters.push(Filter { series: Some(membership.series), ..empty });
     }

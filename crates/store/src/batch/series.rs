@@ -152,10 +152,9 @@ impl KnownSeries {
     }
 
     fn add_row(&mut self, columns: &Columns<'_>) -> Result<(), StoreError> {
-        let hash = |name| decode::hash(columns.get(name)?);
         let namespace = columns.parse("namespace", Namespace::parse)?;
         let key = (namespace, decode::series_hash(columns.get("series_hash")?)?);
-        let operation = hash("denial_hash")?;
+        let operation = decode::hash(columns.get("denial_hash")?)?;
         self.operations.insert((key.clone(), operation));
 
         let series = self.by_key.entry(key).or_default();
@@ -163,7 +162,7 @@ impl KnownSeries {
         if let Some(time) = columns.get("request_time")? {
             let first = FirstRequest {
                 time,
-                request_hash: hash("request_hash")?,
+                request_hash: decode::hash(columns.get("request_hash")?)?,
                 preceding_run: columns.get("preceding_run")?,
                 update_time: columns.get("update_time")?,
             };

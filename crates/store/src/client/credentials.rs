@@ -73,8 +73,9 @@ struct FromFile<T> {
 impl<T: Clone> FromFile<T> {
     fn new(file: Option<&Path>, value: T) -> Self {
         // A pipe can be read only once.
-        let is_pipe = |file: &Path| file.metadata().is_ok_and(|metadata| !metadata.is_file());
-        let file = file.filter(|file| !is_pipe(file)).map(Path::to_owned);
+        let is_pipe =
+            file.is_some_and(|file| file.metadata().is_ok_and(|metadata| !metadata.is_file()));
+        let file = if is_pipe { None } else { file.map(Path::to_owned) };
         Self { file, last_good: Mutex::new(value), has_warned: AtomicBool::new(false) }
     }
 

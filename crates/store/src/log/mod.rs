@@ -187,17 +187,17 @@ pub(super) async fn acquire_locks(
     statement: &Statement,
     namespaces: &[&str],
 ) -> Result<BTreeSet<Namespace>, StoreError> {
-    let locked = tx.query(statement, &[&namespaces]).await?;
-    let check = |row| {
+    let mut locked = BTreeSet::new();
+    for row in &tx.query(statement, &[&namespaces]).await? {
         let columns = Columns::of(row);
         let namespace = columns.parse("namespace", Namespace::parse)?;
         check_durability(columns.get("fsync")?, columns.get("synchronous_commit")?)?;
         if columns.get("has_unfinished_history")? && !tx.writes_new_history {
             return Err(StoreError::NeedsNewHistory);
         }
-        Ok(namespace)
-    };
-    locked.iter().map(check).collect()
+        locked.insert(namespace);
+    }
+    Ok(locked)
 }
 
 /// Takes the lock of one log, and waits for it.

@@ -112,10 +112,10 @@ impl Directory {
 ///
 /// If the path is relative or too long, or has quotes, backslashes or commas.
 pub fn check_path(path: &Path) -> Result<()> {
-    let is_usable = |text: &str| {
+    let is_usable = path.to_str().is_some_and(|text| {
         text.len() <= MAX_DIR_PATH_BYTES && !text.contains(['\'', '"', '\\', ',', '\n'])
-    };
-    if !path.is_absolute() || !path.to_str().is_some_and(is_usable) {
+    });
+    if !path.is_absolute() || !is_usable {
         bail!(
             "{} cannot hold PostgreSQL's socket: it must be an absolute path of at most \
              {MAX_DIR_PATH_BYTES} bytes, without quotes, backslashes or commas",

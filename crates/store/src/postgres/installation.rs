@@ -39,8 +39,8 @@ impl Installation {
             return Ok(preferred);
         };
         let wanted = wanted.trim();
-        let matches = |one: &Self| one.major_version().is_ok_and(|version| version == wanted);
-        match Self::all(pg_bin, path)?.into_iter().find(matches) {
+        let mut installed = Self::all(pg_bin, path)?.into_iter();
+        match installed.find(|one| one.major_version().is_ok_and(|version| version == wanted)) {
             Some(installation) => Ok(installation),
             None => bail!(
                 "{} contains data from PostgreSQL {wanted}, but {} is version {}; install \

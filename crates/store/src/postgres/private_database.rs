@@ -60,13 +60,10 @@ impl PrivateDatabase {
     /// Starts PostgreSQL. Waits while another process sets the database up. `None`: a server is
     /// running it.
     pub async fn start(dir: &Path, if_missing: IfMissing) -> Result<Option<Self>> {
-        let must_exist = || match if_missing {
-            IfMissing::Create => false,
-            IfMissing::CreateIfUnused => Self::used_marker(dir).exists(),
-            IfMissing::Refuse => true,
-        };
         // If we may not look into the directory, opening it gives the better error.
-        if must_exist() && matches!(dir.join("data/PG_VERSION").try_exists(), Ok(false)) {
+        if Self::must_exist(dir, if_missing)
+            && matches!(dir.join("data/PG_VERSION").try_exists(), Ok(false))
+        {
             return Err(missing(dir));
         }
         Directory::open(dir)?;
@@ -85,7 +82,7 @@ impl PrivateDatabase {
         let cluster = Cluster::start(&installation, dir, DURABILITY, Keep::Data).await?;
 
         // A restore may have begun, and failed, while we waited for the lock.
-        let must_exist = must_exist();
+        let must_exist = Self::must_exist(dir, if_missing);
         let is_new = !must_exist && cluster.create_database(PRIVATE_DATABASE).await?;
         let database = Self {
             cluster,
@@ -102,6 +99,14 @@ impl PrivateDatabase {
         Ok(Some(database))
     }
 
+    fn must_exist(dir: &Path, if_missing: IfMissing) -> bool {
+        match if_missing {
+            IfMissing::Create => false,
+            IfMissing::CreateIfUnused => Self::used_marker(dir).exists(),
+            IfMissing::Refuse => true,
+        }
+    }
+
     /// The file that says that the installation has had a database. It is beside the directory, so
     /// that it outlives it: `postgres.used`.
     pub fn used_marker(dir: &Path) -> PathBuf {
@@ -112,9 +117,14 @@ impl PrivateDatabase {
     /// be a volume in a file system that is read-only.
     pub fn mark_used(dir: &Path) {
         let marker = Self::used_marker(dir);
-        let sync =
-            |_| Ok(marker.ancestors().take(2).try_for_each(|it| File::open(it)?.sync_all())?);
-        if let Err(error) = open_lock(&marker).and_then(sync) {
+        let created = open_lock(&marker).and_then(|_| {
+            // Sync the marker and its directory.
+            for path in marker.ancestors().take(2) {
+                File::open(path)?.sync_all()?;
+            }
+            Ok(())
+        });
+        if let Err(error) = created {
             tracing::warn!("{error:#}; without it, `serve` cannot notice a lost database");
         }
     }

@@ -220,7 +220,6 @@ async fn statuses(
         applied.insert(row.try_get("version")?, (row.try_get("name")?, row.try_get("checksum")?));
     }
 
-    let status = |name: String, state| MigrationStatus { name, state };
     let mut all = Vec::new();
     for known in known {
         let state = match applied.remove(&known.version()) {
@@ -230,8 +229,10 @@ async fn statuses(
             Some(_) => MigrationState::Changed,
             None => MigrationState::Missing,
         };
-        all.push(status(known.to_string(), state));
+        all.push(MigrationStatus { name: known.to_string(), state });
     }
-    all.extend(applied.into_values().map(|(name, _)| status(name, MigrationState::Newer)));
+    for (name, _) in applied.into_values() {
+        all.push(MigrationStatus { name, state: MigrationState::Newer });
+    }
     Ok(all)
 }

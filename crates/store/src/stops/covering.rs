@@ -150,11 +150,13 @@ pub(crate) async fn of_retries(
     let Some(earliest) = inputs.values().filter_map(original_time).min() else {
         return Ok(Vec::new());
     };
-    let time_of = |job: &JobId| original_time(inputs.get(job)?);
+
     let mut retries = subjects_of(calls);
-    retries.retain(|subject| time_of(&subject.owner).is_some());
+    retries.retain(|subject| inputs.get(&subject.owner).and_then(original_time).is_some());
     let mut stops = read(on, &retries, Some(earliest)).await?;
-    stops.retain(|(job, stop)| time_of(job).is_some_and(|time| time <= stop.stop_time));
+    stops.retain(|(job, stop)| {
+        inputs.get(job).and_then(original_time).is_some_and(|time| time <= stop.stop_time)
+    });
     Ok(stops)
 }
 

@@ -220,8 +220,11 @@ impl TreeTransaction<'_> {
 
     fn stops_of(&self, approval: &PartialApproval) -> Vec<Arc<Stop>> {
         let path = self.reads.tree.path(&approval.request.operation.workspace_id);
-        let covers = |stop: &&Arc<Stop>| stop.is_everywhere() || path.contains(&stop.workspace_id);
-        self.stops.iter().filter(covers).cloned().collect()
+        self.stops
+            .iter()
+            .filter(|stop| stop.is_everywhere() || path.contains(&stop.workspace_id))
+            .cloned()
+            .collect()
     }
 
     async fn update(&mut self, update: NodeUpdate) -> Result<(), StoreError> {

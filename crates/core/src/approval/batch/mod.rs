@@ -79,8 +79,9 @@ impl Snapshot {
     /// [`Error::ApprovalNotFound`], or [`Error::Internal`] if only a part of it was read.
     pub fn whole(&self, key: &ApprovalKey) -> Result<Approval, Error> {
         let approval = self.approvals.get(key).ok_or(Error::ApprovalNotFound)?;
-        let partial = || Error::internal(format!("only a part of approval {} was read", key.1));
-        approval.whole().ok_or_else(partial)
+        approval
+            .whole()
+            .ok_or_else(|| Error::internal(format!("only a part of approval {} was read", key.1)))
     }
 }
 

@@ -21,9 +21,13 @@ impl PeopleIndex {
     pub(super) fn new(listed: &[Person]) -> Self {
         let mut by_key: HashMap<String, Vec<usize>> = HashMap::new();
         for (index, person) in listed.iter().enumerate() {
-            let keys =
-                |name| name_variants(name).chain([fold(name)]).chain(target::lookup_keys(name));
-            for key in person.names_and_principals().flat_map(keys).collect::<BTreeSet<_>>() {
+            let keys: BTreeSet<_> = person
+                .names_and_principals()
+                .flat_map(|name| {
+                    name_variants(name).chain([fold(name)]).chain(target::lookup_keys(name))
+                })
+                .collect();
+            for key in keys {
                 by_key.entry(key).or_default().push(index);
             }
         }

@@ -178,9 +178,14 @@ impl People {
     pub fn mentions(&self, text: &OnBehalfOf, actor: &Actor) -> bool {
         let resolved = self.resolve(actor);
         let words = Words::of(text.as_str());
-        let is_another = |meant| !resolved.listed.is_empty() && !resolved.listed.contains(&meant);
         resolved.names.iter().any(|name| words.mentions(name))
-            && !self.find_by_name(text.as_str()).is_some_and(is_another)
+            && !self.names_another_person(text.as_str(), &resolved)
+    }
+
+    /// Whether `actor` is listed, and `name` belongs to a different listed person.
+    fn names_another_person(&self, name: &str, actor: &ResolvedActor<'_>) -> bool {
+        self.find_by_name(name)
+            .is_some_and(|meant| !actor.listed.is_empty() && !actor.listed.contains(&meant))
     }
 
     /// Whether a string is exactly one of an actor's names, and not that of any other listed
@@ -201,8 +206,7 @@ impl People {
     pub(super) fn may_mean(&self, target: &str, actor: &Actor) -> bool {
         let named = Principal::parse(target).map(|principal| Actor { principal, alias: None });
         let resolved = self.resolve(actor);
-        let is_another = |meant| !resolved.listed.is_empty() && !resolved.listed.contains(&meant);
-        let names_another = self.find_by_name(target).is_some_and(is_another);
+        let names_another = self.names_another_person(target, &resolved);
         let target = without_mail_domains(target);
         let words = Words::of(&target);
         named.is_ok_and(|named| self.are_same_person(&named, actor))
@@ -221,10 +225,10 @@ impl People {
 
     /// The listed people who have exactly this folded name.
     fn find_all_by_name(&self, name: &str) -> Vec<usize> {
-        let has_name = |(_, person): &(usize, &Person)| {
-            person.names_and_principals().any(|own| fold(own) == name)
-        };
-        self.candidates([name]).filter(has_name).map(|(index, _)| index).collect()
+        self.candidates([name])
+            .filter(|(_, person)| person.names_and_principals().any(|own| fold(own) == name))
+            .map(|(index, _)| index)
+            .collect()
     }
 
     /// Whether a string mentions a listed person.

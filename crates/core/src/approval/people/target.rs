@@ -110,7 +110,6 @@ impl Target {
     }
 
     fn occurs_in(&self, text: &str) -> bool {
-        let is_delimiter = |c: char| c.is_whitespace() || "<>()[]\"',;".contains(c);
         let mut words = text.split(is_delimiter).chain([text]);
         self.has(text)
             || words.any(|word| self.principals.iter().any(|principal| principal == word))
@@ -120,11 +119,12 @@ impl Target {
     /// The keys for looking up the subjects that have used this name as an alias. Two names are the
     /// same if a key of one is among the [`alias_keys`] of the other.
     pub fn keys(&self) -> Vec<String> {
-        let keys = |Name { mailbox, domain }: &Name| match domain {
-            Some(domain) => [mailbox.clone(), format!("{mailbox}@{domain}")],
-            None => [mailbox.clone(), format!("{mailbox}@")],
-        };
-        self.all().flat_map(keys).collect()
+        self.all()
+            .flat_map(|Name { mailbox, domain }| match domain {
+                Some(domain) => [mailbox.clone(), format!("{mailbox}@{domain}")],
+                None => [mailbox.clone(), format!("{mailbox}@")],
+            })
+            .collect()
     }
 }
 
@@ -204,9 +204,16 @@ fn is_joined(end: Option<char>, mut beyond: impl Iterator<Item = char>, is_begin
 fn domain(text: &str) -> Option<&str> {
     let (tag, rest) = text.split_once('@')?;
     let is_tag = tag.is_empty() || tag.starts_with('+') && !tag.contains(char::is_whitespace);
-    let is_over = |c: char| !(c.is_alphanumeric() || c == '.' || c == '-');
-    let domain = rest.split(is_over).next().unwrap_or(rest).trim_end_matches('.');
+    let domain = rest.split(ends_domain).next().unwrap_or(rest).trim_end_matches('.');
     (is_tag && !domain.is_empty()).then_some(domain)
+}
+
+fn ends_domain(c: char) -> bool {
+    !(c.is_alphanumeric() || c == '.' || c == '-')
+}
+
+fn is_delimiter(c: char) -> bool {
+    c.is_whitespace() || "<>()[]\"',;".contains(c)
 }
 
 /// Folds a string and collapses white space to single spaces.

@@ -178,21 +178,24 @@ fn repeated_verdicts<'a>(
     new: &Verdict,
     people: &People,
 ) -> Vec<&'a Verdict> {
-    let counts = |verdict: &Verdict| {
-        new.decision == Decision::Deny
-            || quorum::may_approve(&approval.request, &verdict.actor(), people).is_ok()
-    };
-    let earlier = approval.status.verdicts.iter().filter(|verdict| {
-        verdict.decision == new.decision
-            && people.are_same_person(&verdict.actor(), &new.actor())
-            && counts(verdict)
-    });
-    let earlier: Vec<&Verdict> = earlier.collect();
+    let earlier: Vec<&Verdict> = approval
+        .status
+        .verdicts
+        .iter()
+        .filter(|verdict| verdict.decision == new.decision)
+        .filter(|verdict| people.are_same_person(&verdict.actor(), &new.actor()))
+        // An earlier approval matters only if it still counts.
+        .filter(|verdict| {
+            new.decision == Decision::Deny
+                || quorum::may_approve(&approval.request, &verdict.actor(), people).is_ok()
+        })
+        .collect();
 
-    let is_new_group =
-        |group: &Principal| !earlier.iter().any(|verdict| verdict.groups.contains(group));
     let mut required = approval.request.approvers_from.iter();
     let adds_group = approval.state() == State::Pending
-        && required.any(|group| new.groups.contains(group) && is_new_group(group));
+        && required.any(|group| {
+            new.groups.contains(group)
+                && !earlier.iter().any(|verdict| verdict.groups.contains(group))
+        });
     if adds_group { Vec::new() } else { earlier }
 }

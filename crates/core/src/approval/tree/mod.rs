@@ -208,14 +208,17 @@ impl Tree {
         self.check_shape(id, &paths.to[1..], levels.len())?;
         let subtree = levels.concat();
         let in_place = MovePaths { from: paths.to.clone(), to: paths.to.clone() };
-        let event = |kind, node: &Node| change.event(kind, node, &in_place, now);
         let mut plan = Plan::default();
 
         let Some(old) = self.0.get(id) else {
             // Open approvals stay unless they are stopped, because a backend's first request may
             // arrive before it registers the workspace.
             let is_logged = new.parent_id.is_some() || !new.tags.is_empty();
-            let event = is_logged.then(|| event(WorkspaceEventKind::Created, &new));
+            let event = if is_logged {
+                Some(change.event(WorkspaceEventKind::Created, &new, &in_place, now))
+            } else {
+                None
+            };
             plan.registered_under.clone_from(&new.parent_id);
             plan.updates.push(NodeUpdate { id: id.clone(), node: new, event });
             return Ok(plan);
@@ -244,7 +247,7 @@ impl Tree {
             } else {
                 (old.tags != new.tags).then_some(WorkspaceEventKind::TagsChanged)
             };
-            let event = kind.map(|kind| event(kind, &new));
+            let event = kind.map(|kind| change.event(kind, &new, &in_place, now));
             plan.updates.push(NodeUpdate { id: id.clone(), node: new, event });
         }
         Ok(plan)
@@ -322,11 +325,14 @@ impl Tree {
             }
         }
 
-        let next_level = |level: &Vec<WorkspaceId>| {
-            Some(level.iter().filter_map(|id| children.remove(id)).flatten().collect())
-        };
-        let levels = iter::successors(Some(vec![root.clone()]), next_level);
-        levels.take_while(|level| !level.is_empty()).collect()
+        let mut levels = Vec::new();
+        let mut level = vec![root.clone()];
+        while !level.is_empty() {
+            let next = level.iter().filter_map(|id| children.remove(id)).flatten().collect();
+            levels.push(level);
+            level = next;
+        }
+        levels
     }
 }
 

@@ -49,16 +49,18 @@ pub(super) fn carry_stops(
     stops: &[Arc<Stop>],
     now: Timestamp,
 ) -> Result<Vec<CarriedStop>, Error> {
-    let active = || stops.iter().map(Arc::as_ref).filter(|stop| !stop.is_resumed);
-    let own = by_requester(active().filter(|stop| stop.workspace_id == change.id));
-    let mut escaped = by_requester(active().filter(|stop| is_left_behind(stop, paths)));
+    let active = stops.iter().map(Arc::as_ref).filter(|stop| !stop.is_resumed);
+    let own = by_requester(active.clone().filter(|stop| stop.workspace_id == change.id));
+    let mut escaped = by_requester(active.filter(|stop| is_left_behind(stop, paths)));
     escaped.retain(|requester, originals| {
         own.get(requester).is_none_or(|own| !can_replace(own, originals))
     });
 
     if escaped.len() <= MAX_CARRIED_STOPS {
-        let carry = |originals: Vec<&Stop>| merge(&originals, change, now).map(CarriedStop);
-        return escaped.into_values().map(carry).collect();
+        return escaped
+            .into_values()
+            .map(|originals| merge(&originals, change, now).map(CarriedStop))
+            .collect();
     }
 
     // Any other stop of the workspace may be a stopped approver's own, which they can resume.

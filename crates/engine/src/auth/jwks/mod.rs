@@ -45,8 +45,9 @@ impl VerifyingKey {
         if !matches!(common.public_key_use, None | Some(PublicKeyUse::Signature)) {
             return Err("is not a signature key".to_owned());
         }
-        let verifies = |operations: &Vec<_>| operations.contains(&KeyOperations::Verify);
-        if !common.key_operations.as_ref().is_none_or(verifies) {
+        if let Some(operations) = &common.key_operations
+            && !operations.contains(&KeyOperations::Verify)
+        {
             return Err("does not allow verification".to_owned());
         }
 

@@ -79,9 +79,9 @@ impl JsonObject {
     fn missing_groups(&self, claim: &str) -> String {
         // Entra ID omits the claim if there are more than 200 groups. Other claims can also be
         // distributed (OpenID Connect Core 1.0, section 5.6.2).
-        let is_elsewhere = |names: &Value| names.get(claim).is_some();
-        if self.0.get("_claim_names").is_some_and(is_elsewhere) || self.0.contains_key("hasgroups")
-        {
+        let is_distributed =
+            self.0.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
+        if is_distributed || self.0.contains_key("hasgroups") {
             return format!(
                 "the provider omitted the claim {claim:?}, because there are too many groups: \
                  configure it to send only the groups assigned to this application"

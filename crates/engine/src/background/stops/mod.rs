@@ -14,7 +14,7 @@ use std::{
 use approval_api::names::{Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::{
     approval::{
-        Approval, ApprovalView, Operation, Proxied,
+        ApprovalView, Operation, Proxied,
         people::{Actor, People},
         stop::Stop,
     },
@@ -187,16 +187,16 @@ impl Stops {
         subject: &StopSubject<'_>,
     ) -> Result<(), Error> {
         let ignores_case = proxied.is_some_and(|proxied| proxied.may_ignore_case);
-        let of_subject = |active: &StopsByNamespace| {
-            active
-                .of(namespace)
-                .iter()
-                .filter(|stop| subject.is_stopped_by(stop))
-                .cloned()
-                .collect()
-        };
         let workspaces: Vec<_> = operation.workspaces(proxied).collect();
-        match self.find_covering(of_subject, &workspaces, ignores_case).await? {
+        let covering = self.find_covering(
+            |active| {
+                let stops = active.of(namespace).iter();
+                stops.filter(|stop| subject.is_stopped_by(stop)).cloned().collect()
+            },
+            &workspaces,
+            ignores_case,
+        );
+        match covering.await? {
             Some(stop) => Err(Error::stopped(&stop)),
             None => Ok(()),
         }
@@ -321,10 +321,13 @@ async fn sweep(
     stop: &Stop,
     people: &People,
 ) -> Result<(), Error> {
-    let is_affected =
-        |approval: &Approval| stop.applies_to_request(approval, people) && stop.cancels(approval);
     executor
-        .cancel_open(&stop.namespace, workspaces_of(stop), is_affected, &stop.cancel_command())
+        .cancel_open(
+            &stop.namespace,
+            workspaces_of(stop),
+            |approval| stop.applies_to_request(approval, people) && stop.cancels(approval),
+            &stop.cancel_command(),
+        )
         .await?;
     Ok(store.mark_stop_swept(stop).await?)
 }

@@ -63,8 +63,11 @@ impl Cursor {
     /// [`Error::CursorExpired`] if retention has deleted the next event. [`Error::HistoryChanged`]
     /// if the log has a new history, has lost its end, or has another event at this revision.
     pub async fn check(self, store: &Store) -> Result<Self, Error> {
-        let validate = |log: &Log, stored_tag| self.check_against(log, stored_tag);
-        let log = store.validate_position(&self.namespace, self.revision, validate).await?;
+        let log = store
+            .validate_position(&self.namespace, self.revision, |log, stored_tag| {
+                self.check_against(log, stored_tag)
+            })
+            .await?;
         Ok(Self { epoch: log.epoch, ..self })
     }
 
