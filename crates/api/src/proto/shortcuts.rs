@@ -30,11 +30,6 @@ impl Approval {
         self.reader_view.as_ref().map_or(&[], |view| &view.notices)
     }
 
-    /// When a backup was restored, if no operation of its series has run since.
-    pub fn restore_time(&self) -> Option<Timestamp> {
-        self.series.as_ref()?.restore_time
-    }
-
     /// Whether the current policy gives it high severity.
     pub fn has_high_severity(&self) -> bool {
         self.display_hints.as_ref().is_some_and(|display| display.severity() == Severity::High)

@@ -257,7 +257,7 @@ async fn last_run_survives_erase_and_retention_without_its_title() {
 async fn request_warns_of_a_restore_until_its_series_runs_again() {
     let series = Series::with("").await;
     series.run(40).await;
-    assert_eq!(series.request(39).await.restore_time(), None);
+    assert_eq!(series.request(39).await.series.and_then(|status| status.restore_time), None);
     let restored = series.database.restore_dump().await;
     let owner = restored.owners_store();
     owner.begin_new_history().await.expect("no server").end().await.expect("ended");
@@ -273,10 +273,10 @@ async fn request_warns_of_a_restore_until_its_series_runs_again() {
     let mut stream = series.alice.watch(watch::from(WatchStart::Pending)).await.expect("a stream");
     let first = watch::next(&mut stream).await.message;
     let Some(Message::PendingApproval(first)) = first else { panic!("{first:?}") };
-    assert!(first.restore_time().is_some());
+    assert!(first.series.and_then(|status| status.restore_time).is_some());
 
     series.run(41).await;
-    assert_eq!(series.request(43).await.restore_time(), None);
+    assert_eq!(series.request(43).await.series.and_then(|status| status.restore_time), None);
     // All runs of another series may have come after the backup.
     let out = shown(&held(&series.backend, deploy("web", 1)).await).await;
     assert!(out.contains("A backup was restored at"), "{out}");
