@@ -26,11 +26,13 @@ use super::{
     pending::{MAX_PENDING, PendingRequests},
     view::{
         approvers::Approvers,
+        buttons::Buttons,
         card::{Card, as_of},
         details::FullRequest,
-        difference::distinguish,
+        overview::Overview,
         queue::{self, Queue},
-        quorum, text,
+        row::Row,
+        text,
     },
 };
 
@@ -106,13 +108,13 @@ impl Inbox {
         }
     }
 
-    /// The unexpired requests as cards: those of high severity first, then the person's own, then
+    /// The unexpired requests as rows: those of high severity first, then the person's own, then
     /// by expiry. A requester can name anybody as its owner, so that does not outrank severity.
-    pub(super) async fn pending_cards(
+    pub(super) async fn pending_rows(
         &self,
         user: &CurrentUser,
         mut pending: Vec<ApprovalView>,
-    ) -> Result<Vec<Card>, Error> {
+    ) -> Result<Vec<Row>, Error> {
         let policy = user.caller.policy();
         pending.retain(|one| !one.has_expired(user.now));
         pending.sort_by_cached_key(|one| {
@@ -120,25 +122,18 @@ impl Inbox {
             let is_own = user.caller.is_named(owner);
             (Reverse(policy.severity(&one.request)), !is_own, one.status.expire_time)
         });
-        self.cards(user, &pending).await
+        self.rows(user, &pending).await
     }
 
-    /// The cards of a list, in the same order.
-    pub(super) async fn cards(
+    /// The rows of a list, in the same order.
+    pub(super) async fn rows(
         &self,
         user: &CurrentUser,
         approvals: &[ApprovalView],
-    ) -> Result<Vec<Card>, Error> {
+    ) -> Result<Vec<Row>, Error> {
         let reader =
             self.service.reader(&user.caller, &user.namespace, approvals, user.now).await?;
-        let mut cards: Vec<Card> = approvals.iter().map(|one| Card::new(one, &reader)).collect();
-        for (card, approval) in cards.iter_mut().zip(approvals) {
-            if card.is_pending && !card.buttons.is_mine() {
-                card.other_approvers = quorum::other_approvers(approval, &reader, false);
-            }
-        }
-        distinguish(&mut cards);
-        Ok(cards)
+        Ok(Row::list(approvals, &reader))
     }
 
     /// The requests that the person can approve. Empty if they cannot be listed, because the page
@@ -148,9 +143,9 @@ impl Inbox {
         let Ok(found) = self.find_pending(user, search, None, "", |_| true).await else {
             return Queue::default();
         };
-        let mut cards = self.pending_cards(user, found.approvals).await.unwrap_or_default();
-        cards.retain(|card| card.buttons.is_mine());
-        Queue { rows: queue::rows(cards) }
+        let mut rows = self.pending_rows(user, found.approvals).await.unwrap_or_default();
+        rows.retain(|row| row.card.buttons.is_mine());
+        Queue { rows: queue::rows(rows) }
     }
 
     /// An approval in full, and what the person can do with it.
@@ -164,19 +159,24 @@ impl Inbox {
         let has_receipt = self.service.may_read_receipt(&reader, &approval).await?;
         let breadcrumbs = self.service.breadcrumbs(&reader, &approval).await?;
         let earlier = reader.compared().cloned();
-        let mut card = Card::new(&approval, &reader);
-        let needs_passkey = user.has_passkey() && card.buttons != card.buttons.after_login();
-        if needs_passkey {
-            card.buttons = card.buttons.after_login();
-        }
+
+        let description = caller.policy().describe(&approval.request.operation);
+        let summary = as_of(reader.now(), reader.described(&approval, &description), &approval);
+        let buttons = Buttons::of(&reader, &approval, &summary);
+        let needs_passkey = user.has_passkey() && buttons != buttons.after_login();
+        let buttons = if needs_passkey { buttons.after_login() } else { buttons };
+        let card = Card::new(&approval, &description, summary, buttons, &reader);
+        let overview = Overview::new(&approval, &description, &card, &reader);
+
         let stops = match approval.erase_time {
             None => stop_links(&caller, &approval, path),
             Some(_) => Vec::new(),
         };
         Ok(FullRequest {
-            approvers: Approvers::new(&approval, &card, &reader, can_list),
+            approvers: Approvers::new(&approval, &card, &overview, &reader, can_list),
             policy: caller.policy().clone(),
             card,
+            overview,
             approval,
             earlier,
             breadcrumbs,

@@ -103,7 +103,7 @@ pub(crate) async fn render_page(
     let layout = user.layout(card.title.clone(), if card.is_pending { "/" } else { "" });
     let controls = DecisionControls {
         can_only_deny: card.buttons != Buttons::Decide,
-        usable: card.is_gated().then(|| card.usable.clone()),
+        usable: card.is_gated().then(|| request.overview.usable.clone()),
         typed: reason.clone(),
         ..DecisionControls::default()
     };

@@ -19,10 +19,10 @@ use crate::{
     form::FormFields,
     view::{
         buttons::Buttons,
-        card::Card,
         decision::DecisionControls,
         layout::{Layout, redirect, render},
         queue::{Group, MAX_GROUP_LINES, heading_html},
+        row::Row,
         text::{self, Html},
     },
 };
@@ -45,11 +45,11 @@ pub(super) struct Links {
 }
 
 struct RequestLine {
-    card: Card,
+    row: Row,
     /// The parameters that are in neither its title nor the common parameters.
     fields: Vec<(String, String)>,
     /// Its reasons, apart from one that all requests share.
-    reasons: String,
+    reasons: Option<String>,
 }
 
 #[derive(Template)]
@@ -58,10 +58,12 @@ struct GroupPage {
     layout: Layout,
     links: Links,
     heading: Html,
+    /// What the action does, from the policy.
+    effect: Option<String>,
     /// The parameters that most requests share.
     common: Vec<(String, String)>,
-    /// The reason of all requests. Empty if they differ.
-    reason: String,
+    /// The reason of all requests. `None` if they differ.
+    reason: Option<String>,
     /// The flagged ones come first.
     lines: Vec<RequestLine>,
     /// How many of them the person can approve, and how many of those are not flagged.
@@ -82,22 +84,21 @@ struct GroupPage {
 pub(super) fn render_page(
     user: &CurrentUser,
     query: &FormFields,
-    mut mine: Vec<Card>,
-    others: Vec<Card>,
+    mut mine: Vec<Row>,
+    others: Vec<Row>,
     omitted: usize,
     links: Links,
 ) -> Response {
     mine.extend(others);
-    let Some(Group { mut cards, .. }) = Group::new(mine) else {
+    let Some(Group { mut rows, .. }) = Group::new(mine) else {
         return redirect(&user.layout("", "").waiting);
     };
-    let heading = heading_html(&groups::heading(&cards[0].summary, cards.len(), text::name));
-    let title = groups::heading(&cards[0].summary, cards.len(), exact);
-    let omitted = omitted + cards.len().saturating_sub(MAX_GROUP_LINES);
-    cards.truncate(MAX_GROUP_LINES);
-    let reason =
-        Some(&cards[0].reason).filter(|first| cards.iter().all(|one| one.reason == **first));
-    let reason = reason.cloned().unwrap_or_default();
+    let heading = heading_html(&groups::heading(&rows[0].card.summary, rows.len(), text::name));
+    let title = groups::heading(&rows[0].card.summary, rows.len(), exact);
+    let omitted = omitted + rows.len().saturating_sub(MAX_GROUP_LINES);
+    rows.truncate(MAX_GROUP_LINES);
+    let is_reason_shared = rows.iter().all(|row| row.reason == rows[0].reason);
+    let reason = if is_reason_shared { rows[0].reason.clone() } else { None };
     let action = user
         .caller
         .policy()
@@ -108,27 +109,28 @@ pub(super) fn render_page(
         action.iter().flat_map(|(_, rule)| &rule.title).flat_map(|title| title.fields()).collect();
 
     let rule = action.map(|(_, rule)| presentation(rule)).unwrap_or_default();
-    let all: Vec<&Summary> = cards.iter().map(|card| &card.parameters).collect();
+    let all: Vec<&Summary> = rows.iter().map(|row| &row.parameters).collect();
     let mut common = groups::common_fields(&all);
     let shown_common = texts_within(MAX_COMMON_CHARS, common.iter());
     if shown_common.is_none() {
         common.clear();
     }
-    mark_ambiguous_titles(&mut cards);
-    let lines =
-        cards.into_iter().map(|card| RequestLine::new(card, &common, &reason, &in_title, &rule));
+    let ambiguous = ambiguous_titles(&rows);
+    let lines = rows
+        .into_iter()
+        .map(|row| RequestLine::new(row, &common, reason.as_deref(), &in_title, &ambiguous, &rule));
     let mut lines: Vec<RequestLine> = lines.collect();
-    lines.sort_by_key(|line| (!line.card.buttons.is_mine(), !line.card.is_flagged()));
+    lines.sort_by_key(|line| (!line.row.card.buttons.is_mine(), !line.row.is_flagged()));
 
-    let decidable = || lines.iter().map(|line| &line.card).filter(|card| card.buttons.is_mine());
+    let decidable = || lines.iter().map(|line| &line.row).filter(|row| row.card.buttons.is_mine());
     // The list has no fresh sign-in of its own: see `CurrentUser::deciding_on`.
     let needs_confirmation = action
         .is_some_and(|(name, _)| user.caller.policy().confirmation(name).is_some())
-        || decidable().any(|card| card.buttons == Buttons::Login);
+        || decidable().any(|row| row.card.buttons == Buttons::Login);
     let page = GroupPage {
         layout: user.layout(title, "/"),
         decidable: decidable().count(),
-        routine: decidable().filter(|card| !card.is_flagged()).count(),
+        routine: decidable().filter(|row| !row.is_flagged()).count(),
         selects_all: query.get("select") == "all",
         must_log_in: needs_confirmation && !user.has_passkey(),
         needs_passkey: needs_confirmation && user.has_passkey(),
@@ -139,6 +141,7 @@ pub(super) fn render_page(
         },
         links,
         heading,
+        effect: action.and_then(|(_, rule)| text::non_empty(rule.description.clone())),
         common: shown_common.unwrap_or_default(),
         reason,
         lines,
@@ -148,30 +151,30 @@ pub(super) fn render_page(
 }
 
 /// A title does not identify its workspace if another one has the same name and shortened id.
-fn mark_ambiguous_titles(cards: &mut [Card]) {
+fn ambiguous_titles(rows: &[Row]) -> HashSet<String> {
     let mut workspaces: HashMap<String, HashSet<String>> = HashMap::new();
-    for card in &*cards {
+    for Row { card, .. } in rows {
         workspaces.entry(card.title.clone()).or_default().insert(card.summary.workspace_id.clone());
     }
-    for card in cards {
-        card.title_has_workspace &= workspaces[&card.title].len() == 1;
-    }
+    workspaces.retain(|_, ids| ids.len() > 1);
+    workspaces.into_keys().collect()
 }
 
 impl RequestLine {
     fn new(
-        mut card: Card,
+        mut row: Row,
         common: &Fields,
-        common_reason: &str,
+        common_reason: Option<&str>,
         in_title: &[&str],
+        ambiguous_titles: &HashSet<String>,
         rule: &ActionPolicy,
     ) -> Self {
-        let fields = card.parameters.fields();
+        let fields = row.parameters.fields();
         // A field that seems to be missing may only be beyond the summary's limit.
-        let has_all_fields = !card.parameters.has_other_fields();
+        let has_all_fields = !row.parameters.has_other_fields();
         let missing = common.keys().filter(|name| has_all_fields && !fields.contains_key(*name));
         let missing: Vec<_> = missing.map(|name| (format!("no {name}"), String::new())).collect();
-        let title = &card.title_without_name;
+        let title = &row.title.without_name;
         let has_cut_amount = in_title.iter().any(|name| {
             fields.get(*name).is_some_and(|value| groups::is_cut_amount(title, name, value, rule))
         });
@@ -179,7 +182,7 @@ impl RequestLine {
         let is_complete = !has_cut_amount && !title.contains('…');
         // It may name only one command of a line, or shorten its placeholders.
         let is_shell = |name: &str| rule.fields.get(name).is_some_and(|kind| kind == "shell");
-        let is_whole = |name: &str| card.whole_commands.iter().any(|field| field == name);
+        let is_whole = |name: &str| row.title.whole_commands.iter().any(|field| field == name);
         let is_in_title = |name: &str| {
             is_complete && (!is_shell(name) || is_whole(name)) && in_title.contains(&name)
         };
@@ -190,7 +193,7 @@ impl RequestLine {
             .filter(|fields| fields.iter().all(|(_, text)| !text.contains('\n')));
         let is_long = shown.is_none() || !has_all_fields;
         let fields = shown.unwrap_or_default();
-        let mut reasons = own_reasons(&card, common_reason);
+        let mut reasons = own_reasons(&row, common_reason);
         let cut = reasons.char_indices().nth(MAX_REASON_CHARS);
         if let Some((end, _)) = cut {
             reasons.replace_range(end.., "…");
@@ -198,20 +201,23 @@ impl RequestLine {
         // Only a request's own page checks that its diff starts from the last approved state.
         let has_diff = !rule.diff.is_empty();
         if is_long || has_cut_amount || cut.is_some() || has_diff {
-            card.flags.push(INCOMPLETE_FLAG.to_owned());
+            row.flags.push(INCOMPLETE_FLAG.to_owned());
         }
-        let workspace = (!card.title_has_workspace)
-            .then(|| ("in".to_owned(), exact(&card.summary.workspace_id)));
-        Self { fields: workspace.into_iter().chain(fields).chain(missing).collect(), reasons, card }
+        let reasons = text::non_empty(reasons);
+        let names_workspace =
+            row.title.has_workspace && !ambiguous_titles.contains(&row.card.title);
+        let workspace =
+            (!names_workspace).then(|| ("in".to_owned(), exact(&row.card.summary.workspace_id)));
+        Self { fields: workspace.into_iter().chain(fields).chain(missing).collect(), reasons, row }
     }
 }
 
 /// Joins a request's reasons into one line, including the reasons from retries.
-fn own_reasons(card: &Card, common_reason: &str) -> String {
-    let added = card.reasons.iter().filter(|reason| **reason != card.reason);
-    let mut reasons: Vec<&str> =
-        [&card.reason].into_iter().chain(added).map(String::as_str).collect();
-    reasons.retain(|reason| !reason.is_empty() && *reason != common_reason);
+fn own_reasons(row: &Row, common_reason: Option<&str>) -> String {
+    let given = row.card.reasons();
+    let added = given.iter().filter(|reason| Some(*reason) != row.reason.as_ref());
+    let mut reasons: Vec<&str> = row.reason.iter().chain(added).map(String::as_str).collect();
+    reasons.retain(|reason| !reason.is_empty() && Some(*reason) != common_reason);
     reasons.join(" · ")
 }
 

@@ -31,8 +31,8 @@ use crate::{
     form::FormFields,
     view::{
         budget_use::BudgetUseRow,
-        card::Card,
         layout::{Layout, Problem, render},
+        row::Row,
     },
 };
 
@@ -54,7 +54,7 @@ const STATES: [ApprovalState; 7] = [
 const FILTER_FIELDS: [&str; 6] = ["state", "action", "workspace", "person", "since", "until"];
 
 enum HistoryRow {
-    Approval(Box<Card>),
+    Approval(Box<Row>),
     BudgetUse(Box<BudgetUseRow>),
 }
 
@@ -68,7 +68,7 @@ fn by_day(rows: Vec<(Uuid, HistoryRow)>) -> Vec<Day> {
     let mut days: Vec<Day> = Vec::new();
     for (_, row) in rows {
         let time = match &row {
-            HistoryRow::Approval(card) => card.request_time,
+            HistoryRow::Approval(row) => row.card.request_time(),
             HistoryRow::BudgetUse(used) => used.line.time.unwrap_or_default(),
         };
         let time = Timestamp::from_second(time.seconds).unwrap_or_default();
@@ -161,9 +161,9 @@ pub(crate) async fn page(
     };
     let policy = user.caller.policy();
     let mut rows = Vec::new();
-    let cards = inbox.cards(&user, &found.approvals).await.map_err(problem)?;
-    for (approval, card) in found.approvals.iter().zip(cards) {
-        rows.push((approval.id(), HistoryRow::Approval(Box::new(card))));
+    let requests = inbox.rows(&user, &found.approvals).await.map_err(problem)?;
+    for (approval, row) in found.approvals.iter().zip(requests) {
+        rows.push((approval.id(), HistoryRow::Approval(Box::new(row))));
     }
     let operations: Vec<_> = found.uses.iter().map(BudgetUseEvent::operation).collect();
     let ids: Vec<&str> = operations.iter().map(|one| one.workspace_id.as_str()).collect();

@@ -96,9 +96,9 @@ pub(crate) async fn page(
         Err(error) => return Err(problem(error)),
     };
     let changes = link("/changes", namespace, &[("after", &found.cursor)]);
-    let cards = inbox.pending_cards(&user, found.approvals).await.map_err(problem)?;
+    let rows = inbox.pending_rows(&user, found.approvals).await.map_err(problem)?;
     let (mine, others): (Vec<_>, Vec<_>) =
-        cards.into_iter().partition(|card| card.buttons.is_mine());
+        rows.into_iter().partition(|row| row.card.buttons.is_mine());
     let is_set = |field: &&str| !query.get(field).is_empty();
     let is_filtered = FILTER_FIELDS.iter().any(is_set);
     let title = match (mine.len(), found.rest.is_some() || found.omitted > 0) {

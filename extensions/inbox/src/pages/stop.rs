@@ -308,13 +308,13 @@ async fn render_confirmation(
     let impact = async {
         let stop = FieldParser::run(|parser| requested_stop(parser, user, fields))?;
         let impact = inbox.service.preview_impact(&user.caller, stop).await?;
-        ending = inbox.cards(user, &impact.open).await?;
+        ending = inbox.rows(user, &impact.open).await?;
         Ok::<_, Error>(impact)
     };
     let effect = match impact.await {
         Ok(impact) => {
             // Approved requests come first, because closing them is more surprising.
-            ending.sort_by_key(|card| card.is_pending);
+            ending.sort_by_key(|row| row.card.is_pending);
             let unlisted = if impact.has_unlisted { " Only the newest are listed." } else { "" };
             Ok(display::stop_impact(impact.cancelled, impact.warning) + unlisted)
         }

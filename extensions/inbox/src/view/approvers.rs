@@ -11,6 +11,7 @@ use approval_service::rpc::reader::Reader;
 use super::{
     card::Card,
     colour::is_outdated,
+    overview::Overview,
     quorum::other_approvers,
     text::{self, Html, isolated, sentence},
 };
@@ -42,13 +43,14 @@ impl Approvers {
     pub(crate) fn new(
         approval: &Approval,
         card: &Card,
+        overview: &Overview,
         reader: &Reader<'_>,
         can_list: bool,
     ) -> Self {
         let summary = &card.summary;
         let mut approvers =
             Self { verdicts: verdict_rows(approval, summary, reader), ..Self::default() };
-        let decides_alone = card.buttons.is_mine() && card.progress.0.is_empty();
+        let decides_alone = card.buttons.is_mine() && overview.progress.is_none();
         if !card.is_pending || card.is_blocked() || decides_alone {
             return approvers;
         }

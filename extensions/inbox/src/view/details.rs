@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use approval_api::{
     escape::exact,
-    proto::{self, NoticeKind},
+    proto::{self, Notice, NoticeKind},
 };
 use approval_core::approval::ApprovalView;
 use approval_layout::{
@@ -19,8 +19,9 @@ use approval_service::proto::{convert, policy::presentation};
 
 use super::{
     approvers::Approvers,
-    card::{Card, command_warnings, has_request_in_title},
+    card::{Card, has_request_in_title},
     http_request::{self, HttpRequest, RowSection},
+    overview::Overview,
     text::Html,
 };
 
@@ -32,6 +33,7 @@ const MAX_SCROLLED_LINES: usize = 1_000;
 
 /// The operation in full: where it is, and its parameters.
 pub(crate) struct OperationDetails {
+    pub(crate) overview: Overview,
     /// The names of the workspace and its ancestors, from the root.
     pub(crate) breadcrumbs: Vec<String>,
     pub(crate) parameters: Parameters,
@@ -73,7 +75,7 @@ impl OperationDetails {
     pub(crate) fn is_long(&self, card: &Card) -> bool {
         let request_line = self.http_request.iter().map(|request| &request.line);
         let texts: usize =
-            card.reasons.iter().chain(request_line).map(|text| screen_lines(text)).sum();
+            card.reasons().iter().chain(request_line).map(|text| screen_lines(text)).sum();
         let compared = match &self.comparison {
             Some(comparison) if !comparison.is_collapsed => self.comparison_screen_lines(),
             Some(_) | None => 0,
@@ -97,13 +99,22 @@ impl OperationDetails {
         http_request::sections(&self.parameters.rows, self.http_request.is_some())
     }
 
+    /// The request's notices, without shell warnings that would only repeat the page.
+    pub(crate) fn notices<'a>(&self, card: &'a Card) -> Vec<&'a Notice> {
+        let mut notices: Vec<&Notice> = card.summary.notices().iter().collect();
+        if self.shows_command_warnings() {
+            notices.retain(|notice| notice.kind() != NoticeKind::DangerousCommand);
+        }
+        notices
+    }
+
     /// Whether the heading and the marked lines already say all that the shell warnings do. Only
     /// the built-in rules mark lines, so a team's warning must still name its command.
-    fn shows_command_warnings(&self, card: &Card) -> bool {
+    fn shows_command_warnings(&self) -> bool {
         let lines = self.parameters.blocks().flat_map(|(_, block)| &block.lines);
         let marks: Vec<bool> =
             lines.filter(|line| line.is_command).map(|line| line.is_highlighted).collect();
-        let is_marked = marks.iter().filter(|mark| **mark).count() >= card.dangerous_lines;
+        let is_marked = marks.iter().filter(|mark| **mark).count() >= self.overview.dangerous_lines;
         self.introduction.is_some() && !marks.is_empty() && (is_marked || marks.len() == 1)
     }
 }
@@ -111,6 +122,7 @@ impl OperationDetails {
 /// Everything that was read for a request's page. See [`OperationDetails`] for the fields.
 pub(crate) struct FullRequest {
     pub(crate) card: Card,
+    pub(crate) overview: Overview,
     pub(crate) approval: ApprovalView,
     /// The request to compare it with.
     pub(crate) earlier: Option<ApprovalView>,
@@ -128,7 +140,7 @@ impl FullRequest {
     /// This is slow for a large context, so call it only with a permit of
     /// [`RenderLimits::layouts`](crate::render_limits::RenderLimits::layouts).
     pub(crate) fn lay_out(self) -> (Card, OperationDetails) {
-        let Self { mut card, ref approval, ref earlier, ref policy, .. } = self;
+        let Self { card, ref approval, ref earlier, ref policy, .. } = self;
         let summary = &card.summary;
         let operation = &approval.request.operation;
         let rule = presentation(&policy.display_rule(operation));
@@ -156,7 +168,7 @@ impl FullRequest {
         let http_request = HttpRequest::take(operation, &mut parameters);
         let rule = policy.display_rule(operation);
         let heading = match &http_request {
-            _ if is_command => (!title_has_wording(&rule, &[])).then(|| command_heading(summary)),
+            _ if is_command => (!title_has_wording(&rule, &[])).then(|| command_heading(&card)),
             Some(HttpRequest { backend, .. }) if has_request_in_title(&rule) => {
                 let has_wording = title_has_wording(&rule, &["{request}", backend.as_str()]);
                 (!has_wording).then(|| format!("Sends a request to {backend}."))
@@ -165,6 +177,7 @@ impl FullRequest {
         };
 
         let details = OperationDetails {
+            overview: self.overview,
             breadcrumbs: self.breadcrumbs.iter().map(|name| exact(name)).collect(),
             replaced_words,
             highlight_groups: parameters.highlight_groups(),
@@ -177,10 +190,6 @@ impl FullRequest {
             approvers: self.approvers,
             needs_passkey: self.needs_passkey,
         };
-        if details.shows_command_warnings(&card) {
-            let notices = &mut card.summary.reader_view.get_or_insert_default().notices;
-            notices.retain(|notice| notice.kind() != NoticeKind::DangerousCommand);
-        }
         (card, details)
     }
 }
@@ -198,7 +207,6 @@ fn title_has_wording(rule: &Rule, shown: &[&str]) -> bool {
     })
 }
 
-fn command_heading(summary: &proto::Approval) -> String {
-    let warnings = command_warnings(summary);
-    if warnings.is_empty() { "Runs a shell command.".to_owned() } else { warnings }
+fn command_heading(card: &Card) -> String {
+    card.command_warnings().unwrap_or_else(|| "Runs a shell command.".to_owned())
 }

@@ -4,7 +4,7 @@ use approval_display::groups;
 use askama::filters::HtmlSafeOutput;
 
 use super::{
-    card::Card,
+    row::Row,
     text::{self, Html, sentence},
 };
 
@@ -15,7 +15,7 @@ const MAX_PREVIEWS: usize = 3;
 pub(crate) const MAX_GROUP_LINES: usize = 250;
 
 pub(crate) enum ListRow {
-    One(Box<Card>),
+    One(Box<Row>),
     Several(Group),
 }
 
@@ -26,67 +26,76 @@ pub(crate) struct Group {
     /// The age of the request that expires first.
     pub(crate) age: String,
     /// Its time left, if that is short.
-    pub(crate) expiry_warning: String,
+    pub(crate) expiry_warning: Option<String>,
     pub(crate) has_different_reasons: bool,
     /// The flagged ones come first.
-    pub(crate) cards: Vec<Card>,
+    pub(crate) rows: Vec<Row>,
 }
 
 impl Group {
-    /// `None` if there are no cards.
-    pub(crate) fn new(mut cards: Vec<Card>) -> Option<Self> {
-        let first = cards.first()?;
-        let heading = heading_html(&groups::row_heading(&first.summary, cards.len(), text::name));
+    /// `None` if there are no rows.
+    pub(crate) fn new(mut rows: Vec<Row>) -> Option<Self> {
+        let first = rows.first()?;
+        let heading =
+            heading_html(&groups::row_heading(&first.card.summary, rows.len(), text::name));
         let link = first.group_link.clone();
         let age = first.age.clone();
-        let expiry_warning = first.expiry_warning.clone();
-        let has_different_reasons = cards.iter().any(|card| card.reason != first.reason);
+        let expiry_warning = first.card.expiry_warning.clone();
+        let has_different_reasons = rows.iter().any(|row| row.reason != first.reason);
 
-        let operations = cards.iter().map(|card| (&card.summary, &card.parameters));
+        let operations = rows.iter().map(|row| (&row.card.summary, &row.parameters));
         let unusual = groups::unusual(operations);
-        for (card, _) in cards.iter_mut().zip(unusual).filter(|(_, is_unusual)| *is_unusual) {
-            card.flags.push(groups::UNUSUAL.to_owned());
+        for (row, _) in rows.iter_mut().zip(unusual).filter(|(_, is_unusual)| *is_unusual) {
+            row.flags.push(groups::UNUSUAL.to_owned());
         }
-        cards.sort_by_key(|card| !card.is_flagged());
+        rows.sort_by_key(|row| !row.is_flagged());
 
-        Some(Self { heading, link, age, expiry_warning, has_different_reasons, cards })
+        Some(Self { heading, link, age, expiry_warning, has_different_reasons, rows })
     }
 
     /// The flagged requests. Without any, the first ones if their titles name values, because the
     /// action alone does not say which commands are waiting.
-    fn previews(&self) -> Vec<&Card> {
-        let has_flagged = self.cards.iter().any(Card::is_flagged);
-        let is_shown =
-            |card: &&Card| if has_flagged { card.is_flagged() } else { card.title_has_values };
-        self.cards.iter().filter(is_shown).take(MAX_PREVIEWS).collect()
+    fn previews(&self) -> Vec<&Row> {
+        let has_flagged = self.rows.iter().any(Row::is_flagged);
+        self.rows
+            .iter()
+            .filter(|row| if has_flagged { row.is_flagged() } else { row.title.has_values })
+            .take(MAX_PREVIEWS)
+            .collect()
     }
 
-    /// The [badge](Card::quorum_badge) that all its requests have. `None` if the badges differ.
-    pub(crate) fn quorum_badge(&self) -> Option<String> {
-        let badge = self.cards.first()?.quorum_badge();
-        self.cards.iter().all(|card| card.quorum_badge() == badge).then_some(badge)
+    pub(crate) fn has_different_quorum_badges(&self) -> bool {
+        self.rows.windows(2).any(|pair| pair[0].quorum_badge != pair[1].quorum_badge)
+    }
+
+    /// The [badge](Row::quorum_badge) that all its requests have.
+    pub(crate) fn quorum_badge(&self) -> Option<&str> {
+        if self.has_different_quorum_badges() {
+            return None;
+        }
+        self.rows.first()?.quorum_badge.as_deref()
     }
 
     /// How many of its requests nobody can approve.
     pub(crate) fn blocked(&self) -> usize {
-        self.cards.iter().filter(|card| card.is_blocked()).count()
+        self.rows.iter().filter(|row| row.card.is_blocked()).count()
     }
 
     /// How many of its requests the person has approved.
     pub(crate) fn approved(&self) -> usize {
-        self.cards.iter().filter(|card| card.buttons.has_approved()).count()
+        self.rows.iter().filter(|row| row.card.buttons.has_approved()).count()
     }
 
     /// How many flagged requests [`Self::lines`] leaves out.
     pub(crate) fn unlisted_flagged(&self, current: &str) -> usize {
-        let flagged = self.cards.iter().filter(|card| card.is_flagged()).count();
+        let flagged = self.rows.iter().filter(|row| row.is_flagged()).count();
         flagged.saturating_sub(self.lines(current).len())
     }
 
     /// The requests to list beside the one with the id `current`: all, if it is in this group.
-    pub(crate) fn lines(&self, current: &str) -> Vec<&Card> {
-        if self.cards.iter().any(|card| card.id == current) {
-            self.cards.iter().take(MAX_GROUP_LINES).collect()
+    pub(crate) fn lines(&self, current: &str) -> Vec<&Row> {
+        if self.rows.iter().any(|row| row.card.id == current) {
+            self.rows.iter().take(MAX_GROUP_LINES).collect()
         } else {
             self.previews()
         }
@@ -104,21 +113,24 @@ pub(crate) fn heading_html(heading: &str) -> Html {
 }
 
 impl ListRow {
-    fn cards(&self) -> &[Card] {
+    fn new(mut rows: Vec<Row>) -> Option<Self> {
+        match rows.len() {
+            1 => rows.pop().map(Box::new).map(Self::One),
+            _ => Group::new(rows).map(Self::Several),
+        }
+    }
+
+    fn requests(&self) -> &[Row] {
         match self {
-            Self::One(card) => std::slice::from_ref(&**card),
-            Self::Several(group) => &group.cards,
+            Self::One(row) => std::slice::from_ref(&**row),
+            Self::Several(group) => &group.rows,
         }
     }
 }
 
-/// Groups sorted cards. A group takes the position of its first request.
-pub(crate) fn rows(cards: Vec<Card>) -> Vec<ListRow> {
-    let row = |mut cards: Vec<Card>| match cards.len() {
-        1 => cards.pop().map(Box::new).map(ListRow::One),
-        _ => Group::new(cards).map(ListRow::Several),
-    };
-    groups::group(cards, |card| &card.summary).into_iter().filter_map(row).collect()
+/// Groups sorted rows. A group takes the position of its first request.
+pub(crate) fn rows(rows: Vec<Row>) -> Vec<ListRow> {
+    groups::group(rows, |row| &row.card.summary).into_iter().filter_map(ListRow::new).collect()
 }
 
 /// The requests that a person can approve.
@@ -129,11 +141,11 @@ pub(crate) struct Queue {
 
 impl Queue {
     pub(crate) fn size(&self) -> usize {
-        self.rows.iter().map(|row| row.cards().len()).sum()
+        self.rows.iter().map(|row| row.requests().len()).sum()
     }
 
     /// The request to offer after a decision.
-    pub(crate) fn next_request(&self) -> Option<&Card> {
-        self.rows.first()?.cards().first()
+    pub(crate) fn next_request(&self) -> Option<&Row> {
+        self.rows.first()?.requests().first()
     }
 }

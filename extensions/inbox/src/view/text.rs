@@ -24,6 +24,11 @@ const MAX_OPTION_BYTES: usize = 16;
 /// A longer command's lines are joined, so that it cannot push other requests off the screen.
 const MAX_TITLE_LINES: usize = 5;
 
+/// `None` for an empty string, which is how protobuf messages represent absent text.
+pub(crate) fn non_empty(text: String) -> Option<String> {
+    if text.is_empty() { None } else { Some(text) }
+}
+
 /// A name for a [`sentence`].
 pub(crate) fn name(name: &str) -> String {
     isolated(&quoted(name))

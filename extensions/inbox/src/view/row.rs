@@ -1,0 +1,193 @@
+//! An approval in a list: the inbox, a group or the history.
+
+use approval_api::{escape::prose, proto};
+use approval_core::approval::ApprovalView;
+use approval_display::{
+    self as display, RowRequester, difference::differences, subject, summary::Summary,
+};
+use approval_policy::title::{Description, Style, Title};
+use approval_service::{
+    proto::{links::group_page, policy::presentation},
+    rpc::reader::Reader,
+};
+use askama::filters::HtmlSafeOutput;
+
+use super::{
+    buttons::Buttons,
+    card::{Card, as_of, has_request_in_title},
+    quorum::other_approvers,
+    text::{self, Html, non_empty, sentence},
+};
+
+/// All strings are safe to display as they are.
+pub(crate) struct Row {
+    pub(crate) card: Card,
+    pub(crate) title: TitleContents,
+    pub(crate) parameters: Summary,
+    /// The first parameter that differs among the list's requests with this title.
+    pub(crate) difference: Option<Html>,
+    /// The first reason.
+    pub(crate) reason: Option<String>,
+    /// `5 min ago`.
+    pub(crate) age: String,
+    /// Why a pending request deserves a closer look, apart from its severity. A group adds the
+    /// flags that depend on its other requests.
+    pub(crate) flags: Vec<String>,
+    /// Who must still approve, for a [`sentence`]. `None` if the reader can approve the request
+    /// alone, or if nobody can.
+    pub(crate) quorum_badge: Option<String>,
+    /// The list of the requester's pending requests for this action.
+    pub(crate) group_link: String,
+}
+
+/// What a title already says, so that a group need not repeat it.
+pub(crate) struct TitleContents {
+    /// The title without the workspace's name, so an ellipsis in it means that a value was cut.
+    pub(crate) without_name: String,
+    /// Whether the title names values of the context, such as a command.
+    pub(crate) has_values: bool,
+    pub(crate) has_workspace: bool,
+    /// The shell fields that a placeholder shows in full.
+    pub(crate) whole_commands: Vec<String>,
+}
+
+/// The parts of a row that are needed before the list's requests can be compared.
+struct Described<'a> {
+    approval: &'a ApprovalView,
+    card: Card,
+    title: TitleContents,
+    parameters: Summary,
+}
+
+impl Row {
+    /// The rows of a list, in the same order.
+    pub(crate) fn list(approvals: &[ApprovalView], reader: &Reader<'_>) -> Vec<Self> {
+        let described: Vec<_> = approvals.iter().map(|one| describe(one, reader)).collect();
+
+        let requests: Vec<_> =
+            described.iter().map(|one| (&one.card.summary, &one.parameters)).collect();
+        let differences = differences(&requests, text::isolated);
+
+        described
+            .into_iter()
+            .zip(differences)
+            .map(|(one, difference)| Self::new(one, non_empty(difference), reader))
+            .collect()
+    }
+
+    fn new(described: Described<'_>, difference: Option<String>, reader: &Reader<'_>) -> Self {
+        let Described { approval, card, title, parameters } = described;
+        Self {
+            difference: difference.as_deref().map(sentence),
+            reason: first_reason(approval, &card, reader),
+            age: match reader.now().duration_since(approval.request.create_time).as_secs() {
+                ..60 => "just now".to_owned(),
+                seconds => format!("{} ago", display::format_duration(seconds)),
+            },
+            flags: if card.is_pending { labels(&card.summary) } else { Vec::new() },
+            quorum_badge: quorum_badge(approval, &card, reader),
+            group_link: group_page(&card.summary, &approval.request.namespace),
+            card,
+            title,
+            parameters,
+        }
+    }
+
+    /// The requester for a row of a list, without a user whom the title has just named. The
+    /// stylesheet cuts each part separately, so that none can push out another.
+    pub(crate) fn short_requester(&self) -> Html {
+        let summary = &self.card.summary;
+        if summary.erase_time.is_some() {
+            return sentence(display::ERASED_REQUESTER);
+        }
+
+        let RowRequester { principal, alias, person } = RowRequester::new(summary);
+        let mut html = format!("<span>{}</span>", sentence(&text::name(subject(&principal))));
+        if !alias.is_empty() {
+            html += &format!(" (<span class=\"alias\">{}</span>)", sentence(&text::name(&alias)));
+        }
+        if !person.is_empty() && !display::title_names_user(summary) {
+            html +=
+                &format!(" for <span class=\"person\">{}</span>", sentence(&text::name(&person)));
+        }
+        HtmlSafeOutput(html)
+    }
+
+    /// Whether "Select all" skips it.
+    pub(crate) fn is_flagged(&self) -> bool {
+        self.card.is_severe() || !self.flags.is_empty()
+    }
+}
+
+fn describe<'a>(approval: &'a ApprovalView, reader: &Reader<'_>) -> Described<'a> {
+    let policy = reader.caller().policy();
+    let operation = &approval.request.operation;
+    let description = policy.describe(operation);
+    let summary = as_of(reader.now(), reader.described(approval, &description), approval);
+    let buttons = Buttons::of(reader, approval, &summary);
+    let rule = presentation(&policy.display_rule(operation));
+
+    Described {
+        approval,
+        title: title_contents(approval, &description, &summary, reader),
+        card: Card::new(approval, &description, summary, buttons, reader),
+        parameters: Summary::new(&operation.context, &rule),
+    }
+}
+
+fn title_contents(
+    approval: &ApprovalView,
+    description: &Description<'_>,
+    summary: &proto::Approval,
+    reader: &Reader<'_>,
+) -> TitleContents {
+    let rule = reader.caller().policy().actions().get(&approval.request.operation.action);
+    let title = rule.and_then(|rule| rule.title.as_ref());
+    TitleContents {
+        without_name: match reader.workspace_name(approval) {
+            "" => summary.title.clone(),
+            _ => description.title("", Style::PLAIN),
+        },
+        has_values: title.is_some_and(Title::has_values),
+        has_workspace: title.is_none_or(|title| title.as_str().contains("{workspace}")),
+        whole_commands: description.whole_commands().cloned().collect(),
+    }
+}
+
+/// A proxied request's reason starts with the request line, which is left out if the title has it.
+fn first_reason(approval: &ApprovalView, card: &Card, reader: &Reader<'_>) -> Option<String> {
+    let rule = reader.caller().policy().actions().get(&approval.request.operation.action);
+    if rule.is_some_and(has_request_in_title) {
+        card.reasons().into_iter().next().and_then(non_empty)
+    } else {
+        non_empty(prose(&card.summary.reason))
+    }
+}
+
+fn quorum_badge(approval: &ApprovalView, card: &Card, reader: &Reader<'_>) -> Option<String> {
+    if card.is_blocked() {
+        return None;
+    }
+
+    let badge = display::quorum::badge(&card.summary, text::name);
+    if !badge.is_empty() {
+        return Some(badge);
+    }
+
+    if !card.is_pending || card.buttons.is_mine() {
+        return None;
+    }
+    match other_approvers(approval, reader, false).as_slice() {
+        [] => None,
+        [first, _, _, ..] => Some(format!("Waiting for {first} or others")),
+        names => Some(format!("Waiting for {}", display::quorum::any_of(names))),
+    }
+}
+
+fn labels(summary: &proto::Approval) -> Vec<String> {
+    let mut labels: Vec<String> =
+        summary.notices().iter().map(|notice| notice.label.clone()).collect();
+    labels.retain(|label| !label.is_empty());
+    labels.dedup();
+    labels
+}
