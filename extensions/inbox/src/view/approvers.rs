@@ -87,26 +87,29 @@ fn verdict_rows(
             name(summary, &line.by)
         };
 
-        let counts = match summary.state() {
-            ApprovalState::Pending | ApprovalState::Approved => {
-                !is_outdated(summary) && counted.contains(&verdict.approver)
-            }
-            // Nothing records which verdicts counted, but all did unless there are spare ones.
-            ApprovalState::Consumed => {
-                let (_, needed) = display::quorum::given_and_needed(summary);
-                summary.verdicts.len() <= needed || counted.contains(&verdict.approver)
-            }
-            ApprovalState::Denied
-            | ApprovalState::Expired
-            | ApprovalState::Withdrawn
-            | ApprovalState::Revoked
-            | ApprovalState::Cancelled
-            | ApprovalState::Unspecified => false,
-        };
-
-        rows.push(VerdictRow { name, line, counts });
+        rows.push(VerdictRow { name, line, counts: counts(verdict, summary, &counted) });
     }
     rows
+}
+
+/// See [`VerdictRow::counts`]. `counted` are the approvers who count under the current policy.
+fn counts(verdict: &proto::Verdict, summary: &proto::Approval, counted: &[String]) -> bool {
+    match summary.state() {
+        ApprovalState::Pending | ApprovalState::Approved => {
+            !is_outdated(summary) && counted.contains(&verdict.approver)
+        }
+        // Nothing records which verdicts counted, but all did unless there are spare ones.
+        ApprovalState::Consumed => {
+            let (_, needed) = display::quorum::given_and_needed(summary);
+            summary.verdicts.len() <= needed || counted.contains(&verdict.approver)
+        }
+        ApprovalState::Denied
+        | ApprovalState::Expired
+        | ApprovalState::Withdrawn
+        | ApprovalState::Revoked
+        | ApprovalState::Cancelled
+        | ApprovalState::Unspecified => false,
+    }
 }
 
 /// The name of somebody who has acted on a request, with the groups in their verdict. The principal

@@ -94,12 +94,13 @@ impl Chart {
 
         let most = days.iter().filter_map(|day| day.stats).map(|stats| stats.requests).max();
         let most = i64::from(most.unwrap_or(0).max(1));
-        let mut steps = (0..10).flat_map(|power| [1, 2, 5].map(|digit| digit * 10_i64.pow(power)));
-        let step = steps.find(|step| 4 * step >= most).unwrap_or(most);
+        let step = tick_step(most);
         let ticks = (most + step - 1) / step;
-        let scale = |count: i64| 100.0 * count as f64 / (ticks * step) as f64;
-        let tick = |tick: i64| (100.0 - scale(tick * step), (tick * step).to_string());
-        chart.y_ticks = (0..=ticks).map(tick).collect();
+        let top = ticks * step;
+        for tick in 0..=ticks {
+            let count = tick * step;
+            chart.y_ticks.push((100.0 - bar_height(count, top), count.to_string()));
+        }
 
         let width = 80.0 / days.len() as f64;
         for (index, day) in days.iter().enumerate() {
@@ -107,7 +108,7 @@ impl Chart {
             let mut y = 100.0;
             let counts = OUTCOMES.into_iter().zip(outcomes(&day.stats.unwrap_or_default()));
             for (outcome, count) in counts.filter(|(_, count)| *count > 0) {
-                let height = scale(count.into());
+                let height = bar_height(count.into(), top);
                 y -= height;
                 let shape = Shape::Bar { x, y, width, height };
                 chart.marks.push(Mark { class: outcome.to_lowercase(), shape });
@@ -129,32 +130,50 @@ impl Chart {
         let longest = p90.iter().flatten().copied().max().unwrap_or(0);
         let top = TIME_TICKS.iter().position(|(seconds, _)| *seconds >= longest);
         let top = top.unwrap_or(TIME_TICKS.len() - 1).max(2);
-        let scale = |seconds: i64| {
-            let share = (seconds.max(1) as f64).ln() / (TIME_TICKS[top].0 as f64).ln();
-            100.0 * (1.0 - share.min(1.0))
-        };
-        let ticks = TIME_TICKS[..=top].iter();
-        chart.y_ticks =
-            ticks.map(|(seconds, text)| (scale(*seconds), (*text).to_owned())).collect();
+        let (top_seconds, _) = TIME_TICKS[top];
+        for &(seconds, text) in &TIME_TICKS[..=top] {
+            chart.y_ticks.push((logarithmic_y(seconds, top_seconds), text.to_owned()));
+        }
 
         let radius = if days.len() <= MAX_DAYS_WITH_LARGE_MARKS { 3.0 } else { 1.5 };
         for (class, series) in [("p90", p90), ("median", median)] {
-            let point = |(index, seconds): (usize, &Option<i64>)| {
-                seconds.map(|seconds| (centre(index, days), scale(seconds)))
-            };
-            let points: Vec<_> = series.iter().enumerate().map(point).collect();
-            let lines = points.windows(2).filter_map(|pair| {
-                let (x1, y1) = pair[0]?;
-                let (x2, y2) = pair[1]?;
-                Some(Shape::Line { x1, y1, x2, y2 })
-            });
-            let dots = points.iter().flatten().map(|&(x, y)| Shape::Dot { x, y, radius });
-            chart
-                .marks
-                .extend(lines.chain(dots).map(|shape| Mark { class: class.to_owned(), shape }));
+            let points: Vec<_> = series
+                .into_iter()
+                .enumerate()
+                .map(|(index, seconds)| {
+                    Some((centre(index, days), logarithmic_y(seconds?, top_seconds)))
+                })
+                .collect();
+            chart.add_line(class, &points, radius);
         }
         chart
     }
+
+    /// Draws a dot for each point, and connects neighbouring points. `None` leaves a gap.
+    fn add_line(&mut self, class: &str, points: &[Option<(f64, f64)>], radius: f64) {
+        let lines = points.windows(2).filter_map(|pair| {
+            let (x1, y1) = pair[0]?;
+            let (x2, y2) = pair[1]?;
+            Some(Shape::Line { x1, y1, x2, y2 })
+        });
+        let dots = points.iter().flatten().map(|&(x, y)| Shape::Dot { x, y, radius });
+        self.marks.extend(lines.chain(dots).map(|shape| Mark { class: class.to_owned(), shape }));
+    }
+}
+
+/// The smallest round number that reaches `max_count` in four steps.
+fn tick_step(max_count: i64) -> i64 {
+    let mut steps = (0..10).flat_map(|power| [1, 2, 5].map(|digit| digit * 10_i64.pow(power)));
+    steps.find(|step| 4 * step >= max_count).unwrap_or(max_count)
+}
+
+fn bar_height(count: i64, top_count: i64) -> f64 {
+    100.0 * count as f64 / top_count as f64
+}
+
+fn logarithmic_y(seconds: i64, top_seconds: i64) -> f64 {
+    let share = (seconds.max(1) as f64).ln() / (top_seconds as f64).ln();
+    100.0 * (1.0 - share.min(1.0))
 }
 
 #[cfg(test)]

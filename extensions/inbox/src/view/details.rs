@@ -140,40 +140,30 @@ impl FullRequest {
     /// This is slow for a large context, so call it only with a permit of
     /// [`RenderLimits::layouts`](crate::render_limits::RenderLimits::layouts).
     pub(crate) fn lay_out(self) -> (Card, OperationDetails) {
-        let Self { card, ref approval, ref earlier, ref policy, .. } = self;
-        let summary = &card.summary;
-        let operation = &approval.request.operation;
-        let rule = presentation(&policy.display_rule(operation));
-        let parameters = Parameters::new(&operation.context, &rule);
+        let operation = &self.approval.request.operation;
+        let rule = self.policy.display_rule(operation);
+        let layout_rule = presentation(&rule);
+        let mut parameters = Parameters::new(&operation.context, &layout_rule);
         let is_command =
             parameters.blocks().any(|(_, block)| block.lines.iter().any(|it| it.is_command));
 
-        let mut marked = None;
+        // A command's changes are marked in place. Anything else gets a separate comparison.
+        let mut replaced_words = None;
         let mut comparison = None;
-        let earlier = earlier.as_ref().map(|one| (one, &one.request.operation.context));
-        if is_command && rule.diff.is_empty() && approval.request.series.is_none() {
-            marked = earlier.filter(|(_, context)| **context != operation.context).and_then(
-                |(_, context)| parameters.with_changes_marked(Parameters::new(context, &rule)),
-            );
+        if is_command && layout_rule.diff.is_empty() && self.approval.request.series.is_none() {
+            if let Some((marked, words)) = self.mark_changes(&parameters, &layout_rule) {
+                parameters = marked;
+                replaced_words = Some(words);
+            }
         } else {
-            // Both titles must be without the workspace's display name.
-            let summary = proto::Approval { title: policy.title(operation), ..summary.clone() };
-            let earlier = earlier.map(|(one, context)| (convert::summary(one, policy), context));
-            let earlier = earlier.as_ref().map(|(summary, context)| (summary, *context));
-            comparison = Comparison::new((&summary, &operation.context), earlier, &rule);
+            comparison = self.compare(&layout_rule);
         }
-        let (marked, replaced_words) = marked.unzip();
-        let mut parameters = marked.unwrap_or(parameters);
 
         let http_request = HttpRequest::take(operation, &mut parameters);
-        let rule = policy.display_rule(operation);
-        let heading = match &http_request {
-            _ if is_command => (!title_has_wording(&rule, &[])).then(|| command_heading(&card)),
-            Some(HttpRequest { backend, .. }) if has_request_in_title(&rule) => {
-                let has_wording = title_has_wording(&rule, &["{request}", backend.as_str()]);
-                (!has_wording).then(|| format!("Sends a request to {backend}."))
-            }
-            Some(_) | None => None,
+        let heading = if is_command {
+            command_heading(&rule, &self.card)
+        } else {
+            http_request.as_ref().and_then(|request| request_heading(&rule, request))
         };
 
         let details = OperationDetails {
@@ -185,12 +175,37 @@ impl FullRequest {
             http_request,
             introduction: heading.map(|heading| (words(&operation.action), heading)),
             comparison,
-            link_hosts: policy.link_hosts().to_vec(),
+            link_hosts: self.policy.link_hosts().to_vec(),
             stops: self.stops,
             approvers: self.approvers,
             needs_passkey: self.needs_passkey,
         };
-        (card, details)
+        (self.card, details)
+    }
+
+    /// The parameters with their differences from the earlier command marked, and the old words.
+    fn mark_changes(
+        &self,
+        parameters: &Parameters,
+        rule: &proto::ActionPolicy,
+    ) -> Option<(Parameters, Vec<String>)> {
+        let earlier = &self.earlier.as_ref()?.request.operation.context;
+        if *earlier == self.approval.request.operation.context {
+            return None;
+        }
+        parameters.with_changes_marked(Parameters::new(earlier, rule))
+    }
+
+    fn compare(&self, rule: &proto::ActionPolicy) -> Option<Comparison> {
+        let operation = &self.approval.request.operation;
+        // Both titles must be without the workspace's display name.
+        let title = self.policy.title(operation);
+        let summary = proto::Approval { title, ..self.card.summary.clone() };
+
+        let earlier_summary = self.earlier.as_ref().map(|one| convert::summary(one, &self.policy));
+        let earlier_context = self.earlier.as_ref().map(|one| &one.request.operation.context);
+        let earlier = earlier_summary.as_ref().zip(earlier_context);
+        Comparison::new((&summary, &operation.context), earlier, rule)
     }
 }
 
@@ -207,6 +222,19 @@ fn title_has_wording(rule: &Rule, shown: &[&str]) -> bool {
     })
 }
 
-fn command_heading(card: &Card) -> String {
-    card.command_warnings().unwrap_or_else(|| "Runs a shell command.".to_owned())
+/// The heading that replaces a title which would only repeat the shell command.
+fn command_heading(rule: &Rule, card: &Card) -> Option<String> {
+    if title_has_wording(rule, &[]) {
+        return None;
+    }
+    Some(card.command_warnings().unwrap_or_else(|| "Runs a shell command.".to_owned()))
+}
+
+/// The heading that replaces a title which would only repeat the request line.
+fn request_heading(rule: &Rule, request: &HttpRequest) -> Option<String> {
+    let backend = request.backend.as_str();
+    if !has_request_in_title(rule) || title_has_wording(rule, &["{request}", backend]) {
+        return None;
+    }
+    Some(format!("Sends a request to {backend}."))
 }

@@ -19,9 +19,9 @@ pub(crate) struct HttpRequest {
     pub(super) backend: String,
 }
 
-/// Rows under one heading, which is empty for the first section.
+/// Rows under one heading. The first section has none.
 pub(crate) struct RowSection {
-    pub(crate) heading: &'static str,
+    pub(crate) heading: Option<&'static str>,
     pub(crate) rows: Vec<Row>,
 }
 
@@ -31,14 +31,16 @@ impl HttpRequest {
     pub(super) fn take(operation: &Operation, parameters: &mut Parameters) -> Option<Self> {
         operation.own_denial_hash()?;
         let context: Value = serde_json::from_str(operation.context.as_str()).ok()?;
-        let text = |name: &str| context["request"][name].as_str();
-        if text("tool").is_some() || text("field").is_some() {
+        let request = &context["request"];
+        if request["tool"].is_string() || request["field"].is_string() {
             return None;
         }
 
-        let query = text("query").map(|query| format!("?{query}")).unwrap_or_default();
-        let line = exact(&format!("{} {}{query}", text("method")?, text("path")?));
-        let backend = exact(text("backend")?);
+        let method = request["method"].as_str()?;
+        let path = request["path"].as_str()?;
+        let query = request["query"].as_str().map(|query| format!("?{query}")).unwrap_or_default();
+        let line = exact(&format!("{method} {path}{query}"));
+        let backend = exact(request["backend"].as_str()?);
 
         parameters.rows.retain(|row| row.line.is_highlighted || !LINE_ROWS.contains(&&*row.name));
         Some(Self { line, backend })
@@ -47,27 +49,34 @@ impl HttpRequest {
 
 /// Each row is in exactly one section, and no section is empty.
 pub(super) fn sections(rows: &[Row], is_http: bool) -> Vec<RowSection> {
-    let section = |heading: &'static str| {
-        let rows = rows.iter().filter_map(|row| {
-            let (own_heading, name) = if is_http { place(&row.name) } else { ("", &*row.name) };
-            (own_heading == heading).then(|| Row { name: name.to_owned(), ..row.clone() })
-        });
-        RowSection { heading, rows: rows.collect() }
-    };
-    ["", HEADERS, BODY].into_iter().map(section).filter(|one| !one.rows.is_empty()).collect()
+    let mut sections = Vec::new();
+    for heading in [None, Some(HEADERS), Some(BODY)] {
+        let mut section = RowSection { heading, rows: Vec::new() };
+        for row in rows {
+            let (own_heading, name) = if is_http { place(&row.name) } else { (None, &*row.name) };
+            if own_heading == heading {
+                section.rows.push(Row { name: name.to_owned(), ..row.clone() });
+            }
+        }
+
+        if !section.rows.is_empty() {
+            sections.push(section);
+        }
+    }
+    sections
 }
 
 /// A row's heading, and its name there. A field's name with parentheses would be in quotes, so it
 /// cannot pass for one of these labels.
-fn place(path: &str) -> (&'static str, &str) {
-    let Some(name) = path.strip_prefix("request.") else { return ("", path) };
+fn place(path: &str) -> (Option<&'static str>, &str) {
+    let Some(name) = path.strip_prefix("request.") else { return (None, path) };
     match (name, name.split_once('.')) {
-        ("host" | "content-type", _) => (HEADERS, name),
-        (_, Some(("headers", header))) => (HEADERS, header),
-        ("body", _) => (BODY, "(text)"),
-        ("body_sha256", _) => (BODY, "(SHA-256)"),
-        (_, Some(("body", field))) => (BODY, field),
-        _ => ("", name),
+        ("host" | "content-type", _) => (Some(HEADERS), name),
+        (_, Some(("headers", header))) => (Some(HEADERS), header),
+        ("body", _) => (Some(BODY), "(text)"),
+        ("body_sha256", _) => (Some(BODY), "(SHA-256)"),
+        (_, Some(("body", field))) => (Some(BODY), field),
+        _ => (None, name),
     }
 }
 

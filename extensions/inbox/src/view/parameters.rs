@@ -44,7 +44,8 @@ pub(crate) fn numbered_chunks(lines: &[ValueLine]) -> Vec<Vec<(Option<usize>, &V
     let mut numbered = Vec::new();
     for line in lines {
         let continues = line.is_command && line.number == previous;
-        numbered.push((line.number.filter(|_| !continues), line));
+        let number = if continues { None } else { line.number };
+        numbered.push((number, line));
         previous = line.number;
     }
     numbered.chunks(CHUNK_LINES).map(<[_]>::to_vec).collect()
@@ -68,10 +69,13 @@ fn emphasised(line: &ValueLine) -> String {
     let marks = line.marks();
     // Browsers would break `-auto-approve` at a hyphen. Other scripts need the line's direction.
     if line.is_command && marks.is_empty() && line.text.is_ascii() {
-        let word = |word: &str| format!("<span class=\"word\">{}</span>", to_html(word));
-        return line.text.split(' ').map(word).collect::<Vec<_>>().join(" ");
+        return line.text.split(' ').map(unbreakable_word).collect::<Vec<_>>().join(" ");
     }
     to_html(&with_emphasis(&line.text, &marks))
+}
+
+fn unbreakable_word(word: &str) -> String {
+    format!("<span class=\"word\">{}</span>", to_html(word))
 }
 
 fn with_emphasis(text: &str, marks: &[Range<usize>]) -> String {

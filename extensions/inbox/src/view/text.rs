@@ -87,33 +87,40 @@ pub(crate) fn sentence(text: &str) -> Html {
 
 /// A [`sentence`] that may quote a command. Browsers would break `--force` after a hyphen.
 pub(crate) fn with_options(text: &str) -> Html {
-    let is_in_option = |byte: &u8| byte.is_ascii_lowercase() || *byte == b'-';
-    let word = |word: &str| {
-        let length = word.bytes().take(MAX_OPTION_BYTES).take_while(is_in_option).count();
-        match word.split_at(length) {
-            (option, rest) if length > 1 && option.starts_with('-') => {
-                format!("<span class=\"option\">{option}</span>{rest}")
-            }
-            _ => word.to_owned(),
+    HtmlSafeOutput(sentence(text).0.split(' ').map(mark_option).collect::<Vec<_>>().join(" "))
+}
+
+/// Marks the option at the start of an escaped word, if there is one.
+fn mark_option(word: &str) -> String {
+    let length = word
+        .bytes()
+        .take(MAX_OPTION_BYTES)
+        .take_while(|byte| byte.is_ascii_lowercase() || *byte == b'-')
+        .count();
+    match word.split_at(length) {
+        (option, rest) if length > 1 && option.starts_with('-') => {
+            format!("<span class=\"option\">{option}</span>{rest}")
         }
-    };
-    HtmlSafeOutput(sentence(text).0.split(' ').map(word).collect::<Vec<_>>().join(" "))
+        _ => word.to_owned(),
+    }
 }
 
 /// An operation's title. A command is set as code, so it needs no quotes.
 pub(crate) fn title(description: &Description<'_>, workspace_name: &str) -> Html {
-    let code = |source: &str| format!("{CODE_START}{}{CODE_END}", command_lines(source));
-    let title = description.title(workspace_name, Style { name, command: Some(code) });
+    let title = description.title(workspace_name, Style { name, command: Some(mark_as_code) });
     let html = with_options(&title).0;
     HtmlSafeOutput(
         html.replace(CODE_START, "<code class=\"command\">").replace(CODE_END, "</code>"),
     )
 }
 
+fn mark_as_code(source: &str) -> String {
+    format!("{CODE_START}{}{CODE_END}", command_lines(source))
+}
+
 /// Marks each line break, so that it differs from the wrapping of a long line.
 fn command_lines(source: &str) -> String {
-    let escape = |line: &str| isolated(&exact_line(line));
-    let lines: Vec<String> = source.split('\n').map(escape).collect();
+    let lines: Vec<String> = source.split('\n').map(|line| isolated(&exact_line(line))).collect();
     lines.join(if lines.len() <= MAX_TITLE_LINES { "↵\n" } else { "↵ " })
 }
 
