@@ -57,15 +57,18 @@ impl Policy {
         let is_registered = !path.is_empty();
         let path =
             if is_registered { path } else { slice::from_ref(&request.operation.workspace_id) };
+
         let named = self.binding_index.named_approvers(&request.namespace, action, path)?;
         let able = approval.count_eligible(named.cloned(), people);
         let needed = request.approvals_required;
+
         let who = match able {
             _ if able >= needed as usize => return None,
             0 => "nobody".to_owned(),
             1 => "only 1 person".to_owned(),
             _ => format!("only {able} people"),
         };
+
         let mut reason = format!("{needed} must approve, but the policy names {who} who can");
         if !is_registered {
             reason += "; the workspace is not registered, so it inherits no approvers";
@@ -108,6 +111,7 @@ impl Policy {
         let request = &approval.request;
         let (mut principals, groups) =
             self.approvers(&request.namespace, &request.operation.action, path);
+
         // The policy does not know the groups of a principal, so assume the best.
         let would_count = |principal: &&Principal| {
             let actor = Actor::without_alias(principal);
@@ -172,6 +176,7 @@ impl Policy {
             let tools = backend.routes.tools.iter();
             let tools =
                 tools.map(|one| (format!("the tool {:?}", one.tool), one.effect.gate_rule()));
+
             for (name, gate) in routes.chain(tools) {
                 let Some(gate) = gate else { continue };
                 let workspace = gate.workspace_id.constant();
@@ -194,6 +199,7 @@ impl Policy {
                 }
             }
         }
+
         warnings
     }
 

@@ -99,6 +99,7 @@ impl Binding {
         if applies(self) {
             return (&self.principals, self.groups.clone());
         }
+
         let groups = self.patterns.iter().flat_map(|pattern| {
             path.iter().filter_map(|workspace| pattern.group(namespace, workspace))
         });

@@ -44,6 +44,7 @@ impl BindingIndex {
             if !binding.patterns.is_empty() {
                 index.with_patterns.push(at);
             }
+
             if binding.role == Role::Approver {
                 let namespaces =
                     if binding.captures_namespace() { &Selector::All } else { &binding.namespaces };
@@ -52,6 +53,7 @@ impl BindingIndex {
                 alike.entry((namespaces, workspaces, &binding.actions)).or_default().push(at);
             }
         }
+
         // In the order of the file, so that all servers count approvers in the same order.
         let mut alike: Vec<_> = alike.into_iter().collect();
         alike.sort_by(|(_, one), (_, other)| one.cmp(other));
@@ -65,6 +67,7 @@ impl BindingIndex {
                 }
             }
         }
+
         index
     }
 

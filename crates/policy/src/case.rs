@@ -106,6 +106,7 @@ impl Case {
             }
             CaseTerms::Approvals { .. } => return Vec::new(),
         }
+
         let reads = &self.when.reads;
         let is_read = |name: &String| match name.as_str() {
             REQUEST_FIELD if operation.own_denial_hash().is_some() => {

@@ -43,12 +43,14 @@ impl Policy {
         if request.policy_digest == self.digest {
             return None;
         }
+
         let operation = &request.operation;
         if self.has_refusals()
             && let Some(reason) = self.refusal(operation, placement)
         {
             return Some(PolicyChange::Refused(reason));
         }
+
         let is_proxied = operation.own_denial_hash().is_some();
         let is_stricter = |terms: Terms| {
             let approvers_from = groups_in(&terms.approvers_from, &request.namespace);

@@ -37,6 +37,7 @@ impl GroupPattern {
         if has_braces(group.authenticator()) {
             return invalid("must name its authenticator, which cannot be a placeholder");
         }
+
         let before_workspace = group.as_str().strip_suffix(WORKSPACE);
         let text = before_workspace.unwrap_or(group.as_str());
         let (prefix, after_namespace) = match text.split_once(NAMESPACE) {
@@ -46,6 +47,7 @@ impl GroupPattern {
         if has_braces(prefix) || after_namespace.is_some_and(has_braces) {
             return invalid("can have only {namespace} once, and {workspace} at its end");
         }
+
         let has_workspace = before_workspace.is_some();
         let is_separator = |text: &str| text.starts_with(|c| !Namespace::allows(c));
         if has_workspace && after_namespace.is_some_and(|text| !is_separator(text)) {
@@ -56,6 +58,7 @@ impl GroupPattern {
         {
             return invalid("would not be a valid name with the longest namespace");
         }
+
         let after_namespace = after_namespace.map(str::to_owned);
         Ok(Some(Self { prefix: prefix.to_owned(), after_namespace, has_workspace }))
     }

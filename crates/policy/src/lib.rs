@@ -371,6 +371,7 @@ impl Policy {
             let terms = Terms { refusal: Some(reason), ..self.terms(rule, operation) };
             return Requirement::Gated(terms);
         }
+
         // `case` is the first matching case without a budget. `charges` are for the matching cases
         // with budgets that come before it, and the gate checks those budgets.
         let (charges, case) = rule.case(operation, proxied, placement);
@@ -378,6 +379,7 @@ impl Policy {
         let Some(Case { when, terms: milder, .. }) = case else {
             return Requirement::Gated(terms);
         };
+
         match milder {
             CaseTerms::Allow => Requirement::Exempt,
             CaseTerms::Approvals { required, from, self_approval } => Requirement::Gated(Terms {

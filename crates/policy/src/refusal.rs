@@ -70,11 +70,13 @@ impl Rule {
         if self.refusals.is_empty() {
             return None;
         }
+
         let context = context_fields(operation);
         // GraphQL's further arguments rule out cases, but cannot change one that the rule names.
         let is_graphql =
             context.get(REQUEST_FIELD).is_some_and(|request| request["field"].is_string());
         let is_ambiguous = proxied.is_some_and(|proxied| proxied.is_ambiguous);
+
         self.refusals.iter().find_map(|ActionRefusal { when, reason }| {
             let mut results = operation.workspaces(proxied).map(|workspace| {
                 when.holds(
@@ -119,6 +121,7 @@ impl Policy {
         let context = context_fields(operation);
         let text = |name: &str| context.get(REQUEST_FIELD)?.get(name)?.as_str();
         let routes = &self.backends().get(text("backend")).ok()?.routes;
+
         if let Some(tool) = text("tool") {
             return routes.tool_refusal(tool).map(|refuse| refuse.reason.to_string());
         }
@@ -126,6 +129,7 @@ impl Policy {
         if let Some(refuse) = rule.and_then(|rule| rule.effect.refuse_rule()) {
             return Some(refuse.reason.to_string());
         }
+
         let method = text("method")?;
         let target = text("path")?;
         let request = HttpRequest { method, target, ..HttpRequest::default() };

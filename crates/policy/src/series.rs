@@ -25,6 +25,7 @@ impl Rule {
             let at_path = path.split('.').try_fold(&context, |value, step| value.get(step));
             (path.clone(), at_path.or(context.get(path)).cloned().unwrap_or_default())
         };
+
         // Paths can overlap, so together they may exceed the size limit of a context.
         let part = Value::Object(paths.iter().map(member).collect());
         let part = Context::from_canonical(&approval_api::digest::canonical(&part).ok()?);

@@ -31,10 +31,12 @@ impl Unshown {
         {
             return None;
         }
+
         let Children::Fields(fields) = Tree::of_context(context, Lists::Skip).children else {
             return None;
         };
         let Children::Fields(request) = &fields.get(REQUEST_FIELD)?.children else { return None };
+
         let has_hash = request.get("body_sha256").or(request.get("arguments_sha256")).is_some();
         let body = request.get("body").and_then(Tree::string).unwrap_or_default();
         let is_hidden = body.len() > 3 && without_hidden_values(&body).trim_matches('"') == " ";

@@ -54,6 +54,7 @@ fn treatment(
             return Err(Refusal::new(cause, "the request matches two different operations"));
         }
     };
+
     let fields_in = |path| template.map(|template| template.fields(path)).unwrap_or_default();
     let fields = fields_in(&parsed.path);
     let decoded_path = parsed.path.other_readings.last().map(fields_in);
@@ -62,6 +63,7 @@ fn treatment(
     let body = decoded.as_ref().unwrap_or(&parsed.body);
     let call = call.as_ref();
     let parts = RequestParts::new(parsed.request, &fields, body, call);
+
     let rival = template.and_then(|template| matching::rival_gate(parsed, template));
     let operation = rule.operation(&parts, decoded_path.as_deref(), rival, call, parsed.settings);
     let gated = operation.map_err(|why| Refusal::new(Cause::InvalidOperation, why))?;

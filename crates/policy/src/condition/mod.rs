@@ -130,10 +130,12 @@ impl Condition {
         })?;
         let Reads { context, placement, shell_rules } =
             type_check::check(program.expression(), fields, rules)?;
+
         let rules = shell_rules.then(|| rules.clone());
         let expression = program.expression().clone();
         let mut guarded = expression.clone();
         guard_arithmetic(&mut guarded);
+
         Ok(Self {
             text: text.into(),
             expression: Arc::new(expression),
@@ -162,6 +164,7 @@ impl Condition {
         {
             return None;
         }
+
         let text = |text: &str| Value::String(Arc::new(text.to_owned()));
         let read = fields.keys().filter_map(|name| {
             let value = match inputs.context.get(name)? {
@@ -173,6 +176,7 @@ impl Condition {
             };
             Some((name.clone(), value))
         });
+
         let mut context = Context::with_env(CEL.clone());
         let values: std::collections::HashMap<String, Value> = read.collect();
         context.add_variable_from_value("context", values);
@@ -188,6 +192,7 @@ impl Condition {
             context.add_variable_from_value(RULES_VARIABLE, rules.collect::<Vec<Value>>());
         }
         context.add_function(REJECT_NAN, reject_nan).ok()?;
+
         match context.resolve(&self.guarded) {
             Ok(Value::Bool(holds)) => Some(holds),
             Ok(_) | Err(_) => None,

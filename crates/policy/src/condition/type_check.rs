@@ -179,6 +179,7 @@ impl<'a> TypeChecker<'a> {
         let operands = target.iter().map(|target| &**target).chain(args);
         let operands =
             operands.map(|one| self.kind(one)).collect::<Result<Vec<ExprType>, String>>()?;
+
         match (func_name.as_str(), &operands[..]) {
             (op::LOGICAL_AND | op::LOGICAL_OR, [ExprType::Boolean, ExprType::Boolean])
             | (op::LOGICAL_NOT, [ExprType::Boolean]) => Ok(ExprType::Boolean),

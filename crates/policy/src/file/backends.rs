@@ -60,6 +60,7 @@ impl GraphqlTable {
                  socket could carry any operation";
             errors.add(&span, message);
         }
+
         let rules = routes::graphql_rules(self.rules, defaults, actions, errors);
         match Graphql::new(self.path.get_ref()) {
             Ok(mut graphql) => {
@@ -104,6 +105,7 @@ impl McpTable {
         if routes.tools.is_empty() || paths.is_empty() {
             errors.add(&span, "mcp.path needs at least one path, and tools in the same backend");
         }
+
         let template = |path: String| {
             let template = Template::try_from(format!("POST {path}"));
             template.map_err(|why| errors.add(&span, format!("mcp.path {why}"))).ok()
@@ -122,9 +124,11 @@ pub(super) fn backends(
     if !ignored.iter().all(Source::is_header) {
         errors.add(&WHOLE_FILE, "the top-level ignore can only list headers");
     }
+
     let named = named.into_iter().map(|(name, table)| {
         let span = name.span();
         let name = name.into_inner();
+
         if !table.ignore.iter().all(|source| source.is_header() || source.query_name().is_some()) {
             errors.add(
                 &span,
@@ -134,6 +138,7 @@ pub(super) fn backends(
         if table.secret_fields.iter().any(|field| !field.contains(char::is_alphanumeric)) {
             errors.add(&span, format!("secret_fields in the backend {name} must list field names"));
         }
+
         // An observed backend can start empty, and get its routes from `observed`.
         let has_graphql = table.graphql.as_ref().is_some_and(|one| !one.rules.is_empty());
         if table.routes.is_empty()
@@ -147,6 +152,7 @@ pub(super) fn backends(
             );
             errors.add(&span, message);
         }
+
         table.backend(name, ignored, actions, errors)
     });
     named.collect()
@@ -169,6 +175,7 @@ impl BackendTable {
             ignore,
             secret_fields: &self.secret_fields,
         };
+
         // A route could allow a request to the MCP server that is not checked as a message.
         if let (None, Some(tool), Some(_)) = (&self.mcp, self.tools.first(), self.routes.first()) {
             let message = format!(
@@ -178,12 +185,14 @@ impl BackendTable {
             );
             errors.add(&tool.span(), message);
         }
+
         let mut routes = routes::routes(self.routes, self.tools, &defaults, actions, errors);
         routes.mcp_paths = self.mcp.map(|mcp| mcp.templates(&routes, errors)).unwrap_or_default();
         routes.assume_json = self.assume_json;
         if let Some(graphql) = self.graphql {
             graphql.add_to(&mut routes, &defaults, actions, errors);
         }
+
         let principals = self.principals.unwrap_or(Selector::All);
         Backend::new(name, self.mode, namespace, principals, routes, self.wait.0)
     }

@@ -56,6 +56,7 @@ fn binding(table: BindingTable, refuse: &mut dyn FnMut(&str)) -> Binding {
         }
         _ => {}
     }
+
     let mut binding = Binding {
         role,
         principals,
@@ -73,6 +74,7 @@ fn binding(table: BindingTable, refuse: &mut dyn FnMut(&str)) -> Binding {
         }
     }
     check_patterns(&binding, namespaces.as_ref(), refuse);
+
     match (binding.captures_namespace(), namespaces) {
         (true, None) => {}
         (true, Some(_)) => refuse("a binding with {namespace} cannot also list namespaces"),
@@ -85,6 +87,7 @@ fn binding(table: BindingTable, refuse: &mut dyn FnMut(&str)) -> Binding {
         (false, None) => refuse("a binding needs workspaces; use [\"*\"] for all"),
         (false, Some(listed)) => binding.workspaces = listed,
     }
+
     binding
 }
 
@@ -97,11 +100,13 @@ fn check_patterns(
     if !binding.principals.is_empty() {
         refuse("a binding with placeholders cannot also name principals");
     }
+
     let placeholders = |pattern: &GroupPattern| (pattern.has_namespace(), pattern.has_workspace());
     let differ = binding.patterns.iter().any(|other| placeholders(other) != placeholders(first));
     if differ || !binding.groups.is_empty() {
         refuse("all groups of a binding must have the same placeholders");
     }
+
     // Two tenants can have workspaces with the same id.
     if !first.has_namespace() && !matches!(namespaces, Some(Selector::Some(one)) if one.len() == 1)
     {
@@ -115,6 +120,7 @@ fn ambiguity(binding: &Binding, pattern: &GroupPattern, owner: &Binding) -> Opti
     fn exceeds<T: PartialEq>(listed: &Selector<T>, captured: Option<T>) -> bool {
         captured.is_some_and(|name| *listed != Selector::Some(vec![name]))
     }
+
     if let Some(own) = binding.patterns.iter().find(|own| *own != pattern && own.overlaps(pattern))
     {
         return Some(format!(
@@ -125,6 +131,7 @@ fn ambiguity(binding: &Binding, pattern: &GroupPattern, owner: &Binding) -> Opti
     if binding.patterns.contains(pattern) && binding.namespaces != owner.namespaces {
         return Some(format!("{pattern} is bound in two namespaces; add {{namespace}} to it"));
     }
+
     let group = binding.groups.iter().find(|group| {
         pattern.captures(group).is_some_and(|captures| {
             captures.namespace.is_none() && binding.namespaces != owner.namespaces
@@ -149,6 +156,7 @@ pub(super) fn check_required_groups(
     let required = lists.iter().flat_map(|list| list.get_ref()).filter_map(as_pattern);
     let bound = bindings.iter().flat_map(|binding| &binding.patterns).cloned();
     let patterns: Vec<GroupPattern> = bound.chain(required).collect();
+
     for list in lists {
         for group in list.get_ref() {
             let own = as_pattern(group);

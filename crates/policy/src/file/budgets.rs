@@ -38,6 +38,7 @@ impl BudgetTable {
         let Self { name, sum, max_sum: written, max_calls, window: HumanDuration(window) } =
             self.clone();
         let max_sum = written.and_then(Amount::of);
+
         let is_number = |name| fields.get(name) == Some(&FieldType::Number);
         for (is_valid, message) in [
             (
@@ -69,6 +70,7 @@ impl BudgetTable {
                 errors.add(span, message);
             }
         }
+
         CaseBudget {
             budget: Budget { name, max_sum, max_calls: max_calls.unwrap_or(MAX_CALLS), window },
             sum,

@@ -49,6 +49,7 @@ pub(super) fn cases(
             budget,
         } = table;
         let span = when.span();
+
         let sets_terms = approvals_required.is_some()
             || approvers_from.is_some()
             || self_approval.is_some()
@@ -60,6 +61,7 @@ pub(super) fn cases(
                  self_approval or severity",
             );
         }
+
         let required = approvals_required.unwrap_or(strictest);
         let from = approvers_from.clone().unwrap_or_else(|| groups.to_vec());
         let self_approval = self_approval.unwrap_or(action_self_approval);
@@ -76,6 +78,7 @@ pub(super) fn cases(
             );
         }
         check_groups(&from, required, &span, errors);
+
         let mut when = match Condition::parse(when.get_ref(), fields) {
             Ok(when) => when,
             Err(why) => {
@@ -83,6 +86,7 @@ pub(super) fn cases(
                 continue;
             }
         };
+
         if budget.is_some() && !*allow {
             errors.add(&span, "budget requires allow = true");
         }
@@ -90,6 +94,7 @@ pub(super) fn cases(
             budget.as_ref().map(|table| table.get_ref().budget(fields, &table.span(), errors));
         // A sum limits nothing if the context can contain a second amount.
         when.reads.extend(budget.as_ref().and_then(|budget| budget.sum.clone()));
+
         if *allow && (when.reads_placement || cases.iter().any(|case| case.when.reads_placement)) {
             let message = "a case with allow must not read path or tags, or follow a case that \
                  does, because an admin can move a workspace or change its tags";
@@ -100,6 +105,7 @@ pub(super) fn cases(
                  cases already match regardless of extra fields";
             errors.add(&span, message);
         }
+
         let terms = if *allow {
             CaseTerms::Allow
         } else {

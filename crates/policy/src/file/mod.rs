@@ -139,6 +139,7 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     let required_groups: Vec<_> =
         tables.filter_map(|table| table.approvers_from.as_ref()).collect();
     bindings::check_required_groups(&required_groups, &bindings, &mut errors);
+
     let own_rules = file.shell_rules.and_then(|path| shell_rules::load(&path, read, &mut errors));
     let (shell_rules, shell_rules_hash) = own_rules.unzip();
     let base = Rule { shell_rules: shell_rules.unwrap_or_default(), ..Rule::default() };
@@ -155,6 +156,7 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     if defaults.diff.is_some() || !defaults.money.is_empty() {
         errors.add(&WHOLE_FILE, "diff and money belong to one action, not to [defaults]");
     }
+
     let unlisted = unlisted_actions(file.unlisted_actions, file.actions.as_ref(), &mut errors);
     let actions = rules(file.actions.unwrap_or_default(), &defaults, &mut errors);
     budgets::check_shared(&actions, &mut errors);
@@ -165,6 +167,7 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     {
         errors.add(&WHOLE_FILE, "require_known_person is set, but there are no [[people]]");
     }
+
     let listed = actions.iter().map(|(name, rule)| (Some(name), rule));
     let gated = listed.chain((unlisted == UnlistedActions::Gate).then_some((None, &defaults)));
     // A policy without approvers may be unfinished.
@@ -185,6 +188,7 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
             Some(_) | None => {}
         }
     }
+
     let known = routes::ActionRules {
         listed: actions.iter().map(|(name, rule)| (name.get_ref(), rule)).collect(),
         defaults: &defaults,
@@ -195,6 +199,7 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     descriptors::load(descriptor_paths, &mut backends, read, &mut errors);
     let link_hosts = file.link_hosts.into_iter().map(|host| link_host(host, &mut errors)).collect();
     errors.finish()?;
+
     let actions = actions.into_iter().map(|(name, rule)| (name.into_inner(), rule)).collect();
     let digest = descriptors::digest(digest(text)?, &backends);
     let digest =
@@ -294,6 +299,7 @@ impl RuleTable {
         );
         let max_pending =
             read_count("max_pending", &self.max_pending, base.max_pending, MAX_PENDING);
+
         let approvers_from = match &self.approvers_from {
             Some(groups) => groups.get_ref().clone(),
             None => base.approvers_from.clone(),
@@ -302,11 +308,13 @@ impl RuleTable {
         let span =
             span.or(self.approvals_required.as_ref().map(Spanned::span)).unwrap_or(WHOLE_FILE);
         cases::check_groups(&approvers_from, approvals_required, &span, errors);
+
         let severity = self.severity.unwrap_or(base.severity);
         let self_approval = self.self_approval.unwrap_or(base.self_approval);
         // Cases inherit these terms, and can only relax them.
         let action_terms = (approvals_required, &*approvers_from, severity, self_approval);
         let cases = cases::cases(&self.cases, &self.fields, action_terms, errors);
+
         let refusals = self
             .refuse
             .iter()
@@ -317,6 +325,7 @@ impl RuleTable {
             // the workspace or changing its tags.
             cases::check_none_allows(&self.cases, errors);
         }
+
         let mut read_duration =
             |key, written: &Option<Spanned<HumanDuration>>, min_secs, default| {
                 let Some(written) = written else { return default };
@@ -332,10 +341,12 @@ impl RuleTable {
         let approved_ttl = read_duration("approved_ttl", &self.approved_ttl, 1, base.approved_ttl);
         let deny_cooldown =
             read_duration("deny_cooldown", &self.deny_cooldown, 0, base.deny_cooldown);
+
         let required_context = self.required_context.as_ref().unwrap_or(&base.required_context);
         // The fields of `series_key` are required, too. Add those that `required_context` lacks.
         let series_fields =
             self.series_key.iter().flatten().filter(|path| !required_context.contains(path));
+
         if let Some(title) = &self.title
             && let Some(field) =
                 title.get_ref().fields().find(|name| !self.fields.contains_key(*name))
@@ -344,6 +355,7 @@ impl RuleTable {
             errors.add(&title.span(), message);
         }
         let title = self.title.as_ref().map(Spanned::get_ref).or(base.title.as_ref());
+
         Rule {
             title: title.cloned(),
             description: self.description.as_ref().unwrap_or(&base.description).clone(),

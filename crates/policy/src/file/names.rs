@@ -119,6 +119,7 @@ impl KnownNames {
                  configured{effect}"
             ));
         }
+
         if authenticator != TOKENS {
             if usage == Usage::Group && !self.issuers_with_groups.contains(authenticator) {
                 return Some(format!(
@@ -128,6 +129,7 @@ impl KnownNames {
             }
             return None;
         }
+
         let TokenNames { subjects, groups } = self.tokens.as_ref()?;
         let subject = name.subject();
         match usage {

@@ -77,6 +77,7 @@ pub(super) fn money(
         let decimals =
             table.decimals.iter().map(|(code, count)| (code.to_ascii_uppercase(), *count));
         let decimals: BTreeMap<String, u32> = decimals.collect();
+
         for (is_valid, problem) in [
             (
                 matches!(fields.get(name), Some(FieldType::Number | FieldType::String)),
@@ -108,6 +109,7 @@ pub(super) fn money(
                 errors.add(&field.span(), format!("money.{name}: {problem}"));
             }
         }
+
         (name.clone(), Money { currency: currency.clone(), decimals })
     });
     fields.collect()

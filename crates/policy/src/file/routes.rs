@@ -92,6 +92,7 @@ pub(super) fn routes(
         let span = table.span();
         let mut table = table.into_inner();
         table.ignore.extend_from_slice(defaults.ignore);
+
         let (Some(request), None) =
             (table.request.take(), table.tool.take().or(table.field.take()))
         else {
@@ -110,19 +111,23 @@ pub(super) fn routes(
                  this one up";
             errors.add(&span, message);
         }
+
         if table.workspace_id.is_none() && request.has(WORKSPACE_ID) {
             table.workspace_id = Some(Source::field(WORKSPACE_ID));
         }
         table.wait.get_or_insert(WaitValue(defaults.wait));
+
         let websocket = table.websocket;
         if websocket && !(table.allow && request.is_for("GET")) {
             let message = "websocket = true needs a GET route with allow = true, because the gate \
                  sees no message on a socket";
             errors.add(&span, message);
         }
+
         let effect = table.effect(Some(&request), defaults, actions, &span, errors);
         read.add_route(Route { request, effect, websocket });
     }
+
     for table in tools {
         let span = table.span();
         let mut table = table.into_inner();
@@ -131,6 +136,7 @@ pub(super) fn routes(
             errors.add(&span, "a tool must set tool, and not request or field");
             continue;
         };
+
         if read.tools.iter().any(|earlier| glob_matches(&earlier.tool, &tool)) {
             let message = "this tool is unreachable: an earlier entry matches all its calls, so move this \
                  one up";
@@ -146,6 +152,7 @@ pub(super) fn routes(
                 "a tool cannot wait, because MCP clients give up without disconnecting",
             );
         }
+
         let effect = table.effect(None, defaults, actions, &span, errors);
         read.add_tool(Tool { tool, effect });
     }
@@ -170,6 +177,7 @@ pub(super) fn graphql_rules(
             errors.add(&span, "a GraphQL rule must set field, and not request, tool or websocket");
             continue;
         };
+
         let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '*';
         let is_valid = field.split_once(' ').is_some_and(|(kind, name)| {
             kind.parse::<OperationType>().is_ok() && !name.is_empty() && name.chars().all(is_name)
@@ -184,6 +192,7 @@ pub(super) fn graphql_rules(
                  move this one up";
             errors.add(&span, message);
         }
+
         let effect = table.effect(None, defaults, actions, &span, errors);
         rules.push(Tool { tool: field, effect });
     }
@@ -244,12 +253,14 @@ impl GateTable {
                 actions.defaults
             }
         };
+
         self.check_against_action(&action, rule, span, errors);
         self.check_sources(template, span, errors);
         let Some(workspace_id) = self.workspace_id else {
             errors.add(span, "set workspace_id, or name a field {workspace_id} in the request");
             return None;
         };
+
         let numbers = rule.fields.iter().filter(|(_, kind)| **kind == FieldType::Number);
         Some(GateRule {
             action,
@@ -289,6 +300,7 @@ impl GateTable {
                 errors.add(span, message);
             }
         }
+
         for field in rule.required_context.iter().chain(rule.fields.keys()) {
             // For a path such as `plan.summary`, the route sets the first field.
             let first = field.split('.').next().unwrap_or_default();
@@ -298,6 +310,7 @@ impl GateTable {
                 errors.add(span, format!("{action} requires context.{field}"));
             }
         }
+
         if rule.cases.iter().any(|case| case.extra_fields.iter().any(|name| name == REQUEST_FIELD))
         {
             errors.add(
@@ -308,6 +321,7 @@ impl GateTable {
                 ),
             );
         }
+
         if rule.require_reason && reason.is_none() {
             errors.add(
                 span,
@@ -327,12 +341,14 @@ impl GateTable {
         if context.contains_key(REQUEST_FIELD) {
             errors.add(span, format!("context.{REQUEST_FIELD} is reserved for the request itself"));
         }
+
         let covered: Vec<&Source> = workspace_id.iter().chain(context.values()).collect();
         let shown: Vec<&Source> = covered.iter().copied().chain(reason).collect();
         for pattern in shown.iter().filter(|source| source.is_pattern()) {
             errors
                 .add(span, format!("{pattern} is a pattern, which only ignore and redact support"));
         }
+
         let uncovered = ignore.iter().chain(reason.iter().filter(|source| !source.is_pattern()));
         for source in uncovered.filter(|source| source.selects_operation()) {
             errors.add(
@@ -340,6 +356,7 @@ impl GateTable {
                 format!("an approval must cover {source}: x-amz-target selects the operation"),
             );
         }
+
         let mut report = |key: &str, checked: Result<(), InvalidValue>| {
             if let Err(why) = checked {
                 errors.add(span, format!("{key} {why}"));

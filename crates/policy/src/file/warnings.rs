@@ -15,6 +15,7 @@ pub fn warnings(text: &str, policy: &Policy) -> Vec<FileError> {
     let Ok(file) = document::read::<PolicyFile>(text) else { return Vec::new() };
     let mut warnings = FileErrors::of(text);
     let actions = file.actions.unwrap_or_default();
+
     for (name, table) in &actions {
         let name = name.get_ref();
         let found = policy.actions().get(name).map(lint::warnings).unwrap_or_default();
@@ -23,6 +24,7 @@ pub fn warnings(text: &str, policy: &Policy) -> Vec<FileError> {
             warnings.add(&line, format!("{name}, case {}: {warning}", index + 1));
         }
     }
+
     let listed = actions.iter().filter_map(|(name, table)| {
         Some((name.get_ref().as_str(), table, policy.actions().get(name.get_ref())?))
     });
@@ -39,6 +41,7 @@ pub fn warnings(text: &str, policy: &Policy) -> Vec<FileError> {
             warnings.add(&steps.span(), message);
         }
     }
+
     policy.unusable_routes().into_iter().for_each(|warning| warnings.add(&WHOLE_FILE, warning));
     let mut warnings = warnings.finish().err().unwrap_or_default();
     warnings.extend(unbound_groups(text, policy));
@@ -52,12 +55,14 @@ pub fn unbound_groups(text: &str, policy: &Policy) -> Vec<FileError> {
     if policy.bindings().is_empty() {
         return Vec::new();
     }
+
     let actions = file.actions.unwrap_or_default();
     let mut tables: Vec<_> =
         actions.iter().map(|(action, table)| (Some(action.get_ref()), table)).collect();
     if policy.unlisted_actions() == UnlistedActions::Gate {
         tables.push((None, &file.defaults));
     }
+
     let mut warnings = FileErrors::of(text);
     let mut reported = BTreeSet::new();
     for (action, table) in tables {
@@ -82,6 +87,7 @@ pub fn unbound_groups(text: &str, policy: &Policy) -> Vec<FileError> {
             }
         }
     }
+
     warnings.finish().err().unwrap_or_default()
 }
 

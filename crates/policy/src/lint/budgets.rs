@@ -53,6 +53,7 @@ impl Linter<'_> {
             variables.extend(self.read[second].clone());
             return Some(trial.describe(&variables));
         }
+
         // The trials are only a sample, and can miss a condition with many parts altogether.
         let is_untried = self.trials.iter().all(|(_, matching)| !matching.contains(&first));
         let is_same = self.rule.cases[first].when == self.rule.cases[second].when;

@@ -45,6 +45,7 @@ impl<'a> Linter<'a> {
             found
         };
         let read: Vec<Variables> = rule.cases.iter().map(of_case).collect();
+
         let mut all = Variables::new();
         rule.cases.iter().for_each(|case| variables(case.when.expression(), &mut all));
         let trials = trials(rule, all).into_iter().map(|trial| {
@@ -162,6 +163,7 @@ impl<'a> Linter<'a> {
         if case.terms != CaseTerms::Allow {
             return Vec::new();
         }
+
         let open = self.read[index].iter().filter_map(|(variable, constants)| {
             let near_misses = [near_misses(variable, constants), unlisted(constants)].concat();
             let tested: BTreeSet<&str> = self
@@ -169,6 +171,7 @@ impl<'a> Linter<'a> {
                 .iter()
                 .filter_map(|(trial, _)| trial.value(variable).as_str())
                 .collect();
+
             let example = self.taken(index).find_map(|trial| {
                 let is_tested = || {
                     tested.iter().any(|text| !trial.with(variable, *text).matches(self.rule, case))
@@ -262,6 +265,7 @@ fn unread(rule: &Rule, case: &Case) -> Option<String> {
     if case.terms != CaseTerms::Allow || reads.is_empty() {
         return None;
     }
+
     let required: BTreeSet<&String> = rule.fields.keys().chain(&rule.required_context).collect();
     let is_unread = |name: &&String| !reads.contains(*name) && !case.extra_fields.contains(name);
     let unread: Vec<&String> = required.into_iter().filter(is_unread).collect();

@@ -69,6 +69,7 @@ pub(super) fn variables(condition: &IdedExpr, found: &mut Variables) {
                 // The first operand is the accumulator.
                 args.iter().skip(1).for_each(|part| variables(part, &mut inner));
             }
+
             for (name, constants) in inner {
                 // `parts` takes the macro's variable for an ancestor.
                 let name =
@@ -182,12 +183,14 @@ pub(super) fn trials(rule: &Rule, mut read: Variables) -> Vec<Trial> {
     for variable in declared.chain([Variable::Workspace, Variable::Above]) {
         read.entry(variable).or_default();
     }
+
     let values: Vec<(&Variable, Vec<Value>)> = read
         .iter()
         .map(|(variable, constants)| (variable, values(variable, constants, &rule.fields)))
         .collect();
     let count =
         values.iter().fold(1_u64, |count, (_, some)| count.saturating_mul(some.len() as u64));
+
     let trial = |index: u64| {
         let mut rest =
             if count <= MAX_TRIALS { index } else { index.wrapping_mul(SAMPLING_STRIDE) % count };

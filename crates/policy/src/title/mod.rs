@@ -147,6 +147,7 @@ impl Title {
         } else {
             serde_json::Map::new()
         };
+
         let mut parts = self.0.split('{');
         let mut title = parts.next().unwrap_or_default().to_owned();
         for (field, words) in parts.filter_map(|part| part.split_once('}')) {
@@ -158,11 +159,13 @@ impl Title {
                 Detail::Message => Some(command.effects()),
                 Detail::Workspace => None,
             });
+
             let request = context.get(field).filter(|_| field == REQUEST_FIELD);
             let request = request.and_then(|request| RequestLine::deserialize(request).ok());
             let named =
                 context.iter().filter(|(key, _)| self.placeholders().all(|it| it != key.as_str()));
             let request = request.map(|request| request.render(named, name, detail));
+
             let formatted = request.or(amount).or(command);
             title += &match (field, formatted, context.get(field)) {
                 (WORKSPACE_PLACEHOLDER, ..) => {
@@ -285,6 +288,7 @@ impl TryFrom<String> for Title {
                     .into(),
             );
         }
+
         let is_name = |name: &str| {
             !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
         };
@@ -297,6 +301,7 @@ impl TryFrom<String> for Title {
                 "a title's placeholders must be workspace, request or a field in `fields`".into()
             );
         }
+
         Ok(Self(text))
     }
 }

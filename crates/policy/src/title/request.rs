@@ -68,8 +68,10 @@ impl RequestLine {
                 format!("{} {}", word(&self.method), abbreviate(&self.path, MAX_PATH_CHARS, name))
             }
         };
+
         let named = Arguments::from_context(named.filter(|_| detail == Detail::All));
         let Arguments { fields, has_more } = self.arguments(&named);
+
         let is_query = self.field.is_empty() && self.tool.is_empty() && !self.is_grpc();
         let escape = if is_query { escape_separators } else { str::to_owned };
         let separator = if is_query { "=" } else { ": " };
@@ -97,6 +99,7 @@ impl RequestLine {
         if has_more || shown.len() < fields.len() {
             shown.push(OMITTED.to_owned());
         }
+
         if shown.is_empty() {
             subject
         } else if is_query {
@@ -122,6 +125,7 @@ impl RequestLine {
         for (name, value) in form_urlencoded::parse(self.query.as_bytes()).into_owned() {
             arguments.add(name, value);
         }
+
         let named_fields: BTreeSet<&Field> = named.fields.iter().collect();
         let named_values: BTreeSet<&String> = named.fields.iter().map(|(_, value)| value).collect();
         // The gate moves named values out of a call's arguments. A query and a gRPC message keep
@@ -131,6 +135,7 @@ impl RequestLine {
             arguments.fields.extend(named.fields.iter().cloned());
             arguments.has_more |= named.has_more;
         }
+
         arguments.fields.sort_by_cached_key(|field| {
             let (path, value) = field;
             let path = path.to_ascii_lowercase();

@@ -47,6 +47,7 @@ impl ShellField {
         let Some((line, worst)) = line.zip(matches.first()) else {
             return Self { is_whole, shown: source.to_owned(), ..Self::default() };
         };
+
         let is_short = shorten_placeholders(source).chars().count() <= MAX_COMMAND_CHARS;
         let (shown, omitted) =
             if is_short { (source, (0, 0)) } else { (worst.first, line.others()) };
@@ -57,6 +58,7 @@ impl ShellField {
             command: shorten(found.first, plain_or_quoted(found.first)),
             count: found.count,
         });
+
         Self {
             warnings: warnings.collect(),
             matched_pieces: line.pieces().iter().filter(|(.., is_match)| *is_match).count(),
@@ -91,6 +93,7 @@ impl ShellField {
         if let Some(directory) = &self.directory {
             part += &format!(", in {}", abbreviate(directory, MAX_VALUE_CHARS, style.name));
         }
+
         let plural = |count| if count == 1 { "" } else { "s" };
         Some(match self.omitted {
             (0, 0) => part,

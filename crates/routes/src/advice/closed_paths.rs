@@ -16,6 +16,7 @@ impl Routes {
     pub fn closed_paths(&self) -> Vec<ClosedPath<'_>> {
         let gated = self.routes.iter().filter(|route| route.effect.is_guarded());
         let gates: Vec<&Template> = gated.map(|route| &route.request).collect();
+
         let mut closed: Vec<ClosedPath<'_>> = Vec::new();
         for &gated in &gates {
             // The names of the fields stand in for their values.
@@ -32,11 +33,13 @@ impl Routes {
                     Effect::Refuse(_) => true,
                 }
             };
+
             for Route { request: wildcard, .. } in &matching {
                 let method = &wildcard.method;
                 if matching.iter().any(|route| route.request.is_for(method) && applies(route)) {
                     continue;
                 }
+
                 let opener = self.opener(&gates, method, &path);
                 let is_new = |opener: &Template| {
                     !closed.iter().any(|one| one.opener.makes_redundant(opener))
@@ -48,6 +51,7 @@ impl Routes {
                 }));
             }
         }
+
         closed
     }
 
@@ -64,6 +68,7 @@ impl Routes {
         let paths = of_gates.map(|gate| gate.path().to_owned()).chain(literal_template(path));
         let templates =
             paths.filter_map(|path| Template::try_from(format!("{method} {path}")).ok());
+
         let allows = |template: &Template, path: &Path<'_>| {
             template.matches(path)
                 && template.takes_escapes_of(path)

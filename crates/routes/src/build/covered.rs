@@ -76,6 +76,7 @@ impl Covered<'_> {
         if value.split(HIDDEN_PREFIX).skip(1).any(starts_with_hash) {
             return Err("has a value that imitates a hidden one".to_owned());
         }
+
         let mut shown = String::new();
         let mut position = 0;
         for jwt in credentials::find_jwts(value) {
@@ -105,6 +106,7 @@ impl Covered<'_> {
                 name.starts_with(':') || is_volatile_header(name) || has(&self.ignored, name);
             !is_ignored || has(&self.hidden, name)
         });
+
         let shown = covered.map(|(name, value)| {
             let is_secret = is_secret(Place::Header, name) && !is_switch(value);
             let is_user = user_header == Some(*name);
@@ -112,6 +114,7 @@ impl Covered<'_> {
             if !is_hidden && value.contains(char::REPLACEMENT_CHARACTER) {
                 return Err(format!("has a header {name} that is not UTF-8"));
             }
+
             let show = |value: &str| {
                 if is_hidden {
                     self.hide(value)
@@ -221,6 +224,7 @@ impl Covered<'_> {
                     |name| is_same_field(name, &names[0]) || matches_pattern(&names[0], name);
                 fields.iter().any(|(name, _)| matches(name))
             };
+
             if let Some(names) = self.hidden.iter().find(|names| is_hidden(names)) {
                 check_one_field(pair, "a hidden field")?;
                 shown.push(format!("{}={}", names[0], self.hide(pair)?));
@@ -251,6 +255,7 @@ impl Covered<'_> {
         if ignored.iter().any(|names| names.is_empty()) {
             return Ok(None);
         }
+
         let members = json::members(value);
         // A list is hidden entirely, because we cannot know which item holds the secret.
         if hidden.iter().any(|names| names.is_empty() || members.is_none()) {
@@ -259,6 +264,7 @@ impl Covered<'_> {
         let Some(members) = members.filter(|_| !ignored.is_empty() || !hidden.is_empty()) else {
             return Ok(Some(compact()));
         };
+
         let mut shown = Vec::new();
         for (name, value) in members {
             let ignored = ignored.iter().filter(|names| names[0] == name);

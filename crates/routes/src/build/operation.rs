@@ -85,6 +85,7 @@ impl GateRule {
             Some(Value::Number(id)) => id.to_string(),
             Some(_) | None => return Err(format!("the request is missing {}", self.workspace_id)),
         };
+
         let head = self.of_head(parts, settings).map_err(|why| format!("the request {why}"))?;
         let content = match call {
             Some(call) => self.of_call(call, &named, key),
@@ -94,6 +95,7 @@ impl GateRule {
         let backend = [("backend".to_owned(), self.backend.as_str().into())];
         let request = [head, content.bound].into_iter().flatten().chain(backend).collect();
         let context = context(&named, &request).map_err(|why| format!("the context {why}"))?;
+
         let tool = call.map(|call| call.name);
         // If `named` has all of the content, its encoding must not matter: `10` or `10.0`, JSON or
         // a form. Otherwise a budget would allow a variant of a denied request.
@@ -112,6 +114,7 @@ impl GateRule {
                 ));
             }
         }
+
         let denial_hash = |workspace: &str, path: &[Field]| {
             let mut named = named.clone();
             for (name, source) in &self.context {
@@ -136,6 +139,7 @@ impl GateRule {
         let other_hashes = variants.iter().map(|other| denial_hash(&other.workspace, &other.path));
         let mut other_hashes = other_hashes.collect::<Result<BTreeSet<_>, String>>()?;
         other_hashes.remove(&own_hash);
+
         let unread_body = undeclared_content.is_empty() && call.is_none() && self.skips_body(parts);
         let ambiguity = decoded_path.map(|_| "the other interpretations of the path".to_owned());
         let ambiguity = ambiguity.or(rival_gate.map(|gate| format!("a path that may be {gate}")));
@@ -144,6 +148,7 @@ impl GateRule {
         let undeclared = ambiguity.into_iter().chain(self.undeclared_outside_body(parts, settings));
         let undeclared =
             undeclared.chain(undeclared_content).chain(unread_body.then(|| "the body".to_owned()));
+
         Ok(GatedRequest {
             namespace: self.namespace.clone(),
             other_workspaces: other_workspaces(&workspace_id, &variants),
@@ -183,11 +188,13 @@ impl GateRule {
         if request.target.contains(char::REPLACEMENT_CHARACTER) {
             return Err("has a path or a query that is not UTF-8".to_owned());
         }
+
         let mut head = Map::new();
         let mut add = |name: &str, value: Value| head.insert(name.to_owned(), value);
         add("method", request.method.into());
         add("host", request.host.into());
         add("path", request.path().into());
+
         let mut covered = self.covered(Location::Query, key);
         let volatile = volatile_query_fields(&parts.query).iter();
         covered.ignored.extend(volatile.map(|name| vec![(*name).to_owned()]));
@@ -195,6 +202,7 @@ impl GateRule {
         let user_header = settings.user_header.as_deref();
         let mut headers =
             self.covered(Location::Header, key).headers(request.headers, user_header)?;
+
         if let Some(query) = query {
             // Some proxies copy the target into a header such as `X-Original-URI`, which would
             // reveal the values that are hidden in the query.
@@ -208,6 +216,7 @@ impl GateRule {
                 add("query", query.into());
             }
         }
+
         if !headers.is_empty() {
             add("headers", headers.into());
         }
@@ -230,6 +239,7 @@ impl GateRule {
             by_name.secrets.has_prefixes = name == "_meta";
             *value = by_name.hide_secrets(value.as_str().unwrap_or_default())?.into();
         }
+
         let mut denial_content = String::new();
         if let Some(arguments) = call.arguments {
             // If the rule's `context` reads some arguments, changing the other arguments must not
@@ -240,6 +250,7 @@ impl GateRule {
             if !self.context.values().any(is_named) {
                 denial_content = covered.json(arguments)?.unwrap_or_default();
             }
+
             let shown = self.context.iter().filter(|(name, source)| {
                 named.get(*name).is_some_and(|value| source.is_written_as(value, arguments))
             });
@@ -260,6 +271,7 @@ impl GateRule {
         if body.kind == BodyKind::Empty {
             return Ok(Content::default());
         }
+
         let covered = self.covered(Location::Body, key);
         let content_type = request.header("content-type").unwrap_or_default();
         if content_type.contains(HEADER_SEPARATOR) {
@@ -269,6 +281,7 @@ impl GateRule {
             Some(form) => (form.content_type.as_str(), Cow::Owned(covered.multipart(form)?)),
             None => (content_type, Cow::Borrowed(body.bytes)),
         };
+
         let is_printable = |c: char| !c.is_control() || c.is_ascii_whitespace();
         let is_uncompressed = request.header("content-encoding").is_none();
         let text = str::from_utf8(&bytes)
@@ -290,6 +303,7 @@ impl GateRule {
             Some(text) => ("body", text),
             None => ("body_sha256", sha256_hex(&bytes)),
         };
+
         // Backends usually ignore the body of a `DELETE`, so changing the body must not evade a
         // denial. The approval still covers the body.
         let denial_content = match body.kind {
@@ -301,6 +315,7 @@ impl GateRule {
             }
             _ => value.clone(),
         };
+
         let mut bound = Map::from_iter([(name.to_owned(), value.into())]);
         if !body.unknown.is_empty() {
             bound.insert(UNKNOWN_FIELD.to_owned(), body.unknown.clone().into());
@@ -313,6 +328,7 @@ impl GateRule {
         {
             bound.insert("content-type".to_owned(), content_type.into());
         }
+
         Ok(Content { bound, denial_content })
     }
 
@@ -358,6 +374,7 @@ impl GateRule {
         let backend = &self.backend;
         text = format!("{backend}: {text}");
         text = text.chars().take(MAX_REQUEST_LINE_CHARS).collect();
+
         let given = match &self.reason {
             Some(source) => source.value(parts)?,
             None => None,
@@ -376,6 +393,7 @@ impl GateRule {
             }
             (None, _) => {}
         }
+
         let text = text.chars().take(Text::MAX_CHARS).collect::<String>();
         Text::parse(text).map_err(|why| format!("the request {why}"))
     }

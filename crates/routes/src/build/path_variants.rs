@@ -31,11 +31,13 @@ impl GateRule {
                 |stem: &str| [earlier, &[(name.clone(), stem.to_owned())]].concat();
             paths.extend(stems.map(|(stem, _)| with_last_field(stem)));
         }
+
         let mut normalised: Vec<Vec<Field>> = Vec::new();
         for normalise in [str::trim, as_integer] {
             let field = |(name, value): &Field| (name.clone(), normalise(value).to_owned());
             normalised.extend(paths.iter().map(|path| path.iter().map(field).collect()));
         }
+
         let mut variants = BTreeSet::new();
         for path in paths.into_iter().chain(normalised) {
             let text = self.workspace_id.text(&path).unwrap_or_else(|| workspace.trim().to_owned());
@@ -48,6 +50,7 @@ impl GateRule {
             }
             variants.insert(PathVariant { workspace: text, path });
         }
+
         variants.retain(|other| other.workspace != workspace || other.path != path);
         variants
     }

@@ -59,6 +59,7 @@ impl Secrets<'_> {
         if let Ok(root) = serde_json::from_str(text) {
             self.collect(&Tree::new(root), &mut Vec::new(), false, &mut found);
         }
+
         // Each value is a slice of the text.
         let range = |value: &str| {
             let start = value.as_ptr().addr() - text.as_ptr().addr();
@@ -80,6 +81,7 @@ impl Secrets<'_> {
         if self.exempt.contains(path) {
             return;
         }
+
         let mut descend = |name: String, value, is_secret| {
             path.push(name);
             self.collect(value, path, is_secret, found);

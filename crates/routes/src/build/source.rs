@@ -148,6 +148,7 @@ impl Source {
         if pointer.iter().all(String::is_empty) {
             return Err("must select a field, not everything".into());
         }
+
         // CGI reads `x_team` as `x-team`.
         let cgi_name =
             |name: &str| name.to_ascii_lowercase().replace(|c: char| !c.is_alphanumeric(), "_");
@@ -277,6 +278,7 @@ impl Source {
                         ));
                     }
                 }
+
                 match original {
                     // Proxies join two headers with a comma.
                     Some(value) if value.contains(',') => {
@@ -330,6 +332,7 @@ impl<'a> RequestParts<'a> {
             .filter_map(|cookie| Some(cookie.split_once('=')?.0.trim()));
         let others = query.iter().map(|(name, _)| name.as_str()).chain(headers).chain(cookies);
         let mut fields: Vec<SeenField> = others.map(|name| SeenField::new(name, None)).collect();
+
         // In a tool call, the body's own fields are just the JSON-RPC envelope, so they are
         // skipped.
         if call.is_none() {
@@ -337,6 +340,7 @@ impl<'a> RequestParts<'a> {
             fields.extend(members.map(|(name, value)| SeenField::new(&name, Some(value))));
             fields.extend(body.form.iter().map(|(name, _)| SeenField::new(name, None)));
         }
+
         Self { request, path, query, body, arguments: call.and_then(|call| call.arguments), fields }
     }
 
@@ -345,6 +349,7 @@ impl<'a> RequestParts<'a> {
         let path = self.path.iter().find(|(other, _)| is_same_field(other, name));
         let known = normalise_name(name);
         let others = self.fields.iter().filter(|field| field.names.contains(&known));
+
         // A `PUT` often repeats the id of its path in the body.
         let repeats_path_value = |field: &&SeenField| {
             field.json_value.is_some() && field.json_value.as_ref() == path.map(|(_, value)| value)
@@ -443,6 +448,7 @@ impl TryFrom<String> for Source {
             }
             _ => SourceKind::Text(pieces(&text)?),
         };
+
         let is_pattern = |name: &str| {
             name.strip_suffix('*').is_some_and(|prefix| !prefix.is_empty() && !prefix.contains('*'))
         };
@@ -456,6 +462,7 @@ impl TryFrom<String> for Source {
                     .into());
             }
         }
+
         Ok(Self { text, kind })
     }
 }

@@ -25,11 +25,13 @@ pub(crate) fn check_body<'a>(
         BodyKind::Json => is_post && (is_on_gated_path || has_tools),
         BodyKind::Mixed => true,
     };
+
     let gate = route.and_then(|route| route.effect.gate_rule());
     if gate.is_some() {
         // Only validates the gRPC call, if it is one. `treatment` decodes the message.
         grpc::check_call(parsed)?;
     }
+
     if gate.is_some() || is_mcp_message {
         let policy_reads_body = is_mcp_message || gate.is_some_and(GateRule::reads_body);
         body.check_complete(request.sent, policy_reads_body)?;
@@ -44,6 +46,7 @@ pub(crate) fn check_body<'a>(
             Refusal::new(cause, format!("{message}. This request is not held, but {why}"))
         })?;
     }
+
     // On a gated route, invalid JSON is refused, because its secrets could not be hidden from
     // approvers. A compressed body is exempt, because approvers see only its hash.
     let is_shown_json = gate.is_some()
@@ -58,6 +61,7 @@ pub(crate) fn check_body<'a>(
         _ => McpMessage::find(json),
     };
     let call = message.and_then(|message| policy.check_message(message));
+
     let is_json_in_grpc = gate.is_some() && request.is_protobuf_call() && json.is_some();
     let cause = if is_json_in_grpc { Cause::UnreadableGrpc } else { Cause::AmbiguousBody };
     call.map_err(|why| Refusal::new(cause, format!("the body {why}")))

@@ -49,6 +49,7 @@ pub(crate) fn check_fields_against(
     let invalid =
         |why: String| Err(Refusal::new(Cause::OverridingField, why + " for some backends"));
     let fields = query.iter().chain(&body.form);
+
     // An ambiguous path has no segments, and could be any gated path.
     let mut is_on_gated_path = path.segments.is_none();
     for gate in gates {
@@ -66,6 +67,7 @@ pub(crate) fn check_fields_against(
     if !is_on_gated_path {
         return Ok(false);
     }
+
     // In JSON, `method` is often an ordinary field, for example of a webhook.
     let members = if request.is(&["POST"]) { body.members() } else { Vec::new() };
     let fields = fields.chain(members.iter().filter(|(name, _)| name != "method"));
@@ -81,6 +83,7 @@ pub(crate) fn check_fields_against(
             return invalid(format!("{name:?} overrides the method"));
         }
     }
+
     Ok(true)
 }
 

@@ -70,6 +70,7 @@ pub(crate) fn may_reach_gate(parsed: &ParsedRequest<'_>) -> bool {
     if let Some(reaches) = graphql::may_reach_gate(parsed) {
         return reaches;
     }
+
     let has_tools = !parsed.policy.tools.is_empty();
     let call = match parsed.request.transport {
         Transport::McpStdio if !has_tools => return false,
@@ -82,6 +83,7 @@ pub(crate) fn may_reach_gate(parsed: &ParsedRequest<'_>) -> bool {
             let Ok(is_on_gated_path) = overrides::check_fields_against(parsed, &gates) else {
                 return true;
             };
+
             // A header that overrides the path always matters. Other overrides, such as of the
             // method, matter only on a gated path, or if there are tools, which can be on any
             // path.
@@ -93,9 +95,11 @@ pub(crate) fn may_reach_gate(parsed: &ParsedRequest<'_>) -> bool {
             if is_gated || has_overriding_header {
                 return true;
             }
+
             body::check_body(parsed, None, is_on_gated_path)
         }
     };
+
     match call {
         Ok(None) => false,
         Ok(Some(call)) => parsed.policy.may_be_gated_tool(&call.name),

@@ -19,6 +19,7 @@ impl Judgement<'_> {
             }
             Treatment::Refused(refusal) => (TrafficOutcome::Refused, Some(refusal.cause.into())),
         };
+
         // Report the field's name unless its rule already spells it out. Skip allowed reads too,
         // which would only crowd the report.
         let is_worth_reporting = |field: &&String| {
@@ -29,6 +30,7 @@ impl Judgement<'_> {
             let is_kept = field.split(' ').all(is_name);
             if is_kept { field.clone() } else { OTHER.to_owned() }
         });
+
         let gate = self.rule.and_then(|rule| rule.effect.gate_rule());
         Group {
             outcome,

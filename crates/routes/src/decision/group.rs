@@ -37,6 +37,7 @@ pub(super) fn choose(
         }
         Treatment::Refused(refusal) => (TrafficOutcome::Refused, Some(refusal.cause.into()), route),
     };
+
     // Start from the overflow group, because all its strings are empty.
     let mut group = Group { rule, ..Group::overflow(outcome) };
     let gate = route.and_then(|route| route.effect.gate_rule());
@@ -70,6 +71,7 @@ pub(super) fn choose(
             group.target = method.to_owned();
         }
     }
+
     // A route may match the request without its body, or match the path's template. Count these
     // separately, or the report would conclude that a newer policy has added the missing route.
     if rule == Some(RefusalRule::UnlistedRoute)
@@ -82,6 +84,7 @@ pub(super) fn choose(
     {
         group.rule = Some(RefusalRule::LookalikePath);
     }
+
     group
 }
 

@@ -109,9 +109,11 @@ impl Backend {
         if !request.is_protobuf_call() {
             return None;
         }
+
         let request = HttpRequest { body: &[], sent: BodySent::HeadersOnly, ..*request };
         let parsed = self.routes.parse(&request, settings);
         let (mut routed, effect) = self.route(&parsed);
+
         match &routed.decision {
             Decision::Gate(_)
             | Decision::Observe(Waived::Gate(_), _)
@@ -149,6 +151,7 @@ impl Backend {
                 (treatment, group, kind, route.map(|route| &route.effect))
             }
         };
+
         let mut upgrade = Upgrade::Forbidden;
         if parsed.request.is_websocket_handshake() {
             let is_listed =
@@ -162,6 +165,7 @@ impl Backend {
                 group::count_as_unlisted_websocket(parsed, &mut group);
             }
         }
+
         let decision = match treatment {
             Treatment::Ungated => Decision::Allow(upgrade),
             Treatment::Gated(gated) => match self.mode_for(parsed) {
@@ -173,6 +177,7 @@ impl Backend {
                 Mode::Observe => Decision::Observe(Waived::Refuse(refusal), upgrade),
             },
         };
+
         if decision.is_waived() || decision.may_upgrade() {
             group.outcome = group.outcome.waived();
         }

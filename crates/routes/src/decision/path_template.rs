@@ -35,6 +35,7 @@ impl Routes {
                 written.split('/').take(MAX_SEGMENTS + 1).map(template).collect()
             }
         };
+
         let kept = segments.iter().map(|segment| &**segment).take(MAX_SEGMENTS);
         let rest = (segments.len() > MAX_SEGMENTS).then_some(REST);
         format!("/{}", kept.chain(rest).collect::<Vec<_>>().join("/"))
@@ -48,11 +49,13 @@ impl Routes {
         let mut segments = path.readings().flat_map(|path| path.segments.iter().flatten());
         let hides_destructive_word =
             !is_destructive(&template) && segments.any(|one| is_destructive(one));
+
         // Skip the last segment. If it becomes `{id}`, the report suggests no route for the
         // template, so listing the template is harmless.
         let mut inner = path.segments.iter().flatten().rev().skip(1);
         let hides_inner_verb =
             inner.any(|one| words::has_verb(one) && self.segment_template(one).contains(ID));
+
         if hides_destructive_word || hides_inner_verb { String::new() } else { template }
     }
 
@@ -68,6 +71,7 @@ impl Routes {
         if let Some(word) = named(segment) {
             return word.into();
         }
+
         let slash = if segment.contains('/') { "%2F{id}" } else { "" };
         let escape = if segment.contains(['%', '#']) { "%25{id}" } else { "" };
         let suffix = segment.rfind([':', '.']).and_then(|at| named(&segment[at..]));

@@ -114,6 +114,7 @@ pub(crate) fn judge<'a>(parsed: &'a ParsedRequest<'_>) -> Option<Judgement<'a>> 
             return Some(Judgement { treatment, field: None, rule: None, is_graphql_client });
         }
     };
+
     let fields = operation.fields.iter().map(|field| {
         let name = full_name(&operation, field);
         (graphql.rule(&name), name, field)
@@ -126,6 +127,7 @@ pub(crate) fn judge<'a>(parsed: &'a ParsedRequest<'_>) -> Option<Judgement<'a>> 
             Some(Effect::Gate(_)) => 2,
             Some(Effect::Allow) => 3,
         })?;
+
     let treatment = match rule.map(|rule| &rule.effect) {
         Some(Effect::Refuse(refuse)) => Treatment::Refused(refuse.refusal()),
         None => Treatment::Refused(Refusal::new(
@@ -160,6 +162,7 @@ fn may_carry_operation(parsed: &ParsedRequest<'_>, graphql: &Graphql) -> bool {
     if request.transport != Transport::Http || is_bare || !mount.matches_leniently(&parsed.path) {
         return false;
     }
+
     // `/repos/graphql/issues` contains the endpoint `/graphql`, but does not start with it.
     // Such a path counts as GraphQL unless its route has `graphql` as a literal segment.
     let names_segments =
@@ -188,6 +191,7 @@ fn read_operation(parsed: &ParsedRequest<'_>, graphql: &Graphql) -> Result<Opera
         return Err(invalid("a WebSocket could carry any operation: send each as a POST"));
     }
     request.check_headers()?;
+
     let read = match (request.method, request.query().unwrap_or_default()) {
         ("GET", query) => {
             body.check_complete(request.sent, false)?;
@@ -210,6 +214,7 @@ fn read_operation(parsed: &ParsedRequest<'_>, graphql: &Graphql) -> Result<Opera
         RequestError::BareHash => Refusal::new(Cause::PersistedQuery, error.to_string()),
         RequestError::Invalid(why) => invalid(&why),
     })?;
+
     let operation = Operation::of(document).map_err(|why| invalid(&why))?;
     if request.method == "GET" && operation.operation_type == OperationType::Mutation {
         return Err(invalid("a mutation must not use GET: send it as a POST"));
@@ -226,6 +231,7 @@ fn json_body<'a>(parsed: &'a ParsedRequest<'_>) -> Result<&'a RawValue, Refusal>
     } else if !CONTENT_TYPES.contains(&&*content_type.to_ascii_lowercase().replace(' ', "")) {
         return Err(invalid("a GraphQL request must have Content-Type: application/json"));
     }
+
     body.check_complete(request.sent, true)?;
     match (body.error, body.json) {
         (None, Some(json)) => Ok(json),
@@ -246,6 +252,7 @@ fn gated_request(
              once: send each field or alias in its own request"
         ));
     }
+
     let key = parsed.settings.redaction_key.as_ref();
     let covered = rule.covered(Location::Arguments, key);
     let by_name = rule.covered_by_name(key);
@@ -257,6 +264,7 @@ fn gated_request(
     };
     let masks = Masks { top_level: &top_level, nested: &nested, hash: &hash };
     let view = operation.view(field, &masks).map_err(|why| format!("the operation {why}"))?;
+
     let bound = [("field", name.clone()), (GRAPHQL_FIELD, view.rest)];
     let call = Call {
         kind: CallKind::Graphql,
@@ -265,6 +273,7 @@ fn gated_request(
         bound: bound.into_iter().map(|(key, text)| (key.to_owned(), text.into())).collect(),
         undeclared: Vec::new(),
     };
+
     // Drop the query string, and any header into which a proxy has copied the target. In a
     // `GET`, they contain the unmasked operation, and `view` already has the masked one.
     let sent = parsed.request;
@@ -275,6 +284,7 @@ fn gated_request(
     let body = Body::decoded(&[], None, Vec::new());
     let parts = RequestParts::new(&request, &[], &body, Some(&call));
     let mut gated = rule.operation(&parts, None, None, Some(&call), parsed.settings)?;
+
     // The policy's cases see only the values that the rule reads. If the operation has
     // undeclared inputs, no case applies, not even one that only lowers the quorum.
     gated.is_ambiguous =

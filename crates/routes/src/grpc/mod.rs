@@ -67,6 +67,7 @@ pub(crate) fn check_call<'a>(parsed: &'a ParsedRequest<'_>) -> Result<Option<Cal
     if !request.is_grpc() && !descriptors.is_some_and(|all| may_be_method_of(parsed, all)) {
         return Ok(None);
     }
+
     let invalid =
         |why: &str| Refusal::new(Cause::UnreadableGrpc, format!("a gated gRPC call {why}"));
     if !request.is_protobuf_call() {
@@ -75,6 +76,7 @@ pub(crate) fn check_call<'a>(parsed: &'a ParsedRequest<'_>) -> Result<Option<Cal
     let encoding = Encoding::of_header(request.header("grpc-encoding"))
         .filter(|_| request.header("content-encoding").is_none())
         .ok_or_else(|| invalid("must be uncompressed, or use grpc-encoding: gzip"))?;
+
     // Otherwise a path variant of the method would hide the message from approvers.
     let why = "a gated gRPC call must name a method in the backend's descriptors exactly";
     let unknown = || Refusal::new(Cause::UnknownGrpcMethod, why);
@@ -83,6 +85,7 @@ pub(crate) fn check_call<'a>(parsed: &'a ParsedRequest<'_>) -> Result<Option<Cal
     if method.is_some_and(Method::is_client_stream) || grpc::has_several_messages(request.body) {
         return Err(invalid("must be one message: a client stream can only be allowed"));
     }
+
     Ok(Some(Call { encoding, method }))
 }
 
@@ -107,6 +110,7 @@ pub(crate) fn message<'a>(
     let bytes = grpc::only_message(body, encoding, max_bytes);
     let bytes = bytes.map_err(invalid)?;
     let Some(method) = method else { return Ok(Some(Message::Opaque(body))) };
+
     let read = rule.context.values().chain([&rule.workspace_id]);
     let read: Vec<Vec<String>> = read.filter_map(path_in_body).collect();
     // An unknown field can be a password, which could be guessed from a plain hash.
@@ -125,6 +129,7 @@ pub(crate) fn message<'a>(
             Ok(text)
         }
     };
+
     let decoded = grpc::decode(&method.input(), &bytes, &read, &hash, &redact).map_err(invalid)?;
     Ok(Some(Message::Decoded(bytes.into_owned(), decoded)))
 }

@@ -63,6 +63,7 @@ pub(crate) fn check_evades_no_gate(
             && route.request != held.request
             && closing_gate(&[&route.request], &held.request, path).is_some()
     });
+
     let Some((_, Route { request, .. })) = evaded else { return Ok(()) };
     Err(unlisted(parsed.request.method, path, &format!(": some backends treat it as {request}")))
 }

@@ -54,6 +54,7 @@ impl Routes {
     pub fn add_route(&mut self, route: Route) {
         let index = &mut self.index;
         let at = self.routes.len();
+
         // Only visible ASCII is indexed. A literal with other characters can match a segment
         // although the two fold to different strings, so a lookup could miss it.
         let is_indexable = |literal: &&str| literal.bytes().all(|byte| byte.is_ascii_graphic());
@@ -64,6 +65,7 @@ impl Routes {
             }
             None => index.unindexed_routes.push(at),
         }
+
         index.words.extend(route.request.words().map(str::to_ascii_lowercase));
         if let Some(gate) = route.effect.gate_rule() {
             index.gated_namespaces.insert(gate.namespace.clone());
@@ -135,6 +137,7 @@ impl Routes {
             found.extend(self.index.unindexed_tools.iter().filter(matches));
             found.extend(self.index.tools_by_letters.get(&letters(name)).into_iter().flatten());
         }
+
         let similar = found.into_iter().map(|at| &self.tools[at]);
         // An entry that matches the name as it was sent is not a lookalike. The policy's order
         // decides there: an earlier `drop_tmp_*` can allow what `drop_*` would gate.

@@ -72,6 +72,7 @@ fn route_of<'a>(parsed: &'a ParsedRequest<'_>, path: &Path<'_>) -> Result<&'a Ro
     if route.is_fallback() && has_one_workspace && !parsed.gates.iter().any(may_reach) {
         return Ok(route);
     }
+
     let agrees = |plain: Path<'_>| {
         first_match(parsed, &plain).is_ok_and(|found| {
             (found == route || found.extends(route))
@@ -109,14 +110,17 @@ fn first_match<'a>(parsed: &'a ParsedRequest<'_>, path: &Path<'_>) -> Result<&'a
                 Some(gate) => closed_by = Some(gate),
             },
         }
+
         // A later route may accept the path, but must not allow what this route gates.
         if route.effect.is_guarded() {
             break;
         }
     }
+
     if let Some(refusal) = refused.or_else(|| closed::lookalike_refusal(parsed, path)) {
         return Err(refusal);
     }
+
     let why = match (rejects_escapes, closed_by) {
         (Some(route), _) => {
             format!(": to accept %25 or %23, write the field of {route} as {{+name}}")

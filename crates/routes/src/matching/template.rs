@@ -86,6 +86,7 @@ impl Template {
             // Such a path is ambiguous, so only a catch-all template matches it.
             return self.method == "GET" && self.is_catch_all();
         };
+
         let part_matches = |part: &Segment, segment: &str| match part.kind {
             SegmentKind::Fixed => is_same(&part.name, segment),
             SegmentKind::Field | SegmentKind::Slashes => part.strip_suffix(segment).is_some(),
@@ -319,6 +320,7 @@ fn may_match_segments(
         }
         reachable = next;
     }
+
     // Whether all the required parts can be matched.
     reachable >> min_segments(template) != 0
 }
@@ -334,10 +336,12 @@ impl TryFrom<String> for Template {
         if method == "HEAD" {
             return Err("must not use HEAD: a route for GET also matches HEAD".into());
         }
+
         let segments = Path::read(path).segments.filter(|_| !path.contains(['%', '*']));
         let segments =
             segments.ok_or("must have a path of 0 to 63 plain segments, such as /a/{b}")?;
         let path: Vec<Segment> = segments.iter().map(|one| part(one)).collect::<Result<_, _>>()?;
+
         let mut names = HashSet::new();
         if !path
             .iter()
@@ -348,6 +352,7 @@ impl TryFrom<String> for Template {
         if path.iter().rev().skip(1).any(|part| part.kind == SegmentKind::Rest) {
             return Err("can have a field with ... only at its end".into());
         }
+
         Ok(Self { method: method.to_owned(), path, text })
     }
 }
@@ -357,6 +362,7 @@ fn part(segment: &str) -> Result<Segment, &'static str> {
         let name = segment.to_owned();
         return Ok(Segment { kind: SegmentKind::Fixed, name, suffix: String::new() });
     }
+
     let field = segment.strip_prefix('{').and_then(|rest| rest.split_once('}'));
     let (field, suffix) = field
         .filter(|(_, suffix)| !suffix.contains(['{', '}']))
@@ -366,6 +372,7 @@ fn part(segment: &str) -> Result<Segment, &'static str> {
         (None, Some(name)) => (SegmentKind::Slashes, name),
         (None, None) => (SegmentKind::Field, field),
     };
+
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
     if name.is_empty() || !name.chars().all(is_allowed) {
         return Err("must name each field with letters, digits, _ and -");

@@ -228,6 +228,7 @@ fn content_type_kind(content_type: &str) -> (BodyKind, bool) {
         _ if has("form") => BodyKind::Form,
         _ => BodyKind::Other,
     };
+
     let mut parts = content_type.split(';').map(str::trim);
     let has_one_media_type = parts.next().is_some_and(|media| {
         media.chars().all(|c| c.is_ascii_alphanumeric() || "/+-._".contains(c))

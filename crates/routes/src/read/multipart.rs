@@ -64,6 +64,7 @@ impl<'a> Part<'a> {
             Ok(Status::Complete((_, headers))) if !has_bare_line_feed => headers,
             _ => return None,
         };
+
         let mut name = None;
         let mut aliases = Vec::new();
         for header in headers {
@@ -86,6 +87,7 @@ impl<'a> Part<'a> {
                 _ => {}
             }
         }
+
         Some(Self { name: name.unwrap_or_default(), aliases, head, value })
     }
 }

@@ -34,12 +34,14 @@ impl Routes {
         let body = Body::read(request, settings.max_body_bytes, self.assume_json);
         let query = pairs(request.query().unwrap_or_default());
         let destination = request.destination();
+
         let routes = self
             .candidates([&path].into_iter().chain(&destination), query.iter().chain(&body.form));
         let gated = routes.iter().filter(|route| route.effect.is_guarded());
         let graphql = self.graphql.iter().flat_map(|graphql| &graphql.mounts);
         let gates = gated.map(|route| &route.request).chain(mcp).chain(graphql).collect();
         let is_for_mcp = path.readings().any(|path| mcp.iter().any(|mcp| mcp.matches(path)));
+
         ParsedRequest {
             policy: self,
             settings,

@@ -77,6 +77,7 @@ fn segments(path: &str) -> Option<Segments<'_>> {
     if path.contains('#') || !path.split('%').skip(1).all(is_escape) {
         return None;
     }
+
     let path = path.strip_prefix('/')?;
     let path = path.strip_suffix('/').unwrap_or(path);
     let segments = path.split('/').filter(|_| !path.is_empty()).map(decode);
@@ -118,6 +119,7 @@ fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
     if !first.iter().any(|segment| has_percent_or_hash(segment)) {
         return Some(Vec::new());
     }
+
     let decode_all = |reading: &Segments<'a>| -> Option<Segments<'a>> {
         let decoded: Segments<'a> = reading
             .iter()
@@ -141,6 +143,7 @@ fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
         }
         round = round.iter().map(decode_all).collect::<Option<_>>()?;
     }
+
     let is_fully_decoded = round.iter().all(|reading| all.contains(reading));
     all.retain(|reading| reading != first);
     is_fully_decoded.then_some(all)

@@ -142,6 +142,7 @@ impl<'a> ToolCall<'a> {
         if message.keys().any(|name| !JSON_RPC_FIELDS.contains(&&**name)) {
             return Err(EXTRA_FIELD_ERROR.to_owned());
         }
+
         let mut params = message.get("params").and_then(|params| json::members(params));
         let params = params.as_mut().ok_or("must have an object in params")?;
         let name = member(params, "name")?.and_then(json::text);
@@ -151,6 +152,7 @@ impl<'a> ToolCall<'a> {
         let capabilities =
             meta.get(CAPABILITIES_META_KEY).and_then(|all| serde_json::from_str(all.get()).ok());
         let capabilities: Value = capabilities.unwrap_or_default();
+
         params.retain(|name, _| !["name", "arguments", "_meta"].contains(&&**name));
         let shown = params.get(INPUT_RESPONSES_PARAM).and_then(|responses| shown_page(responses));
         if shown.is_some() {
@@ -160,6 +162,7 @@ impl<'a> ToolCall<'a> {
         // to show a page, its retry would answer us instead of the server.
         let shows_pages = params.is_empty()
             && capabilities.pointer(URL_ELICITATION_POINTER).is_some_and(Value::is_object);
+
         let compact = |(name, value): (&String, &&RawValue)| (name.clone(), json::compact(value));
         let mut others: BTreeMap<String, String> = params.iter().map(compact).collect();
         let mut undeclared: Vec<String> = others.keys().cloned().collect();
@@ -167,6 +170,7 @@ impl<'a> ToolCall<'a> {
             undeclared.extend((!meta.is_conversation).then(|| "_meta".to_owned()));
             others.insert("_meta".to_owned(), meta.json);
         }
+
         let id = message.get("id").and_then(|id| serde_json::from_str(id.get()).ok());
         match id {
             Some(id @ (Value::String(_) | Value::Number(_))) => {

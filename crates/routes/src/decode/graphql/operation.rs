@@ -41,6 +41,7 @@ impl Operation {
         let (root, operation_type) = select(&definitions, request.operation_name.as_deref())?;
         let mut expansion = Expansion::new(&definitions)?;
         expansion.expand(root)?;
+
         let mut running = BTreeSet::from([root]);
         let mut unread = vec![root];
         while let Some(at) = unread.pop() {
@@ -51,6 +52,7 @@ impl Operation {
                 }
             }
         }
+
         let mut fields = expansion.fields;
         // Clients add `__typename` by themselves, and it runs nothing (section 4.1).
         let has_effect = |field: &Field| field.name != "__typename" || field.arguments.is_some();
@@ -60,6 +62,7 @@ impl Operation {
         if fields.is_empty() {
             return Err("the operation must select a field".to_owned());
         }
+
         Ok(Self { operation_type, fields, request, definitions, root, running })
     }
 }
@@ -125,6 +128,7 @@ impl<'a> Expansion<'a> {
         } else if self.counts[at] == MAX_EXPANSIONS {
             return Ok(());
         }
+
         self.counts[at] += 1;
         self.stack.push(at);
         let definitions = self.definitions;

@@ -70,16 +70,19 @@ impl Request {
                         operationName"
                 .into());
         }
+
         let is_persisted = |all: BTreeMap<String, _>| all.contains_key("persistedQuery");
         if document.is_none() && extensions.and_then(json::members).is_some_and(is_persisted) {
             return Err(RequestError::BareHash);
         }
+
         let why = "query is missing: send the document as a string, also with a persisted query";
         let document = document.and_then(json::text).ok_or(why)?;
         let name = name.map(|name| json::text(name).ok_or("operationName must be a string"));
         let variables =
             variables.map(|all| json::members(all).ok_or("variables must be an object"));
         let variables = variables.transpose()?.unwrap_or_default().into_iter();
+
         let why = "the request has unknown extensions: send none, or only a persisted query's hash";
         let extensions = extensions.map(|all| serde_json::from_str::<Extensions>(all.get()));
         let extensions = extensions.transpose().map_err(|_| why)?.unwrap_or_default();
@@ -91,6 +94,7 @@ impl Request {
                         of query, or no hash"
                 .into());
         }
+
         Ok(Self {
             document,
             operation_name: name.transpose()?.filter(|name| !name.is_empty()),
@@ -109,6 +113,7 @@ impl Request {
         if query.contains([';', '#']) {
             return Err("servers disagree about ; and # in a URL: send %3B and %23".into());
         }
+
         let mut fields = Vec::new();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             let value = match &*name {
@@ -128,6 +133,7 @@ impl Request {
             };
             fields.push((name.into_owned(), value));
         }
+
         let object = json::object(fields.into_iter());
         let why = "the query string repeats a parameter, or is nested too deeply: send each once";
         Self::from_json(json::written(object.as_bytes()).map_err(|_| why)?)

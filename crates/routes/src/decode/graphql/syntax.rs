@@ -117,6 +117,7 @@ impl Reader<'_> {
                 return Err("the document defines types: send only operations and fragments".into());
             }
         };
+
         let mut read = Definition {
             operation_type,
             name: definition.name().map(|name| self.text(name.syntax()).to_owned()),
@@ -127,6 +128,7 @@ impl Reader<'_> {
             argument_lists: Vec::new(),
             custom_directives: Vec::new(),
         };
+
         for variable in declared.iter().flat_map(cst::VariableDefinitions::variable_definitions) {
             let name = self.name(variable.variable().and_then(|one| one.name()), node)?;
             let default = variable.default_value().map(|one| self.value(one.value(), one.syntax()));
@@ -134,6 +136,7 @@ impl Reader<'_> {
                 return Err(format!("the variable ${name} is declared twice: declare it once"));
             }
         }
+
         self.add_selections(&self.required(set, node)?, &mut read.selections)?;
         for node in node.descendants() {
             if let Some(spread) = cst::FragmentSpread::cast(node.clone()) {

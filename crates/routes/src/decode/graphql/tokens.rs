@@ -32,6 +32,7 @@ pub(super) fn checked(document: &str) -> Result<String, String> {
             "the document has a control character at {place}: escape or remove it"
         ));
     }
+
     let mut tokens = 0_usize;
     let mut depth = 0_usize;
     let mut spaced = String::with_capacity(document.len());
@@ -40,6 +41,7 @@ pub(super) fn checked(document: &str) -> Result<String, String> {
         let text = token.data();
         let start = token.index();
         spaced += if token.kind() == TokenKind::Comma { " " } else { text };
+
         let unclear = |what: &str, remedy: &str| {
             Err(format!(
                 "servers disagree about the {what} at {}: {remedy}",
@@ -65,6 +67,7 @@ pub(super) fn checked(document: &str) -> Result<String, String> {
             }
             _ => {}
         }
+
         tokens += 1;
         if tokens > MAX_TOKENS {
             return too_large(format!("{MAX_TOKENS} tokens"));
@@ -72,6 +75,7 @@ pub(super) fn checked(document: &str) -> Result<String, String> {
             return too_large(format!("{MAX_DEPTH} levels"));
         }
     }
+
     Ok(spaced)
 }
 

@@ -57,8 +57,10 @@ impl Operation {
                     .replace(&definition.span, &format!("a definition that does not run: {hash}"));
                 continue;
             }
+
             let directives = definition.custom_directives.iter();
             other_inputs.extend(directives.map(|name| format!("the directive @{name}")));
+
             for ArgumentList { field: owner, value } in &definition.argument_lists {
                 let is_top_level = field.arguments == Some(value.span.start);
                 let resolved = editor.resolve(value)?.unwrap_or_default();
@@ -69,6 +71,7 @@ impl Operation {
                 };
                 let shown = shown.as_deref().map(checked).transpose()?;
                 editor.edit(value, checked(&resolved)?, shown, is_top_level);
+
                 if is_top_level {
                     arguments = resolved;
                 } else {
@@ -76,12 +79,14 @@ impl Operation {
                 }
             }
         }
+
         let request = &self.request;
         let unused = request.variables.iter().filter(|(name, _)| !editor.used.contains(&***name));
         let unused: BTreeMap<&String, String> =
             unused.map(|(name, value)| (name, (masks.hash)(value.as_bytes()))).collect();
         other_inputs.extend(unused.keys().map(|name| format!("the unused variable ${name}")));
         let unused = (!unused.is_empty()).then(|| serde_json::json!(unused));
+
         let rest: [(&str, Option<serde_json::Value>); 4] = [
             ("client_library", request.client_library.clone().map(Into::into)),
             ("document", Some(editor.finish(masks.hash).into())),
@@ -166,6 +171,7 @@ impl<'a> Editor<'a> {
                 return Ok(Some(json::object(resolved.into_iter())));
             }
         };
+
         self.count(leaf.len())?;
         Ok(Some(leaf.clone()))
     }
@@ -188,6 +194,7 @@ impl<'a> Editor<'a> {
     ) {
         let is_masked = shown.is_none_or(|shown| shown.get() != resolved.get());
         let text = shown.map_or("ignored", RawValue::get);
+
         match (&value.kind, shown.and_then(json::members), shown.and_then(json::items)) {
             (ValueKind::Variable(name), ..) => {
                 self.masked.extend(is_masked.then_some(name.as_str()));

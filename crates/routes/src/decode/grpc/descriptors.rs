@@ -46,6 +46,7 @@ impl Descriptors {
                     .to_owned()
             })
             .map_err(DescriptorError)?;
+
         for file in &mut set.file {
             file.source_code_info = None;
             // prost-reflect does not support protobuf editions. Clear `syntax`, so that such a file
@@ -55,6 +56,7 @@ impl Descriptors {
         let pool = DescriptorPool::from_file_descriptor_set(set)
             .map_err(|error| format!("is invalid, or was built without --include_imports: {error}"))
             .map_err(DescriptorError)?;
+
         let mut methods = BTreeMap::new();
         for service in pool.services() {
             let path =
@@ -64,6 +66,7 @@ impl Descriptors {
         if methods.is_empty() {
             return Err(DescriptorError("describes no method".to_owned()));
         }
+
         Ok(Self {
             sha256: sha256_hex(bytes),
             methods: Arc::new(methods),

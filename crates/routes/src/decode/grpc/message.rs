@@ -106,6 +106,7 @@ impl Decoder<'_> {
         if descriptor.full_name() == ANY {
             return self.any(descriptor, bytes);
         }
+
         let records = wire::records(bytes)?;
         let mut fields = Map::new();
         let mut zeros = Vec::new();
@@ -120,10 +121,12 @@ impl Decoder<'_> {
                 fields.insert(UNKNOWN_FIELD.to_owned(), Value::Null);
                 continue;
             };
+
             let add = |this: &mut Self| this.add(&mut fields, &field, record.payload);
             self.fields.push(field.clone());
             self.below(field.name().to_owned(), add)?;
             self.fields.pop();
+
             if !field.supports_presence() && is_zero(record.payload) {
                 zeros.push(field.clone());
             }
@@ -133,6 +136,7 @@ impl Decoder<'_> {
                 return Err(format!("has two members of the oneof {}", oneof.full_name()));
             }
         }
+
         // If a field does not track presence, the backend cannot tell an explicit zero from a
         // missing field. Drop the zero, so that a denial covers both encodings. A list such as
         // `[0]` stays.
@@ -142,6 +146,7 @@ impl Decoder<'_> {
                 fields.remove(field.name());
             }
         }
+
         if let Some(unknown) = fields.get_mut(UNKNOWN_FIELD) {
             *unknown = (self.hash)(&unknown_records(descriptor, &records)).into();
         }
@@ -162,6 +167,7 @@ impl Decoder<'_> {
                 None => Ok(()),
             };
         };
+
         let wire_type = field.kind().wire_type();
         match (fields.entry(field.name()).or_insert(empty), payload) {
             (Value::Object(entries), Payload::Bytes(entry)) => {
@@ -256,6 +262,7 @@ impl Decoder<'_> {
 
     fn value(&mut self, field: &FieldDescriptor, payload: Payload<'_>) -> Result<Value, String> {
         self.count_value()?;
+
         match (field.kind(), payload) {
             (Kind::Message(inner), Payload::Bytes(bytes)) if !field.is_group() => {
                 match (WellKnown::of(&inner), self.message(&inner, bytes)?) {
@@ -329,6 +336,7 @@ fn pair<'a>(
             _ => return Err(invalid()),
         }
     }
+
     let with_field = |number: u32, payload: Option<Payload<'a>>| {
         let field = descriptor.get_field(number)?;
         let payload = payload.unwrap_or_else(|| Payload::zero(field.kind().wire_type()));
