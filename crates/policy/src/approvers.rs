@@ -165,9 +165,13 @@ impl Policy {
     /// Warnings about gated routes and tools that nobody may request, or nobody may approve. Each
     /// names the first one of its backend and workspace. A policy without bindings has none.
     pub(super) fn unusable_routes(&self) -> Vec<String> {
+        if self.bindings().is_empty() {
+            return Vec::new();
+        }
+
         let mut warnings = Vec::new();
         let mut seen = BTreeSet::new();
-        for backend in self.backends().iter().filter(|_| !self.bindings().is_empty()) {
+        for backend in self.backends().iter() {
             let routes = backend
                 .routes
                 .routes
@@ -184,16 +188,18 @@ impl Policy {
                     if !self.is_granted(role, backend, gate)
                         && seen.insert((backend.name.as_str(), workspace, role))
                     {
-                        let of = format!(" of the backend {}", backend.name);
-                        let place = workspace.iter().map(|workspace| {
-                            format!(" and the workspace {workspace:?} or an ancestor")
-                        });
+                        let place = match workspace {
+                            Some(workspace) => {
+                                format!(" and the workspace {workspace:?} or an ancestor")
+                            }
+                            None => String::new(),
+                        };
                         warnings.push(format!(
-                            "nobody may {verb} {name}{}: add a binding with role = \"{}\" for {}{}",
-                            of,
+                            "nobody may {verb} {name} of the backend {}: add a binding with \
+                             role = \"{}\" for {}{place}",
+                            backend.name,
                             role.as_str(),
                             gate.action,
-                            place.collect::<String>(),
                         ));
                     }
                 }

@@ -29,32 +29,23 @@ pub(super) struct CaseTable {
     budget: Option<Spanned<super::budgets::BudgetTable>>,
 }
 
-/// Parses the cases. Unset terms default to the action's, which are the strictest.
-pub(super) fn cases(
-    tables: &[CaseTable],
-    fields: &FieldTypes,
-    (strictest, groups, severest, action_self_approval): (u32, &[Principal], Severity, bool),
-    errors: &mut FileErrors,
-) -> Vec<Case> {
-    let mut cases: Vec<Case> = Vec::new();
-    for table in tables {
-        let CaseTable {
-            when,
-            allow,
-            extra_fields,
-            approvals_required,
-            approvers_from,
-            self_approval,
-            severity,
-            budget,
-        } = table;
-        let span = when.span();
+/// The terms of an action. Its cases inherit them, and can only relax them.
+pub(super) struct ActionTerms<'a> {
+    pub(super) approvals_required: u32,
+    pub(super) approvers_from: &'a [Principal],
+    pub(super) severity: Severity,
+    pub(super) self_approval: bool,
+}
 
-        let sets_terms = approvals_required.is_some()
-            || approvers_from.is_some()
-            || self_approval.is_some()
-            || severity.is_some();
-        if *allow == sets_terms {
+impl CaseTable {
+    /// Fills in the unset terms, and checks that none is stricter than the action's.
+    fn terms(&self, action: &ActionTerms<'_>, errors: &mut FileErrors) -> (CaseTerms, Severity) {
+        let span = self.when.span();
+        let sets_terms = self.approvals_required.is_some()
+            || self.approvers_from.is_some()
+            || self.self_approval.is_some()
+            || self.severity.is_some();
+        if self.allow == sets_terms {
             errors.add(
                 &span,
                 "a case sets either allow = true, or approvals_required, approvers_from, \
@@ -62,14 +53,14 @@ pub(super) fn cases(
             );
         }
 
-        let required = approvals_required.unwrap_or(strictest);
-        let from = approvers_from.clone().unwrap_or_else(|| groups.to_vec());
-        let self_approval = self_approval.unwrap_or(action_self_approval);
-        let severity = severity.unwrap_or(severest);
-        if !(1..=strictest).contains(&required)
-            || has_more_places(&from, groups)
-            || severity > severest
-            || action_self_approval && !self_approval
+        let required = self.approvals_required.unwrap_or(action.approvals_required);
+        let from = self.approvers_from.clone().unwrap_or_else(|| action.approvers_from.to_vec());
+        let self_approval = self.self_approval.unwrap_or(action.self_approval);
+        let severity = self.severity.unwrap_or(action.severity);
+        if !(1..=action.approvals_required).contains(&required)
+            || has_more_places(&from, action.approvers_from)
+            || severity > action.severity
+            || action.self_approval && !self_approval
         {
             errors.add(
                 &span,
@@ -78,6 +69,28 @@ pub(super) fn cases(
             );
         }
         check_groups(&from, required, &span, errors);
+
+        let terms = if self.allow {
+            CaseTerms::Allow
+        } else {
+            CaseTerms::Approvals { required, from, self_approval }
+        };
+        (terms, severity)
+    }
+}
+
+/// Parses the cases. Unset terms default to the action's, which are the strictest.
+pub(super) fn cases(
+    tables: &[CaseTable],
+    fields: &FieldTypes,
+    action: &ActionTerms<'_>,
+    errors: &mut FileErrors,
+) -> Vec<Case> {
+    let mut cases: Vec<Case> = Vec::new();
+    for table in tables {
+        let CaseTable { when, allow, extra_fields, budget, .. } = table;
+        let span = when.span();
+        let (terms, severity) = table.terms(action, errors);
 
         let mut when = match Condition::parse(when.get_ref(), fields) {
             Ok(when) => when,
@@ -106,11 +119,6 @@ pub(super) fn cases(
             errors.add(&span, message);
         }
 
-        let terms = if *allow {
-            CaseTerms::Allow
-        } else {
-            CaseTerms::Approvals { required, from, self_approval }
-        };
         cases.push(Case { when, extra_fields: extra_fields.clone(), terms, budget, severity });
     }
     cases

@@ -17,7 +17,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::{
-    Confirmation, Policy, Role, Rule, UnlistedActions, approvers, condition::FieldTypes,
+    Binding, Confirmation, Policy, Role, Rule, UnlistedActions, approvers, condition::FieldTypes,
     refusal::RefusalTable, severity::Severity, title::Title,
 };
 use crate::parse::{
@@ -144,18 +144,7 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     let (shell_rules, shell_rules_hash) = own_rules.unzip();
     let base = Rule { shell_rules: shell_rules.unwrap_or_default(), ..Rule::default() };
     let defaults = file.defaults.rule(&base, &mut errors);
-    if !defaults.fields.is_empty() || !defaults.cases.is_empty() {
-        errors.add(&WHOLE_FILE, "fields and cases belong to one action, not to [defaults]");
-    }
-    if !defaults.refusals.is_empty() {
-        errors.add(&WHOLE_FILE, "refuse belongs to one action, not to [defaults]");
-    }
-    if defaults.series_key.is_some() || defaults.series.is_some() {
-        errors.add(&WHOLE_FILE, "series_key and series belong to one action, not to [defaults]");
-    }
-    if defaults.diff.is_some() || !defaults.money.is_empty() {
-        errors.add(&WHOLE_FILE, "diff and money belong to one action, not to [defaults]");
-    }
+    check_defaults(&defaults, &mut errors);
 
     let unlisted = unlisted_actions(file.unlisted_actions, file.actions.as_ref(), &mut errors);
     let actions = rules(file.actions.unwrap_or_default(), &defaults, &mut errors);
@@ -168,24 +157,14 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
         errors.add(&WHOLE_FILE, "require_known_person is set, but there are no [[people]]");
     }
 
-    let listed = actions.iter().map(|(name, rule)| (Some(name), rule));
-    let gated = listed.chain((unlisted == UnlistedActions::Gate).then_some((None, &defaults)));
     // A policy without approvers may be unfinished.
     let has_approvers = bindings.iter().any(|binding| binding.role == Role::Approver);
-    for (name, rule) in gated.filter(|_| approvers_are_known && has_approvers) {
-        let required = rule.approvals_required;
-        let action = name.map(Spanned::get_ref);
-        let approvers = bindings.iter().filter(|binding| binding.decides(action));
-        match approvers::named(approvers, &people).map(|named| people.count(&named)) {
-            Some(named) if named < required as usize => {
-                let action = name.map_or("unlisted actions", |name| name.get_ref().as_str());
-                let message = format!(
-                    "{action}: approvals_required is {required}, but the number of named approvers \
-                     is {named}"
-                );
-                errors.add(&name.map_or(WHOLE_FILE, Spanned::span), message);
-            }
-            Some(_) | None => {}
+    if approvers_are_known && has_approvers {
+        for (name, rule) in &actions {
+            check_enough_approvers(Some(name), rule, &bindings, &people, &mut errors);
+        }
+        if unlisted == UnlistedActions::Gate {
+            check_enough_approvers(None, &defaults, &bindings, &people, &mut errors);
         }
     }
 
@@ -206,6 +185,47 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
         shell_rules_hash.iter().fold(digest, |digest, hash| sha256_hex(digest + hash)).into();
     let policy = Policy::new(actions, defaults, unlisted, bindings, people, backends, link_hosts);
     Ok(Policy { digest, text: text.into(), ..policy })
+}
+
+/// Refuses the keys that only a listed action can have.
+fn check_defaults(defaults: &Rule, errors: &mut FileErrors) {
+    if !defaults.fields.is_empty() || !defaults.cases.is_empty() {
+        errors.add(&WHOLE_FILE, "fields and cases belong to one action, not to [defaults]");
+    }
+    if !defaults.refusals.is_empty() {
+        errors.add(&WHOLE_FILE, "refuse belongs to one action, not to [defaults]");
+    }
+    if defaults.series_key.is_some() || defaults.series.is_some() {
+        errors.add(&WHOLE_FILE, "series_key and series belong to one action, not to [defaults]");
+    }
+    if defaults.diff.is_some() || !defaults.money.is_empty() {
+        errors.add(&WHOLE_FILE, "diff and money belong to one action, not to [defaults]");
+    }
+}
+
+/// Refuses a quorum that the named approvers cannot reach. `name` is `None` for unlisted actions.
+fn check_enough_approvers(
+    name: Option<&Spanned<Action>>,
+    rule: &Rule,
+    bindings: &[Binding],
+    people: &People,
+    errors: &mut FileErrors,
+) {
+    let required = rule.approvals_required;
+    let action = name.map(Spanned::get_ref);
+    let approvers = bindings.iter().filter(|binding| binding.decides(action));
+
+    match approvers::named(approvers, people).map(|named| people.count(&named)) {
+        Some(named) if named < required as usize => {
+            let action = name.map_or("unlisted actions", |name| name.get_ref().as_str());
+            let message = format!(
+                "{action}: approvals_required is {required}, but the number of named approvers \
+                 is {named}"
+            );
+            errors.add(&name.map_or(WHOLE_FILE, Spanned::span), message);
+        }
+        Some(_) | None => {}
+    }
 }
 
 /// Runs first, because the keys of another version would be reported as typos.
@@ -311,9 +331,13 @@ impl RuleTable {
 
         let severity = self.severity.unwrap_or(base.severity);
         let self_approval = self.self_approval.unwrap_or(base.self_approval);
-        // Cases inherit these terms, and can only relax them.
-        let action_terms = (approvals_required, &*approvers_from, severity, self_approval);
-        let cases = cases::cases(&self.cases, &self.fields, action_terms, errors);
+        let action_terms = cases::ActionTerms {
+            approvals_required,
+            approvers_from: &approvers_from,
+            severity,
+            self_approval,
+        };
+        let cases = cases::cases(&self.cases, &self.fields, &action_terms, errors);
 
         let refusals = self
             .refuse

@@ -89,74 +89,89 @@ pub(super) fn routes(
 ) -> Routes {
     let mut read = Routes::default();
     for table in routes {
-        let span = table.span();
-        let mut table = table.into_inner();
-        table.ignore.extend_from_slice(defaults.ignore);
-
-        let (Some(request), None) =
-            (table.request.take(), table.tool.take().or(table.field.take()))
-        else {
-            errors.add(&span, "a route must set request, and not tool or field");
-            continue;
-        };
-        let request = match Template::try_from(request.get_ref().clone()) {
-            Ok(template) => template,
-            Err(why) => {
-                errors.add(&request.span(), format!("request {why}"));
-                continue;
-            }
-        };
-        if read.shadows(&request) {
-            let message = "this route is unreachable: an earlier route matches all its requests, so move \
-                 this one up";
-            errors.add(&span, message);
-        }
-
-        if table.workspace_id.is_none() && request.has(WORKSPACE_ID) {
-            table.workspace_id = Some(Source::field(WORKSPACE_ID));
-        }
-        table.wait.get_or_insert(WaitValue(defaults.wait));
-
-        let websocket = table.websocket;
-        if websocket && !(table.allow && request.is_for("GET")) {
-            let message = "websocket = true needs a GET route with allow = true, because the gate \
-                 sees no message on a socket";
-            errors.add(&span, message);
-        }
-
-        let effect = table.effect(Some(&request), defaults, actions, &span, errors);
-        read.add_route(Route { request, effect, websocket });
+        add_route(&mut read, table, defaults, actions, errors);
     }
-
     for table in tools {
-        let span = table.span();
-        let mut table = table.into_inner();
-        table.ignore.extend_from_slice(defaults.ignore);
-        let (Some(tool), None, None) = (table.tool.take(), &table.request, &table.field) else {
-            errors.add(&span, "a tool must set tool, and not request or field");
-            continue;
-        };
-
-        if read.tools.iter().any(|earlier| glob_matches(&earlier.tool, &tool)) {
-            let message = "this tool is unreachable: an earlier entry matches all its calls, so move this \
-                 one up";
-            errors.add(&span, message);
-        }
-        if table.websocket {
-            errors.add(&span, "only a route can set websocket");
-        }
-        if table.wait.is_some() {
-            // The call could run after the client has told its model that it failed.
-            errors.add(
-                &span,
-                "a tool cannot wait, because MCP clients give up without disconnecting",
-            );
-        }
-
-        let effect = table.effect(None, defaults, actions, &span, errors);
-        read.add_tool(Tool { tool, effect });
+        add_tool(&mut read, table, defaults, actions, errors);
     }
     read
+}
+
+fn add_route(
+    read: &mut Routes,
+    table: Spanned<GateTable>,
+    defaults: &GateDefaults<'_>,
+    actions: &ActionRules<'_>,
+    errors: &mut FileErrors<'_>,
+) {
+    let span = table.span();
+    let mut table = table.into_inner();
+    table.ignore.extend_from_slice(defaults.ignore);
+
+    let (Some(request), None) = (table.request.take(), table.tool.take().or(table.field.take()))
+    else {
+        errors.add(&span, "a route must set request, and not tool or field");
+        return;
+    };
+    let request = match Template::try_from(request.get_ref().clone()) {
+        Ok(template) => template,
+        Err(why) => {
+            errors.add(&request.span(), format!("request {why}"));
+            return;
+        }
+    };
+    if read.shadows(&request) {
+        let message = "this route is unreachable: an earlier route matches all its requests, so \
+                       move this one up";
+        errors.add(&span, message);
+    }
+
+    if table.workspace_id.is_none() && request.has(WORKSPACE_ID) {
+        table.workspace_id = Some(Source::field(WORKSPACE_ID));
+    }
+    table.wait.get_or_insert(WaitValue(defaults.wait));
+
+    let websocket = table.websocket;
+    if websocket && !(table.allow && request.is_for("GET")) {
+        let message = "websocket = true needs a GET route with allow = true, because the gate \
+             sees no message on a socket";
+        errors.add(&span, message);
+    }
+
+    let effect = table.effect(Some(&request), defaults, actions, &span, errors);
+    read.add_route(Route { request, effect, websocket });
+}
+
+fn add_tool(
+    read: &mut Routes,
+    table: Spanned<GateTable>,
+    defaults: &GateDefaults<'_>,
+    actions: &ActionRules<'_>,
+    errors: &mut FileErrors<'_>,
+) {
+    let span = table.span();
+    let mut table = table.into_inner();
+    table.ignore.extend_from_slice(defaults.ignore);
+    let (Some(tool), None, None) = (table.tool.take(), &table.request, &table.field) else {
+        errors.add(&span, "a tool must set tool, and not request or field");
+        return;
+    };
+
+    if read.tools.iter().any(|earlier| glob_matches(&earlier.tool, &tool)) {
+        let message = "this tool is unreachable: an earlier entry matches all its calls, so move \
+                       this one up";
+        errors.add(&span, message);
+    }
+    if table.websocket {
+        errors.add(&span, "only a route can set websocket");
+    }
+    if table.wait.is_some() {
+        // The call could run after the client has told its model that it failed.
+        errors.add(&span, "a tool cannot wait, because MCP clients give up without disconnecting");
+    }
+
+    let effect = table.effect(None, defaults, actions, &span, errors);
+    read.add_tool(Tool { tool, effect });
 }
 
 pub(super) fn graphql_rules(

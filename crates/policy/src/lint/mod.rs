@@ -132,30 +132,33 @@ impl<'a> Linter<'a> {
     fn missing_lower_bounds(&self, index: usize, case: &Case) -> Vec<String> {
         // A budget does not count negative amounts.
         let sum = case.budget.as_ref().and_then(|budget| budget.sum.as_ref());
-        let is_number = |name: &&String| self.rule.fields.get(*name) == Some(&FieldType::Number);
-        let open = case
-            .when
+        case.when
             .reads
             .iter()
-            .filter(is_number)
+            .filter(|name| self.rule.fields.get(*name) == Some(&FieldType::Number))
             .filter(|name| sum != Some(name))
-            .filter_map(|name| {
-                let variable = Variable::Field(name.clone());
-                let number = |trial: &Trial| trial.value(&variable).as_f64().unwrap_or_default();
-                let numbers = self.trials.iter().map(|(trial, _)| number(trial));
-                let furthest = numbers.fold(0.0, f64::max);
-                let example =
-                    self.taken(index).filter(|trial| number(trial) > 0.0).find_map(|trial| {
-                        let lowest = trial.with(&variable, -furthest);
-                        let is_limited = !trial.with(&variable, furthest).matches(self.rule, case);
-                        (is_limited && self.takes(index, &lowest)).then_some(lowest)
-                    })?;
-                Some(format!(
-                    "{name} has an upper limit but no lower limit, so the case also matches {}",
-                    self.describe(index, &example)
-                ))
-            });
-        open.collect()
+            .filter_map(|name| self.missing_lower_bound(index, case, name))
+            .collect()
+    }
+
+    fn missing_lower_bound(&self, index: usize, case: &Case, name: &str) -> Option<String> {
+        let variable = Variable::Field(name.to_owned());
+        let numbers = self.trials.iter().filter_map(|(trial, _)| trial.value(&variable).as_f64());
+        let furthest = numbers.fold(0.0, f64::max);
+
+        let mut positive = self
+            .taken(index)
+            .filter(|trial| trial.value(&variable).as_f64().is_some_and(|number| number > 0.0));
+        let example = positive.find_map(|trial| {
+            let lowest = trial.with(&variable, -furthest);
+            let is_limited = !trial.with(&variable, furthest).matches(self.rule, case);
+            (is_limited && self.takes(index, &lowest)).then_some(lowest)
+        })?;
+
+        Some(format!(
+            "{name} has an upper limit but no lower limit, so the case also matches {}",
+            self.describe(index, &example)
+        ))
     }
 
     /// `startsWith('/tmp/')` allows `/tmp/../etc`, and `!contains('prod')` allows `PROD`.

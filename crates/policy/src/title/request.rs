@@ -59,15 +59,7 @@ impl RequestLine {
         name: fn(&str) -> String,
         detail: Detail,
     ) -> String {
-        let word = |text| abbreviate(text, MAX_VALUE_CHARS, name);
-        let subject = match self.field.split_once(' ') {
-            Some((kind, field)) => format!("{} {}", word(kind), word(field)),
-            None if !self.tool.is_empty() => word(&self.tool),
-            None if self.path.is_empty() => return OMITTED.to_owned(),
-            None => {
-                format!("{} {}", word(&self.method), abbreviate(&self.path, MAX_PATH_CHARS, name))
-            }
-        };
+        let Some(subject) = self.subject(name) else { return OMITTED.to_owned() };
 
         let named = Arguments::from_context(named.filter(|_| detail == Detail::All));
         let Arguments { fields, has_more } = self.arguments(&named);
@@ -106,6 +98,21 @@ impl RequestLine {
             format!("{subject}?{}", shown.join("&"))
         } else {
             format!("{subject}({})", shown.join(", "))
+        }
+    }
+
+    /// The GraphQL field, the tool, or the method and path.
+    fn subject(&self, name: fn(&str) -> String) -> Option<String> {
+        if let Some((kind, field)) = self.field.split_once(' ') {
+            let kind = abbreviate(kind, MAX_VALUE_CHARS, name);
+            Some(format!("{kind} {}", abbreviate(field, MAX_VALUE_CHARS, name)))
+        } else if !self.tool.is_empty() {
+            Some(abbreviate(&self.tool, MAX_VALUE_CHARS, name))
+        } else if !self.path.is_empty() {
+            let method = abbreviate(&self.method, MAX_VALUE_CHARS, name);
+            Some(format!("{method} {}", abbreviate(&self.path, MAX_PATH_CHARS, name)))
+        } else {
+            None
         }
     }
 

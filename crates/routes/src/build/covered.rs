@@ -36,6 +36,13 @@ pub fn without_hidden_values(text: &str) -> String {
     visible
 }
 
+/// Whether one of the paths matches a header, or the header of which it is a copy.
+fn lists_header(paths: &[Vec<String>], name: &str) -> bool {
+    paths.iter().any(|names| {
+        matches_pattern(&names[0], name) || matches_pattern(&names[0], original_header(name))
+    })
+}
+
 /// Renders one part of a request, such as the query, for the approval's context.
 ///
 /// Values are covered and shown, with two kinds of exception. An *ignored* value is left out, so it
@@ -95,43 +102,42 @@ impl Covered<'_> {
         headers: &[(&str, &str)],
         user_header: Option<&str>,
     ) -> Result<Map<String, Value>, String> {
-        let has = |all: &[Vec<String>], name: &str| {
-            all.iter().any(|names| {
-                matches_pattern(&names[0], name)
-                    || matches_pattern(&names[0], original_header(name))
-            })
-        };
-        let covered = headers.iter().filter(|(name, _)| {
-            let is_ignored =
-                name.starts_with(':') || is_volatile_header(name) || has(&self.ignored, name);
-            !is_ignored || has(&self.hidden, name)
-        });
-
-        let shown = covered.map(|(name, value)| {
-            let is_secret = is_secret(Place::Header, name) && !is_switch(value);
-            let is_user = user_header == Some(*name);
-            let is_hidden = !is_user && (is_secret || has(&self.hidden, name));
-            if !is_hidden && value.contains(char::REPLACEMENT_CHARACTER) {
-                return Err(format!("has a header {name} that is not UTF-8"));
+        let mut shown = Map::new();
+        for &(name, value) in headers {
+            let is_ignored = name.starts_with(':')
+                || is_volatile_header(name)
+                || lists_header(&self.ignored, name);
+            if !is_ignored || lists_header(&self.hidden, name) {
+                shown.insert(name.to_owned(), self.header(name, value, user_header)?);
             }
+        }
+        Ok(shown)
+    }
 
-            let show = |value: &str| {
-                if is_hidden {
-                    self.hide(value)
-                } else if is_user {
-                    Ok(value.to_owned())
-                } else {
-                    self.hide_jwts(value)
-                }
-            };
-            let shown: Result<Value, String> = if value.contains(HEADER_SEPARATOR) {
-                value.split(HEADER_SEPARATOR).map(show).collect()
+    /// The value of a covered header, as approvers see it.
+    fn header(&self, name: &str, value: &str, user_header: Option<&str>) -> Result<Value, String> {
+        let is_secret = is_secret(Place::Header, name) && !is_switch(value);
+        let is_user = user_header == Some(name);
+        let is_hidden = !is_user && (is_secret || lists_header(&self.hidden, name));
+        if !is_hidden && value.contains(char::REPLACEMENT_CHARACTER) {
+            return Err(format!("has a header {name} that is not UTF-8"));
+        }
+
+        let show = |value: &str| {
+            if is_hidden {
+                self.hide(value)
+            } else if is_user {
+                Ok(value.to_owned())
             } else {
-                show(value).map(Value::from)
-            };
-            Ok(((*name).to_owned(), shown.map_err(|why| format!("{why}: the header {name}"))?))
-        });
-        shown.collect()
+                self.hide_jwts(value)
+            }
+        };
+        let shown: Result<Value, String> = if value.contains(HEADER_SEPARATOR) {
+            value.split(HEADER_SEPARATOR).map(show).collect()
+        } else {
+            show(value).map(Value::from)
+        };
+        shown.map_err(|why| format!("{why}: the header {name}"))
     }
 
     /// A query. Credentials are hidden even if the route does not name them.

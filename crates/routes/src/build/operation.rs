@@ -73,13 +73,7 @@ impl GateRule {
         settings: &Settings,
     ) -> Result<GatedRequest, String> {
         let key = settings.redaction_key.as_ref();
-        // The context fields that the rule declares, with their values from this request.
-        let mut named = Map::new();
-        for (name, source) in &self.context {
-            if let Some(value) = source.value(parts)? {
-                named.insert(name.clone(), self.typed(name, value));
-            }
-        }
+        let named = self.named_fields(parts)?;
         let workspace_id = match self.workspace_id.value(parts)? {
             Some(Value::String(id)) => id,
             Some(Value::Number(id)) => id.to_string(),
@@ -96,7 +90,6 @@ impl GateRule {
         let request = [head, content.bound].into_iter().flatten().chain(backend).collect();
         let context = context(&named, &request).map_err(|why| format!("the context {why}"))?;
 
-        let tool = call.map(|call| call.name);
         // If `named` has all of the content, its encoding must not matter: `10` or `10.0`, JSON or
         // a form. Otherwise a budget would allow a variant of a denied request.
         let undeclared_content = self.undeclared_content(parts, call);
@@ -104,39 +97,13 @@ impl GateRule {
             if undeclared_content.is_empty() { "" } else { &content.denial_content };
         // Nor must the encoding of the path: `a`, `%2561` or `a%23b`.
         let path = decoded_path.unwrap_or(parts.path);
-        for (name, source) in &self.context {
-            // A series field must have only one interpretation. Otherwise a request for `%2561`
-            // could act on `a` without making the other requests for `a` stale.
-            if self.series_fields.contains(name) && source.text(path) != source.text(parts.path) {
-                return Err(format!(
-                    "{name} identifies a series, but differs on backends that decode the path \
-                     twice or truncate it at #"
-                ));
-            }
-        }
+        self.check_series_fields(parts.path, path)?;
 
-        let denial_hash = |workspace: &str, path: &[Field]| {
-            let mut named = named.clone();
-            for (name, source) in &self.context {
-                let value = source.text(path).map(|text| self.typed(name, text.into()));
-                named.extend(value.map(|value| (name.clone(), value)));
-            }
-            let denied = match call.map(|call| call.kind) {
-                Some(CallKind::Graphql) => {
-                    let denial_content: Value =
-                        serde_json::from_str(denial_content).unwrap_or_default();
-                    coerced(json!([workspace, self.action, named, tool, denial_content]))
-                }
-                Some(CallKind::Tool) | None => {
-                    json!([workspace, self.action, path, named, tool, denial_content])
-                }
-            };
-            let denied = canonical(&denied).map_err(|error| error.to_string())?;
-            RequestHash::parse(&sha256_hex(fold(&denied))).map_err(|error| error.to_string())
-        };
-        let own_hash = denial_hash(&workspace_id, path).map_err(|error| error.to_string())?;
+        let own_hash = self.denial_hash(&workspace_id, path, &named, call, denial_content)?;
         let variants = self.path_variants(&workspace_id, parts.path);
-        let other_hashes = variants.iter().map(|other| denial_hash(&other.workspace, &other.path));
+        let other_hashes = variants.iter().map(|other| {
+            self.denial_hash(&other.workspace, &other.path, &named, call, denial_content)
+        });
         let mut other_hashes = other_hashes.collect::<Result<BTreeSet<_>, String>>()?;
         other_hashes.remove(&own_hash);
 
@@ -165,6 +132,62 @@ impl GateRule {
             wait: self.wait,
             idempotent: self.idempotent,
         })
+    }
+
+    /// The context fields that the rule declares, with their values from this request.
+    fn named_fields(&self, parts: &RequestParts<'_>) -> Result<Map<String, Value>, String> {
+        let mut named = Map::new();
+        for (name, source) in &self.context {
+            if let Some(value) = source.value(parts)? {
+                named.insert(name.clone(), self.typed(name, value));
+            }
+        }
+        Ok(named)
+    }
+
+    /// A series field must have only one interpretation. Otherwise a request for `%2561` could act
+    /// on `a` without making the other requests for `a` stale.
+    fn check_series_fields(&self, path: &[Field], decoded_path: &[Field]) -> Result<(), String> {
+        for (name, source) in &self.context {
+            if self.series_fields.contains(name) && source.text(decoded_path) != source.text(path) {
+                return Err(format!(
+                    "{name} identifies a series, but differs on backends that decode the path \
+                     twice or truncate it at #"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The denial hash for one interpretation of the workspace and the path's fields.
+    fn denial_hash(
+        &self,
+        workspace: &str,
+        path: &[Field],
+        named: &Map<String, Value>,
+        call: Option<&Call<'_>>,
+        denial_content: &str,
+    ) -> Result<RequestHash, String> {
+        let mut named = named.clone();
+        for (name, source) in &self.context {
+            let value = source.text(path).map(|text| self.typed(name, text.into()));
+            named.extend(value.map(|value| (name.clone(), value)));
+        }
+
+        let tool = call.map(|call| call.name);
+        let denied = match call.map(|call| call.kind) {
+            Some(CallKind::Graphql) => {
+                let denial_content: Value =
+                    serde_json::from_str(denial_content).unwrap_or_default();
+                coerced(json!([workspace, self.action, named, tool, denial_content]))
+            }
+            Some(CallKind::Tool) | None => {
+                json!([workspace, self.action, path, named, tool, denial_content])
+            }
+        };
+
+        let denied = canonical(&denied).map_err(|error| error.to_string())?;
+        RequestHash::parse(&sha256_hex(fold(&denied))).map_err(|error| error.to_string())
     }
 
     /// The value of a context field. Forms and queries have only strings, and many APIs send
@@ -282,24 +305,7 @@ impl GateRule {
             None => (content_type, Cow::Borrowed(body.bytes)),
         };
 
-        let is_printable = |c: char| !c.is_control() || c.is_ascii_whitespace();
-        let is_uncompressed = request.header("content-encoding").is_none();
-        let text = str::from_utf8(&bytes)
-            .ok()
-            .filter(|text| is_uncompressed && text.chars().all(is_printable));
-        let json = body.json.filter(|_| body.kind == BodyKind::Json);
-        let is_secret = |(name, value): &Field| covered.secrets.is_secret_field(name, value);
-        let has_secret = body.kind == BodyKind::Form && body.form.iter().any(is_secret);
-        let shown = match (body.kind, json, text) {
-            (_, Some(json), _) => Some(covered.json(json)?.unwrap_or_default()),
-            (BodyKind::Form, _, Some(form)) => Some(covered.form(form)?),
-            // The hidden value cannot be located in such a body.
-            _ if has_secret || !covered.hidden.is_empty() => Some(covered.hide(&bytes)?),
-            // The Vault CLI sends JSON without a type.
-            (_, _, Some(text)) if body.json.is_some() => Some(covered.hide_secrets(text)?),
-            (_, _, text) => text.map(str::to_owned),
-        };
-        let (name, value) = match shown {
+        let (name, value) = match shown_body(parts, &bytes, &covered)? {
             Some(text) => ("body", text),
             None => ("body_sha256", sha256_hex(&bytes)),
         };
@@ -397,6 +403,31 @@ impl GateRule {
         let text = text.chars().take(Text::MAX_CHARS).collect::<String>();
         Text::parse(text).map_err(|why| format!("the request {why}"))
     }
+}
+
+/// The body as approvers see it. `None` if it is not text, so that they see only its hash.
+fn shown_body(
+    parts: &RequestParts<'_>,
+    bytes: &[u8],
+    covered: &Covered<'_>,
+) -> Result<Option<String>, String> {
+    let RequestParts { request, body, .. } = parts;
+    let is_uncompressed = request.header("content-encoding").is_none();
+    let text = str::from_utf8(bytes).ok().filter(|text| {
+        is_uncompressed && text.chars().all(|c| !c.is_control() || c.is_ascii_whitespace())
+    });
+    let has_secret = body.kind == BodyKind::Form
+        && body.form.iter().any(|(name, value)| covered.secrets.is_secret_field(name, value));
+
+    Ok(match (body.kind, body.json, text) {
+        (BodyKind::Json, Some(json), _) => Some(covered.json(json)?.unwrap_or_default()),
+        (BodyKind::Form, _, Some(form)) => Some(covered.form(form)?),
+        // The hidden value cannot be located in such a body.
+        _ if has_secret || !covered.hidden.is_empty() => Some(covered.hide(bytes)?),
+        // The Vault CLI sends JSON without a type.
+        (_, _, Some(text)) if body.json.is_some() => Some(covered.hide_secrets(text)?),
+        (_, _, text) => text.map(str::to_owned),
+    })
 }
 
 /// The context. If the arguments or the body make it too long, their hash replaces them.

@@ -268,24 +268,7 @@ impl Source {
             }
             SourceKind::Header(name) => {
                 parts.check_once(name)?;
-                let original = parts.request.header(name);
-                // The backend may read grpc-gateway's copy, which an approval may not cover.
-                for (copy, value) in parts.request.headers {
-                    if copy != name && original_header(copy) == name && Some(*value) != original {
-                        return Err(format!(
-                            "the header {copy} must have the same value as {name}; behind \
-                             grpc-gateway, the route should read header:{copy}"
-                        ));
-                    }
-                }
-
-                match original {
-                    // Proxies join two headers with a comma.
-                    Some(value) if value.contains(',') => {
-                        Err(format!("the header {name} must have one value, without a comma"))
-                    }
-                    value => Ok(value.map(text)),
-                }
+                Ok(parts.single_header(name)?.map(Value::from))
             }
             SourceKind::Arguments(pointer) => match parts.arguments {
                 Some(arguments) => {
@@ -359,6 +342,28 @@ impl<'a> RequestParts<'a> {
         match times_in_path + times_elsewhere {
             0 | 1 => Ok(()),
             _ => Err(format!("the request has the field {name:?} twice, or in two places")),
+        }
+    }
+
+    /// The value of a header. Refuses a header with several values.
+    fn single_header(&self, name: &str) -> Result<Option<&str>, String> {
+        let original = self.request.header(name);
+        // The backend may read grpc-gateway's copy, which an approval may not cover.
+        for (copy, value) in self.request.headers {
+            if *copy != name && original_header(copy) == name && Some(*value) != original {
+                return Err(format!(
+                    "the header {copy} must have the same value as {name}; behind \
+                     grpc-gateway, the route should read header:{copy}"
+                ));
+            }
+        }
+
+        match original {
+            // Proxies join two headers with a comma.
+            Some(value) if value.contains(',') => {
+                Err(format!("the header {name} must have one value, without a comma"))
+            }
+            value => Ok(value),
         }
     }
 

@@ -45,9 +45,7 @@ pub(crate) fn check_fields_against(
     parsed: &ParsedRequest<'_>,
     gates: &[&Template],
 ) -> Result<bool, Refusal> {
-    let ParsedRequest { policy, request, path, query, destination, body, .. } = parsed;
-    let invalid =
-        |why: String| Err(Refusal::new(Cause::OverridingField, why + " for some backends"));
+    let ParsedRequest { request, path, query, destination, body, .. } = parsed;
     let fields = query.iter().chain(&body.form);
 
     // An ambiguous path has no segments, and could be any gated path.
@@ -58,33 +56,46 @@ pub(crate) fn check_fields_against(
             gate.may_match_field_text(name) || gate.may_match_field_text(value)
         });
         if destination.as_ref().is_some_and(|path| gate.matches_leniently(path)) {
-            return invalid(format!("the Destination header is the path of {gate}"));
+            return Err(overriding_field(format!("the Destination header is the path of {gate}")));
         } else if is_in_field && gate.is_for(request.method) {
-            return invalid(format!("a field is the path of {gate}"));
+            return Err(overriding_field(format!("a field is the path of {gate}")));
         }
         is_on_gated_path |= is_in_field || gate.matches_leniently(path);
     }
-    if !is_on_gated_path {
-        return Ok(false);
-    }
 
+    if is_on_gated_path {
+        check_method_fields(parsed)?;
+    }
+    Ok(is_on_gated_path)
+}
+
+/// Refuses a field such as `_method`, from which some backends take another method.
+fn check_method_fields(parsed: &ParsedRequest<'_>) -> Result<(), Refusal> {
+    let ParsedRequest { policy, request, query, body, .. } = parsed;
     // In JSON, `method` is often an ordinary field, for example of a webhook.
     let members = if request.is(&["POST"]) { body.members() } else { Vec::new() };
-    let fields = fields.chain(members.iter().filter(|(name, _)| name != "method"));
+    let fields =
+        query.iter().chain(&body.form).chain(members.iter().filter(|(name, _)| name != "method"));
     let methods = policy.index.gated_methods.iter().map(String::as_str).chain(METHODS);
-    let is_other_method =
-        |text| methods.clone().any(|one| is_same(one, text) && !request.is(&[one]));
+
     for (name, value) in fields.filter(|(name, _)| names_method(name)) {
         // Backends disagree about where a multipart value begins, so a name such as `_method`
         // is refused whatever its value.
         let is_multipart_override = body.kind == BodyKind::Multipart && name != "method";
         // The value can be a list.
-        if is_multipart_override || value.split([',', '"']).map(str::trim).any(is_other_method) {
-            return invalid(format!("{name:?} overrides the method"));
+        let has_other_method = value
+            .split([',', '"'])
+            .map(str::trim)
+            .any(|text| methods.clone().any(|one| is_same(one, text) && !request.is(&[one])));
+        if is_multipart_override || has_other_method {
+            return Err(overriding_field(format!("{name:?} overrides the method")));
         }
     }
+    Ok(())
+}
 
-    Ok(true)
+fn overriding_field(why: String) -> Refusal {
+    Refusal::new(Cause::OverridingField, why + " for some backends")
 }
 
 #[cfg(test)]

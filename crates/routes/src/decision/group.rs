@@ -42,34 +42,11 @@ pub(super) fn choose(
     let mut group = Group { rule, ..Group::overflow(outcome) };
     let gate = route.and_then(|route| route.effect.gate_rule());
     if let (Some(call), None) = (call, gate) {
-        let tool = parsed.policy.find_tool(&call.name);
-        group.method = TOOL_CALL.to_owned();
-        group.route = tool.map(|tool| tool.tool.clone()).unwrap_or_default();
-        match tool.and_then(|tool| tool.effect.gate_rule()) {
-            Some(gate) => group.action = gate.action.to_string(),
-            None if tool.is_some_and(|tool| !tool.tool.contains('*')) => {}
-            None if is_name(&call.name) => group.target = call.name.clone(),
-            None => group.target = OTHER.to_owned(),
-        }
+        describe_tool_call(parsed, call, &mut group);
     } else if parsed.request.transport == Transport::McpStdio {
         group.method = MCP_MESSAGE.to_owned();
     } else {
-        group.method = method_name(parsed);
-        group.route = route.map(|route| route.request.to_string()).unwrap_or_default();
-        let is_wildcard = route.is_some_and(|route| route.request.is_wildcard());
-        match gate {
-            Some(gate) => group.action = gate.action.to_string(),
-            None if rule.is_some() || is_wildcard && !parsed.request.is(&READS) => {
-                group.target = parsed.policy.path_template(&parsed.path);
-            }
-            None => {}
-        }
-        if route.is_some_and(Route::is_fallback) {
-            group.target = parsed.policy.held_template(&parsed.path);
-        }
-        if let Some(method) = grpc_method::to_report(parsed, route) {
-            group.target = method.to_owned();
-        }
+        describe_http_request(parsed, route, &mut group);
     }
 
     // A route may match the request without its body, or match the path's template. Count these
@@ -86,6 +63,39 @@ pub(super) fn choose(
     }
 
     group
+}
+
+fn describe_tool_call(parsed: &ParsedRequest<'_>, call: &ToolCall<'_>, group: &mut Group) {
+    let tool = parsed.policy.find_tool(&call.name);
+    group.method = TOOL_CALL.to_owned();
+    group.route = tool.map(|tool| tool.tool.clone()).unwrap_or_default();
+    match tool.and_then(|tool| tool.effect.gate_rule()) {
+        Some(gate) => group.action = gate.action.to_string(),
+        None if tool.is_some_and(|tool| !tool.tool.contains('*')) => {}
+        None if is_name(&call.name) => group.target = call.name.clone(),
+        None => group.target = OTHER.to_owned(),
+    }
+}
+
+fn describe_http_request(parsed: &ParsedRequest<'_>, route: Option<&Route>, group: &mut Group) {
+    group.method = method_name(parsed);
+    group.route = route.map(|route| route.request.to_string()).unwrap_or_default();
+
+    let is_wildcard = route.is_some_and(|route| route.request.is_wildcard());
+    match route.and_then(|route| route.effect.gate_rule()) {
+        Some(gate) => group.action = gate.action.to_string(),
+        None if group.rule.is_some() || is_wildcard && !parsed.request.is(&READS) => {
+            group.target = parsed.policy.path_template(&parsed.path);
+        }
+        None => {}
+    }
+
+    if route.is_some_and(Route::is_fallback) {
+        group.target = parsed.policy.held_template(&parsed.path);
+    }
+    if let Some(method) = grpc_method::to_report(parsed, route) {
+        group.target = method.to_owned();
+    }
 }
 
 /// Changes the group of a handshake that no route upgrades, unless it is gated or has another

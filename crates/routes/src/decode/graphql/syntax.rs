@@ -138,7 +138,13 @@ impl Reader<'_> {
         }
 
         self.add_selections(&self.required(set, node)?, &mut read.selections)?;
-        for node in node.descendants() {
+        self.add_descendants(node, &mut read)?;
+        Ok(read)
+    }
+
+    /// Adds the spreads, custom directives and argument lists at every depth of a definition.
+    fn add_descendants(&self, root: &SyntaxNode, read: &mut Definition) -> Result<(), String> {
+        for node in root.descendants() {
             if let Some(spread) = cst::FragmentSpread::cast(node.clone()) {
                 read.spreads.push(self.spread_name(&spread)?);
             } else if let Some(directive) = cst::Directive::cast(node.clone()) {
@@ -155,7 +161,7 @@ impl Reader<'_> {
                 read.argument_lists.push(ArgumentList { field, value });
             }
         }
-        Ok(read)
+        Ok(())
     }
 
     /// Type conditions and directives are ignored: a field that may run counts as present.

@@ -23,15 +23,7 @@ pub(super) fn checked(document: &str) -> Result<String, String> {
     if document.len() > MAX_DOCUMENT_BYTES {
         return too_large(format!("{MAX_DOCUMENT_BYTES} bytes"));
     }
-    let is_unusual = |(at, c): &(usize, char)| {
-        c.is_ascii_control() && !['\t', '\n'].contains(c) && !document[*at..].starts_with("\r\n")
-    };
-    if let Some((at, _)) = document.char_indices().find(is_unusual) {
-        let place = place(document, at);
-        return Err(format!(
-            "the document has a control character at {place}: escape or remove it"
-        ));
-    }
+    check_control_characters(document)?;
 
     let mut tokens = 0_usize;
     let mut depth = 0_usize;
@@ -77,6 +69,19 @@ pub(super) fn checked(document: &str) -> Result<String, String> {
     }
 
     Ok(spaced)
+}
+
+fn check_control_characters(document: &str) -> Result<(), String> {
+    let found = document.char_indices().find(|(at, c)| {
+        c.is_ascii_control() && !['\t', '\n'].contains(c) && !document[*at..].starts_with("\r\n")
+    });
+    if let Some((at, _)) = found {
+        let place = place(document, at);
+        return Err(format!(
+            "the document has a control character at {place}: escape or remove it"
+        ));
+    }
+    Ok(())
 }
 
 /// Whether parsers agree on where a string token ends. Some don't know the escape `\"""` in a block
