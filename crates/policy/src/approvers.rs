@@ -113,13 +113,12 @@ impl Policy {
             self.approvers(&request.namespace, &request.operation.action, path);
 
         // The policy does not know the groups of a principal, so assume the best.
-        let would_count = |principal: &&Principal| {
+        principals.retain(|principal| {
             let actor = Actor::without_alias(principal);
             let mut verdicts = approval.status.verdicts.iter();
             verdicts.all(|verdict| verdict.approver != actor.principal)
                 && approval.would_count(&actor, &request.approvers_from, self.people())
-        };
-        principals.retain(would_count);
+        });
         (principals, groups)
     }
 
@@ -212,12 +211,6 @@ impl Policy {
     /// Whether anybody has the role for a rule, in its own workspace if that is fixed.
     fn is_granted(&self, role: Role, backend: &Backend, gate: &GateRule) -> bool {
         let workspace = gate.workspace_id.constant().and_then(|one| WorkspaceId::parse(one).ok());
-        let is_able = |principal: &Principal| match role {
-            Role::Requester => backend.principals.selects(principal),
-            Role::Approver | Role::Viewer | Role::Admin => {
-                !self.people().distrusted.contains(principal)
-            }
-        };
         self.bindings().iter().any(|binding| {
             binding.role == role
                 && (binding.captures_namespace() || binding.namespaces.selects(&gate.namespace))
@@ -225,8 +218,21 @@ impl Policy {
                     binding.captures_workspace() || binding.workspaces.selects(one)
                 })
                 && (role == Role::Requester || binding.actions.selects(&gate.action))
-                && (binding.has_groups() || binding.principals.iter().any(is_able))
+                && (binding.has_groups()
+                    || binding
+                        .principals
+                        .iter()
+                        .any(|principal| self.can_use_role(principal, role, backend)))
         })
+    }
+
+    fn can_use_role(&self, principal: &Principal, role: Role, backend: &Backend) -> bool {
+        match role {
+            Role::Requester => backend.principals.selects(principal),
+            Role::Approver | Role::Viewer | Role::Admin => {
+                !self.people().distrusted.contains(principal)
+            }
+        }
     }
 
     fn needs_all(&self, action: Option<&Action>, rule: &Rule) -> bool {

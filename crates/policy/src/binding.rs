@@ -92,23 +92,22 @@ impl Binding {
         namespace: &Namespace,
         path: &[WorkspaceId],
     ) -> (&[Principal], Vec<Principal>) {
-        let applies = |binding: &Self| {
-            binding.namespaces.selects(namespace)
-                && path.iter().any(|workspace| binding.workspaces.selects(workspace))
-        };
-        if applies(self) {
+        if self.applies_in(namespace, path) {
             return (&self.principals, self.groups.clone());
         }
 
         let groups = self.patterns.iter().flat_map(|pattern| {
             path.iter().filter_map(|workspace| pattern.group(namespace, workspace))
         });
-        (
-            &[],
-            groups
-                .filter(|group| self.captured_by(group).is_some_and(|one| applies(&one)))
-                .collect(),
-        )
+        let groups = groups.filter(|group| {
+            self.captured_by(group).is_some_and(|binding| binding.applies_in(namespace, path))
+        });
+        (&[], groups.collect())
+    }
+
+    fn applies_in(&self, namespace: &Namespace, path: &[WorkspaceId]) -> bool {
+        self.namespaces.selects(namespace)
+            && path.iter().any(|workspace| self.workspaces.selects(workspace))
     }
 
     /// Whether its holders may read the policy's text. That names every tenant and approver, and

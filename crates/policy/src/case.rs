@@ -108,13 +108,16 @@ impl Case {
         }
 
         let reads = &self.when.reads;
-        let is_read = |name: &String| match name.as_str() {
-            REQUEST_FIELD if operation.own_denial_hash().is_some() => {
-                proxied.is_some_and(|proxied| proxied.is_fully_declared)
-            }
-            _ => reads.is_empty() || reads.contains(name) || self.extra_fields.contains(name),
-        };
-        context.keys().filter(|name| !is_read(name)).cloned().collect()
+        let unread = context.keys().filter(|&name| {
+            let is_read = match name.as_str() {
+                REQUEST_FIELD if operation.own_denial_hash().is_some() => {
+                    proxied.is_some_and(|proxied| proxied.is_fully_declared)
+                }
+                _ => reads.is_empty() || reads.contains(name) || self.extra_fields.contains(name),
+            };
+            !is_read
+        });
+        unread.cloned().collect()
     }
 }
 

@@ -52,17 +52,16 @@ impl Policy {
         }
 
         let is_proxied = operation.own_denial_hash().is_some();
-        let is_stricter = |terms: Terms| {
-            let approvers_from = groups_in(&terms.approvers_from, &request.namespace);
-            let terms = Terms { approvers_from, ..terms };
-            terms.are_stricter_than(request)
-        };
         match self.mildest_requirement(operation, is_proxied, placement) {
             Ok(Requirement::Gated(terms)) => {
                 // An ambiguous request gets the action's own terms. If it meets those, the gate may
                 // keep it, so approvers must be able to approve it.
-                let may_be_kept = is_proxied && !is_stricter(self.base_terms(operation));
-                (is_stricter(terms) && !may_be_kept).then_some(PolicyChange::Stricter)
+                let may_be_kept = is_proxied && !are_stricter(self.base_terms(operation), request);
+                if are_stricter(terms, request) && !may_be_kept {
+                    Some(PolicyChange::Stricter)
+                } else {
+                    None
+                }
             }
             // The routes decide what happens to the requests of a removed action.
             Ok(Requirement::Unlisted | Requirement::Exempt) | Err(Error::ActionUnknown(_))
@@ -100,6 +99,13 @@ impl Policy {
             && (self.reads_placement(&request.operation.action)
                 || self.change_since(request, None).and_then(PolicyChange::into_error).is_some())
     }
+}
+
+/// Compares the terms with those of a request, after replacing `{namespace}` in their groups.
+fn are_stricter(terms: Terms, request: &Request) -> bool {
+    let approvers_from = groups_in(&terms.approvers_from, &request.namespace);
+    let terms = Terms { approvers_from, ..terms };
+    terms.are_stricter_than(request)
 }
 
 #[cfg(test)]

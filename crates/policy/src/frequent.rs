@@ -52,13 +52,13 @@ impl Policy {
 
     fn countable<'a>(&self, operations: impl Iterator<Item = &'a Operation>) -> usize {
         let mut parsed_bytes = 0;
-        let is_within_limit = |operation: &&Operation| {
+        let within_limit = operations.take_while(|operation| {
             if shell_fields(&self.rule(&operation.action).fields).next().is_some() {
                 parsed_bytes += operation.context.as_str().len();
             }
             parsed_bytes <= MAX_PARSED_BYTES
-        };
-        operations.take_while(is_within_limit).count()
+        });
+        within_limit.count()
     }
 
     /// By the rule's id or the request hash.

@@ -29,7 +29,6 @@ pub(crate) struct Captures {
 impl GroupPattern {
     /// `None` for a group without braces.
     pub(crate) fn parse(group: &Principal) -> Result<Option<Self>, InvalidValue> {
-        let has_braces = |text: &str| text.contains(['{', '}']);
         let invalid = |why: &str| Err(format!("the group {group} {why}").into());
         if !has_braces(group.as_str()) {
             return Ok(None);
@@ -49,8 +48,9 @@ impl GroupPattern {
         }
 
         let has_workspace = before_workspace.is_some();
-        let is_separator = |text: &str| text.starts_with(|c| !Namespace::allows(c));
-        if has_workspace && after_namespace.is_some_and(|text| !is_separator(text)) {
+        let lacks_separator =
+            after_namespace.is_some_and(|text| !text.starts_with(|c| !Namespace::allows(c)));
+        if has_workspace && lacks_separator {
             return invalid("is ambiguous: put a separator such as / after {namespace}");
         }
         if Principal::parse(text.replace(NAMESPACE, &"n".repeat(Namespace::MAX_CHARS))).is_err()
@@ -164,12 +164,16 @@ impl Symbol {
 
 /// Replaces `{namespace}` in the groups of `approvers_from`.
 pub fn groups_in(groups: &[Principal], namespace: &Namespace) -> Arc<[Principal]> {
-    let fill = |group: &Principal| {
+    let filled = groups.iter().map(|group| {
         // Loading has checked that every namespace gives a valid name.
         Principal::parse(group.as_str().replace(NAMESPACE, namespace.as_str()))
             .unwrap_or_else(|_| group.clone())
-    };
-    groups.iter().map(fill).collect()
+    });
+    filled.collect()
+}
+
+fn has_braces(text: &str) -> bool {
+    text.contains(['{', '}'])
 }
 
 #[cfg(test)]

@@ -306,11 +306,12 @@ impl Policy {
 
     /// The names of each listed action's budgets.
     pub fn budget_names(&self) -> BTreeMap<Action, Vec<String>> {
-        let names = |rule: &Rule| {
+        let mut names = BTreeMap::new();
+        for (action, rule) in &self.actions {
             let budgets = rule.cases.iter().filter_map(|case| case.budget.as_ref());
-            budgets.map(|case| case.budget.name.clone()).collect()
-        };
-        self.actions.iter().map(|(action, rule)| (action.clone(), names(rule))).collect()
+            names.insert(action.clone(), budgets.map(|case| case.budget.name.clone()).collect());
+        }
+        names
     }
 
     /// Maps each listed action to whether it has `confirm`. The key `None` stands for all unlisted

@@ -79,16 +79,18 @@ fn check_none(missing: Vec<Violation>) -> Result<(), Error> {
 
 /// Whether a context has a value at a path. A field's own name can contain dots too.
 fn has(context: &Context, path: &str) -> bool {
-    let at_path = || {
-        let mut value = json::written(context.as_str().as_bytes()).ok()?;
-        for step in path.split('.') {
-            value = json::members(value)?.remove(step)?;
-        }
-        Some(match serde_json::from_str(value.get()).ok()? {
-            Value::Null => false,
-            Value::String(text) => !is_blank(&text),
-            Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => true,
-        })
-    };
-    context.has(path) || path.contains('.') && at_path() == Some(true)
+    context.has(path) || path.contains('.') && has_nested(context, path) == Some(true)
+}
+
+/// Whether the value at a dotted path is neither null nor blank. `None` if there is no value.
+fn has_nested(context: &Context, path: &str) -> Option<bool> {
+    let mut value = json::written(context.as_str().as_bytes()).ok()?;
+    for step in path.split('.') {
+        value = json::members(value)?.remove(step)?;
+    }
+    Some(match serde_json::from_str(value.get()).ok()? {
+        Value::Null => false,
+        Value::String(text) => !is_blank(&text),
+        Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => true,
+    })
 }

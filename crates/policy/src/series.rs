@@ -21,13 +21,13 @@ impl Rule {
     pub(super) fn series_hash(&self, operation: &Operation) -> Option<SeriesHash> {
         let paths = self.series_key.as_ref()?;
         let context = Value::Object(context_fields(operation));
-        let member = |path: &String| {
+        let fields = paths.iter().map(|path| {
             let at_path = path.split('.').try_fold(&context, |value, step| value.get(step));
             (path.clone(), at_path.or(context.get(path)).cloned().unwrap_or_default())
-        };
+        });
 
         // Paths can overlap, so together they may exceed the size limit of a context.
-        let part = Value::Object(paths.iter().map(member).collect());
+        let part = Value::Object(fields.collect());
         let part = Context::from_canonical(&approval_api::digest::canonical(&part).ok()?);
         let hash =
             RequestHash::of(&operation.workspace_id, self.series_name(&operation.action), &part);

@@ -21,8 +21,10 @@ impl Policy {
         let rule = self.actions.get(&request.operation.action).unwrap_or(&self.defaults);
         // A case with a budget can have the same condition, and sets no terms.
         let mut cases = rule.cases.iter().filter(|case| case.budget.is_none());
-        let is_its_case = |condition| cases.find(|case| case.when.text() == condition);
-        let case = request.condition.as_ref().and_then(is_its_case);
+        let case = request
+            .condition
+            .as_ref()
+            .and_then(|condition| cases.find(|case| case.when.text() == condition));
         case.map_or(rule.severity, |case| case.severity)
     }
 }

@@ -165,12 +165,11 @@ impl Condition {
             return None;
         }
 
-        let text = |text: &str| Value::String(Arc::new(text.to_owned()));
         let read = fields.keys().filter_map(|name| {
             let value = match inputs.context.get(name)? {
                 // All numbers are doubles, as in google.protobuf.Struct.
                 Json::Number(number) => Value::Float(number.as_f64()?),
-                Json::String(field) => text(field),
+                Json::String(field) => cel_string(field),
                 Json::Bool(field) => Value::Bool(*field),
                 Json::Null | Json::Array(_) | Json::Object(_) => return None,
             };
@@ -180,15 +179,15 @@ impl Condition {
         let mut context = Context::with_env(CEL.clone());
         let values: std::collections::HashMap<String, Value> = read.collect();
         context.add_variable_from_value("context", values);
-        context.add_variable_from_value("workspace", text(inputs.workspace.as_str()));
+        context.add_variable_from_value("workspace", cel_string(inputs.workspace.as_str()));
         if let Some(Placement { path, tags }) = inputs.placement {
-            let path: Vec<Value> = path.iter().map(|id| text(id.as_str())).collect();
-            let tags: Vec<Value> = tags.iter().map(|tag| text(tag.as_str())).collect();
+            let path: Vec<Value> = path.iter().map(|id| cel_string(id.as_str())).collect();
+            let tags: Vec<Value> = tags.iter().map(|tag| cel_string(tag.as_str())).collect();
             context.add_variable_from_value("path", path);
             context.add_variable_from_value("tags", tags);
         }
         if let Some(rules) = &self.rules {
-            let rules = matching_rules(fields, inputs.context, rules)?.into_iter().map(text);
+            let rules = matching_rules(fields, inputs.context, rules)?.into_iter().map(cel_string);
             context.add_variable_from_value(RULES_VARIABLE, rules.collect::<Vec<Value>>());
         }
         context.add_function(REJECT_NAN, reject_nan).ok()?;
@@ -198,6 +197,10 @@ impl Condition {
             Ok(_) | Err(_) => None,
         }
     }
+}
+
+fn cel_string(text: &str) -> Value {
+    Value::String(Arc::new(text.to_owned()))
 }
 
 /// Passes the result of each calculation through [`reject_nan`].

@@ -106,11 +106,14 @@ impl McpTable {
             errors.add(&span, "mcp.path needs at least one path, and tools in the same backend");
         }
 
-        let template = |path: String| {
-            let template = Template::try_from(format!("POST {path}"));
-            template.map_err(|why| errors.add(&span, format!("mcp.path {why}"))).ok()
-        };
-        paths.into_iter().filter_map(template).collect()
+        let mut templates = Vec::new();
+        for path in paths {
+            match Template::try_from(format!("POST {path}")) {
+                Ok(template) => templates.push(template),
+                Err(why) => errors.add(&span, format!("mcp.path {why}")),
+            }
+        }
+        templates
     }
 }
 

@@ -101,8 +101,10 @@ fn check_patterns(
         refuse("a binding with placeholders cannot also name principals");
     }
 
-    let placeholders = |pattern: &GroupPattern| (pattern.has_namespace(), pattern.has_workspace());
-    let differ = binding.patterns.iter().any(|other| placeholders(other) != placeholders(first));
+    let differ = binding.patterns.iter().any(|other| {
+        other.has_namespace() != first.has_namespace()
+            || other.has_workspace() != first.has_workspace()
+    });
     if differ || !binding.groups.is_empty() {
         refuse("all groups of a binding must have the same placeholders");
     }
@@ -152,7 +154,6 @@ pub(super) fn check_required_groups(
     bindings: &[Binding],
     errors: &mut FileErrors,
 ) {
-    let as_pattern = |group: &Principal| GroupPattern::parse(group).ok().flatten();
     let required = lists.iter().flat_map(|list| list.get_ref()).filter_map(as_pattern);
     let bound = bindings.iter().flat_map(|binding| &binding.patterns).cloned();
     let patterns: Vec<GroupPattern> = bound.chain(required).collect();
@@ -173,6 +174,10 @@ pub(super) fn check_required_groups(
             }
         }
     }
+}
+
+fn as_pattern(group: &Principal) -> Option<GroupPattern> {
+    GroupPattern::parse(group).ok().flatten()
 }
 
 #[cfg(test)]

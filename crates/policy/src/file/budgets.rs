@@ -39,7 +39,6 @@ impl BudgetTable {
             self.clone();
         let max_sum = written.and_then(Amount::of);
 
-        let is_number = |name| fields.get(name) == Some(&FieldType::Number);
         for (is_valid, message) in [
             (
                 (1..=64).contains(&name.chars().count()) && !name.contains(char::is_control),
@@ -50,7 +49,7 @@ impl BudgetTable {
                 "a budget needs sum and max_sum, or max_calls, or all three",
             ),
             (
-                sum.as_ref().is_none_or(is_number),
+                sum.as_ref().is_none_or(|field| fields.get(field) == Some(&FieldType::Number)),
                 "a budget's sum must be a number field in `fields`",
             ),
             (

@@ -298,27 +298,48 @@ fn rules(
     listed.into_iter().map(|(name, table)| (name, table.rule(&base, errors))).collect()
 }
 
+/// Reads a number between 1 and `max`. `None` if the key is unset or invalid.
+fn read_count(
+    key: &str,
+    written: &Option<Spanned<i64>>,
+    max: u32,
+    errors: &mut FileErrors,
+) -> Option<u32> {
+    let written = written.as_ref()?;
+    match u32::try_from(*written.get_ref()) {
+        Ok(count) if (1..=max).contains(&count) => Some(count),
+        _ => {
+            errors.add(&written.span(), format!("{key} must be between 1 and {max}"));
+            None
+        }
+    }
+}
+
+/// Reads a duration between `min_secs` and a year. `None` if the key is unset.
+fn read_duration(
+    key: &str,
+    written: &Option<Spanned<HumanDuration>>,
+    min_secs: i64,
+    errors: &mut FileErrors,
+) -> Option<SignedDuration> {
+    let written = written.as_ref()?;
+    let HumanDuration(duration) = *written.get_ref();
+    let min = SignedDuration::from_secs(min_secs);
+    if duration < min || duration > MAX_DURATION {
+        let message = format!("{key} must be between {min:#} and a year");
+        errors.add(&written.span(), message);
+    }
+    Some(duration)
+}
+
 impl RuleTable {
     /// The rule. Unset keys are taken from `base`.
     fn rule(&self, base: &Rule, errors: &mut FileErrors) -> Rule {
-        let mut read_count = |key, written: &Option<Spanned<i64>>, default, max: u32| {
-            let Some(written) = written else { return default };
-            match u32::try_from(*written.get_ref()) {
-                Ok(count) if (1..=max).contains(&count) => count,
-                _ => {
-                    errors.add(&written.span(), format!("{key} must be between 1 and {max}"));
-                    default
-                }
-            }
-        };
-        let approvals_required = read_count(
-            "approvals_required",
-            &self.approvals_required,
-            base.approvals_required,
-            MAX_QUORUM,
-        );
-        let max_pending =
-            read_count("max_pending", &self.max_pending, base.max_pending, MAX_PENDING);
+        let approvals_required =
+            read_count("approvals_required", &self.approvals_required, MAX_QUORUM, errors)
+                .unwrap_or(base.approvals_required);
+        let max_pending = read_count("max_pending", &self.max_pending, MAX_PENDING, errors)
+            .unwrap_or(base.max_pending);
 
         let approvers_from = match &self.approvers_from {
             Some(groups) => groups.get_ref().clone(),
@@ -350,21 +371,12 @@ impl RuleTable {
             cases::check_none_allows(&self.cases, errors);
         }
 
-        let mut read_duration =
-            |key, written: &Option<Spanned<HumanDuration>>, min_secs, default| {
-                let Some(written) = written else { return default };
-                let HumanDuration(duration) = *written.get_ref();
-                let min = SignedDuration::from_secs(min_secs);
-                if duration < min || duration > MAX_DURATION {
-                    let message = format!("{key} must be between {min:#} and a year");
-                    errors.add(&written.span(), message);
-                }
-                duration
-            };
-        let pending_ttl = read_duration("pending_ttl", &self.pending_ttl, 1, base.pending_ttl);
-        let approved_ttl = read_duration("approved_ttl", &self.approved_ttl, 1, base.approved_ttl);
-        let deny_cooldown =
-            read_duration("deny_cooldown", &self.deny_cooldown, 0, base.deny_cooldown);
+        let pending_ttl =
+            read_duration("pending_ttl", &self.pending_ttl, 1, errors).unwrap_or(base.pending_ttl);
+        let approved_ttl = read_duration("approved_ttl", &self.approved_ttl, 1, errors)
+            .unwrap_or(base.approved_ttl);
+        let deny_cooldown = read_duration("deny_cooldown", &self.deny_cooldown, 0, errors)
+            .unwrap_or(base.deny_cooldown);
 
         let required_context = self.required_context.as_ref().unwrap_or(&base.required_context);
         // The fields of `series_key` are required, too. Add those that `required_context` lacks.
@@ -432,8 +444,10 @@ impl RuleTable {
 
 /// A host name without a port.
 fn link_host(host: Spanned<String>, errors: &mut FileErrors) -> String {
-    let is_host = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-".contains(c);
-    if host.get_ref().is_empty() || !host.get_ref().chars().all(is_host) {
+    let name = host.get_ref();
+    let has_valid_chars =
+        name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-".contains(c));
+    if name.is_empty() || !has_valid_chars {
         errors.add(&host.span(), "link_hosts must list host names, such as \"git.example.com\"");
     }
     host.into_inner()

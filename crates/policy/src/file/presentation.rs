@@ -30,14 +30,10 @@ pub(super) struct MoneyTable {
 }
 
 pub(super) fn diff(written: &Spanned<Vec<String>>, errors: &mut FileErrors) -> Option<[String; 2]> {
-    let is_name = |name: &str| {
-        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c))
-    };
-    let contains = |outer: &str, inner: &str| format!("{inner}.").starts_with(&format!("{outer}."));
     let paths = <[String; 2]>::try_from(written.get_ref().clone()).ok().filter(|[old, new]| {
-        old.split('.').chain(new.split('.')).all(is_name)
-            && !contains(old, new)
-            && !contains(new, old)
+        old.split('.').chain(new.split('.')).all(is_field_name)
+            && !path_contains(old, new)
+            && !path_contains(new, old)
     });
     if paths.is_none() {
         let message =
@@ -47,14 +43,18 @@ pub(super) fn diff(written: &Spanned<Vec<String>>, errors: &mut FileErrors) -> O
     paths
 }
 
+fn is_field_name(name: &str) -> bool {
+    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c))
+}
+
+/// `plan` contains both `plan` and `plan.before`.
+fn path_contains(outer: &str, inner: &str) -> bool {
+    format!("{inner}.").starts_with(&format!("{outer}."))
+}
+
 pub(super) fn highlight(written: &Spanned<Vec<String>>, errors: &mut FileErrors) -> Vec<String> {
-    let is_valid = |text: &String| {
-        !is_blank(text)
-            && text.chars().count() <= MAX_HIGHLIGHT_CHARS
-            && !text.contains(|c: char| c.is_control() || is_invisible(c))
-    };
     let texts = written.get_ref();
-    if texts.len() > MAX_HIGHLIGHTS || !texts.iter().all(is_valid) {
+    if texts.len() > MAX_HIGHLIGHTS || !texts.iter().all(|text| is_valid_highlight(text)) {
         let message = format!(
             "highlight takes at most {MAX_HIGHLIGHTS} strings, each of 1 to {MAX_HIGHLIGHT_CHARS} \
              visible characters on one line"
@@ -62,6 +62,12 @@ pub(super) fn highlight(written: &Spanned<Vec<String>>, errors: &mut FileErrors)
         errors.add(&written.span(), message);
     }
     texts.clone()
+}
+
+fn is_valid_highlight(text: &str) -> bool {
+    !is_blank(text)
+        && text.chars().count() <= MAX_HIGHLIGHT_CHARS
+        && !text.contains(|c: char| c.is_control() || is_invisible(c))
 }
 
 pub(super) fn money(

@@ -193,11 +193,7 @@ pub(super) fn graphql_rules(
             continue;
         };
 
-        let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '*';
-        let is_valid = field.split_once(' ').is_some_and(|(kind, name)| {
-            kind.parse::<OperationType>().is_ok() && !name.is_empty() && name.chars().all(is_name)
-        });
-        if !is_valid {
+        if !is_graphql_field_pattern(&field) {
             let message = "field must be query, mutation or subscription, a space and a name, as \
                  in \"mutation volume*\"";
             errors.add(&span, message);
@@ -212,6 +208,13 @@ pub(super) fn graphql_rules(
         rules.push(Tool { tool: field, effect });
     }
     rules
+}
+
+fn is_graphql_field_pattern(field: &str) -> bool {
+    let Some((kind, name)) = field.split_once(' ') else { return false };
+    kind.parse::<OperationType>().is_ok()
+        && !name.is_empty()
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '*')
 }
 
 impl GateTable {

@@ -15,13 +15,18 @@ pub(super) fn load(
     read: ReadFile<'_>,
     errors: &mut FileErrors<'_>,
 ) -> Option<(Arc<RuleSet>, String)> {
-    let parse = || -> Result<_, Box<dyn Error>> {
-        let text = String::from_utf8(read(path.get_ref())?)?;
-        let rules = RuleSet::parse(&text)?;
-        rules.check_examples()?;
-        Ok((Arc::new(rules), sha256_hex(text)))
-    };
-    let report =
-        |why| errors.add(&path.span(), format!("cannot use the file in shell_rules: {why}"));
-    parse().map_err(report).ok()
+    match read_rules(path.get_ref(), read) {
+        Ok(loaded) => Some(loaded),
+        Err(why) => {
+            errors.add(&path.span(), format!("cannot use the file in shell_rules: {why}"));
+            None
+        }
+    }
+}
+
+fn read_rules(path: &str, read: ReadFile<'_>) -> Result<(Arc<RuleSet>, String), Box<dyn Error>> {
+    let text = String::from_utf8(read(path)?)?;
+    let rules = RuleSet::parse(&text)?;
+    rules.check_examples()?;
+    Ok((Arc::new(rules), sha256_hex(text)))
 }

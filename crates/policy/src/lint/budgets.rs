@@ -45,8 +45,9 @@ impl Linter<'_> {
     /// Describes an operation to which both cases apply, if there is one.
     fn overlap(&self, first: usize, second: usize) -> Option<String> {
         let example = self.trials.iter().find(|(trial, matching)| {
-            let applies = |index| self.reaches(matching, index) && self.is_countable(index, trial);
-            applies(first) && applies(second)
+            [first, second]
+                .into_iter()
+                .all(|index| self.reaches(matching, index) && self.is_countable(index, trial))
         });
         if let Some((trial, _)) = example {
             let mut variables = self.read[first].clone();

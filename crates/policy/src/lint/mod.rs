@@ -39,12 +39,12 @@ pub fn warnings(rule: &Rule) -> Vec<(usize, String)> {
 
 impl<'a> Linter<'a> {
     fn new(rule: &'a Rule) -> Self {
-        let of_case = |case: &Case| {
+        let mut read = Vec::new();
+        for case in &rule.cases {
             let mut found = Variables::new();
             variables(case.when.expression(), &mut found);
-            found
-        };
-        let read: Vec<Variables> = rule.cases.iter().map(of_case).collect();
+            read.push(found);
+        }
 
         let mut all = Variables::new();
         rule.cases.iter().for_each(|case| variables(case.when.expression(), &mut all));
@@ -89,8 +89,9 @@ impl<'a> Linter<'a> {
     /// Whether a case is reached among the matching ones. When a budget is exhausted, the next case
     /// applies.
     fn reaches(&self, matching: &[usize], index: usize) -> bool {
-        let ends = |one: &&usize| **one == index || self.rule.cases[**one].budget.is_none();
-        matching.iter().find(ends) == Some(&index)
+        let last_reached =
+            matching.iter().find(|&&at| at == index || self.rule.cases[at].budget.is_none());
+        last_reached == Some(&index)
     }
 
     fn describe(&self, index: usize, trial: &Trial) -> String {
@@ -100,7 +101,11 @@ impl<'a> Linter<'a> {
     /// `env != 'a' || env != 'b'`
     fn always_true(&self, index: usize) -> Option<String> {
         // A budget can be the only limit.
-        let (trial, _) = self.trials.first().filter(|_| self.rule.cases[index].budget.is_none())?;
+        if self.rule.cases[index].budget.is_some() {
+            return None;
+        }
+
+        let (trial, _) = self.trials.first()?;
         let is_always = self.trials.iter().all(|(_, matching)| matching.contains(&index));
         is_always.then(|| {
             let example = self.describe(index, trial);
@@ -176,16 +181,15 @@ impl<'a> Linter<'a> {
                 .collect();
 
             let example = self.taken(index).find_map(|trial| {
-                let is_tested = || {
-                    tested.iter().any(|text| !trial.with(variable, *text).matches(self.rule, case))
-                };
-                let is_new = |text: &&String| !trial.has_elsewhere(variable, text);
-                let mut new = near_misses.iter().filter(is_new);
+                let mut new =
+                    near_misses.iter().filter(|text| !trial.has_elsewhere(variable, text));
                 let near_miss = new.find_map(|text| {
                     let other = trial.with(variable, text.as_str());
                     self.takes(index, &other).then_some(other)
-                });
-                near_miss.filter(|_| is_tested())
+                })?;
+                let is_tested =
+                    tested.iter().any(|text| !trial.with(variable, *text).matches(self.rule, case));
+                if is_tested { Some(near_miss) } else { None }
             })?;
             Some(format!(
                 "the case also allows {}: compare strings with == or in [...]",
@@ -215,8 +219,12 @@ impl<'a> Linter<'a> {
 
     /// A name whose removal from a list makes the case match.
     fn excluded_name(&self, index: usize, case: &Case, list: &Variable) -> Option<&str> {
-        let others = self.trials.iter().filter(|(_, matching)| !matching.contains(&index));
-        others.filter(|_| case.when.reads_placement).find_map(|(trial, _)| {
+        if !case.when.reads_placement {
+            return None;
+        }
+
+        let mut others = self.trials.iter().filter(|(_, matching)| !matching.contains(&index));
+        others.find_map(|(trial, _)| {
             trial.list(list).into_iter().find(|removed| {
                 let mut left = trial.list(list);
                 left.retain(|name| name != removed);
@@ -248,10 +256,8 @@ fn unrecorded_in_series(rule: &Rule, case: &Case) -> Option<String> {
 /// A case on a shell command that forgets the other fields of every call from the hook.
 fn unread_by_hook(rule: &Rule, case: &Case) -> Option<String> {
     let is_shell = rule.fields.get("command") == Some(&FieldType::Shell);
-    let is_unread = |name: &&str| {
-        !case.when.reads.contains(*name) && !case.extra_fields.iter().any(|extra| extra == name)
-    };
-    let unread: Vec<&str> = [DIRECTORY_FIELD, TOOL_FIELD].into_iter().filter(is_unread).collect();
+    let unread: Vec<&str> =
+        [DIRECTORY_FIELD, TOOL_FIELD].into_iter().filter(|name| is_unread(case, name)).collect();
     let applies = is_shell && case.terms == CaseTerms::Allow && case.when.reads.contains("command");
     (applies && !unread.is_empty()).then(|| {
         format!(
@@ -270,14 +276,17 @@ fn unread(rule: &Rule, case: &Case) -> Option<String> {
     }
 
     let required: BTreeSet<&String> = rule.fields.keys().chain(&rule.required_context).collect();
-    let is_unread = |name: &&String| !reads.contains(*name) && !case.extra_fields.contains(name);
-    let unread: Vec<&String> = required.into_iter().filter(is_unread).collect();
+    let unread: Vec<&String> = required.into_iter().filter(|name| is_unread(case, name)).collect();
     (!unread.is_empty()).then(|| {
         format!(
             "the case allows nothing, because it does not read all the fields that every \
              request has. If they do not matter, add: extra_fields = {unread:?}"
         )
     })
+}
+
+fn is_unread(case: &Case, field: &str) -> bool {
+    !case.when.reads.contains(field) && !case.extra_fields.iter().any(|extra| extra == field)
 }
 
 #[cfg(test)]

@@ -149,10 +149,10 @@ pub(super) fn unlisted(constants: &Constants) -> Vec<String> {
 
 /// The values to try, the lowest number first.
 fn values(variable: &Variable, constants: &Constants, fields: &FieldTypes) -> Vec<Value> {
-    let texts = || constants.texts.iter().cloned().map(Value::from);
+    let texts = constants.texts.iter().cloned().map(Value::from);
     match variable {
         Variable::Above | Variable::Tags => {
-            let all: Vec<Value> = texts().collect();
+            let all: Vec<Value> = texts.collect();
             let one = all.iter().map(|text| json!([text]));
             one.chain([json!([]), json!(all)]).collect()
         }
@@ -172,7 +172,7 @@ fn values(variable: &Variable, constants: &Constants, fields: &FieldTypes) -> Ve
         }
         Variable::Workspace | Variable::Field(_) => {
             let near = near_misses(variable, constants).into_iter().map(Value::from);
-            texts().chain(near).chain(["any".into(), "other".into()]).collect()
+            texts.chain(near).chain(["any".into(), "other".into()]).collect()
         }
     }
 }
@@ -191,7 +191,8 @@ pub(super) fn trials(rule: &Rule, mut read: Variables) -> Vec<Trial> {
     let count =
         values.iter().fold(1_u64, |count, (_, some)| count.saturating_mul(some.len() as u64));
 
-    let trial = |index: u64| {
+    let mut trials = Vec::new();
+    for index in 0..count.min(MAX_TRIALS) {
         let mut rest =
             if count <= MAX_TRIALS { index } else { index.wrapping_mul(SAMPLING_STRIDE) % count };
         let pick = values.iter().map(|(variable, some)| {
@@ -199,9 +200,9 @@ pub(super) fn trials(rule: &Rule, mut read: Variables) -> Vec<Trial> {
             rest /= some.len() as u64;
             ((*variable).clone(), some[choice as usize].clone())
         });
-        Trial(pick.collect())
-    };
-    (0..count.min(MAX_TRIALS)).map(trial).collect()
+        trials.push(Trial(pick.collect()));
+    }
+    trials
 }
 
 impl Trial {

@@ -160,7 +160,7 @@ impl Title {
                 Detail::Workspace => None,
             });
 
-            let request = context.get(field).filter(|_| field == REQUEST_FIELD);
+            let request = if field == REQUEST_FIELD { context.get(field) } else { None };
             let request = request.and_then(|request| RequestLine::deserialize(request).ok());
             let named =
                 context.iter().filter(|(key, _)| self.placeholders().all(|it| it != key.as_str()));
@@ -196,11 +196,22 @@ pub fn workspace_label(id: &str, display_name: &str, name: fn(&str) -> String) -
 /// id, and for UUIDs that may end alike: versions 1 and 6 end with the address of their machine
 /// (RFC 9562, section 5).
 pub fn short_uuid(id: &str) -> Option<String> {
-    let version =
-        Uuid::try_parse(id).ok().filter(|_| id.len() == Hyphenated::LENGTH)?.get_version();
+    if id.len() != Hyphenated::LENGTH {
+        return None;
+    }
+
+    let version = Uuid::try_parse(id).ok()?.get_version();
     let has_random_end =
         matches!(version?, Version::Md5 | Version::Random | Version::Sha1 | Version::SortRand);
     has_random_end.then(|| format!("#{}", &id[id.len() - SHORT_UUID_DIGITS..]))
+}
+
+/// Whether the text after a `{` is a name, a `}`, and then no further `}`.
+fn completes_placeholder(text: &str) -> bool {
+    let Some((name, rest)) = text.split_once('}') else { return false };
+    !name.is_empty()
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+        && !rest.contains('}')
 }
 
 /// Shortens a long value in the middle. Two thirds go to its end, because commands and paths often
@@ -233,13 +244,12 @@ impl Policy {
     /// Analyses the operation's shell commands, once for all of its titles and warnings.
     pub fn describe<'a>(&'a self, operation: &'a Operation) -> Description<'a> {
         let rule = self.display_rule(operation);
-        let analyse = |field: &String| {
-            (
-                field.to_owned(),
-                ShellField::new(&context_fields(operation), field, &rule.shell_rules),
-            )
-        };
-        let commands = shell_fields(&rule.fields).map(analyse).collect();
+        let commands = shell_fields(&rule.fields)
+            .map(|field| {
+                let command = ShellField::new(&context_fields(operation), field, &rule.shell_rules);
+                (field.to_owned(), command)
+            })
+            .collect();
         Description { operation, title: self.title_of(operation), rule, commands }
     }
 
@@ -289,14 +299,10 @@ impl TryFrom<String> for Title {
             );
         }
 
-        let is_name = |name: &str| {
-            !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-        };
         let mut parts = text.split('{');
-        let is_well_formed = |part: &str| {
-            part.split_once('}').is_some_and(|(name, rest)| is_name(name) && !rest.contains('}'))
-        };
-        if parts.next().is_some_and(|first| first.contains('}')) || !parts.all(is_well_formed) {
+        if parts.next().is_some_and(|first| first.contains('}'))
+            || !parts.all(completes_placeholder)
+        {
             return Err(
                 "a title's placeholders must be workspace, request or a field in `fields`".into()
             );

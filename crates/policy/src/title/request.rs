@@ -61,7 +61,11 @@ impl RequestLine {
     ) -> String {
         let Some(subject) = self.subject(name) else { return OMITTED.to_owned() };
 
-        let named = Arguments::from_context(named.filter(|_| detail == Detail::All));
+        let named = if detail == Detail::All {
+            Arguments::from_context(named)
+        } else {
+            Arguments::default()
+        };
         let Arguments { fields, has_more } = self.arguments(&named);
 
         let is_query = self.field.is_empty() && self.tool.is_empty() && !self.is_grpc();
@@ -70,7 +74,7 @@ impl RequestLine {
         let pair = |path: &str, value: &str| format!("{}{separator}{value}", name(&escape(path)));
         let mut shown: Vec<String> = match detail {
             Detail::All => {
-                let argument = |(path, value): &Field| {
+                let arguments = fields.iter().take(MAX_ARGUMENTS).map(|(path, value)| {
                     let value = if without_hidden_values(value) != *value {
                         OMITTED.to_owned()
                     } else if value.is_empty() {
@@ -79,8 +83,8 @@ impl RequestLine {
                         abbreviate(&escape(value), MAX_VALUE_CHARS, name)
                     };
                     pair(path, &value)
-                };
-                fields.iter().take(MAX_ARGUMENTS).map(argument).collect()
+                });
+                arguments.collect()
             }
             Detail::Message | Detail::Workspace => {
                 let target = format!("?{}", self.query);

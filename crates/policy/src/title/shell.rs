@@ -94,7 +94,6 @@ impl ShellField {
             part += &format!(", in {}", abbreviate(directory, MAX_VALUE_CHARS, style.name));
         }
 
-        let plural = |count| if count == 1 { "" } else { "s" };
         Some(match self.omitted {
             (0, 0) => part,
             (commands, 0) => format!("{part}, and {commands} more command{}", plural(commands)),
@@ -113,8 +112,12 @@ impl ShellField {
 
 /// A command needs no quotes if it has nothing that separates the parts of a title.
 fn plain_or_quoted(source: &str) -> fn(&str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || " -_./=:@~*+$".contains(c);
-    if source.chars().all(is_plain) { exact_line } else { quoted }
+    let is_plain = source.chars().all(|c| c.is_ascii_alphanumeric() || " -_./=:@~*+$".contains(c));
+    if is_plain { exact_line } else { quoted }
+}
+
+fn plural(count: usize) -> &'static str {
+    if count == 1 { "" } else { "s" }
 }
 
 /// Placeholders go first, because they tell an approver nothing.

@@ -23,36 +23,33 @@ impl Routes {
             let path = Path::read(gated.path());
             let matching: Vec<&Route> =
                 self.routes.iter().filter(|route| route.request.matches(&path)).collect();
-            let applies = |route: &Route| {
-                let is_refused = self.routes.iter().any(|one| one.closes(&route.request, &path));
-                match route.effect {
-                    Effect::Allow => {
-                        !is_refused && closing_gate(&gates, &route.request, &path).is_none()
-                    }
-                    Effect::Gate(_) => !is_refused,
-                    Effect::Refuse(_) => true,
-                }
-            };
 
             for Route { request: wildcard, .. } in &matching {
                 let method = &wildcard.method;
-                if matching.iter().any(|route| route.request.is_for(method) && applies(route)) {
+                let mut for_method = matching.iter().filter(|route| route.request.is_for(method));
+                if for_method.any(|route| self.is_open_to(route, &gates, &path)) {
                     continue;
                 }
 
-                let opener = self.opener(&gates, method, &path);
-                let is_new = |opener: &Template| {
-                    !closed.iter().any(|one| one.opener.makes_redundant(opener))
-                };
-                closed.extend(opener.filter(is_new).map(|opener| ClosedPath {
-                    gated,
-                    wildcard,
-                    opener,
-                }));
+                if let Some(opener) = self.opener(&gates, method, &path)
+                    && !closed.iter().any(|one| one.opener.makes_redundant(&opener))
+                {
+                    closed.push(ClosedPath { gated, wildcard, opener });
+                }
             }
         }
 
         closed
+    }
+
+    /// Whether a route that matches the path also applies, because no other route closes the path.
+    fn is_open_to(&self, route: &Route, gates: &[&Template], path: &Path<'_>) -> bool {
+        let is_refused = self.routes.iter().any(|one| one.closes(&route.request, path));
+        match route.effect {
+            Effect::Allow => !is_refused && closing_gate(gates, &route.request, path).is_none(),
+            Effect::Gate(_) => !is_refused,
+            Effect::Refuse(_) => true,
+        }
     }
 
     /// An `allow` route that would open a closed path, and that the policy accepts at its end.
@@ -69,15 +66,14 @@ impl Routes {
         let templates =
             paths.filter_map(|path| Template::try_from(format!("{method} {path}")).ok());
 
-        let allows = |template: &Template, path: &Path<'_>| {
-            template.matches(path)
-                && template.takes_escapes_of(path)
-                && closing_gate(gates, template, path).is_none()
-        };
         templates.filter(|template| !self.shadows(template)).find(|template| {
             path.readings().all(|path| {
                 let plain = path.with_plain_slashes(|at| template.has_slashes(at));
-                plain.iter().chain([path]).all(|path| allows(template, path))
+                plain.iter().chain([path]).all(|path| {
+                    template.matches(path)
+                        && template.takes_escapes_of(path)
+                        && closing_gate(gates, template, path).is_none()
+                })
             })
         })
     }
@@ -99,12 +95,8 @@ impl Routes {
 /// A template for one path, with a field for each segment that a template cannot express.
 fn literal_template(path: &Path<'_>) -> Option<String> {
     let segments = path.segments.as_ref()?.iter().zip(1..).map(|(segment, number)| {
-        let is_literal = |c: char| c.is_ascii_graphic() && !"/%#*{}\"".contains(c);
-        if segment.chars().all(is_literal) {
-            format!("/{segment}")
-        } else {
-            format!("/{{+segment{number}}}")
-        }
+        let is_literal = segment.chars().all(|c| c.is_ascii_graphic() && !"/%#*{}\"".contains(c));
+        if is_literal { format!("/{segment}") } else { format!("/{{+segment{number}}}") }
     });
     Some(segments.collect())
 }

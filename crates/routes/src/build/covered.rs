@@ -36,6 +36,10 @@ pub fn without_hidden_values(text: &str) -> String {
     visible
 }
 
+fn starts_with_hash(text: &str) -> bool {
+    text.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2 * HIDDEN_HASH_BYTES
+}
+
 /// Whether one of the paths matches a header, or the header of which it is a copy.
 fn lists_header(paths: &[Vec<String>], name: &str) -> bool {
     paths.iter().any(|names| {
@@ -77,9 +81,6 @@ impl Covered<'_> {
     fn hide_jwts(&self, value: &str) -> Result<String, String> {
         // Refuse a value that already contains `hidden <hash>`. It would match the approval of a
         // request that had the real JWT in that place.
-        let starts_with_hash = |rest: &str| {
-            rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2 * HIDDEN_HASH_BYTES
-        };
         if value.split(HIDDEN_PREFIX).skip(1).any(starts_with_hash) {
             return Err("has a value that imitates a hidden one".to_owned());
         }
@@ -222,19 +223,21 @@ impl Covered<'_> {
         for pair in text.split('&') {
             // Some backends start a new field after a semicolon.
             let fields = pairs(pair);
-            let is_ignored = |names: &Vec<String>| {
-                names.len() == 1 && fields.iter().all(|(name, _)| matches_pattern(&names[0], name))
-            };
-            let is_hidden = |names: &Vec<String>| {
-                let matches =
-                    |name| is_same_field(name, &names[0]) || matches_pattern(&names[0], name);
-                fields.iter().any(|(name, _)| matches(name))
-            };
+            let is_ignored = !fields.is_empty()
+                && self.ignored.iter().any(|names| {
+                    names.len() == 1
+                        && fields.iter().all(|(name, _)| matches_pattern(&names[0], name))
+                });
+            let hidden = self.hidden.iter().find(|names| {
+                fields.iter().any(|(name, _)| {
+                    is_same_field(name, &names[0]) || matches_pattern(&names[0], name)
+                })
+            });
 
-            if let Some(names) = self.hidden.iter().find(|names| is_hidden(names)) {
+            if let Some(names) = hidden {
                 check_one_field(pair, "a hidden field")?;
                 shown.push(format!("{}={}", names[0], self.hide(pair)?));
-            } else if fields.is_empty() || !self.ignored.iter().any(is_ignored) {
+            } else if !is_ignored {
                 shown.push(show(pair)?);
             }
         }
@@ -257,7 +260,6 @@ impl Covered<'_> {
         ignored: Vec<&[String]>,
         hidden: Vec<&[String]>,
     ) -> Result<Option<String>, String> {
-        let compact = || json::compact(value);
         if ignored.iter().any(|names| names.is_empty()) {
             return Ok(None);
         }
@@ -265,11 +267,14 @@ impl Covered<'_> {
         let members = json::members(value);
         // A list is hidden entirely, because we cannot know which item holds the secret.
         if hidden.iter().any(|names| names.is_empty() || members.is_none()) {
-            return self.hide(compact()).map(|hidden| Some(Value::from(hidden).to_string()));
+            return self
+                .hide(json::compact(value))
+                .map(|hidden| Some(Value::from(hidden).to_string()));
         }
-        let Some(members) = members.filter(|_| !ignored.is_empty() || !hidden.is_empty()) else {
-            return Ok(Some(compact()));
-        };
+        if ignored.is_empty() && hidden.is_empty() {
+            return Ok(Some(json::compact(value)));
+        }
+        let Some(members) = members else { return Ok(Some(json::compact(value))) };
 
         let mut shown = Vec::new();
         for (name, value) in members {

@@ -36,25 +36,22 @@ pub(crate) const SIGN_IN_HEADERS: &[&str] = &[
 /// The credential field that a `name=value` pair of a query sets, in lower case. Names that are
 /// also secret in a body follow the rules of [`Secrets`](super::secrets::Secrets) instead.
 pub(crate) fn credential_name(pair: &str) -> Option<String> {
-    let is_plain = |name: &str| name.chars().all(|c| c.is_ascii_alphabetic() || "-_".contains(c));
     let found = pairs(pair).into_iter().find(|(name, _)| {
-        is_plain(name) && is_secret(Place::Query, name) && !is_secret(Place::Body, name)
+        let is_plain = name.chars().all(|c| c.is_ascii_alphabetic() || "-_".contains(c));
+        is_plain && is_secret(Place::Query, name) && !is_secret(Place::Body, name)
     });
     found.map(|(name, _)| name.to_ascii_lowercase())
 }
 
 /// The byte ranges of the JWTs in a value, which may be percent-encoded.
 pub(crate) fn find_jwts(value: &str) -> Vec<Range<usize>> {
-    let is_base64url = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
     let (bytes, offsets) = percent_decode(value);
     let mut jwts = Vec::new();
     let mut start = 0;
     while start < bytes.len() {
         let rest = &bytes[start..];
         let (header, tail) = rest.split_at(rest.iter().take_while(|b| is_base64url(b)).count());
-        // RFC 7515 forbids padding, but AWS load balancers add it.
-        let has_payload = || tail.iter().find(|byte| **byte != b'=') == Some(&b'.');
-        if !header.is_empty() && has_payload() && is_jwt_header(header) {
+        if !header.is_empty() && starts_with_payload(tail) && is_jwt_header(header) {
             let length = rest.iter().take_while(|b| is_base64url(b) || b".=".contains(b)).count();
             jwts.push(offsets[start]..offsets[start + length]);
             start += length;
@@ -63,6 +60,15 @@ pub(crate) fn find_jwts(value: &str) -> Vec<Range<usize>> {
         }
     }
     jwts
+}
+
+fn is_base64url(byte: &u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"-_".contains(byte)
+}
+
+fn starts_with_payload(after_header: &[u8]) -> bool {
+    // RFC 7515 forbids padding, but AWS load balancers add it.
+    after_header.iter().find(|byte| **byte != b'=') == Some(&b'.')
 }
 
 /// Every signed or encrypted JWT names its algorithm (RFC 7515, section 4.1.1).
@@ -77,7 +83,7 @@ fn percent_decode(text: &str) -> (Vec<u8>, Vec<usize>) {
     let mut offsets = Vec::new();
     let mut offset = 0;
     while let Some(&byte) = text.as_bytes().get(offset) {
-        let digits = text.get(offset + 1..offset + 3).filter(|_| byte == b'%');
+        let digits = if byte == b'%' { text.get(offset + 1..offset + 3) } else { None };
         let escaped = digits.and_then(|digits| hex::decode(digits).ok()?.pop());
         bytes.push(escaped.unwrap_or(byte));
         offsets.push(offset);

@@ -193,8 +193,10 @@ impl GateRule {
     /// The value of a context field. Forms and queries have only strings, and many APIs send
     /// amounts as strings in JSON too.
     fn typed(&self, name: &str, value: Value) -> Value {
-        let text = value.as_str().filter(|_| self.numbers.contains(name));
-        text.and_then(decimal).map_or(value, Value::Number)
+        if !self.numbers.contains(name) {
+            return value;
+        }
+        value.as_str().and_then(decimal).map_or(value, Value::Number)
     }
 
     /// The context fields for the request's head: method, host, path, query and headers.
@@ -213,10 +215,9 @@ impl GateRule {
         }
 
         let mut head = Map::new();
-        let mut add = |name: &str, value: Value| head.insert(name.to_owned(), value);
-        add("method", request.method.into());
-        add("host", request.host.into());
-        add("path", request.path().into());
+        head.insert("method".to_owned(), request.method.into());
+        head.insert("host".to_owned(), request.host.into());
+        head.insert("path".to_owned(), request.path().into());
 
         let mut covered = self.covered(Location::Query, key);
         let volatile = volatile_query_fields(&parts.query).iter();
@@ -236,12 +237,12 @@ impl GateRule {
             }
             // If `nonce` is ignored, `/a?nonce=1` must equal `/a`, so omit the emptied query.
             if covered.has_no_exceptions() || !query.is_empty() {
-                add("query", query.into());
+                head.insert("query".to_owned(), query.into());
             }
         }
 
         if !headers.is_empty() {
-            add("headers", headers.into());
+            head.insert("headers".to_owned(), headers.into());
         }
         Ok(head)
     }
@@ -267,10 +268,10 @@ impl GateRule {
         if let Some(arguments) = call.arguments {
             // If the rule's `context` reads some arguments, changing the other arguments must not
             // evade a denial, so they stay out of the denial hash.
-            let is_named = |source: &Source| {
+            let reads_arguments = self.context.values().any(|source| {
                 source.pointer().is_some_and(|(location, _)| location == Location::Arguments)
-            };
-            if !self.context.values().any(is_named) {
+            });
+            if !reads_arguments {
                 denial_content = covered.json(arguments)?.unwrap_or_default();
             }
 
@@ -344,16 +345,11 @@ impl GateRule {
         location: Location,
         key: Option<&'a hmac::Key>,
     ) -> Covered<'a> {
-        let in_location =
-            |(other, names): (Location, Vec<String>)| (other == location).then_some(names);
-        let ignored = self.ignore.iter().chain(&self.reason).filter_map(Source::pointer);
-        let hidden = self.redact.iter().filter_map(Source::pointer);
-        let exempt = self.read_sources().chain(&self.redact).filter_map(Source::pointer);
-        let exempt = exempt.filter_map(in_location).collect();
+        let exempt = paths_in(location, self.read_sources().chain(&self.redact));
         Covered {
             secrets: Secrets { names: &self.secret_fields, exempt, has_prefixes: false },
-            ignored: ignored.filter_map(in_location).collect(),
-            hidden: hidden.filter_map(in_location).collect(),
+            ignored: paths_in(location, self.ignore.iter().chain(&self.reason)),
+            hidden: paths_in(location, self.redact.iter()),
             key,
         }
     }
@@ -430,21 +426,34 @@ fn shown_body(
     })
 }
 
+/// The paths of the sources that are in one part of a request.
+fn paths_in<'a>(location: Location, sources: impl Iterator<Item = &'a Source>) -> Vec<Vec<String>> {
+    sources
+        .filter_map(Source::pointer)
+        .filter(|(other, _)| *other == location)
+        .map(|(_, path)| path)
+        .collect()
+}
+
 /// The context. If the arguments or the body make it too long, their hash replaces them.
 fn context(named: &Map<String, Value>, request: &Map<String, Value>) -> Result<Context, String> {
-    let with = |request: &Map<String, Value>| {
-        let mut context = named.clone();
-        context.insert(REQUEST_FIELD.to_owned(), Value::Object(request.clone()));
-        Context::new(context)
-    };
-    let mut context = with(request);
+    let mut context = with_request(named, request);
     let mut short = Cow::Borrowed(request);
     for name in HASHABLE_FIELDS {
         if let (Err(_), Some(text)) = (&context, request.get(name).and_then(Value::as_str)) {
             short.to_mut().insert(format!("{name}_sha256"), sha256_hex(text).into());
             short.to_mut().remove(name);
-            context = with(&short);
+            context = with_request(named, &short);
         }
     }
-    context.map_err(|error| error.to_string())
+    context
+}
+
+fn with_request(
+    named: &Map<String, Value>,
+    request: &Map<String, Value>,
+) -> Result<Context, String> {
+    let mut context = named.clone();
+    context.insert(REQUEST_FIELD.to_owned(), Value::Object(request.clone()));
+    Context::new(context).map_err(|error| error.to_string())
 }

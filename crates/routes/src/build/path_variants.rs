@@ -27,15 +27,18 @@ impl GateRule {
         let mut paths = vec![path.to_vec()];
         if let Some(((name, value), earlier)) = path.split_last() {
             let stems = [value.split_once('.'), value.rsplit_once('.')].into_iter().flatten();
-            let with_last_field =
-                |stem: &str| [earlier, &[(name.clone(), stem.to_owned())]].concat();
-            paths.extend(stems.map(|(stem, _)| with_last_field(stem)));
+            for (stem, _) in stems {
+                paths.push([earlier, &[(name.clone(), stem.to_owned())]].concat());
+            }
         }
 
         let mut normalised: Vec<Vec<Field>> = Vec::new();
         for normalise in [str::trim, as_integer] {
-            let field = |(name, value): &Field| (name.clone(), normalise(value).to_owned());
-            normalised.extend(paths.iter().map(|path| path.iter().map(field).collect()));
+            for path in &paths {
+                let fields =
+                    path.iter().map(|(name, value)| (name.clone(), normalise(value).to_owned()));
+                normalised.push(fields.collect());
+            }
         }
 
         let mut variants = BTreeSet::new();

@@ -29,19 +29,24 @@ pub(crate) struct Secrets<'a> {
 
 impl Secrets<'_> {
     fn has_name(&self, name: &str) -> bool {
-        let is_listed = |listed: &String| letters(listed) == letters(name);
-        let unprefixed = name.split_once('/').filter(|_| self.has_prefixes).map(|(_, rest)| rest);
+        let unprefixed = match name.split_once('/') {
+            Some((_, rest)) if self.has_prefixes => rest,
+            Some(_) | None => name,
+        };
         // Some backends truncate a name at U+0000, and would read the value as another field's.
         !name.contains('\0')
-            && (is_secret_name(unprefixed.unwrap_or(name)) || self.names.iter().any(is_listed))
+            && (is_secret_name(unprefixed)
+                || self.names.iter().any(|listed| letters(listed) == letters(name)))
     }
 
     /// Whether a form field or a query field holds a secret. Only the name's last part counts,
     /// ignoring indexes: `password` in `user[password][0]`. A name with unusual punctuation may
     /// really be code that was sent as a form, so its value stays visible.
     pub(crate) fn is_secret_field(&self, name: &str, value: &str) -> bool {
-        let is_index = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
-        let last = name.rsplit(['[', ']']).find(|part| !is_index(part)).unwrap_or_default();
+        let last = name
+            .rsplit(['[', ']'])
+            .find(|part| !part.bytes().all(|byte| byte.is_ascii_digit()))
+            .unwrap_or_default();
         self.has_name(last)
             && name.chars().all(|c| c.is_alphanumeric() || " _-.[]$:".contains(c))
             && !is_switch(value)
@@ -61,11 +66,11 @@ impl Secrets<'_> {
         }
 
         // Each value is a slice of the text.
-        let range = |value: &str| {
+        let mut ranges = Vec::new();
+        for value in found {
             let start = value.as_ptr().addr() - text.as_ptr().addr();
-            start..start + value.len()
-        };
-        let mut ranges: Vec<_> = found.into_iter().map(range).collect();
+            ranges.push(start..start + value.len());
+        }
         ranges.sort_by_key(|range| range.start);
         ranges
     }
@@ -82,11 +87,6 @@ impl Secrets<'_> {
             return;
         }
 
-        let mut descend = |name: String, value, is_secret| {
-            path.push(name);
-            self.collect(value, path, is_secret, found);
-            path.pop();
-        };
         match &value.children {
             Children::Fields(members) => {
                 // As in GraphQL's `password: {set: "…"}`.
@@ -96,12 +96,16 @@ impl Secrets<'_> {
                     // spaces inherits secrecy only under the names `set` and `value`.
                     let inherits_secrecy = wraps_secret
                         && (["set", "value"].contains(&name.as_ref()) || !value.text.contains(' '));
-                    descend(name.to_string(), value, inherits_secrecy || self.has_name(name));
+                    path.push(name.to_string());
+                    self.collect(value, path, inherits_secrecy || self.has_name(name), found);
+                    path.pop();
                 }
             }
             Children::Items(items) => {
                 for (index, item) in items.iter().enumerate() {
-                    descend(index.to_string(), item, is_secret);
+                    path.push(index.to_string());
+                    self.collect(item, path, is_secret, found);
+                    path.pop();
                 }
             }
             Children::None if is_secret && value.text.starts_with('"') => {

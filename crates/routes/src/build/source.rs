@@ -108,12 +108,11 @@ impl Source {
     pub fn check(&self, template: Option<&Template>) -> Result<(), InvalidValue> {
         match (&self.kind, template) {
             (SourceKind::Text(pieces), _) => {
-                let known = |name: &str| template.is_some_and(|template| template.has(name));
-                let is_known = |piece: &Piece| match piece {
-                    Piece::Field(name) => known(name),
+                let are_known = pieces.iter().all(|piece| match piece {
+                    Piece::Field(name) => template.is_some_and(|template| template.has(name)),
                     Piece::Plain(_) => true,
-                };
-                if pieces.iter().all(is_known) {
+                });
+                if are_known {
                     Ok(())
                 } else {
                     Err("names a field that is not in the request's path".into())
@@ -149,23 +148,16 @@ impl Source {
             return Err("must select a field, not everything".into());
         }
 
-        // CGI reads `x_team` as `x-team`.
-        let cgi_name =
-            |name: &str| name.to_ascii_lowercase().replace(|c: char| !c.is_alphanumeric(), "_");
-        let matches = |read: &str, unread: &str| match unread.strip_suffix('*') {
-            Some(prefix) => cgi_name(read).starts_with(&cgi_name(prefix)),
-            None => is_same_field(read, unread),
-        };
-        let overlaps = |other: &&&Self| {
+        let overlapping = others.iter().find(|other| {
             other.pointer().is_some_and(|(other_location, other_pointer)| {
                 other_location == location
                     && other_pointer
                         .iter()
                         .zip(&pointer)
-                        .all(|(read, unread)| matches(read, unread))
+                        .all(|(read, unread)| names_overlap(read, unread))
             })
-        };
-        match others.iter().find(overlaps) {
+        });
+        match overlapping {
             Some(other) => {
                 Err(format!("must not overlap with {other}, which approvers see").into())
             }
@@ -252,7 +244,6 @@ impl Source {
     /// The value in a request, if it is there. A field that appears in two places is an error: one
     /// backend takes the first, and another the last.
     pub(crate) fn value(&self, parts: &RequestParts<'_>) -> Result<Option<Value>, String> {
-        let text = |text: &str| Value::String(text.to_owned());
         match &self.kind {
             SourceKind::Text(pieces) => {
                 for piece in pieces {
@@ -264,7 +255,7 @@ impl Source {
             }
             SourceKind::Query(name) => {
                 parts.check_once(name)?;
-                Ok(named(&parts.query, name)?.map(text))
+                Ok(named(&parts.query, name)?.map(Value::from))
             }
             SourceKind::Header(name) => {
                 parts.check_once(name)?;
@@ -284,6 +275,24 @@ impl Source {
             }
         }
     }
+}
+
+/// Whether ignoring or hiding `unread`, which can end with `*`, may also affect the field `read`.
+fn names_overlap(read: &str, unread: &str) -> bool {
+    match unread.strip_suffix('*') {
+        Some(prefix) => cgi_name(read).starts_with(&cgi_name(prefix)),
+        None => is_same_field(read, unread),
+    }
+}
+
+/// CGI reads `x_team` as `x-team`.
+fn cgi_name(name: &str) -> String {
+    name.to_ascii_lowercase().replace(|c: char| !c.is_alphanumeric(), "_")
+}
+
+/// Whether a name is a prefix followed by one `*`.
+fn is_prefix_pattern(name: &str) -> bool {
+    name.strip_suffix('*').is_some_and(|prefix| !prefix.is_empty() && !prefix.contains('*'))
 }
 
 /// A part of a request with values that an approval may leave out or hide.
@@ -333,13 +342,14 @@ impl<'a> RequestParts<'a> {
         let known = normalise_name(name);
         let others = self.fields.iter().filter(|field| field.names.contains(&known));
 
-        // A `PUT` often repeats the id of its path in the body.
-        let repeats_path_value = |field: &&SeenField| {
-            field.json_value.is_some() && field.json_value.as_ref() == path.map(|(_, value)| value)
-        };
         let times_in_path = usize::from(path.is_some());
-        let times_elsewhere = others.filter(|field| !repeats_path_value(field)).count();
-        match times_in_path + times_elsewhere {
+        let elsewhere = others.filter(|field| {
+            // A `PUT` often repeats the id of its path in the body.
+            let repeats_path_value = field.json_value.is_some()
+                && field.json_value.as_ref() == path.map(|(_, value)| value);
+            !repeats_path_value
+        });
+        match times_in_path + elsewhere.count() {
             0 | 1 => Ok(()),
             _ => Err(format!("the request has the field {name:?} twice, or in two places")),
         }
@@ -454,13 +464,10 @@ impl TryFrom<String> for Source {
             _ => SourceKind::Text(pieces(&text)?),
         };
 
-        let is_pattern = |name: &str| {
-            name.strip_suffix('*').is_some_and(|prefix| !prefix.is_empty() && !prefix.contains('*'))
-        };
         match &kind {
             SourceKind::Text(_) => {}
             _ if !text.contains('*') => {}
-            SourceKind::Query(name) | SourceKind::Header(name) if is_pattern(name) => {}
+            SourceKind::Query(name) | SourceKind::Header(name) if is_prefix_pattern(name) => {}
             _ => {
                 return Err("can have * only after the start of a header or a query field, as in \
                             header:x-trace-*"

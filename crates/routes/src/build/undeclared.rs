@@ -23,8 +23,10 @@ const MAX_REPORTED_NAME_BYTES: usize = 60;
 
 /// The first few names, each truncated to a length that a response can hold.
 pub(crate) fn shortened(names: impl Iterator<Item = String>) -> Vec<String> {
-    let cut = |name: String| name[..name.floor_char_boundary(MAX_REPORTED_NAME_BYTES)].to_owned();
-    names.take(MAX_REPORTED_VALUES).map(cut).collect()
+    names
+        .take(MAX_REPORTED_VALUES)
+        .map(|name| name[..name.floor_char_boundary(MAX_REPORTED_NAME_BYTES)].to_owned())
+        .collect()
 }
 
 impl GateRule {
@@ -85,11 +87,13 @@ impl GateRule {
     /// Whether the request has a body in which the rule finds no value. Even `{}` has an effect:
     /// with it, Kubernetes 1.34 ignores `?dryRun=All` in a `DELETE`.
     pub(crate) fn skips_body(&self, parts: &RequestParts<'_>) -> bool {
-        let has_value = |source: &Source| {
+        if parts.body.bytes.is_empty() {
+            return false;
+        }
+        !self.read_sources().chain(&self.reason).any(|source| {
             source.pointer().is_some_and(|(location, _)| location == Location::Body)
                 && matches!(source.value(parts), Ok(Some(_)))
-        };
-        !parts.body.bytes.is_empty() && !self.read_sources().chain(&self.reason).any(has_value)
+        })
     }
 
     /// A field that the rule reads counts as undeclared if its name occurs again at any depth.

@@ -23,14 +23,18 @@ pub(crate) fn http<'a>(
 
 /// Checks that the line is unambiguous. Returns its tool call.
 pub(crate) fn stdio<'a>(parsed: &'a ParsedRequest<'_>) -> Result<Option<ToolCall<'a>>, Refusal> {
-    let invalid = |why| Refusal::new(Cause::AmbiguousBody, format!("the line {why}"));
-    let message = one_message(parsed.request.body).map_err(invalid)?;
+    let message = one_message(parsed.request.body).map_err(ambiguous_line)?;
     parsed.body.check_complete(parsed.request.sent, true)?;
-    let message = McpMessage::parse(Some(message)).map_err(invalid)?;
-    let mut call = parsed.policy.check_message(message).map_err(invalid)?;
+
+    let message = McpMessage::parse(Some(message)).map_err(ambiguous_line)?;
+    let mut call = parsed.policy.check_message(message).map_err(ambiguous_line)?;
     if let Some(call) = &mut call {
         // The call waits for the decision instead.
         call.client.shows_pages = false;
     }
     Ok(call)
+}
+
+fn ambiguous_line(why: String) -> Refusal {
+    Refusal::new(Cause::AmbiguousBody, format!("the line {why}"))
 }

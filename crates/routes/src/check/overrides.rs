@@ -21,10 +21,11 @@ impl HttpRequest<'_> {
         for &(name, value) in self.headers.iter().filter(|(name, _)| !name.starts_with(':')) {
             letters.clear();
             letters.extend(name.chars().filter(char::is_ascii_alphanumeric));
-            let has = |word: &str| letters.contains(word);
             let replaced = match value {
                 _ if self.overrides_path(&letters, value) => "the path",
-                _ if has("method") && names_method(name) && !self.is(&[value]) => "the method",
+                _ if letters.contains("method") && names_method(name) && !self.is(&[value]) => {
+                    "the method"
+                }
                 _ if GATE_HEADERS.iter().any(|own| is_cgi_alias(name, own)) => "another header",
                 _ => continue,
             };

@@ -122,30 +122,33 @@ fn widened_gates(parsed: &ParsedRequest<'_>) -> Vec<Template> {
 /// Whether the method and the path may lead to one of `gates`, which include the widened ones.
 fn may_have_route_of(parsed: &ParsedRequest<'_>, gates: &[&Template]) -> bool {
     let method = parsed.request.method;
-    let has_gate = |path: &Path<'_>| {
-        gates.iter().any(|gate| gate.is_for(method) && gate.matches_leniently(path))
-    };
     match matching::route_unless_mcp(parsed) {
         Ok(None) => false,
         Err(Refusal { cause: Cause::Policy, .. }) => true,
         Ok(Some(route)) if route.effect.is_guarded() => true,
-        Ok(Some(route)) if route.request.is_wildcard() => has_gate(&parsed.path),
+        Ok(Some(route)) if route.request.is_wildcard() => has_gate(gates, method, &parsed.path),
         // An observed route must not hide a gate behind the encoded slashes of `{+name}`, or
         // below a prefix such as `/en`.
         Ok(Some(_)) => {
-            let is_prefixed = |gate: &&Template| {
-                gate.is_for(method) && parsed.path.readings().any(|one| gate.is_below_prefix(one))
-            };
             let readings = parsed.path.readings();
             let mut plain = readings.filter_map(|path| path.with_plain_slashes(|_| false));
-            plain.any(|path| has_gate(&path)) || parsed.gates.iter().any(is_prefixed)
+            plain.any(|path| has_gate(gates, method, &path))
+                || parsed.gates.iter().any(|gate| {
+                    gate.is_for(method)
+                        && parsed.path.readings().any(|one| gate.is_below_prefix(one))
+                })
         }
         Err(_) => {
             // No route accepts the request. The backend may still run a gated route's handler,
             // even one for another method.
             let mut same_handler =
                 parsed.gates.iter().filter(|gate| may_share_handler(gate, method));
-            has_gate(&parsed.path) || same_handler.any(|gate| gate.matches_leniently(&parsed.path))
+            has_gate(gates, method, &parsed.path)
+                || same_handler.any(|gate| gate.matches_leniently(&parsed.path))
         }
     }
+}
+
+fn has_gate(gates: &[&Template], method: &str, path: &Path<'_>) -> bool {
+    gates.iter().any(|gate| gate.is_for(method) && gate.matches_leniently(path))
 }

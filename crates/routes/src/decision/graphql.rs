@@ -22,11 +22,11 @@ impl Judgement<'_> {
 
         // Report the field's name unless its rule already spells it out. Skip allowed reads too,
         // which would only crowd the report.
-        let is_worth_reporting = |field: &&String| {
+        let reported_field = self.field.as_ref().filter(|field| {
             let is_read = outcome == TrafficOutcome::Allowed && !field.starts_with("mutation ");
             !is_read && self.rule.is_none_or(|rule| rule.tool.contains('*'))
-        };
-        let target = self.field.as_ref().filter(is_worth_reporting).map(|field| {
+        });
+        let target = reported_field.map(|field| {
             let is_kept = field.split(' ').all(is_name);
             if is_kept { field.clone() } else { OTHER.to_owned() }
         });

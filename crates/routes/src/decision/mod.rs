@@ -213,6 +213,6 @@ impl Backend {
         let mut workspaces = self.routes.gate_rules().map(|rule| rule.workspace_id.constant());
         let first = workspaces.next().unwrap_or(Some(self.name.as_str()))?;
         let is_shared = workspaces.all(|other| other == Some(first));
-        WorkspaceId::parse(first).ok().filter(|_| is_shared)
+        if is_shared { WorkspaceId::parse(first).ok() } else { None }
     }
 }

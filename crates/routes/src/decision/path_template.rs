@@ -27,12 +27,13 @@ impl Routes {
             Some(segments) => segments.iter().map(|one| self.segment_template(one)).collect(),
             None => {
                 let written = path.written.strip_prefix('/').unwrap_or(path.written);
-                let template = |segment| match segment {
-                    "" | "." | ".." => Cow::from(segment),
-                    _ if segment.contains('%') => ID.into(),
-                    _ => self.segment_template(segment),
-                };
-                written.split('/').take(MAX_SEGMENTS + 1).map(template).collect()
+                let templates =
+                    written.split('/').take(MAX_SEGMENTS + 1).map(|segment| match segment {
+                        "" | "." | ".." => Cow::from(segment),
+                        _ if segment.contains('%') => ID.into(),
+                        _ => self.segment_template(segment),
+                    });
+                templates.collect()
             }
         };
 
@@ -44,7 +45,6 @@ impl Routes {
     /// The template of a request that a fallback holds. Empty if it would leave out the operation,
     /// as `/{id}/confirm` does for `/deleteUser/confirm` and `/createUser/confirm`.
     pub(super) fn held_template(&self, path: &Path<'_>) -> String {
-        let is_destructive = |text: &str| words::is_destructive(&words::split(text));
         let template = self.path_template(path);
         let mut segments = path.readings().flat_map(|path| path.segments.iter().flatten());
         let hides_destructive_word =
@@ -60,34 +60,40 @@ impl Routes {
     }
 
     fn segment_template<'s>(&self, segment: &'s str) -> Cow<'s, str> {
-        let named = |text: &str| {
-            let text = text.to_ascii_lowercase();
-            let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic());
-            (is_plain && self.index.words.contains(&text)).then_some(text)
-        };
         if is_short_word(segment) {
             return segment.into();
         }
-        if let Some(word) = named(segment) {
+        if let Some(word) = self.route_word(segment) {
             return word.into();
         }
 
         let slash = if segment.contains('/') { "%2F{id}" } else { "" };
         let escape = if segment.contains(['%', '#']) { "%25{id}" } else { "" };
-        let suffix = segment.rfind([':', '.']).and_then(|at| named(&segment[at..]));
+        let suffix = segment.rfind([':', '.']).and_then(|at| self.route_word(&segment[at..]));
         format!("{ID}{slash}{escape}{}", suffix.unwrap_or_default()).into()
+    }
+
+    /// The text in lower case, if a route names it.
+    fn route_word(&self, text: &str) -> Option<String> {
+        let text = text.to_ascii_lowercase();
+        let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic());
+        (is_plain && self.index.words.contains(&text)).then_some(text)
     }
 }
 
 /// Lower-case letters, perhaps joined with `-` or `_` or after a `_`, or a version such as `v2`.
 fn is_short_word(segment: &str) -> bool {
     let segment = segment.strip_prefix('_').unwrap_or(segment);
-    let is_letters = |part: &str| {
-        (1..=MAX_LETTERS).contains(&part.len())
-            && part.bytes().all(|byte| byte.is_ascii_lowercase())
-    };
     matches!(segment.as_bytes(), [b'v', b'0'..=b'9'] | [b'v', b'0'..=b'9', b'0'..=b'9'])
         || segment.len() <= MAX_WORD_BYTES && segment.split(['-', '_']).all(is_letters)
+}
+
+fn is_letters(part: &str) -> bool {
+    (1..=MAX_LETTERS).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_lowercase())
+}
+
+fn is_destructive(text: &str) -> bool {
+    words::is_destructive(&words::split(text))
 }
 
 /// A path that has this template.

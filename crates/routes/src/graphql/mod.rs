@@ -63,12 +63,14 @@ impl Graphql {
         }
         let endpoint = Template::try_from(format!("POST {path}"))?;
         let prefix = path.trim_end_matches('/');
-        let mount = |method: &str| Template::try_from(format!("{method} {prefix}/{{rest...}}"));
         Ok(Self {
             endpoint,
             rules: Vec::new(),
             ignored_query: Vec::new(),
-            mounts: [mount("POST")?, mount("GET")?],
+            mounts: [
+                Template::try_from(format!("POST {prefix}/{{rest...}}"))?,
+                Template::try_from(format!("GET {prefix}/{{rest...}}"))?,
+            ],
         })
     }
 
@@ -165,10 +167,12 @@ fn may_carry_operation(parsed: &ParsedRequest<'_>, graphql: &Graphql) -> bool {
 
     // `/repos/graphql/issues` contains the endpoint `/graphql`, but does not start with it.
     // Such a path counts as GraphQL unless its route has `graphql` as a literal segment.
-    let names_segments =
-        |route: &Template| mount.words().all(|word| route.words().any(|own| is_same(word, own)));
     parsed.path.readings().any(|path| mount.matches(path))
-        || !matching::find_route(parsed).is_ok_and(|route| names_segments(&route.request))
+        || !matching::find_route(parsed).is_ok_and(|route| names_segments(&route.request, mount))
+}
+
+fn names_segments(route: &Template, mount: &Template) -> bool {
+    mount.words().all(|word| route.words().any(|own| is_same(word, own)))
 }
 
 fn has_no_body(parsed: &ParsedRequest<'_>) -> bool {
@@ -179,7 +183,6 @@ fn has_no_body(parsed: &ParsedRequest<'_>) -> bool {
 
 fn read_operation(parsed: &ParsedRequest<'_>, graphql: &Graphql) -> Result<Operation, Refusal> {
     let ParsedRequest { request, body, path, .. } = parsed;
-    let invalid = |why: &str| Refusal::new(Cause::AmbiguousGraphql, why);
     if !graphql.endpoint.matches(path) || !path.other_readings.is_empty() {
         let endpoint = graphql.endpoint.path();
         let why = format!(
@@ -224,7 +227,6 @@ fn read_operation(parsed: &ParsedRequest<'_>, graphql: &Graphql) -> Result<Opera
 
 fn json_body<'a>(parsed: &'a ParsedRequest<'_>) -> Result<&'a RawValue, Refusal> {
     let ParsedRequest { request, body, .. } = parsed;
-    let invalid = |why: &str| Refusal::new(Cause::AmbiguousGraphql, why);
     let content_type = request.header("content-type").unwrap_or_default();
     if body.kind == BodyKind::Multipart {
         return Err(invalid("uploads are not supported: send files apart from GraphQL"));
@@ -237,6 +239,10 @@ fn json_body<'a>(parsed: &'a ParsedRequest<'_>) -> Result<&'a RawValue, Refusal>
         (None, Some(json)) => Ok(json),
         (error, _) => Err(invalid(&format!("the body {}", error.unwrap_or("must be JSON")))),
     }
+}
+
+fn invalid(why: &str) -> Refusal {
+    Refusal::new(Cause::AmbiguousGraphql, why)
 }
 
 fn gated_request(
@@ -256,13 +262,14 @@ fn gated_request(
     let key = parsed.settings.redaction_key.as_ref();
     let covered = rule.covered(Location::Arguments, key);
     let by_name = rule.covered_by_name(key);
-    let top_level = |arguments: &RawValue| covered.json(arguments);
-    let nested = |arguments: &RawValue| by_name.json(arguments);
-    let hash = |bytes: &[u8]| match key {
-        Some(key) => hex::encode(hmac::sign(key, bytes)),
-        None => sha256_hex(bytes),
+    let masks = Masks {
+        top_level: &|arguments: &RawValue| covered.json(arguments),
+        nested: &|arguments: &RawValue| by_name.json(arguments),
+        hash: &|bytes: &[u8]| match key {
+            Some(key) => hex::encode(hmac::sign(key, bytes)),
+            None => sha256_hex(bytes),
+        },
     };
-    let masks = Masks { top_level: &top_level, nested: &nested, hash: &hash };
     let view = operation.view(field, &masks).map_err(|why| format!("the operation {why}"))?;
 
     let bound = [("field", name.clone()), (GRAPHQL_FIELD, view.rest)];
@@ -277,9 +284,10 @@ fn gated_request(
     // Drop the query string, and any header into which a proxy has copied the target. In a
     // `GET`, they contain the unmasked operation, and `view` already has the masked one.
     let sent = parsed.request;
-    let is_copy = |value: &str| sent.query().is_some() && value == sent.target;
-    let headers: Vec<(&str, &str)> =
-        sent.headers.iter().copied().filter(|(_, value)| !is_copy(value)).collect();
+    let mut headers = sent.headers.to_vec();
+    if sent.query().is_some() {
+        headers.retain(|(_, value)| *value != sent.target);
+    }
     let request = HttpRequest { target: sent.path(), headers: &headers, ..*sent };
     let body = Body::decoded(&[], None, Vec::new());
     let parts = RequestParts::new(&request, &[], &body, Some(&call));
@@ -301,9 +309,9 @@ fn full_name(operation: &Operation, field: &Field) -> String {
 /// `7.0` and `"7"`, and a list of one item and that item (GraphQL, sections 3.5 and 3.11).
 pub(crate) fn coerced(value: Value) -> Value {
     match value {
-        Value::Number(number) => match number.as_f64().filter(|_| number.is_f64()) {
-            Some(float) => float.to_string().into(),
-            None => number.to_string().into(),
+        Value::Number(number) => match number.as_f64() {
+            Some(float) if number.is_f64() => float.to_string().into(),
+            Some(_) | None => number.to_string().into(),
         },
         Value::Array(items) => match <[Value; 1]>::try_from(items) {
             Ok([item]) => coerced(item),

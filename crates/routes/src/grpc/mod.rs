@@ -68,25 +68,34 @@ pub(crate) fn check_call<'a>(parsed: &'a ParsedRequest<'_>) -> Result<Option<Cal
         return Ok(None);
     }
 
-    let invalid =
-        |why: &str| Refusal::new(Cause::UnreadableGrpc, format!("a gated gRPC call {why}"));
     if !request.is_protobuf_call() {
-        return Err(invalid("must be a POST of application/grpc or application/grpc+proto"));
+        return Err(unreadable_call(
+            "must be a POST of application/grpc or application/grpc+proto",
+        ));
     }
-    let encoding = Encoding::of_header(request.header("grpc-encoding"))
-        .filter(|_| request.header("content-encoding").is_none())
-        .ok_or_else(|| invalid("must be uncompressed, or use grpc-encoding: gzip"))?;
+    let encoding = match Encoding::of_header(request.header("grpc-encoding")) {
+        Some(encoding) if request.header("content-encoding").is_none() => encoding,
+        Some(_) | None => {
+            return Err(unreadable_call("must be uncompressed, or use grpc-encoding: gzip"));
+        }
+    };
 
     // Otherwise a path variant of the method would hide the message from approvers.
     let why = "a gated gRPC call must name a method in the backend's descriptors exactly";
-    let unknown = || Refusal::new(Cause::UnknownGrpcMethod, why);
-    let method = descriptors.map(|all| all.method(request.target).ok_or_else(unknown));
-    let method = method.transpose()?;
+    let method = descriptors
+        .map(|all| {
+            all.method(request.target).ok_or_else(|| Refusal::new(Cause::UnknownGrpcMethod, why))
+        })
+        .transpose()?;
     if method.is_some_and(Method::is_client_stream) || grpc::has_several_messages(request.body) {
-        return Err(invalid("must be one message: a client stream can only be allowed"));
+        return Err(unreadable_call("must be one message: a client stream can only be allowed"));
     }
 
     Ok(Some(Call { encoding, method }))
+}
+
+fn unreadable_call(why: &str) -> Refusal {
+    Refusal::new(Cause::UnreadableGrpc, format!("a gated gRPC call {why}"))
 }
 
 /// Connect and Twirp take JSON at a method's path, but with other names and with Base64 for
@@ -103,12 +112,9 @@ pub(crate) fn message<'a>(
     rule: &GateRule,
 ) -> Result<Option<Message<'a>>, Refusal> {
     let Some(Call { encoding, method }) = check_call(parsed)? else { return Ok(None) };
-    let invalid =
-        |why: String| Refusal::new(Cause::UnreadableGrpc, format!("the gRPC message {why}"));
     let body = parsed.request.body;
     let max_bytes = parsed.settings.max_body_bytes.min(output_budget(body.len()));
-    let bytes = grpc::only_message(body, encoding, max_bytes);
-    let bytes = bytes.map_err(invalid)?;
+    let bytes = grpc::only_message(body, encoding, max_bytes).map_err(unreadable_message)?;
     let Some(method) = method else { return Ok(Some(Message::Opaque(body))) };
 
     let read = rule.context.values().chain([&rule.workspace_id]);
@@ -119,19 +125,25 @@ pub(crate) fn message<'a>(
         None => sha256_hex(bytes),
     };
     let covered = rule.covered(Location::Body, parsed.settings.redaction_key.as_ref());
-    let is_redacted = |field: &FieldDescriptor| {
-        parsed.policy.descriptors.as_ref().is_some_and(|all| all.is_redacted(field.full_name()))
-    };
     let redact = |fields: &[FieldDescriptor], text: String| {
-        if !text.is_empty() && fields.iter().any(is_redacted) {
+        if !text.is_empty() && fields.iter().any(|field| is_redacted(parsed, field)) {
             covered.hide(text)
         } else {
             Ok(text)
         }
     };
 
-    let decoded = grpc::decode(&method.input(), &bytes, &read, &hash, &redact).map_err(invalid)?;
+    let decoded =
+        grpc::decode(&method.input(), &bytes, &read, &hash, &redact).map_err(unreadable_message)?;
     Ok(Some(Message::Decoded(bytes.into_owned(), decoded)))
+}
+
+fn unreadable_message(why: String) -> Refusal {
+    Refusal::new(Cause::UnreadableGrpc, format!("the gRPC message {why}"))
+}
+
+fn is_redacted(parsed: &ParsedRequest<'_>, field: &FieldDescriptor) -> bool {
+    parsed.policy.descriptors.as_ref().is_some_and(|all| all.is_redacted(field.full_name()))
 }
 
 /// `/etcdserverpb.KV` for `/etcdserverpb.KV/Put`.
@@ -143,6 +155,17 @@ fn path_in_body(source: &Source) -> Option<Vec<String>> {
     source.pointer().filter(|(location, _)| *location == Location::Body).map(|(_, path)| path)
 }
 
+/// Whether a route's path has no fields, and is in a service that the descriptors have.
+fn is_in_known_service(path: &str, descriptors: &Descriptors) -> bool {
+    if path.contains('{') {
+        return false;
+    }
+    let Some(service) = service_of(path) else { return false };
+    descriptors
+        .methods()
+        .any(|(method, _)| service_of(method).is_some_and(|known| is_same(known, service)))
+}
+
 impl Routes {
     /// The methods and fields that gated or refused routes name, but that the descriptors lack. A
     /// misspelled method would not be gated, and a misspelled `redact` would show a secret.
@@ -150,12 +173,6 @@ impl Routes {
         let mut missing = Vec::new();
         for route in self.routes.iter().filter(|route| route.effect.is_guarded()) {
             let path = route.request.path();
-            let service = if path.contains('{') { None } else { service_of(path) };
-            let is_in_service = |known: &str| {
-                service_of(known)
-                    .zip(service)
-                    .is_some_and(|(known, service)| is_same(known, service))
-            };
             match descriptors.methods().find(|(known, _)| is_same(known, path)) {
                 Some((_, method)) => {
                     let Some(gate) = route.effect.gate_rule() else { continue };
@@ -167,7 +184,7 @@ impl Routes {
                         }
                     }
                 }
-                None if descriptors.methods().any(|(known, _)| is_in_service(known)) => {
+                None if is_in_known_service(path, descriptors) => {
                     missing.push(format!("the method {path}"));
                 }
                 None => {}

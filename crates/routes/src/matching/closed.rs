@@ -8,7 +8,7 @@
 //! approve a path variant such as `/purge.json`.
 
 use super::unlisted;
-use crate::{Cause, GateRule, ParsedRequest, Refusal, Route, Template, read::path::Path};
+use crate::{Cause, ParsedRequest, Refusal, Route, Template, read::path::Path};
 
 impl Route {
     /// The refusal of a request that does not match this route, but may reach its handler.
@@ -57,9 +57,11 @@ pub(crate) fn check_evades_no_gate(
         let has_precedence = position.is_none_or(|position| *at < position)
             && route.request.is_for(parsed.request.method)
             && route.request.may_overlap(&held.request);
-        let closes =
-            |gate: &GateRule| has_precedence || gate.has_refusals && held.request.is_wildcard();
-        route.effect.gate_rule().is_some_and(closes)
+        let is_protected = route
+            .effect
+            .gate_rule()
+            .is_some_and(|gate| has_precedence || gate.has_refusals && held.request.is_wildcard());
+        is_protected
             && route.request != held.request
             && closing_gate(&[&route.request], &held.request, path).is_some()
     });

@@ -57,13 +57,12 @@ impl Routes {
 
         // Only visible ASCII is indexed. A literal with other characters can match a segment
         // although the two fold to different strings, so a lookup could miss it.
-        let is_indexable = |literal: &&str| literal.bytes().all(|byte| byte.is_ascii_graphic());
-        match route.request.last_literal().filter(is_indexable) {
-            Some(literal) => {
+        match route.request.last_literal() {
+            Some(literal) if literal.bytes().all(|byte| byte.is_ascii_graphic()) => {
                 index.max_literal_bytes = index.max_literal_bytes.max(literal.len());
                 index.by_literal.entry(fold(literal)).or_default().push(at);
             }
-            None => index.unindexed_routes.push(at),
+            Some(_) | None => index.unindexed_routes.push(at),
         }
 
         index.words.extend(route.request.words().map(str::to_ascii_lowercase));
@@ -104,8 +103,8 @@ impl Routes {
 
     /// The first tool that matches a name.
     pub fn find_tool(&self, name: &str) -> Option<&Tool> {
-        let matches = |at: &&usize| glob_matches(&self.tools[**at].tool, name);
-        let pattern = self.index.unindexed_tools.iter().find(matches);
+        let pattern =
+            self.index.unindexed_tools.iter().find(|&&at| glob_matches(&self.tools[at].tool, name));
         let first = self.index.tools_by_name.get(&fold(name)).into_iter().chain(pattern).min()?;
         self.tools.get(*first)
     }
@@ -132,9 +131,11 @@ impl Routes {
         let mut found: BTreeSet<usize> = BTreeSet::new();
         for name in [&whole, whole.rsplit('.').next().unwrap_or_default()] {
             // A pattern keeps its separators, or `drop_*` would match `dropdown`.
-            let matches =
-                |at: &&usize| glob_matches(&self.tools[**at].tool.replace('-', "_"), name);
-            found.extend(self.index.unindexed_tools.iter().filter(matches));
+            for &at in &self.index.unindexed_tools {
+                if glob_matches(&self.tools[at].tool.replace('-', "_"), name) {
+                    found.insert(at);
+                }
+            }
             found.extend(self.index.tools_by_letters.get(&letters(name)).into_iter().flatten());
         }
 
@@ -185,19 +186,22 @@ impl RouteIndex {
 
     /// Adds each literal that the segment [may match](crate::read::path::may_match_literal).
     fn add_literals_in<'i>(&'i self, segment: &str, found: &mut BTreeSet<&'i str>) {
-        let mut look_up = |word: Option<&str>| {
-            let entry = word.and_then(|word| self.by_literal.get_key_value(word));
-            found.extend(entry.map(|(literal, _)| literal.as_str()));
-        };
         let folded = fold(segment);
-        look_up(Some(&folded));
+        found.extend(self.literal(&folded));
         if !segment.chars().all(is_name_char) {
             let folded = folded.trim();
             for length in 1..=folded.len().min(self.max_literal_bytes) {
-                look_up(folded.get(..length));
-                look_up(folded.get(folded.len() - length..));
+                found.extend(folded.get(..length).and_then(|prefix| self.literal(prefix)));
+                found.extend(
+                    folded.get(folded.len() - length..).and_then(|suffix| self.literal(suffix)),
+                );
             }
         }
+    }
+
+    /// The index's own copy of a word, if the word is an indexed literal.
+    fn literal(&self, word: &str) -> Option<&str> {
+        self.by_literal.get_key_value(word).map(|(literal, _)| literal.as_str())
     }
 }
 

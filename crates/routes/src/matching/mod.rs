@@ -44,19 +44,22 @@ pub(crate) fn route_unless_mcp<'a>(
 /// The route of the request. Every interpretation of the path must be allowed, or have the same
 /// gated route and workspace.
 pub(crate) fn find_route<'a>(parsed: &'a ParsedRequest<'_>) -> Result<&'a Route, Refusal> {
-    let operation = |route: &Route, path: &Path<'_>| {
-        let workspace = route.effect.gate_rule()?.workspace_id.text(&route.request.fields(path));
-        Some((route.request.clone(), workspace))
-    };
     let route = route_of(parsed, &parsed.path)?;
-    let agrees = |other: &Path<'_>| {
-        let found = route_of(parsed, other);
-        found.is_ok_and(|found| operation(found, other) == operation(route, &parsed.path))
-    };
+
+    let all_agree = parsed.path.other_readings.iter().all(|other| {
+        route_of(parsed, other).is_ok_and(|found| {
+            gate_and_workspace(found, other) == gate_and_workspace(route, &parsed.path)
+        })
+    });
     let why = "the path has a different route or workspace on backends that decode it twice or \
          truncate it at #";
-    let all_agree = parsed.path.other_readings.iter().all(agrees);
-    all_agree.then_some(route).ok_or_else(|| Refusal::new(Cause::EncodedPath, why))
+    if all_agree { Ok(route) } else { Err(Refusal::new(Cause::EncodedPath, why)) }
+}
+
+/// A gated route's template, and its workspace if the path determines it. `None` for other routes.
+fn gate_and_workspace(route: &Route, path: &Path<'_>) -> Option<(Template, Option<String>)> {
+    let workspace = route.effect.gate_rule()?.workspace_id.text(&route.request.fields(path));
+    Some((route.request.clone(), workspace))
 }
 
 /// The route for one interpretation of the path. Refuses a path with `%2F` if a backend that
@@ -64,25 +67,26 @@ pub(crate) fn find_route<'a>(parsed: &'a ParsedRequest<'_>) -> Result<&'a Route,
 fn route_of<'a>(parsed: &'a ParsedRequest<'_>, path: &Path<'_>) -> Result<&'a Route, Refusal> {
     let route = first_match(parsed, path)?;
     let Route { request: template, effect, .. } = route;
-    let may_reach = |gate: &&Template| !gate.is_catch_all() && gate.matches_leniently(path);
     let has_one_workspace =
         effect.gate_rule().is_some_and(|gate| gate.workspace_id.constant().is_some());
     // Encoded slashes don't matter if a fallback holds the request in a constant workspace, and
     // no interpretation of the path reaches a more specific gated or refused route.
-    if route.is_fallback() && has_one_workspace && !parsed.gates.iter().any(may_reach) {
+    if route.is_fallback()
+        && has_one_workspace
+        && !parsed.gates.iter().any(|gate| !gate.is_catch_all() && gate.matches_leniently(path))
+    {
         return Ok(route);
     }
 
-    let agrees = |plain: Path<'_>| {
-        first_match(parsed, &plain).is_ok_and(|found| {
-            (found == route || found.extends(route))
-                && (*effect == Effect::Allow
-                    || found.request.fields(&plain) == template.fields(path))
-        })
+    let Some(plain) = path.with_plain_slashes(|at| template.has_slashes(at)) else {
+        return Ok(route);
     };
-    let plain = path.with_plain_slashes(|at| template.has_slashes(at));
+    let agrees = first_match(parsed, &plain).is_ok_and(|found| {
+        (found == route || found.extends(route))
+            && (*effect == Effect::Allow || found.request.fields(&plain) == template.fields(path))
+    });
     let why = "backends disagree about the encoded slash: use {+name} in the route to accept it";
-    plain.is_none_or(agrees).then_some(route).ok_or_else(|| Refusal::new(Cause::EncodedPath, why))
+    if agrees { Ok(route) } else { Err(Refusal::new(Cause::EncodedPath, why)) }
 }
 
 /// The first route that matches a path, and to which the path is not [`closed`]. For example,
@@ -160,6 +164,5 @@ pub(crate) fn rival_gate<'a>(
 /// Whether the request's route, and that of every other interpretation of its path, has
 /// `websocket = true`.
 pub(crate) fn has_websocket_route(parsed: &ParsedRequest<'_>) -> bool {
-    let passes_sockets = |route: &Route| route.websocket;
-    parsed.path.readings().all(|path| route_of(parsed, path).is_ok_and(passes_sockets))
+    parsed.path.readings().all(|path| route_of(parsed, path).is_ok_and(|route| route.websocket))
 }

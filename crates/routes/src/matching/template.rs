@@ -32,6 +32,10 @@ struct Segment {
 }
 
 impl Segment {
+    fn is_fixed(&self) -> bool {
+        self.kind == SegmentKind::Fixed
+    }
+
     /// The value without the suffix. `None`: it lacks the suffix, or has nothing before it.
     fn strip_suffix<'v>(&self, value: &'v str) -> Option<&'v str> {
         let (start, end) = value.split_at_checked(value.len().checked_sub(self.suffix.len())?)?;
@@ -87,26 +91,28 @@ impl Template {
             return self.method == "GET" && self.is_catch_all();
         };
 
-        let part_matches = |part: &Segment, segment: &str| match part.kind {
-            SegmentKind::Fixed => is_same(&part.name, segment),
-            SegmentKind::Field | SegmentKind::Slashes => part.strip_suffix(segment).is_some(),
-            SegmentKind::Rest => segments.last().and_then(|last| part.strip_suffix(last)).is_some(),
-        };
-        segments.len() >= min_segments(&self.path)
-            && (segments.len() == self.path.len() || has_rest(&self.path))
-            && self.path.iter().zip(segments).all(|(part, segment)| part_matches(part, segment))
+        let has_matching_length = segments.len() >= min_segments(&self.path)
+            && (segments.len() == self.path.len() || has_rest(&self.path));
+        has_matching_length
+            && self.path.iter().zip(segments).all(|(part, segment)| match part.kind {
+                SegmentKind::Fixed => is_same(&part.name, segment),
+                SegmentKind::Field | SegmentKind::Slashes => part.strip_suffix(segment).is_some(),
+                SegmentKind::Rest => {
+                    segments.last().and_then(|last| part.strip_suffix(last)).is_some()
+                }
+            })
     }
 
     /// Whether a matching path has `%25` and `%23` only in `{+name}` and `{name...}` fields.
     pub(crate) fn takes_escapes_of(&self, path: &Path<'_>) -> bool {
-        let rejects_escapes =
-            |at| self.path.get(at).is_some_and(|part: &Segment| part.kind == SegmentKind::Field);
-        !path.escaped_segments().any(rejects_escapes)
+        !path
+            .escaped_segments()
+            .any(|at| self.path.get(at).is_some_and(|part| part.kind == SegmentKind::Field))
     }
 
     /// The values of the fields in a path that matches.
     pub(crate) fn fields(&self, path: &Path<'_>) -> Vec<Field> {
-        let field = |(at, part): (usize, &Segment)| {
+        let fields = self.path.iter().enumerate().filter_map(|(at, part)| {
             let segments = path.segments.as_ref()?;
             let value = match part.kind {
                 SegmentKind::Fixed => return None,
@@ -114,8 +120,8 @@ impl Template {
                 SegmentKind::Rest => segments.get(at..)?.join("/"),
             };
             Some((part.name.clone(), part.strip_suffix(&value)?.to_owned()))
-        };
-        self.path.iter().enumerate().filter_map(field).collect()
+        });
+        fields.collect()
     }
 
     /// Whether a segment may hold encoded slashes.
@@ -129,17 +135,21 @@ impl Template {
     /// For `POST /dbs/{db}/drop` and the path `/dbs/a/drop`, this is true if `route` is
     /// `GET /dbs/{rest...}`, and false if it is `GET /dbs/{name}/drop`.
     pub(crate) fn may_be_bypassed_by(&self, route: &Self, path: &Path<'_>) -> bool {
-        let is_literal_of_route =
-            |word| literals(&route.path).any(|name| may_match_literal(word, name));
         self.tails_found_in(path).any(|tail| {
             let Some(segments) = &path.segments else { return true };
-            let is_in_a_field = |suffix| {
+            let names_all_literals = literals(tail)
+                .all(|word| literals(&route.path).any(|name| may_match_literal(word, name)));
+            if !names_all_literals {
+                return true;
+            }
+
+            // The path has one of the suffixes in a field of the route.
+            suffixes(tail).any(|suffix| {
                 segments.iter().enumerate().any(|(at, segment)| {
                     let literal = route.literal_at(at, at + 1 == segments.len());
                     may_end_with(segment, suffix) && !may_end_with(literal, suffix)
                 })
-            };
-            !literals(tail).all(is_literal_of_route) || suffixes(tail).any(is_in_a_field)
+            })
         })
     }
 
@@ -172,10 +182,10 @@ impl Template {
 
     /// Whether a backend that takes the path from a field may find this template in its value.
     pub(crate) fn may_match_field_text(&self, value: &str) -> bool {
-        let segments = || value.split('/').filter(|segment| !segment.is_empty());
+        let segments = value.split('/').filter(|segment| !segment.is_empty());
         value.contains('/')
             && literals(&self.path).chain(suffixes(&self.path)).next().is_some()
-            && self.tails().any(|tail| may_match_segments(tail, segments(), false))
+            && self.tails().any(|tail| may_match_segments(tail, segments.clone(), false))
     }
 
     /// The [tails](Self::tails) that a backend may match to a path. Only the complete template may
@@ -212,22 +222,24 @@ impl Template {
 
     /// The template with `{name...}` as its last segment, if that is a field.
     pub(crate) fn with_rest(&self) -> Option<Self> {
-        let is_field =
-            |last: &&Segment| matches!(last.kind, SegmentKind::Field | SegmentKind::Slashes);
-        let Segment { name, suffix, .. } = self.path.last().filter(is_field)?;
+        let Segment { kind, name, suffix } = self.path.last()?;
+        if !matches!(kind, SegmentKind::Field | SegmentKind::Slashes) {
+            return None;
+        }
+
         let (start, _) = self.text.rsplit_once("/{")?;
         Self::try_from(format!("{start}/{{{name}...}}{suffix}")).ok()
     }
 
     /// Whether the other path is this one with more segments, regardless of their methods.
     pub(crate) fn is_parent_of(&self, other: &Self) -> bool {
-        let is_like = |(own, other): (&Segment, &Segment)| match own.kind {
-            SegmentKind::Fixed => other.kind == own.kind && is_same(&own.name, &other.name),
-            SegmentKind::Field | SegmentKind::Slashes | SegmentKind::Rest => {
-                other.kind != SegmentKind::Fixed
-            }
-        };
-        self.path.len() < other.path.len() && self.path.iter().zip(&other.path).all(is_like)
+        self.path.len() < other.path.len()
+            && self.path.iter().zip(&other.path).all(|(own, other)| match own.kind {
+                SegmentKind::Fixed => other.kind == own.kind && is_same(&own.name, &other.name),
+                SegmentKind::Field | SegmentKind::Slashes | SegmentKind::Rest => {
+                    other.kind != SegmentKind::Fixed
+                }
+            })
     }
 
     /// Whether the template has a field of this name.
@@ -237,13 +249,15 @@ impl Template {
 
     /// Whether this template matches every request that the other matches.
     pub fn matches_all_of(&self, other: &Self) -> bool {
+        if self.method != other.method {
+            return false;
+        }
+
         // A policy compares all pairs of routes, and this rules out most without parsing a path.
-        let differs = |(own, other): (&Segment, &Segment)| {
-            own.kind == SegmentKind::Fixed
-                && (other.kind != SegmentKind::Fixed || !is_same(&own.name, &other.name))
-        };
-        self.method == other.method
-            && !self.path.iter().zip(&other.path).any(differs)
+        let has_other_literal = self.path.iter().zip(&other.path).any(|(own, other)| {
+            own.is_fixed() && (!other.is_fixed() || !is_same(&own.name, &other.name))
+        });
+        !has_other_literal
             && (has_rest(&self.path) || !has_rest(&other.path))
             && min_segments(&self.path) <= min_segments(&other.path)
             && self.matches(&Path::read(other.path()))
@@ -251,17 +265,14 @@ impl Template {
 
     /// Whether some path may match both templates. Suffixes and methods are ignored.
     pub(crate) fn may_overlap(&self, other: &Self) -> bool {
-        let conflicts = |(own, other): (&Segment, &Segment)| {
-            own.kind == SegmentKind::Fixed
-                && other.kind == SegmentKind::Fixed
-                && !is_same(&own.name, &other.name)
-        };
-        let is_long_enough = |one: &Self, other: &Self| {
-            has_rest(&one.path) || one.path.len() >= min_segments(&other.path)
-        };
-        !self.path.iter().zip(&other.path).any(conflicts)
-            && is_long_enough(self, other)
-            && is_long_enough(other, self)
+        let has_conflict = self.path.iter().zip(&other.path).any(|(own, other)| {
+            own.is_fixed() && other.is_fixed() && !is_same(&own.name, &other.name)
+        });
+        !has_conflict && self.is_long_enough_for(other) && other.is_long_enough_for(self)
+    }
+
+    fn is_long_enough_for(&self, other: &Self) -> bool {
+        has_rest(&self.path) || self.path.len() >= min_segments(&other.path)
     }
 
     /// Whether this template matches all of the other's requests, and opens every gated path that
@@ -289,8 +300,9 @@ fn has_rest(path: &[Segment]) -> bool {
 
 /// The minimum number of segments in a matching path.
 fn min_segments(path: &[Segment]) -> usize {
-    let may_be_empty = |part: &Segment| part.kind == SegmentKind::Rest && part.suffix.is_empty();
-    path.len() - usize::from(path.last().is_some_and(may_be_empty))
+    let last_may_be_empty =
+        path.last().is_some_and(|part| part.kind == SegmentKind::Rest && part.suffix.is_empty());
+    path.len() - usize::from(last_may_be_empty)
 }
 
 /// Whether a backend may match a request's segments to a template. The backend may skip segments
@@ -301,7 +313,6 @@ fn may_match_segments(
     segments: impl IntoIterator<Item: AsRef<str>>,
     may_skip_prefix: bool,
 ) -> bool {
-    let is_fixed = |at: usize| template[at].kind == SegmentKind::Fixed;
     // Bit `n` is set if the segments so far can match the first `n` parts of the template.
     let mut reachable = 1_u64;
     for segment in segments {
@@ -313,7 +324,8 @@ fn may_match_segments(
             if part.may_match(segment.as_ref()) {
                 next |= 1 << (at + 1);
             }
-            let may_skip = is_fixed(at) && if at == 0 { may_skip_prefix } else { is_fixed(at - 1) };
+            let may_skip = part.is_fixed()
+                && if at == 0 { may_skip_prefix } else { template[at - 1].is_fixed() };
             if may_skip || part.kind == SegmentKind::Rest {
                 next |= 1 << at;
             }
@@ -337,7 +349,7 @@ impl TryFrom<String> for Template {
             return Err("must not use HEAD: a route for GET also matches HEAD".into());
         }
 
-        let segments = Path::read(path).segments.filter(|_| !path.contains(['%', '*']));
+        let segments = if path.contains(['%', '*']) { None } else { Path::read(path).segments };
         let segments =
             segments.ok_or("must have a path of 0 to 63 plain segments, such as /a/{b}")?;
         let path: Vec<Segment> = segments.iter().map(|one| part(one)).collect::<Result<_, _>>()?;
@@ -373,8 +385,7 @@ fn part(segment: &str) -> Result<Segment, &'static str> {
         (None, None) => (SegmentKind::Field, field),
     };
 
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
-    if name.is_empty() || !name.chars().all(is_allowed) {
+    if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-') {
         return Err("must name each field with letters, digits, _ and -");
     }
     Ok(Segment { kind, name: name.to_owned(), suffix: suffix.to_owned() })

@@ -59,8 +59,12 @@ impl<'a> Body<'a> {
             _ => None,
         };
 
-        let content_type = request.header("content-type").filter(|_| kind == BodyKind::Multipart);
-        let multipart = content_type.and_then(|content_type| Multipart::parse(content_type, bytes));
+        let multipart = match request.header("content-type") {
+            Some(content_type) if kind == BodyKind::Multipart => {
+                Multipart::parse(content_type, bytes)
+            }
+            Some(_) | None => None,
+        };
         let form = match (kind, &multipart) {
             (BodyKind::Form, _) => pairs(&String::from_utf8_lossy(bytes)),
             (BodyKind::Multipart, Some(multipart)) => fields(multipart),
@@ -108,9 +112,13 @@ impl<'a> Body<'a> {
 
     /// The JSON fields, regardless of the body's content type.
     pub(crate) fn members(&self) -> Vec<Field> {
-        let text = |value: &RawValue| json::text(value).unwrap_or_else(|| value.get().to_owned());
         let members = self.json.and_then(json::members).unwrap_or_default();
-        members.into_iter().map(|(name, value)| (name, text(value))).collect()
+        members
+            .into_iter()
+            .map(|(name, value)| {
+                (name, json::text(value).unwrap_or_else(|| value.get().to_owned()))
+            })
+            .collect()
     }
 }
 
@@ -215,17 +223,19 @@ const ASCII_CHARSETS: [&str; 5] = ["utf-8", "utf8", "us-ascii", "iso-8859-1", "w
 /// The kind of a lower-case content type, and whether all backends interpret it the same way. Some
 /// backends look for a word such as `json` anywhere in the header.
 fn content_type_kind(content_type: &str) -> (BodyKind, bool) {
-    let has = |word: &str| content_type.contains(word);
     // The bare letters `json` can appear in a random boundary, and in `application/grpc+json`.
-    let needs_slash = content_type.starts_with("multipart/") || has("application/grpc");
+    let needs_slash =
+        content_type.starts_with("multipart/") || content_type.contains("application/grpc");
     let json = if needs_slash { "/json" } else { "json" };
     let kinds = ["application/grpc", "multipart", "urlencoded", json];
     let kind = match content_type.trim() {
-        _ if kinds.into_iter().filter(|word| has(word)).count() > 1 => BodyKind::Mixed,
+        _ if kinds.into_iter().filter(|&word| content_type.contains(word)).count() > 1 => {
+            BodyKind::Mixed
+        }
         text if text.starts_with("application/grpc") => BodyKind::Other,
-        _ if has("multipart") => BodyKind::Multipart,
-        _ if has("json") => BodyKind::Json,
-        _ if has("form") => BodyKind::Form,
+        text if text.contains("multipart") => BodyKind::Multipart,
+        text if text.contains("json") => BodyKind::Json,
+        text if text.contains("form") => BodyKind::Form,
         _ => BodyKind::Other,
     };
 

@@ -17,12 +17,15 @@ pub fn pairs(text: &str) -> Vec<Field> {
 /// Whether a backend may treat two names as equal: some read `workspace-id[]` or
 /// `model.WorkspaceId` as `workspace_id`.
 pub fn is_same_field(one: &str, other: &str) -> bool {
-    let last = |name: &str| name.rsplit('.').next().map(normalise_name);
     let one_normalised = normalise_name(one);
     let other_normalised = normalise_name(other);
     one_normalised == other_normalised
-        || last(one) == Some(other_normalised)
-        || last(other) == Some(one_normalised)
+        || normalise_last_part(one) == Some(other_normalised)
+        || normalise_last_part(other) == Some(one_normalised)
+}
+
+fn normalise_last_part(name: &str) -> Option<String> {
+    name.rsplit('.').next().map(normalise_name)
 }
 
 /// Whether a name equals a pattern, in which a final `*` matches any suffix.

@@ -73,14 +73,17 @@ impl<'a> Path<'a> {
 }
 
 fn segments(path: &str) -> Option<Segments<'_>> {
-    let is_escape = |rest: &str| starts_with_hex(rest, 2);
-    if path.contains('#') || !path.split('%').skip(1).all(is_escape) {
+    if path.contains('#') || !path.split('%').skip(1).all(|rest| starts_with_hex(rest, 2)) {
         return None;
     }
 
     let path = path.strip_prefix('/')?;
     let path = path.strip_suffix('/').unwrap_or(path);
-    let segments = path.split('/').filter(|_| !path.is_empty()).map(decode);
+    if path.is_empty() {
+        return Some(Vec::new());
+    }
+
+    let segments = path.split('/').map(decode);
     segments.collect::<Option<Vec<_>>>().filter(|segments| segments.len() <= MAX_SEGMENTS)
 }
 
@@ -92,14 +95,16 @@ fn decode(encoded: &str) -> Option<Cow<'_, str>> {
 /// Whether a decoded segment has none of the syntax that only some backends interpret, such as `;`,
 /// a backslash or `..`.
 fn is_unambiguous(segment: &str) -> bool {
-    let is_odd = |c| matches!(c, '\\' | ';' | '?' | char::REPLACEMENT_CHARACTER);
-    // IIS decodes `%u0061`.
-    let is_wide_escape =
-        |rest: &str| rest.strip_prefix(['u', 'U']).is_some_and(|rest| starts_with_hex(rest, 4));
-    !segment.contains(|c: char| is_odd(c) || c.is_control())
+    !segment.contains(['\\', ';', '?', char::REPLACEMENT_CHARACTER])
+        && !segment.contains(char::is_control)
         && !segment.trim_matches([' ', '.']).is_empty()
         && !segment.split('/').any(|part| [".", ".."].contains(&part))
         && !segment.split('%').skip(1).any(is_wide_escape)
+}
+
+/// IIS decodes `%u0061`.
+fn is_wide_escape(after_percent: &str) -> bool {
+    after_percent.strip_prefix(['u', 'U']).is_some_and(|rest| starts_with_hex(rest, 4))
 }
 
 fn starts_with_hex(text: &str, digits: usize) -> bool {
@@ -120,17 +125,6 @@ fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
         return Some(Vec::new());
     }
 
-    let decode_all = |reading: &Segments<'a>| -> Option<Segments<'a>> {
-        let decoded: Segments<'a> = reading
-            .iter()
-            .map(|segment| Some(decode(segment)?.into_owned().into()))
-            .collect::<Option<_>>()?;
-        // All encoded slashes must appear in the same round. Otherwise a backend that splits the
-        // path between two rounds would find segments that no reading has.
-        let slashes_before = slash_count(reading);
-        let has_mixed_depths = slashes_before > 0 && slash_count(&decoded) != slashes_before;
-        if has_mixed_depths { None } else { Some(decoded) }
-    };
     let mut all = Vec::new();
     let mut round = vec![first.clone()];
     for _ in 0..MAX_DECODE_ROUNDS {
@@ -147,6 +141,20 @@ fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
     let is_fully_decoded = round.iter().all(|reading| all.contains(reading));
     all.retain(|reading| reading != first);
     is_fully_decoded.then_some(all)
+}
+
+/// Decodes each segment once more.
+fn decode_all<'a>(reading: &Segments<'a>) -> Option<Segments<'a>> {
+    let decoded: Segments<'a> = reading
+        .iter()
+        .map(|segment| Some(decode(segment)?.into_owned().into()))
+        .collect::<Option<_>>()?;
+
+    // All encoded slashes must appear in the same round. Otherwise a backend that splits the
+    // path between two rounds would find segments that no reading has.
+    let slashes_before = slash_count(reading);
+    let has_mixed_depths = slashes_before > 0 && slash_count(&decoded) != slashes_before;
+    if has_mixed_depths { None } else { Some(decoded) }
 }
 
 fn slash_count(reading: &Segments<'_>) -> usize {

@@ -87,8 +87,11 @@ pub fn original_header(name: &str) -> &str {
 
 /// Whether some backends confuse a header with another: CGI reads `x_user` as `x-user`.
 pub fn is_cgi_alias(name: &str, own: &str) -> bool {
-    let in_cgi = |byte: u8| if byte.is_ascii_alphanumeric() { byte } else { b'_' };
     name.len() == own.len() && name != own && name.bytes().map(in_cgi).eq(own.bytes().map(in_cgi))
+}
+
+fn in_cgi(byte: u8) -> u8 {
+    if byte.is_ascii_alphanumeric() { byte } else { b'_' }
 }
 
 impl<'a> HttpRequest<'a> {

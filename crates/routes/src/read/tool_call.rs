@@ -163,8 +163,8 @@ impl<'a> ToolCall<'a> {
         let shows_pages = params.is_empty()
             && capabilities.pointer(URL_ELICITATION_POINTER).is_some_and(Value::is_object);
 
-        let compact = |(name, value): (&String, &&RawValue)| (name.clone(), json::compact(value));
-        let mut others: BTreeMap<String, String> = params.iter().map(compact).collect();
+        let mut others: BTreeMap<String, String> =
+            params.iter().map(|(name, value)| (name.clone(), json::compact(value))).collect();
         let mut undeclared: Vec<String> = others.keys().cloned().collect();
         if let Some(meta) = BoundMeta::of(meta) {
             undeclared.extend((!meta.is_conversation).then(|| "_meta".to_owned()));
@@ -187,8 +187,10 @@ fn shown_page(responses: &RawValue) -> Option<Uuid> {
     let responses = json::members(responses).filter(|all| all.len() == 1)?;
     let (name, response) = responses.into_iter().next()?;
     let response: ElicitationResponse = serde_json::from_str(response.get()).ok()?;
-    let is_empty = response.content.is_none_or(|content| content.is_empty());
-    name.strip_prefix(ELICITATION_KEY_PREFIX).filter(|_| is_empty)?.parse().ok()
+    if response.content.is_some_and(|content| !content.is_empty()) {
+        return None;
+    }
+    name.strip_prefix(ELICITATION_KEY_PREFIX)?.parse().ok()
 }
 
 /// The response of a client that was asked to show a page.
@@ -215,36 +217,37 @@ fn is_json_rpc(message: &Message<'_>) -> bool {
 /// and older), other than with "no" or a list of roots. The answer does not say which tool asked.
 fn answers_server_question(message: &Message<'_>) -> bool {
     let mut answers = message.iter().filter(|(name, _)| is_same(name, "result"));
-    let is_empty_or_no = |answer: &RawValue| {
-        let says_no =
-            serde_json::from_str(answer.get()).is_ok_and(|answer: ElicitationResponse| {
-                answer.action != ElicitationAction::Accept
-                    && answer.content.is_none_or(|all| all.is_empty())
-            });
-        says_no || json::compact(answer) == "{}"
-    };
     // A server may accept a response without `jsonrpc`. An MCP response has an id, and its result
     // is an object.
     let has_id = message.keys().any(|name| is_same(name, "id"));
-    let is_answer =
-        |answer: &RawValue| is_json_rpc(message) || has_id && json::members(answer).is_some();
     answers.any(|(name, answer)| {
-        is_answer(answer) && !is_empty_or_no(answer) && !(name == "result" && lists_roots(answer))
+        let is_answer = is_json_rpc(message) || has_id && json::members(answer).is_some();
+        is_answer && !is_empty_or_no(answer) && !(name == "result" && lists_roots(answer))
     })
+}
+
+fn is_empty_or_no(answer: &RawValue) -> bool {
+    let says_no = serde_json::from_str(answer.get()).is_ok_and(|answer: ElicitationResponse| {
+        answer.action != ElicitationAction::Accept
+            && answer.content.is_none_or(|all| all.is_empty())
+    });
+    says_no || json::compact(answer) == "{}"
 }
 
 /// Whether a result is the answer to `roots/list`, and nothing more. A server cannot mistake it for
 /// the answer to another question.
 fn lists_roots(result: &RawValue) -> bool {
-    let is_root = |root: Message<'_>| {
-        let is_known = |name: &str| ["uri", "name"].contains(&name);
-        root.contains_key("uri")
-            && root.iter().all(|(name, value)| is_known(name) && json::text(value).is_some())
-    };
     let members = json::members(result).filter(|members| members.len() == 1);
     let roots = members.and_then(|members| json::items(members.get("roots")?));
-    roots
-        .is_some_and(|roots| roots.into_iter().all(|root| json::members(root).is_some_and(is_root)))
+    roots.is_some_and(|roots| roots.into_iter().all(is_root))
+}
+
+fn is_root(value: &RawValue) -> bool {
+    let Some(root) = json::members(value) else { return false };
+    root.contains_key("uri")
+        && root.iter().all(|(name, value)| {
+            ["uri", "name"].contains(&name.as_str()) && json::text(value).is_some()
+        })
 }
 
 /// Whether any field that a server may read as the method names a tool call.

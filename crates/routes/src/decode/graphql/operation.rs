@@ -54,8 +54,6 @@ impl Operation {
         }
 
         let mut fields = expansion.fields;
-        // Clients add `__typename` by themselves, and it runs nothing (section 4.1).
-        let has_effect = |field: &Field| field.name != "__typename" || field.arguments.is_some();
         if fields.iter().any(has_effect) {
             fields.retain(has_effect);
         }
@@ -65,6 +63,11 @@ impl Operation {
 
         Ok(Self { operation_type, fields, request, definitions, root, running })
     }
+}
+
+/// Clients add `__typename` by themselves, and it runs nothing (section 4.1).
+fn has_effect(field: &Field) -> bool {
+    field.name != "__typename" || field.arguments.is_some()
 }
 
 fn select(

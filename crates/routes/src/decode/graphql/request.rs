@@ -62,17 +62,21 @@ impl Request {
     pub(crate) fn from_json(body: &RawValue) -> Result<Self, RequestError> {
         let why = "the body must be one JSON object: send each operation of a batch by itself";
         let mut fields = json::members(body).ok_or(why)?;
-        let mut take = |name: &str| fields.remove(name).filter(|value| value.get() != "null");
-        let [document, name, variables, extensions] =
-            ["query", "operationName", "variables", "extensions"].map(&mut take);
+        let document = take_parameter(&mut fields, "query");
+        let name = take_parameter(&mut fields, "operationName");
+        let variables = take_parameter(&mut fields, "variables");
+        let extensions = take_parameter(&mut fields, "extensions");
         if !fields.is_empty() {
             return Err("the request has an unknown parameter: send only query, variables and \
                         operationName"
                 .into());
         }
 
-        let is_persisted = |all: BTreeMap<String, _>| all.contains_key("persistedQuery");
-        if document.is_none() && extensions.and_then(json::members).is_some_and(is_persisted) {
+        if document.is_none()
+            && extensions
+                .and_then(json::members)
+                .is_some_and(|all| all.contains_key("persistedQuery"))
+        {
             return Err(RequestError::BareHash);
         }
 
@@ -138,4 +142,12 @@ impl Request {
         let why = "the query string repeats a parameter, or is nested too deeply: send each once";
         Self::from_json(json::written(object.as_bytes()).map_err(|_| why)?)
     }
+}
+
+/// Removes a parameter. One that is `null` counts as absent.
+fn take_parameter<'a>(
+    fields: &mut BTreeMap<String, &'a RawValue>,
+    name: &str,
+) -> Option<&'a RawValue> {
+    fields.remove(name).filter(|value| value.get() != "null")
 }

@@ -191,13 +191,12 @@ impl Reader<'_> {
     fn value(&self, value: Option<cst::Value>, parent: &SyntaxNode) -> Result<Value, String> {
         let value = self.required(value, parent)?;
         let node = value.syntax();
-        let string = |text: String| ValueKind::Scalar(serde_json::Value::String(text).to_string());
         let kind = match &value {
             cst::Value::Variable(variable) => {
                 ValueKind::Variable(self.name(variable.name(), node)?)
             }
-            cst::Value::StringValue(text) => string(String::from(text)),
-            cst::Value::EnumValue(_) => string(self.text(node).to_owned()),
+            cst::Value::StringValue(text) => json_string(String::from(text)),
+            cst::Value::EnumValue(_) => json_string(self.text(node).to_owned()),
             // JSON writes these in the same way.
             cst::Value::IntValue(_)
             | cst::Value::FloatValue(_)
@@ -247,4 +246,8 @@ impl Reader<'_> {
     fn required<T>(&self, part: Option<T>, parent: &SyntaxNode) -> Result<T, String> {
         part.ok_or_else(|| tokens::syntax_error(self.document, span(parent).start))
     }
+}
+
+fn json_string(text: String) -> ValueKind {
+    ValueKind::Scalar(serde_json::Value::String(text).to_string())
 }

@@ -19,9 +19,8 @@ const UNICODE_LINE_BREAKS: [char; 3] = ['\u{85}', '\u{2028}', '\u{2029}'];
 /// Returns the document with a space for each comma between tokens. Such commas mean nothing, but
 /// `apollo-parser` 0.8 rejects one after `...` or an alias. Takes linear time.
 pub(super) fn checked(document: &str) -> Result<String, String> {
-    let too_large = |limit: String| Err(format!("the document has more than {limit}: split it"));
     if document.len() > MAX_DOCUMENT_BYTES {
-        return too_large(format!("{MAX_DOCUMENT_BYTES} bytes"));
+        return Err(too_large(MAX_DOCUMENT_BYTES, "bytes"));
     }
     check_control_characters(document)?;
 
@@ -34,21 +33,15 @@ pub(super) fn checked(document: &str) -> Result<String, String> {
         let start = token.index();
         spaced += if token.kind() == TokenKind::Comma { " " } else { text };
 
-        let unclear = |what: &str, remedy: &str| {
-            Err(format!(
-                "servers disagree about the {what} at {}: {remedy}",
-                place(document, start)
-            ))
-        };
         match token.kind() {
             TokenKind::Comment if text.contains(UNICODE_LINE_BREAKS) => {
-                return unclear("comment", "remove it");
+                return Err(ambiguous("comment", &place(document, start), "remove it"));
             }
             TokenKind::Whitespace | TokenKind::Comma | TokenKind::Comment | TokenKind::Eof => {
                 continue;
             }
             TokenKind::StringValue if !has_clear_end(text, document.get(start + text.len()..)) => {
-                return unclear("string", "send it in a variable");
+                return Err(ambiguous("string", &place(document, start), "send it in a variable"));
             }
             TokenKind::Name if text.len() > MAX_NAME_BYTES => {
                 return Err(format!("a name has more than {MAX_NAME_BYTES} bytes: shorten it"));
@@ -62,9 +55,9 @@ pub(super) fn checked(document: &str) -> Result<String, String> {
 
         tokens += 1;
         if tokens > MAX_TOKENS {
-            return too_large(format!("{MAX_TOKENS} tokens"));
+            return Err(too_large(MAX_TOKENS, "tokens"));
         } else if depth > MAX_DEPTH {
-            return too_large(format!("{MAX_DEPTH} levels"));
+            return Err(too_large(MAX_DEPTH, "levels"));
         }
     }
 
@@ -82,6 +75,14 @@ fn check_control_characters(document: &str) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+fn too_large(limit: usize, unit: &str) -> String {
+    format!("the document has more than {limit} {unit}: split it")
+}
+
+fn ambiguous(token: &str, place: &str, remedy: &str) -> String {
+    format!("servers disagree about the {token} at {place}: {remedy}")
 }
 
 /// Whether parsers agree on where a string token ends. Some don't know the escape `\"""` in a block

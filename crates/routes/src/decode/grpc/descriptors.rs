@@ -59,9 +59,10 @@ impl Descriptors {
 
         let mut methods = BTreeMap::new();
         for service in pool.services() {
-            let path =
-                |method: &MethodDescriptor| format!("/{}/{}", service.full_name(), method.name());
-            methods.extend(service.methods().map(|method| (path(&method), Method(method))));
+            for method in service.methods() {
+                let path = format!("/{}/{}", service.full_name(), method.name());
+                methods.insert(path, Method(method));
+            }
         }
         if methods.is_empty() {
             return Err(DescriptorError("describes no method".to_owned()));

@@ -122,9 +122,10 @@ impl Decoder<'_> {
                 continue;
             };
 
-            let add = |this: &mut Self| this.add(&mut fields, &field, record.payload);
             self.fields.push(field.clone());
-            self.below(field.name().to_owned(), add)?;
+            self.below(field.name().to_owned(), |this| {
+                this.add(&mut fields, &field, record.payload)
+            })?;
             self.fields.pop();
 
             if !field.supports_presence() && is_zero(record.payload) {
@@ -337,13 +338,18 @@ fn pair<'a>(
         }
     }
 
-    let with_field = |number: u32, payload: Option<Payload<'a>>| {
-        let field = descriptor.get_field(number)?;
-        let payload = payload.unwrap_or_else(|| Payload::zero(field.kind().wire_type()));
-        Some((field, payload))
-    };
-    let both = with_field(1, first).zip(with_field(2, second));
+    let both = with_field(descriptor, 1, first).zip(with_field(descriptor, 2, second));
     both.map(|(first, second)| [first, second]).ok_or_else(invalid)
+}
+
+fn with_field<'a>(
+    descriptor: &MessageDescriptor,
+    number: u32,
+    payload: Option<Payload<'a>>,
+) -> Option<(FieldDescriptor, Payload<'a>)> {
+    let field = descriptor.get_field(number)?;
+    let payload = payload.unwrap_or_else(|| Payload::zero(field.kind().wire_type()));
+    Some((field, payload))
 }
 
 /// The unknown records, with their places among the known ones: an unknown field can be a new
@@ -361,7 +367,6 @@ fn unknown_records(descriptor: &MessageDescriptor, records: &[WireRecord<'_>]) -
 
 /// `None`: the payload has another wire type, or is out of range.
 fn scalar(kind: &Kind, payload: Payload<'_>) -> Option<Value> {
-    let zigzag = |number: u64| (number >> 1).cast_signed() ^ -(number & 1).cast_signed();
     Some(match (kind, payload) {
         (Kind::Bool, Payload::Varint(number @ (0 | 1))) => (number == 1).into(),
         (Kind::Int32, Payload::Varint(number)) => i32::try_from(number.cast_signed()).ok()?.into(),
@@ -383,6 +388,11 @@ fn scalar(kind: &Kind, payload: Payload<'_>) -> Option<Value> {
         (Kind::Bytes, Payload::Bytes(bytes)) => escaped(bytes).into(),
         _ => return None,
     })
+}
+
+/// Decodes protobuf's ZigZag encoding of a signed integer.
+fn zigzag(number: u64) -> i64 {
+    (number >> 1).cast_signed() ^ -(number & 1).cast_signed()
 }
 
 /// JSON has no number for `NaN`, `inf` and `-inf`.

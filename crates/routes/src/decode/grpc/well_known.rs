@@ -35,8 +35,10 @@ impl WellKnown {
     /// Returns `None` if the message has no JSON form, such as a `Value` that holds NaN. Showing
     /// the raw fields instead would make the message look like a `Struct` with those keys.
     pub(super) fn to_json(self, fields: Map<String, Value>) -> Option<Value> {
-        let number = |name| fields.get(name).and_then(Value::as_i64);
-        let time = number("seconds").zip(number("nanos")).filter(|_| fields.len() == 2);
+        let seconds = fields.get("seconds").and_then(Value::as_i64);
+        let nanos = fields.get("nanos").and_then(Value::as_i64);
+        let time = if fields.len() == 2 { seconds.zip(nanos) } else { None };
+
         let text = match self {
             Self::Wrapper | Self::Json if fields.len() == 1 => {
                 let (name, value) = fields.into_iter().next()?;
@@ -58,7 +60,10 @@ impl WellKnown {
 }
 
 fn timestamp((seconds, nanos): (i64, i64)) -> Option<String> {
-    let nanos = i32::try_from(nanos).ok().filter(|_| (0..NANOS_PER_SECOND).contains(&nanos))?;
+    if !(0..NANOS_PER_SECOND).contains(&nanos) {
+        return None;
+    }
+    let nanos = i32::try_from(nanos).ok()?;
     Some(Timestamp::new(seconds, nanos).ok()?.to_string())
 }
 
