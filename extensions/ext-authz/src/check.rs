@@ -90,20 +90,43 @@ pub(super) struct ProxiedRequest {
 }
 
 /// Names in lower case, and their values.
-#[derive(Default)]
-pub(super) struct Headers(pub(super) Vec<(Bytes, Bytes)>);
+pub(super) struct Headers(Vec<(Bytes, Bytes)>);
 
 impl Headers {
-    /// Call this before reading a message's headers, because each is compared with the others.
-    pub(super) fn check_count(count: usize) -> Result<(), String> {
-        if count > MAX_HEADERS {
+    /// The headers of a gRPC check. In `joined`, the proxy has already joined the values of each
+    /// name, whereas `raw` can repeat a name.
+    ///
+    /// Refuses more than [`MAX_HEADERS`] entries, because each raw one is compared with the others.
+    pub(super) fn new(
+        joined: impl ExactSizeIterator<Item = (Bytes, Bytes)>,
+        raw: impl ExactSizeIterator<Item = (String, Bytes)>,
+    ) -> Result<Self, String> {
+        if joined.len() + raw.len() > MAX_HEADERS {
             return Err(format!("must have at most {MAX_HEADERS} entries"));
         }
-        Ok(())
+
+        let mut headers = Self(joined.collect());
+        for (name, value) in raw {
+            headers.append(name, value);
+        }
+        Ok(headers)
+    }
+
+    /// The headers of a forward-auth check, which the HTTP server has already limited.
+    pub(super) fn from_http(map: &http::HeaderMap) -> Self {
+        let mut headers = Self(Vec::new());
+        for (name, value) in map {
+            headers.append(name.to_string(), Bytes::copy_from_slice(value.as_bytes()));
+        }
+        headers
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&Bytes> {
+        self.0.iter().find(|(other, _)| other == name).map(|(_, value)| value)
     }
 
     /// Adds a header, or joins its value to that of an earlier header with the same name.
-    pub(super) fn append(&mut self, name: String, value: Bytes) {
+    fn append(&mut self, name: String, value: Bytes) {
         let separator = if name == "cookie" { "; " } else { HEADER_SEPARATOR };
         match self.0.iter_mut().find(|(earlier, _)| *earlier == name) {
             Some((_, values)) => {

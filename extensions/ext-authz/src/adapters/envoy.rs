@@ -65,22 +65,22 @@ impl Authorization for AuthorizationService {
 }
 
 fn proxied_request(http: envoy::HttpRequest) -> Result<ProxiedRequest, Error> {
-    let raw_count = http.header_map.as_ref().map_or(0, |raw| raw.headers.len());
-    Headers::check_count(http.headers.len() + raw_count)
-        .map_err(|why| Error::invalid("attributes.request.http.headers", why))?;
-    let mut headers =
-        Headers(http.headers.into_iter().map(|header| (header.key, header.value)).collect());
-    let mut target = http.path;
+    let joined = http.headers.into_iter().map(|header| (header.key, header.value));
     // Envoy sends this list instead if `encode_raw_headers` is set.
-    if let Some(raw) = http.header_map {
-        for HeaderValue { key, value, raw_value } in raw.headers {
-            headers.append(key, if raw_value.is_empty() { value.into() } else { raw_value });
-        }
-        // Prefer the raw `:path` header, because `http.path` cannot hold bytes above 127.
-        if let Some((_, path)) = headers.0.iter().find(|(name, _)| name == ":path") {
-            target = text(path).into_owned();
-        }
-    }
+    let has_raw_headers = http.header_map.is_some();
+    let entries = http.header_map.map(|map| map.headers).unwrap_or_default();
+    let raw = entries.into_iter().map(|HeaderValue { key, value, raw_value }| {
+        (key, if raw_value.is_empty() { value.into() } else { raw_value })
+    });
+    let headers = Headers::new(joined, raw)
+        .map_err(|why| Error::invalid("attributes.request.http.headers", why))?;
+
+    // Prefer the raw `:path` header, because `http.path` cannot hold bytes above 127.
+    let target = match headers.get(":path") {
+        Some(path) if has_raw_headers => text(path).into_owned(),
+        Some(_) | None => http.path,
+    };
+
     Ok(ProxiedRequest {
         method: http.method,
         host: http.host,

@@ -78,12 +78,8 @@ fn parse_check(
     }
     headers.insert(header::CONTENT_LENGTH, body.len().into());
 
-    let mut request =
-        ProxiedRequest { method, host, target, headers: Headers::default(), body, sent };
-    for (name, value) in &headers {
-        request.headers.append(name.to_string(), Bytes::copy_from_slice(value.as_bytes()));
-    }
-
+    let request =
+        ProxiedRequest { method, host, target, headers: Headers::from_http(&headers), body, sent };
     Ok(ProxyCheck {
         protocol: Protocol::ForwardAuth,
         subject: Subject::Http(request),

@@ -90,13 +90,11 @@ fn parse(request: CheckHttpRequestRequest) -> Result<(Subject, Extensions), Erro
 }
 
 fn parse_headers(entries: Vec<HttpHeader>) -> Result<Headers, String> {
-    Headers::check_count(entries.len())?;
-    let mut headers = Headers::default();
-    for HttpHeader { mut name, value } in entries {
+    let raw = entries.into_iter().map(|HttpHeader { mut name, value }| {
         name.make_ascii_lowercase();
-        headers.append(name, value);
-    }
-    Ok(headers)
+        (name, value)
+    });
+    Headers::new(std::iter::empty(), raw)
 }
 
 fn parse_extent(extent: BodyExtent) -> Result<BodySent, &'static str> {
