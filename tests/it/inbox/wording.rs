@@ -138,18 +138,19 @@ impl Scene {
     async fn read_page(&mut self) {
         let reader = Reader::new(&self.site, "reader", &[]).await;
         let page = reader.read(&format!("/approvals/{}", self.id)).await;
-        let marks = [
-            "class=\"status-",
-            "class=\"verdict",
-            "class=\"warning\"",
-            "class=\"open-place",
-            "Can be approved",
+        let elements = [
+            r#"<p class="status-.*?</p>"#,
+            r#"<li class="(verdict|open-place).*?(class="quotation"[^>]*>|</li>)"#,
+            r#"<div class="warning".*?</div>"#,
+            "Can be approved.*?</p>",
         ];
+        let element = Regex::new(&elements.join("|")).unwrap();
         let tag = Regex::new("<[^>]*>").unwrap();
-        let lines: Vec<String> = page
-            .lines()
-            .filter(|line| marks.iter().any(|mark| line.contains(mark)))
-            .map(|line| tag.replace_all(line, "").into_owned())
+
+        let lines: Vec<String> = element
+            .find_iter(&page.replace('\n', " "))
+            .map(|found| tag.replace_all(found.as_str(), "").into_owned())
+            .map(|text| text.split_ascii_whitespace().collect::<Vec<_>>().join(" "))
             .collect();
         self.record("page", lines.iter().map(String::as_str));
     }

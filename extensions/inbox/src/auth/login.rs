@@ -115,7 +115,7 @@ impl<'a> PendingLogin<'a> {
 const TERMINAL_PREFIX: &str = "port-";
 
 #[derive(Template)]
-#[template(path = "sign_in.html")]
+#[template(path = "sign_in.html", whitespace = "minimize")]
 struct PasskeyLoginPage<'a> {
     layout: Layout,
     /// The page to show after the login.
@@ -224,7 +224,7 @@ fn link_required() -> Problem {
 }
 
 #[derive(Template)]
-#[template(path = "terminal.html")]
+#[template(path = "terminal.html", whitespace = "minimize")]
 struct TerminalPage {
     layout: Layout,
     /// Where the terminal listens, with the code.

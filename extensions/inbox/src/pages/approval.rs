@@ -31,7 +31,7 @@ use crate::{
 const RECENT_DECISION_SECONDS: i64 = 120;
 
 #[derive(Template)]
-#[template(path = "approval.html")]
+#[template(path = "approval.html", whitespace = "minimize")]
 struct ApprovalPage {
     layout: Layout,
     card: Card,
@@ -54,7 +54,7 @@ struct ApprovalPage {
 /// The page for the person on whose behalf the operation was requested, if they have no role that
 /// shows approvals.
 #[derive(Template)]
-#[template(path = "for_you.html")]
+#[template(path = "for_you.html", whitespace = "minimize")]
 struct BeneficiaryPage {
     layout: Layout,
     state: String,

@@ -18,7 +18,7 @@ use crate::{
 const CHOSEN_FIELD: &str = "chosen";
 
 #[derive(Template)]
-#[template(path = "choose_workspace.html")]
+#[template(path = "choose_workspace.html", whitespace = "minimize")]
 struct ChooseWorkspacePage<'a> {
     layout: Layout,
     method: Method,

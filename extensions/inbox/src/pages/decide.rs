@@ -63,7 +63,7 @@ struct DecisionOutcome {
 }
 
 #[derive(Template)]
-#[template(path = "outcomes.html")]
+#[template(path = "outcomes.html", whitespace = "minimize")]
 struct OutcomesPage {
     layout: Layout,
     /// Those that were not recorded come first.

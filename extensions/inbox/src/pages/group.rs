@@ -53,7 +53,7 @@ struct RequestLine {
 }
 
 #[derive(Template)]
-#[template(path = "group.html")]
+#[template(path = "group.html", whitespace = "minimize")]
 struct GroupPage {
     layout: Layout,
     links: Links,

@@ -82,7 +82,7 @@ fn by_day(rows: Vec<(Uuid, HistoryRow)>) -> Vec<Day> {
 }
 
 #[derive(Template)]
-#[template(path = "history.html")]
+#[template(path = "history.html", whitespace = "minimize")]
 struct HistoryPage {
     layout: Layout,
     namespace: String,

@@ -42,7 +42,7 @@ const SAMPLE_SIZE: usize = 500;
 const MAX_FREQUENT_ROWS: usize = 10;
 
 #[derive(Template)]
-#[template(path = "insights.html")]
+#[template(path = "insights.html", whitespace = "minimize")]
 struct InsightsPage {
     layout: Layout,
     /// The values of the form. `to` is the last day of the period.

@@ -40,7 +40,7 @@ use crate::{
 const CONFIRMED_FIELDS: [&str; 4] = ["namespace", "approval", "change", "stop"];
 
 #[derive(Template)]
-#[template(path = "invitation.html")]
+#[template(path = "invitation.html", whitespace = "minimize")]
 struct InvitationPage<'a> {
     layout: Layout,
     id: &'a str,
@@ -48,7 +48,7 @@ struct InvitationPage<'a> {
 }
 
 #[derive(Template)]
-#[template(path = "passkeys.html")]
+#[template(path = "passkeys.html", whitespace = "minimize")]
 struct PasskeysPage {
     layout: Layout,
     keys: Vec<ListedPasskey>,

@@ -35,7 +35,7 @@ const FILTER_FIELDS: [&str; 8] =
     ["words", "action", "workspace", "person", "since", "until", REQUESTER, ON_BEHALF_OF];
 
 #[derive(Template)]
-#[template(path = "waiting.html")]
+#[template(path = "waiting.html", whitespace = "minimize")]
 struct PendingListPage {
     layout: Layout,
     /// The search terms.

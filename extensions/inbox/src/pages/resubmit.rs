@@ -24,7 +24,7 @@ use crate::{
 };
 
 #[derive(Template)]
-#[template(path = "resubmit.html")]
+#[template(path = "resubmit.html", whitespace = "minimize")]
 struct ResubmitPage {
     layout: Box<Layout>,
     /// The error message.

@@ -25,7 +25,7 @@ use crate::{
 const MAX_SCREEN_LINES: usize = 20_000;
 
 #[derive(Default, Template)]
-#[template(path = "review.html")]
+#[template(path = "review.html", whitespace = "minimize")]
 struct ReviewPage {
     layout: Layout,
     /// The requests that the person can decide.

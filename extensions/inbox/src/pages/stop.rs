@@ -43,7 +43,7 @@ const MAX_NAMED_STOPS: usize = 10;
 pub(crate) const CONFIRM_PATH: &str = "/stop/check";
 
 #[derive(Template)]
-#[template(path = "stop.html")]
+#[template(path = "stop.html", whitespace = "minimize")]
 struct StopPage {
     layout: Layout,
     workspace: String,
@@ -80,7 +80,7 @@ struct ResumeForm {
 }
 
 #[derive(Template)]
-#[template(path = "stop_check.html")]
+#[template(path = "stop_check.html", whitespace = "minimize")]
 struct ConfirmStopPage {
     layout: Layout,
     workspace: String,

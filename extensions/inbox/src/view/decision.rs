@@ -4,7 +4,7 @@ use askama::Template;
 
 /// Belongs in a form that posts to `/decide`, after everything that it decides.
 #[derive(Default, Template)]
-#[template(path = "decision.html")]
+#[template(path = "decision.html", whitespace = "minimize")]
 pub(crate) struct DecisionControls {
     /// How many requests the form lists. `None` on a request's own page.
     pub(crate) total: Option<usize>,

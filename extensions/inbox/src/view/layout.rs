@@ -152,7 +152,7 @@ pub(crate) fn render(status: StatusCode, page: &impl Template) -> Response {
 
 /// An error page that explains why the requested page cannot be shown.
 #[derive(Template)]
-#[template(path = "problem.html")]
+#[template(path = "problem.html", whitespace = "minimize")]
 pub(crate) struct Problem {
     pub(crate) layout: Box<Layout>,
     pub(crate) status: StatusCode,

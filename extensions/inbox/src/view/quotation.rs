@@ -9,7 +9,7 @@ const MAX_PREVIEW_LINES: usize = 3;
 
 /// Quoted text, shown directly after the author's name. An empty quotation renders as nothing.
 #[derive(Template)]
-#[template(path = "quotation.html")]
+#[template(path = "quotation.html", whitespace = "minimize")]
 pub(crate) struct Quotation {
     text: String,
     /// The start of the text, or all of it.

@@ -188,7 +188,7 @@ impl Browser {
         text.as_str().expect("text").to_owned()
     }
 
-    /// The text that is visible without scrolling.
+    /// The text that is visible without scrolling, with white space collapsed.
     pub async fn text_on_screen(&mut self) -> String {
         let script = "return await page.evaluate(() => {
             const nodes = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
@@ -202,7 +202,8 @@ impl Browser {
             }
             return text;
         })";
-        self.run(script).await.as_str().expect("text").to_owned()
+        let text = self.run(script).await;
+        Vec::from_iter(text.as_str().expect("text").split_ascii_whitespace()).join(" ")
     }
 
     /// Saves a picture of the page for people to look at, if the environment names a directory for
