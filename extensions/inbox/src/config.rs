@@ -68,9 +68,11 @@ impl InboxConfig {
                  if the network between them is private"
             );
         }
+
         if self.has_passkeys() {
             return self.check_passkeys();
         }
+
         let Some(issuer) = issuer else {
             bail!("inbox.login = {login:?} is neither {PASSKEYS:?} nor an issuer of auth.jwt");
         };
@@ -90,6 +92,7 @@ impl InboxConfig {
 
     fn check_passkeys(&self) -> Result<()> {
         self.public_url.passkey_host().map_err(|why| anyhow!("inbox.public_url {why}"))?;
+
         let provider_keys = [
             ("inbox.client_id", !self.client_id.is_empty()),
             ("inbox.client_secret_file", self.client_secret_file.is_some()),

@@ -140,14 +140,17 @@ fn router(inbox: Arc<Inbox>, handler_pool: HandlerPool) -> Router {
         .route("/insights", get(pages::insights::page))
         .route("/passkeys", get(pages::passkeys::list))
         .layer(from_fn_with_state(limits.lists.clone(), hold_permit));
+
     let requests = Router::new()
         .route("/approvals/{id}", get(pages::approval::page))
         .route("/review", get(pages::review::page))
         .layer(from_fn_with_state(limits.requests.clone(), hold_permit));
+
     let stops = Router::new()
         .route("/stop", get(pages::stop::page))
         .route(pages::stop::CONFIRM_PATH, get(pages::stop::check_link))
         .layer(from_fn_with_state(limits.stops.clone(), hold_permit));
+
     // Forms arrive slowly and logins wait for the provider, so these hold no permit.
     let others = Router::new()
         .route("/login", get(auth::login::start_login))
@@ -168,6 +171,7 @@ fn router(inbox: Arc<Inbox>, handler_pool: HandlerPool) -> Router {
         .route("/resume", post(pages::stop::resume))
         .route("/logout", post(auth::login::logout))
         .route("/token", post(auth::login::issue_terminal_token));
+
     let app = auth::request_checks::with_limits(lists.merge(requests).merge(stops).merge(others))
         .layer(from_fn_with_state(handler_pool, run_in_pool))
         .route("/changes", get(pages::refresh::stream))

@@ -50,6 +50,7 @@ fn stop_links(
     let operation = &approval.request.operation;
     let scope = caller.scope_for(Rpc::Stop, namespace);
     let Some(scope) = scope.filter(|scope| scope.covers(path)) else { return Vec::new() };
+
     let principal = (text::name(operation.requested_by.subject()), operation.requested_by.as_str());
     let person = operation.on_behalf_of.as_ref().map(|name| {
         let label = if caller.is_named(Some(name)) {
@@ -59,6 +60,7 @@ fn stop_links(
         };
         (label, name.as_str())
     });
+
     let stop_link = |(label, requester): (String, &str)| {
         let mut fields = vec![("requester", requester)];
         if scope != Scope::All {
@@ -101,6 +103,7 @@ impl Inbox {
             self.retain_matching(user, &mut page.approvals, words).await?;
             found.add(page.approvals.into_iter().filter(|one| matches(one)), user.caller.policy());
             found.rest = page.rest;
+
             if found.rest.is_none() || left == 0 || count == 0 {
                 return Ok(found);
             }
@@ -154,6 +157,7 @@ impl Inbox {
         let caller = user.deciding_on(&[id]);
         let approval = self.service.visible(&caller, namespace, id).await?;
         let reader = self.service.detailed_reader(&caller, &approval, user.now).await?;
+
         let path = reader.path(&approval);
         let can_list = caller.scope_for(Rpc::ListApprovals, namespace).is_some();
         let has_receipt = self.service.may_read_receipt(&reader, &approval).await?;
@@ -194,6 +198,7 @@ impl Inbox {
     ) -> Result<Option<(String, String)>, Error> {
         let CurrentUser { caller, namespace, .. } = user;
         let approval = self.service.requested_for(caller, namespace, id).await?;
+
         let now = user.now;
         Ok(approval.map(|approval| {
             let summary = as_of(now, convert::summary(&approval, caller.policy()), &approval);

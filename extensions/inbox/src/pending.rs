@@ -51,6 +51,7 @@ impl PendingRequests {
         if totals.values().sum::<usize>() <= MAX_LARGE_TOTAL_BYTES {
             return None;
         }
+
         let least_urgent = large.max_by_key(|(_, one)| {
             let total = totals[&one.request.operation.requested_by];
             (

@@ -38,6 +38,7 @@ impl Inbox {
     ) -> Result<Page, Error> {
         let started = Instant::now();
         let mut found = self.search_batch(user, query, before, words).await?;
+
         let Ok(_permit) = self.long_searches.try_acquire() else { return Ok(found) };
         while found.rest.is_some()
             && found.approvals.len() + found.uses.len() < wanted
@@ -77,6 +78,7 @@ impl Inbox {
         if words.is_empty() {
             return Ok(());
         }
+
         let reader =
             self.service.reader(&user.caller, &user.namespace, approvals, user.now).await?;
         approvals.retain(|one| {
@@ -127,6 +129,7 @@ fn operation_matches<'a>(
     } else {
         policy.describe(operation).title(workspace_name, Style::PLAIN)
     };
+
     let mut texts = vec![
         title,
         operation.workspace_id.to_string(),
@@ -137,6 +140,7 @@ fn operation_matches<'a>(
     texts.extend(reasons.map(ToString::to_string));
     let text = normalise(&texts.join(" ")) + &searchable_text(&operation.context, &rule);
     let text = without_hidden_values(&text);
+
     // Parts of an id do not match, or a search for "42" would find random requests.
     let id = id.to_string();
     let has_failed = result == Some(OperationResult::Failed);

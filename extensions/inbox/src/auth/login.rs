@@ -133,10 +133,12 @@ pub(crate) async fn start_login(
     if !force_login && inbox.is_signed_in(&headers).await? {
         return Ok(redirect(next));
     }
+
     if inbox.passkeys().is_some() {
         let page = PasskeyLoginPage { layout: Layout::signed_out("Sign in"), next };
         return Ok(render(StatusCode::OK, &page));
     }
+
     inbox.redirect_to_provider(&headers, &verifier, &challenge(&verifier), next, force_login).await
 }
 
@@ -153,6 +155,7 @@ pub(crate) async fn start_terminal_login(
         let text = "Run approvalctl login again, and open the address that it prints.";
         return Err(Problem::new(StatusCode::BAD_REQUEST, "This link is incomplete", text));
     };
+
     let force_login = !query.get("again").is_empty();
     let verifier = format!("{TERMINAL_PREFIX}{port}-{challenge}");
     inbox.redirect_to_provider(&headers, &verifier, challenge, "/", force_login).await
@@ -174,6 +177,7 @@ impl Inbox {
             .login_url(&state, challenge, force_login, &issuers)
             .await
             .map_err(login_problem)?;
+
         let next: String = form_urlencoded::byte_serialize(next.as_bytes()).collect();
         let time = Timestamp::now().as_second();
         let login = format!("{state}.{verifier}.{time}.{next}");
@@ -250,9 +254,11 @@ pub(crate) async fn callback(
         let text = "It took too long, or its link was opened in another browser.";
         return Err(Problem::new(StatusCode::BAD_REQUEST, "This sign-in has expired", text));
     };
+
     let next =
         form_urlencoded::parse(pending.next.as_bytes()).next().map(|(next, _)| next.into_owned());
     let next = next.unwrap_or_default();
+
     let code = query.get("code");
     if code.is_empty() {
         // Some providers refuse a second login in the same browser.
@@ -263,6 +269,7 @@ pub(crate) async fn callback(
         let why = approval_api::escape::Visible(query.get("error")).to_string();
         return Err(Problem::new(StatusCode::FORBIDDEN, "Sign-in was refused", why));
     }
+
     let terminal = pending
         .verifier
         .strip_prefix(TERMINAL_PREFIX)
@@ -278,12 +285,14 @@ pub(crate) async fn callback(
         };
         return Ok(render(StatusCode::OK, &page));
     }
+
     let issuers = inbox.sign_in.issuers();
     let logged_in =
         provider.redeem(code, pending.verifier, &issuers).await.map_err(login_problem)?;
     // The provider may have redirected a user whose login there is old.
     let is_fresh =
         logged_in.identity.login_time.is_some_and(|time| time >= pending.time - CLOCK_LEEWAY);
+
     let mut response = inbox
         .begin_session(logged_in.identity, None, local_path(&next), is_fresh, &headers)
         .await?;
@@ -325,6 +334,7 @@ pub(crate) async fn open_link(
     if !link.take(query.get("key")) {
         return Err(link_required());
     }
+
     let now = Timestamp::now();
     let caller = inbox.sign_in.holder_of(&link.token, now).await.map_err(|error| {
         Problem::new(StatusCode::UNAUTHORIZED, "You are not signed in", error.to_string())
@@ -361,6 +371,7 @@ impl Inbox {
         headers: &HeaderMap,
     ) -> Result<Response, Problem> {
         self.end_session(headers).await?;
+
         let caller = self.sign_in.caller(identity.clone(), passkey, Timestamp::now());
         let Identity {
             principal,
@@ -371,12 +382,14 @@ impl Inbox {
             missing_groups_reason,
             ..
         } = identity;
+
         // Even without a role, they may be allowed to see an approval's page.
         let lacks_role = caller.is_ok_and(|caller| !caller.has_any_role());
         if lacks_role && !next.starts_with("/approvals/") {
             tracing::info!(%principal, groups = groups.len(), no_groups = missing_groups_reason, "no role on the inbox page");
             return Err(no_role(&principal, missing_groups_reason.as_deref()));
         }
+
         let key = new_key();
         let login_for = is_fresh.then(|| next.to_owned());
         let expire_time = Timestamp::now() + LIFETIME;
@@ -391,6 +404,7 @@ impl Inbox {
             expire_time,
         };
         self.logins.begin_session(&key_hash(&key), &session).await.map_err(database_problem)?;
+
         let Session { principal, groups, .. } = &session;
         tracing::info!(%principal, groups = groups.len(), no_groups = missing_groups_reason, "signed in to the inbox page");
         Ok(redirect_with_cookies(

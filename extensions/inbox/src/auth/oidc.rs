@@ -171,6 +171,7 @@ impl OidcProvider {
             .append_pair("nonce", challenge)
             .append_pair("code_challenge", challenge)
             .append_pair("code_challenge_method", "S256");
+
         if force_login {
             // Some providers ignore either parameter on its own. With max_age, the ID token must
             // have auth_time.
@@ -178,6 +179,7 @@ impl OidcProvider {
                 .append_pair("prompt", "login")
                 .append_pair("max_age", MAX_LOGIN_AGE_SECS);
         }
+
         let claims = issuers.claims(&self.issuer);
         if claims_parameter_supported && !claims.is_empty() {
             // Some providers send a claim only if it is asked for (OpenID Connect Core 1.0, section
@@ -187,6 +189,7 @@ impl OidcProvider {
             let asked = json!({ "id_token": &asked, "userinfo": &asked });
             url.query_pairs_mut().append_pair("claims", &asked.to_string());
         }
+
         Ok(url)
     }
 
@@ -209,6 +212,7 @@ impl OidcProvider {
             Err(_) => {}
         }
         let OidcTokens { id_token, access_token } = tokens?;
+
         let nonce = challenge(verifier);
         let login =
             ExpectedLogin { issuer: &self.issuer, client_id: &self.client_id, nonce: &nonce };
@@ -220,6 +224,7 @@ impl OidcProvider {
             ),
             _ => LoginError::Invalid(self.name.clone()),
         })?;
+
         let lacks_names = identity.missing_groups_reason.is_some() || !identity.may_approve;
         if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
             match self.fetch::<Value>(self.client.get(url).bearer_auth(token)).await {
@@ -230,6 +235,7 @@ impl OidcProvider {
                 Err(failure) => tracing::warn!(%failure, "cannot read the userinfo of a login"),
             }
         }
+
         Ok(LoggedIn { identity, token: id_token })
     }
 
@@ -259,6 +265,7 @@ impl OidcProvider {
         let mut headers = HeaderMap::new();
         headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+
         let mut form = form_urlencoded::Serializer::new(String::new());
         form.append_pair("grant_type", "authorization_code")
             .append_pair("code", code)
@@ -269,6 +276,7 @@ impl OidcProvider {
             form.append_pair("client_id", &self.client_id);
         }
         form.append_pair("redirect_uri", &self.redirect_uri);
+
         // `headers` replaces the credentials of a URL. `basic_auth` would add a second header.
         Ok(self.client.post(url).headers(headers).body(form.finish()))
     }
@@ -312,11 +320,13 @@ impl OidcProvider {
         {
             return answer.clone();
         }
+
         let answer = self.discover().await;
         match &answer {
             Ok(_) => self.outage.record_success(),
             Err(failure) => self.outage.record_failure(failure),
         }
+
         *cached = Some((Instant::now(), answer.clone()));
         answer
     }
@@ -328,6 +338,7 @@ impl OidcProvider {
         if endpoints.issuer != self.issuer {
             return refused(format!("as another issuer: {}", endpoints.issuer));
         }
+
         let urls = [&endpoints.authorization_endpoint, &endpoints.token_endpoint];
         let mut urls = urls.into_iter().chain(&endpoints.userinfo_endpoint);
         let are_safe = urls.all(|url| Url::parse(url).is_ok_and(|url| is_secure_url(&url)));
@@ -352,6 +363,7 @@ impl OidcProvider {
         let response = request.send().await.map_err(unreachable)?;
         let status = response.status();
         let json = body(response).await.map_err(unreachable)?;
+
         if !status.is_success() {
             let provider = self.name.clone();
             return Err(match serde_json::from_slice(&json) {

@@ -84,10 +84,12 @@ impl CurrentUser {
         let has_several = self.caller.has_role_outside(&self.namespace);
         let layout =
             Layout::new(title.into(), current_path, self.name(), &self.namespace, has_several);
+
         let mut stops = Vec::new();
         for (stop, workspace) in &self.stops {
             stops.push(ActiveStop::new(stop, layout.stop_target(workspace, &stop.requester)));
         }
+
         let observed_backends = match self.caller.scope_for(Rpc::ListApprovals, &self.namespace) {
             Some(_) => self.caller.policy().backends().observed_in(&self.namespace),
             None => Vec::new(),
@@ -105,6 +107,7 @@ impl CurrentUser {
             Error::Invalid(_) => (StatusCode::BAD_REQUEST, "Invalid request"),
             _ => (StatusCode::SERVICE_UNAVAILABLE, "Something went wrong"),
         };
+
         let text = match error {
             Error::ApprovalNotFound => {
                 "It may be in another namespace, it may have been deleted, or you may not have access to it.".to_owned()
@@ -121,6 +124,7 @@ impl CurrentUser {
             }
             error => grpc_status::message(error),
         };
+
         let next = ("Back to inbox", link("/", &self.namespace, &[]));
         Problem { layout: Box::new(self.layout(title, "")), status, text, next }
     }
@@ -190,6 +194,7 @@ impl CurrentUser {
         let (Some(key), Some((session, now))) = (key, session) else {
             return Err(sign_in_first(parts));
         };
+
         let sign_in = inbox.sign_in.clone();
         let caller = match sign_in.caller(identity(&session), session.passkey, now) {
             Ok(caller) if caller.has_any_role() || !needs_role => caller,
@@ -202,11 +207,13 @@ impl CurrentUser {
                 });
             }
         };
+
         let Ok(fields) = FormFields::from_request_parts(parts, &()).await;
         let namespace = fields.namespace().map_err(|why| {
             let text = format!("The namespace {why}.");
             Problem::new(StatusCode::BAD_REQUEST, "Invalid request", text).into_response()
         })?;
+
         let stops = visible_stops(inbox, &caller, &namespace).await;
         Ok(Self {
             caller,
@@ -232,6 +239,7 @@ async fn visible_stops(
     let names = inbox.service.workspace_names(caller, namespace, &ids).await;
     let scope = caller.scope_for(Rpc::ListWorkspaces, namespace);
     let roots = scope.as_ref().and_then(|scope| scope.roots());
+
     let mut visible = Vec::new();
     for stop in stops {
         let id = &stop.workspace_id;
@@ -302,6 +310,7 @@ fn sign_in_first(parts: &Parts) -> Response {
         _ => None,
     };
     let login = login_path(back.unwrap_or("/"));
+
     if parts.method == Method::GET && is_navigation(parts) {
         // Not a redirect, because the content security policy blocks redirects to another site
         // after a form, such as the one that selects requests.
@@ -310,6 +319,7 @@ fn sign_in_first(parts: &Parts) -> Response {
         let page = Problem { next, ..Problem::new(StatusCode::OK, "Sign in first", "") };
         return (refresh, page).into_response();
     }
+
     let text = "Your session has expired, and nothing was changed.";
     let next = ("Sign in", login);
     Problem { next, ..Problem::new(StatusCode::UNAUTHORIZED, "Sign in again", text) }

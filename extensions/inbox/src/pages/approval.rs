@@ -70,6 +70,7 @@ pub(crate) async fn page(
     if !matches!(&response, Err(problem) if problem.status == StatusCode::NOT_FOUND) {
         return response;
     }
+
     let state = inbox.state_for_beneficiary(&user, id).await;
     match state.map_err(|error| user.problem(&error))? {
         Some((title, state)) => {
@@ -92,6 +93,7 @@ pub(crate) async fn render_page(
     let namespace = &user.namespace;
     let this = page_of(namespace, &[id]);
     let request = inbox.read(user, id).await.map_err(|error| user.problem(&error))?;
+
     let card = &request.card;
     let status = if notice.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
     let receipt = if request.has_receipt && !card.is_pending {
@@ -110,6 +112,7 @@ pub(crate) async fn render_page(
     let login = login_again_path(&this);
     let changes = link("/changes", namespace, &[]);
     let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user).await };
+
     let _permit = inbox.render_limits.layouts.acquire().await;
     let (card, details) = request.lay_out();
     let page = ApprovalPage {

@@ -40,12 +40,14 @@ pub(super) async fn page(
     if !fields.get(CHOSEN_FIELD).is_empty() {
         return None;
     }
+
     let typed = fields.get("workspace");
     let matches =
         inbox.service.workspaces_named(&user.caller, &user.namespace, typed).await.ok()?;
     if matches.is_empty() {
         return None;
     }
+
     let page = ChooseWorkspacePage {
         layout: user.layout(
             if path.starts_with("/stop") {

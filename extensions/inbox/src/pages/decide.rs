@@ -89,11 +89,13 @@ impl Decisions {
             "retry" => (Decision::Deny, true, "question"),
             _ => return None,
         };
+
         // Without a selection, a group's button reads "Deny all". Approving always needs one.
         let denies_all = decision == Decision::Deny && form.all("approval").next().is_none();
         let field = if denies_all { "displayed" } else { "approval" };
         // Browsers submit a line break as CR LF, but the script that asks for a challenge sends LF.
         let reason = form.get(text_field).replace("\r\n", "\n");
+
         let selected = selected(form, field)?;
         let verdicts = selected.iter().map(|SelectedApproval { hash, last_run_id, .. }| {
             FieldParser::run(|fields| {
@@ -149,6 +151,7 @@ pub(crate) async fn decide(
         };
         return not_decided(&inbox, &user, &ids, notice.to_owned(), reason).await;
     }
+
     let page = page_of(&user.namespace, &ids);
     let caller = user.deciding_on(&ids);
     let (caller, signatures) = match passkeys::sign(&inbox, &user, caller, &statements, &form).await
@@ -156,6 +159,7 @@ pub(crate) async fn decide(
         Ok(signed) => signed,
         Err(notice) => return not_decided(&inbox, &user, &ids, notice, reason).await,
     };
+
     let service = &inbox.service;
     let namespace = &user.namespace;
     let mut signatures = signatures.into_iter();
@@ -168,6 +172,7 @@ pub(crate) async fn decide(
     });
     let calls: Vec<_> = calls.collect();
     let results: Vec<_> = stream::iter(calls).buffered(MAX_CONCURRENT_DECISIONS).collect().await;
+
     let response = match (&ids[..], &results[..]) {
         ([id], [Err(error)]) => {
             approval::render_page(&inbox, &user, *id, refusal(&user, error), reason.to_owned())
@@ -227,11 +232,13 @@ pub(crate) async fn change(
     };
     let namespace = &user.namespace;
     let reason = form.get("reason").to_owned();
+
     let caller = user.deciding_on(&[id]);
     let caller = match passkeys::confirm(&inbox, &user, caller, "/change", &form).await {
         Ok(caller) => caller,
         Err(notice) => return not_decided(&inbox, &user, &[id], notice, &reason).await,
     };
+
     let call = change::call(&inbox.service, caller, form.get("change"), (namespace, id), &reason);
     match call.await {
         Ok(None) => Err(incomplete()),
@@ -331,6 +338,7 @@ async fn outcomes(
             refusal,
         });
     }
+
     outcomes.sort_by_key(|outcome| outcome.refusal.is_empty());
     let recorded = outcomes.iter().filter(|one| one.refusal.is_empty()).count();
     let title = format!("{recorded} of {} decisions recorded", outcomes.len());

@@ -53,6 +53,7 @@ pub(crate) async fn download(
     let problem = |error| user.problem(&error);
     // Unlike the page, the export also has the pending requests.
     let (search, before) = history::search_by_state(&query, &[]).map_err(problem)?;
+
     let _permit = inbox.exports.try_acquire(user.caller.principal()).ok_or_else(|| {
         let text = "Wait until one of your downloads has finished.";
         Problem::new(StatusCode::TOO_MANY_REQUESTS, "Too many exports at once", text)
@@ -60,10 +61,12 @@ pub(crate) async fn download(
     let caller = user.caller.clone();
     let namespace = user.namespace.clone();
     let mut export = Export { inbox, caller, headers, namespace, search, before, _permit };
+
     // Before the response starts, so that a refusal can be shown as an error page.
     let rows = export.page().await.map_err(problem)?;
     let header_line = export::header().map_err(|why| problem(Error::internal(why)))?;
     let first = [BYTE_ORDER_MARK.as_bytes(), &header_line, &rows].concat();
+
     // An error aborts the response, so the browser reports a failed download.
     let later = stream::try_unfold(export, Export::next)
         .map_err(|error| io::Error::other(error.to_string()));
@@ -95,6 +98,7 @@ impl Export {
                 page => break page?,
             }
         };
+
         self.before = rest;
         export::rows(&HistoryRecord::all(&page)).map_err(Error::internal)
     }
@@ -107,6 +111,7 @@ impl Export {
         if !self.inbox.is_signed_in(&self.headers).await.unwrap_or(false) {
             return Err(Error::Unauthenticated);
         }
+
         let inbox = self.inbox.clone();
         let _permit = inbox.render_limits.lists.acquire().await;
         Ok(Some((self.page().await?, self)))

@@ -93,12 +93,15 @@ pub(super) fn render_page(
     let Some(Group { mut rows, .. }) = Group::new(mine) else {
         return redirect(&user.layout("", "").waiting);
     };
+
     let heading = heading_html(&groups::heading(&rows[0].card.summary, rows.len(), text::name));
     let title = groups::heading(&rows[0].card.summary, rows.len(), exact);
     let omitted = omitted + rows.len().saturating_sub(MAX_GROUP_LINES);
     rows.truncate(MAX_GROUP_LINES);
+
     let is_reason_shared = rows.iter().all(|row| row.reason == rows[0].reason);
     let reason = if is_reason_shared { rows[0].reason.clone() } else { None };
+
     let action = user
         .caller
         .policy()
@@ -115,6 +118,7 @@ pub(super) fn render_page(
     if shown_common.is_none() {
         common.clear();
     }
+
     let ambiguous = ambiguous_titles(&rows);
     let lines = rows
         .into_iter()
@@ -127,6 +131,7 @@ pub(super) fn render_page(
     let needs_confirmation = action
         .is_some_and(|(name, _)| user.caller.policy().confirmation(name).is_some())
         || decidable().any(|row| row.card.buttons == Buttons::Login);
+
     let page = GroupPage {
         layout: user.layout(title, "/"),
         decidable: decidable().count(),
@@ -174,6 +179,7 @@ impl RequestLine {
         let has_all_fields = !row.parameters.has_other_fields();
         let missing = common.keys().filter(|name| has_all_fields && !fields.contains_key(*name));
         let missing: Vec<_> = missing.map(|name| (format!("no {name}"), String::new())).collect();
+
         let title = &row.title.without_name;
         let has_cut_amount = in_title.iter().any(|name| {
             fields.get(*name).is_some_and(|value| groups::is_cut_amount(title, name, value, rule))
@@ -186,6 +192,7 @@ impl RequestLine {
         let is_in_title = |name: &str| {
             is_complete && (!is_shell(name) || is_whole(name)) && in_title.contains(&name)
         };
+
         let own = fields
             .iter()
             .filter(|&(name, value)| common.get(name) != Some(value) && !is_in_title(name));
@@ -193,16 +200,19 @@ impl RequestLine {
             .filter(|fields| fields.iter().all(|(_, text)| !text.contains('\n')));
         let is_long = shown.is_none() || !has_all_fields;
         let fields = shown.unwrap_or_default();
+
         let mut reasons = own_reasons(&row, common_reason);
         let cut = reasons.char_indices().nth(MAX_REASON_CHARS);
         if let Some((end, _)) = cut {
             reasons.replace_range(end.., "…");
         }
+
         // Only a request's own page checks that its diff starts from the last approved state.
         let has_diff = !rule.diff.is_empty();
         if is_long || has_cut_amount || cut.is_some() || has_diff {
             row.flags.push(INCOMPLETE_FLAG.to_owned());
         }
+
         let reasons = text::non_empty(reasons);
         let names_workspace =
             row.title.has_workspace && !ambiguous_titles.contains(&row.card.title);

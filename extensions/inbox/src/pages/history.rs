@@ -149,6 +149,7 @@ pub(crate) async fn page(
     {
         return Ok(page);
     }
+
     let problem = |error| user.problem(&error);
     let (search, before) = search_by_state(&query, &STATES).map_err(problem)?;
     let words = query.get("words");
@@ -159,12 +160,14 @@ pub(crate) async fn page(
             inbox.search_history(&user, &search, before, words, PAGE_SIZE).await.map_err(problem)?
         }
     };
+
     let policy = user.caller.policy();
     let mut rows = Vec::new();
     let requests = inbox.rows(&user, &found.approvals).await.map_err(problem)?;
     for (approval, row) in found.approvals.iter().zip(requests) {
         rows.push((approval.id(), HistoryRow::Approval(Box::new(row))));
     }
+
     let operations: Vec<_> = found.uses.iter().map(BudgetUseEvent::operation).collect();
     let ids: Vec<&str> = operations.iter().map(|one| one.workspace_id.as_str()).collect();
     let names = inbox
@@ -178,6 +181,7 @@ pub(crate) async fn page(
         rows.push((event.used.id, HistoryRow::BudgetUse(Box::new(row.map_err(problem)?))));
     }
     rows.sort_by_key(|(id, _)| Reverse(*id));
+
     let fields = FILTER_FIELDS.map(|name| (name, query.get(name)));
     let fields: Vec<_> = fields.into_iter().filter(|(_, value)| !value.is_empty()).collect();
     let older = found.rest.map(|last| {
@@ -188,6 +192,7 @@ pub(crate) async fn page(
             &[&fields[..], &[("words", words), ("before", last.as_str())]].concat(),
         )
     });
+
     let states = STATES.iter().map(|state| state.as_str()).chain([BudgetUseEvent::TYPE_NAME]);
     let deleted_until = found.deleted_until.filter(|_| has_period || found.rest.is_none());
     let page = HistoryPage {
@@ -249,6 +254,7 @@ pub(crate) fn search(
         "" => None,
         id => Some(Uuid::try_parse(id).map_err(|why| invalid("before", why.to_string()))?),
     };
+
     let time = |field: &str, days_later| match query.get(field) {
         "" => Ok(None),
         day => {
@@ -258,6 +264,7 @@ pub(crate) fn search(
     };
     let period = Period::new(time("since", 0)?, time("until", 1)?);
     let period = period.map_err(|why| invalid("until", why.to_string()))?;
+
     let search = ApprovalQuery {
         workspaces,
         include_descendants: true,

@@ -96,6 +96,7 @@ pub(crate) async fn page(
     {
         return Ok(page);
     }
+
     let problem = |error| user.problem(&error);
     let workspace = query.get("workspace");
     let since = midnight(&query, "from", 0).map_err(problem)?;
@@ -105,9 +106,11 @@ pub(crate) async fn page(
         workspace.zip(fields.period_from(since, until, Some))
     });
     let (root, period) = parsed.map_err(problem)?;
+
     let stats =
         inbox.service.stats_of(&user.caller, &user.namespace, root.as_slice(), true, period);
     let stats = stats.await.map_err(problem)?;
+
     let start = stats.start_time.and_then(|time| Timestamp::from_second(time.seconds).ok());
     let search = ApprovalQuery {
         workspaces: root.into_iter().collect(),
@@ -116,11 +119,13 @@ pub(crate) async fn page(
         ..ApprovalQuery::default()
     };
     let (frequent, sampled) = frequent(&inbox, &user, search).await.map_err(problem)?;
+
     let names = inbox
         .service
         .workspace_names(&user.caller, &user.namespace, &[workspace])
         .await
         .map_err(problem)?;
+
     let date = |day: Option<&DayStats>| day.map(|day| day.date.clone()).unwrap_or_default();
     let from = date(stats.days.first());
     let to = date(stats.days.last());
@@ -132,6 +137,7 @@ pub(crate) async fn page(
         let is_current = first == from && today.to_string() == to;
         (days, link("/insights", &user.namespace, &fields), is_current)
     });
+
     let total = stats.total.unwrap_or_default();
     let hints = stats
         .actions
@@ -177,6 +183,7 @@ async fn frequent(
     let ids: Vec<&str> =
         approvals.iter().map(|one| one.request.operation.workspace_id.as_str()).collect();
     let names = inbox.service.workspace_names(&user.caller, &user.namespace, &ids).await?;
+
     let (repeated, counted) = policy.frequent_requests(&approvals);
     let rows = repeated.into_iter().take(MAX_FREQUENT_ROWS).map(|one| {
         let title = match one.topic {
@@ -192,6 +199,7 @@ async fn frequent(
             approved: one.approved,
         }
     });
+
     let is_sample = found.rest.is_some() || counted < found.approvals.len();
     Ok((rows.collect(), is_sample.then_some(counted)))
 }

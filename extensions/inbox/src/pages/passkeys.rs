@@ -71,6 +71,7 @@ pub(crate) async fn list(
     enabled(&inbox)?;
     let records = inbox.logins.passkeys(Some(user.caller.principal())).await;
     let records = records.map_err(database_problem)?;
+
     let keys = records.iter().filter_map(|record| {
         let registered =
             record.register_time.filter(|_| record.state == PasskeyState::Registered)?;
@@ -82,6 +83,7 @@ pub(crate) async fn list(
             is_current: user.caller.passkeys().contains(&record.id),
         })
     });
+
     let page = PasskeysPage { layout: user.layout("Your passkeys", ""), keys: keys.collect() };
     Ok(render(StatusCode::OK, &page))
 }
@@ -117,11 +119,13 @@ pub(crate) async fn register(
 ) -> Result<Response, Problem> {
     let passkeys = enabled(&inbox)?;
     let invitation = check_invitation(&inbox, &form).await?;
+
     let name = passkey_name(form.get("name"));
     passkeys
         .register(&inbox.logins, &invitation, &name, answer(&form))
         .await
         .map_err(not_registered)?;
+
     let record = invitation.record;
     inbox.begin_session(identity(record.principal), Some(record.id), "/", false, &headers).await
 }
@@ -143,11 +147,13 @@ async fn check_invitation<'a>(
 ) -> Result<Invitation<'a>, Problem> {
     let invitation = Invitation::check(&inbox.logins, form.get("invitation"), form.get("secret"));
     let invitation = invitation.await.map_err(not_registered)?;
+
     let principal = &invitation.record.principal;
     let caller = inbox.sign_in.caller(identity(principal.clone()), None, Timestamp::now());
     if caller.is_ok_and(|caller| caller.has_any_role()) {
         return Ok(invitation);
     }
+
     let text = format!(
         "The server's policy gives {principal} no role. Ask whoever invited you to reload the policy, and then try again."
     );
@@ -174,6 +180,7 @@ pub(crate) async fn sign_in(
         next: ("Sign in", login_again_path(next)),
         ..problem("You are not signed in", error)
     })?;
+
     inbox.begin_session(identity(key.principal), Some(key.id), next, false, &headers).await
 }
 
@@ -242,6 +249,7 @@ async fn check_answer(
     let Some(passkeys) = inbox.passkeys().filter(|_| !answer.credential.is_empty()) else {
         return Ok((caller, Vec::new()));
     };
+
     let checked =
         passkeys.authenticate(&inbox.logins, purpose, Some(caller.principal()), answer).await;
     match checked {

@@ -81,12 +81,14 @@ pub(crate) async fn page(
     if let Some(page) = choose_workspace::page(&inbox, &user, Method::GET, "/", &query).await {
         return Ok(page);
     }
+
     let problem = |error| user.problem(&error);
     let namespace = &user.namespace;
     let policy = user.caller.policy();
     let (filter, before) =
         history::search(&query, vec![ApprovalState::Pending]).map_err(problem)?;
     let other_namespaces = inbox.other_namespaces(&user).await.map_err(problem)?;
+
     let matches = |one: &Approval| is_of_requester(one, &query);
     let found = match inbox.find_pending(&user, filter, before, query.get("words"), matches).await {
         Ok(found) => found,
@@ -99,6 +101,7 @@ pub(crate) async fn page(
     let rows = inbox.pending_rows(&user, found.approvals).await.map_err(problem)?;
     let (mine, others): (Vec<_>, Vec<_>) =
         rows.into_iter().partition(|row| row.card.buttons.is_mine());
+
     let is_set = |field: &&str| !query.get(field).is_empty();
     let is_filtered = FILTER_FIELDS.iter().any(is_set);
     let title = match (mine.len(), found.rest.is_some() || found.omitted > 0) {
@@ -111,6 +114,7 @@ pub(crate) async fn page(
         (count, false) => format!("{count} requests to review"),
         (count, true) => format!("{count}+ requests to review"),
     };
+
     let fields = FILTER_FIELDS.map(|field| (field, query.get(field)));
     let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
     let fields: Vec<(&str, &str)> = fields.collect();
@@ -119,11 +123,13 @@ pub(crate) async fn page(
         let last = last.to_string();
         link("/", namespace, &[&fields[..], &[("before", &last)]].concat())
     });
+
     let can_select = mine.len() > 1;
     if ["action", REQUESTER].iter().all(is_set) && mine.len() + others.len() > 0 {
         let links = group::Links { current_url, older, changes };
         return Ok(group::render_page(&user, &query, mine, others, found.omitted, links));
     }
+
     let page = PendingListPage {
         layout: user.layout(title, "/"),
         words: query.get("words").to_owned(),

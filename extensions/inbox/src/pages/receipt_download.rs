@@ -32,6 +32,7 @@ pub(crate) async fn download(
             ..problem
         });
     };
+
     let text = receipt.text().map_err(|why| user.problem(&Error::internal(why)))?;
     let name = format!("attachment; filename=\"receipt-{id}.json\"");
     let headers =

@@ -38,6 +38,7 @@ pub(crate) async fn stream(
     let Some(permit) = inbox.refresh_streams.try_acquire(caller.principal()) else {
         return StatusCode::TOO_MANY_REQUESTS.into_response();
     };
+
     let last = headers.get(LAST_EVENT_ID_HEADER).and_then(|last| last.to_str().ok());
     let cursor = last.unwrap_or_else(|| query.get("after")).to_owned();
     let events = WatchQuery::after(user.namespace.clone(), cursor);
@@ -46,6 +47,7 @@ pub(crate) async fn stream(
         // The page tries again.
         Err(_) => return StatusCode::SERVICE_UNAVAILABLE.into_response(),
     };
+
     let draining = service.draining();
     let state = (inbox.clone(), headers, watch, draining, permit);
     let messages = stream::unfold(state, async |(inbox, headers, mut watch, draining, permit)| {
@@ -65,12 +67,14 @@ async fn next(watch: &mut Watch, draining: &CancellationToken) -> Option<String>
     if !last.is_event() {
         return Some(KEEP_ALIVE_MESSAGE.to_owned());
     }
+
     let mut count = 1;
     tokio::time::sleep(MIN_MESSAGE_INTERVAL).await;
     while let Some(more) = watch.next(draining).now_or_never() {
         last = more.ok()?;
         count += u32::from(last.is_event());
     }
+
     // With the id, the browser misses nothing and counts nothing twice.
     Some(format!("id: {}\ndata: {count}\n\n", last.cursor()))
 }

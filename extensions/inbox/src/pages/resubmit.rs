@@ -45,11 +45,13 @@ pub(crate) async fn preserve_form(request: Request, next: Next) -> Response {
     if request.method() != Method::POST {
         return next.run(request).await;
     }
+
     let (parts, body) = request.into_parts();
     let form = match to_bytes(body, MAX_FORM_BYTES).await {
         Ok(form) if !exceeds_limits(&form) => form,
         _ => return StatusCode::PAYLOAD_TOO_LARGE.into_response(),
     };
+
     let path = parts.uri.path().to_owned();
     let mut response = next.run(Request::from_parts(parts, Body::from(form.clone()))).await;
     let retry = response.extensions_mut().remove::<Retry>();
@@ -58,6 +60,7 @@ pub(crate) async fn preserve_form(request: Request, next: Next) -> Response {
     else {
         return response;
     };
+
     let form = FormFields::parse(&form);
     let next = match status {
         StatusCode::UNAUTHORIZED => ("Sign in", login_path(&page_of_form(&form))),

@@ -74,12 +74,14 @@ pub(crate) async fn render_page(
     if ids.len() < 2 {
         return Ok(redirect(&if ids.is_empty() { link("/", namespace, &[]) } else { this }));
     }
+
     let mut requests = Vec::new();
     for (index, id) in ids.iter().enumerate() {
         if !ids[..index].contains(id) {
             requests.push(inbox.read(user, *id).await.map_err(|error| user.problem(&error))?);
         }
     }
+
     let page = ReviewPage {
         layout: user.layout("", ""),
         controls: DecisionControls { typed: reason, ..DecisionControls::default() },
@@ -106,6 +108,7 @@ impl ReviewPage {
                 self.left_out.push(request.card);
                 continue;
             }
+
             let (card, details) = request.lay_out();
             screen_lines += details.total_screen_lines();
             if self.open.is_empty() || screen_lines <= MAX_SCREEN_LINES {
@@ -116,6 +119,7 @@ impl ReviewPage {
                 self.left_out.push(card);
             }
         }
+
         self.layout.title = format!("Review {} requests", self.open.len());
         self.controls.total = Some(self.open.len());
         self

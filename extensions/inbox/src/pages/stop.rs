@@ -171,6 +171,7 @@ pub(crate) async fn resume(
         Ok(caller) => caller,
         Err(notice) => return Ok(render_form(&inbox, &user, &fields, notice).await),
     };
+
     let resumed = async {
         let (id, reason) = FieldParser::run(|parser| {
             let id = parser.stop_id(fields.get("stop"));
@@ -256,6 +257,7 @@ async fn render_form(
         .active_stop_impact(&user.caller, &user.namespace, fields.get(STOPPED_FIELD))
         .await;
     let impact = impact.map(|reach| display::stop_impact(reach.cancelled, reach.warning));
+
     let resume_form = |at: usize| {
         let stop = &layout.stops[at];
         let others = layout.stops.iter().enumerate().filter(|(other, _)| *other != at);
@@ -274,6 +276,7 @@ async fn render_form(
             reason: if is_about { fields.get("reason").to_owned() } else { String::new() },
         }
     };
+
     let must_confirm = user.resuming_stops().confirm_all(Timestamp::now()).is_err();
     let page = StopPage {
         stops: (0..layout.stops.len()).map(resume_form).collect(),
@@ -324,6 +327,7 @@ async fn render_confirmation(
         }
         Err(error) => Err(format!("{}.", grpc_status::message(&error))),
     };
+
     let workspace = requested_workspace(fields).to_owned();
     let requester = fields.get("requester").to_owned();
     let names = inbox.service.workspace_names(&user.caller, &user.namespace, &[&workspace]).await;
@@ -331,6 +335,7 @@ async fn render_confirmation(
     let mut layout = user.layout("", "/stop");
     let target = layout.stop_target(&label, &requester);
     layout.title = format!("Stop {}?", text::plain(&target));
+
     let is_same =
         |stop: &proto::Stop| stop.workspace_id == workspace && stop.requester == requester;
     let page = ConfirmStopPage {

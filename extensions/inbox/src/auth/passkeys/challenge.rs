@@ -98,6 +98,7 @@ impl Signer {
         let (payload, tag) = token.split_once('.').ok_or(PasskeyError::WrongChallenge)?;
         hmac::verify(&self.key, &json(&(purpose, payload))?, &decode(tag)?)
             .or(Err(PasskeyError::WrongChallenge))?;
+
         let (expire_time, state): (Timestamp, State) =
             serde_json::from_slice(&decode(payload)?).or(Err(PasskeyError::WrongChallenge))?;
         if expire_time <= self.now {

@@ -161,6 +161,7 @@ impl Passkeys {
         let known = credential_ids(logins, principal).await?;
         let (request, state) =
             self.0.start_passkey_registration(*user_handle, name, name, Some(known))?;
+
         let mut options =
             serde_json::to_value(request.public_key).map_err(PasskeyError::internal)?;
         // The library discourages discoverable keys, but only those can sign in without a name.
@@ -169,6 +170,7 @@ impl Passkeys {
         // ES256 and RS256 cover common authenticators, and keep other people's verifiers small.
         options["pubKeyCredParams"] =
             json!([{"type": "public-key", "alg": -7}, {"type": "public-key", "alg": -257}]);
+
         let purpose = Purpose::Register { invitation: *id };
         Ok(Prompt { options, challenge: Signer::load(logins).await?.sign(&purpose, &state)? })
     }
@@ -185,14 +187,17 @@ impl Passkeys {
         let purpose = Purpose::Register { invitation: *id };
         let challenge: Challenge<PasskeyRegistration> =
             Signer::load(logins).await?.verify(&purpose, answer.challenge)?;
+
         let credential: RegisterPublicKeyCredential = answer.parse()?;
         let key = self.0.finish_passkey_registration(&credential, &challenge.state)?;
         public_key(&key).ok_or(PasskeyError::InvalidResponse)?;
+
         let stored = serde_json::to_value(&key).map_err(PasskeyError::internal)?;
         if !logins.register_passkey(*id, invitation.secret, key.cred_id(), &stored, name).await? {
             open_invitation(logins, &id.to_string()).await?;
             return Err(PasskeyError::AlreadyRegistered);
         }
+
         tracing::info!(%principal, passkey = %id, "registered a new passkey");
         Ok(())
     }
@@ -209,6 +214,7 @@ impl Passkeys {
         let (request, _) = self.0.start_discoverable_authentication()?;
         let mut options =
             serde_json::to_value(request.public_key).map_err(PasskeyError::internal)?;
+
         let seed = key_hash(&new_key());
         options["challenge"] = URL_SAFE_NO_PAD.encode(purpose.challenge(&seed)?.0).into();
         if let Some(person) = person {
@@ -217,6 +223,7 @@ impl Passkeys {
             options["allowCredentials"] =
                 credential_ids(logins, person).await?.into_iter().map(allow).collect();
         }
+
         Ok(Prompt { options, challenge: Signer::load(logins).await?.sign(purpose, &seed)? })
     }
 
@@ -243,12 +250,14 @@ impl Passkeys {
         let challenge: Challenge<[u8; 32]> =
             Signer::load(logins).await?.verify(purpose, answer.challenge)?;
         let (expected, statements) = purpose.challenge(&challenge.state)?;
+
         let credential: PublicKeyCredential = answer.parse()?;
         let record = logins.passkey_by_credential(credential.get_credential_id()).await?;
         let record = record.ok_or(PasskeyError::UnknownKey)?;
         check_owner(&record, person, credential.get_user_unique_id())?;
         let key: Passkey = serde_json::from_value(record.credential.clone().unwrap_or_default())
             .map_err(PasskeyError::internal)?;
+
         let principal = &record.principal;
         let passkey = record.id;
         let signed = self
@@ -261,6 +270,7 @@ impl Passkeys {
             tracing::warn!(%principal, %passkey, "refused a removed passkey");
             return Err(PasskeyError::RemovedKey);
         }
+
         let signatures = match statements {
             // This runs the verifier of receipts, so that an audit accepts whatever is stored.
             Some(group) => assertion(passkey, &key, &credential)
@@ -268,6 +278,7 @@ impl Passkeys {
                 .ok_or(PasskeyError::InvalidResponse)?,
             None => Vec::new(),
         };
+
         let used = PasskeyUse {
             passkey,
             sign_count: signed.counter(),
