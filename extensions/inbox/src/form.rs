@@ -1,88 +1,157 @@
-//! The fields of a form or a query. A name can occur several times.
+//! Parses forms and queries into structs.
+//!
+//! Each struct has `#[serde(default)]`, so a missing field is empty, and the handler can explain
+//! what it needs. Unknown fields are ignored. Parsing fails only if a field that is not a `Vec`
+//! occurs twice, because two readers could then disagree about its value.
 
-use std::convert::Infallible;
+use std::{borrow::Cow, ops::Deref};
 
 use approval_api::names::Namespace;
-use approval_service::proto::links::NAMESPACE;
 use axum::{
+    body::{Body, Bytes, to_bytes},
     extract::{FromRequest, FromRequestParts, Request},
-    http::request::Parts,
-    response::Response,
+    http::{StatusCode, request::Parts},
+    response::{IntoResponse, Response},
 };
+use serde::{Deserialize, de::DeserializeOwned};
+
+use crate::view::layout::Problem;
 
 /// The size limit for a form. It covers a reason, and each request of a group's page twice: as
 /// displayed and as selected.
-pub(super) const MAX_FORM_BYTES: usize = 80 * 1024;
+const MAX_FORM_BYTES: usize = 80 * 1024;
 
 /// About twice as many as a group's page sends.
 const MAX_FORM_FIELDS: usize = 1_000;
 
-/// Whether a form has too many fields, or would be too large if a browser had encoded it. Either
-/// would make the page that repeats the form many times as large as the request.
-pub(super) fn exceeds_limits(body: &[u8]) -> bool {
-    let fields = form_urlencoded::parse(body);
-    if fields.count() > MAX_FORM_FIELDS {
-        return true;
+/// A field's value without surrounding white space.
+#[derive(Default, Deserialize)]
+#[serde(from = "String")]
+pub(crate) struct Trimmed(String);
+
+impl Trimmed {
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
     }
-    let encoded = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-    encoded.len() > MAX_FORM_BYTES
 }
 
-/// The fields, in order.
-#[derive(Clone, Debug, Default)]
-pub(super) struct FormFields(Vec<(String, String)>);
-
-impl FormFields {
-    /// Parses a form body (`application/x-www-form-urlencoded`).
-    pub(super) fn parse(text: &[u8]) -> Self {
-        Self(form_urlencoded::parse(text).into_owned().collect())
+impl From<String> for Trimmed {
+    fn from(value: String) -> Self {
+        Self(value.trim().to_owned())
     }
+}
 
-    /// All names and values.
-    pub(super) fn into_pairs(self) -> impl Iterator<Item = (String, String)> {
-        self.0.into_iter()
+impl Deref for Trimmed {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
     }
+}
 
-    /// The first value of a field, trimmed. Empty if it is missing.
-    pub(super) fn get(&self, name: &str) -> &str {
-        self.all(name).next().unwrap_or_default().trim()
-    }
+/// The field `namespace`. Links and forms omit it for the default namespace.
+#[derive(Default, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct NamespaceField(Trimmed);
 
-    /// All values of a field.
-    pub(super) fn all<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
-    }
-
-    /// The namespace. A link to the default one does not name it.
-    pub(super) fn namespace(&self) -> Result<Namespace, String> {
-        match self.get(NAMESPACE) {
+impl NamespaceField {
+    pub(crate) fn parse(&self) -> Result<Namespace, String> {
+        match self.0.as_str() {
             "" => Ok(Namespace::default_namespace()),
             name => Namespace::parse(name).map_err(|error| error.to_string()),
         }
     }
 }
 
-/// The query of a page.
-impl<S: Send + Sync> FromRequestParts<S> for FormFields {
-    type Rejection = Infallible;
+/// A form or a query as it was sent, for passkeys and for the pages that submit it again.
+#[derive(Clone)]
+pub(crate) struct RawFields(Bytes);
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Self::parse(parts.uri.query().unwrap_or_default().as_bytes()))
+impl RawFields {
+    /// Reads a posted form. `None` if it is incomplete or exceeds the limits.
+    pub(crate) async fn read(body: Body) -> Option<Self> {
+        let raw = Self(to_bytes(body, MAX_FORM_BYTES).await.ok()?);
+        if raw.exceeds_limits() { None } else { Some(raw) }
+    }
+
+    /// Whether a form has too many fields, or would be too large if a browser had encoded it.
+    /// Either would make the page that repeats the form many times as large as the request.
+    fn exceeds_limits(&self) -> bool {
+        let mut pairs = self.pairs();
+        let encoded = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(pairs.by_ref().take(MAX_FORM_FIELDS))
+            .finish();
+        let has_more_fields = pairs.next().is_some();
+        has_more_fields || encoded.len() > MAX_FORM_BYTES
+    }
+
+    /// All names and values, in order and untrimmed.
+    pub(crate) fn pairs(&self) -> form_urlencoded::Parse<'_> {
+        form_urlencoded::parse(&self.0)
+    }
+
+    /// All values of one field, in order and untrimmed.
+    pub(crate) fn values(&self, name: &str) -> Vec<Cow<'_, str>> {
+        self.pairs().filter(|(key, _)| key == name).map(|(_, value)| value).collect()
+    }
+
+    pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<T, DoubledField> {
+        serde_html_form::from_bytes(&self.0).map_err(|_| DoubledField)
     }
 }
 
-/// The fields of a posted form.
-pub(super) struct PostedForm(pub(super) FormFields);
+/// Extracts the form that [`preserve_form`](crate::pages::resubmit::preserve_form) has read. A
+/// route without that middleware gets no form, so it cannot bypass the limits.
+impl<S: Send + Sync> FromRequest<S> for RawFields {
+    type Rejection = Response;
 
-impl<S: Send + Sync> FromRequest<S> for PostedForm {
+    async fn from_request(mut request: Request, _: &S) -> Result<Self, Response> {
+        let raw = request.extensions_mut().remove::<Self>();
+        raw.ok_or_else(|| StatusCode::INTERNAL_SERVER_ERROR.into_response())
+    }
+}
+
+/// A field that takes one value has several.
+#[derive(Debug)]
+pub(crate) struct DoubledField;
+
+impl IntoResponse for DoubledField {
+    fn into_response(self) -> Response {
+        let text = "A field of this form or link occurs more than once. Nothing was changed.";
+        let problem = Problem::new(StatusCode::BAD_REQUEST, "Invalid request", text);
+        Problem { next: ("Back to inbox", "/".to_owned()), ..problem }.into_response()
+    }
+}
+
+/// Extracts the query of a page.
+pub(crate) struct Query<T> {
+    pub(crate) query: T,
+    pub(crate) raw: RawFields,
+}
+
+impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Response> {
+        let raw = RawFields(parts.uri.query().unwrap_or_default().to_owned().into());
+        let query = raw.parse().map_err(DoubledField::into_response)?;
+        Ok(Self { query, raw })
+    }
+}
+
+/// Extracts a posted form.
+pub(crate) struct Posted<T> {
+    pub(crate) form: T,
+    pub(crate) raw: RawFields,
+}
+
+impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Posted<T> {
     type Rejection = Response;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
-        use axum::{body::Bytes, response::IntoResponse};
-        match Bytes::from_request(request, state).await {
-            Ok(body) => Ok(Self(FormFields::parse(&body))),
-            Err(rejection) => Err(rejection.into_response()),
-        }
+        let raw = RawFields::from_request(request, state).await?;
+        let form = raw.parse().map_err(DoubledField::into_response)?;
+        Ok(Self { form, raw })
     }
 }
 
@@ -92,14 +161,57 @@ mod tests {
 
     use super::*;
 
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Example {
+        namespace: NamespaceField,
+        workspace: Trimmed,
+        approval: Vec<String>,
+    }
+
+    fn parse(text: &str) -> Result<Example, DoubledField> {
+        RawFields(text.to_owned().into()).parse()
+    }
+
     #[test]
     fn links_include_only_non_default_namespaces() {
-        let [usual, acme] = ["default", "acme"].map(|name| Namespace::parse(name).expect("a name"));
-        assert_eq!(link("/", &usual, &[]), "/");
+        let acme = Namespace::parse("acme").unwrap();
+        assert_eq!(link("/", &Namespace::default_namespace(), &[]), "/");
         assert_eq!(link("/", &acme, &[]), "/?namespace=acme");
-        let query = link("/history", &acme, &[("state", "DENIED"), ("workspace", "a b&c")]);
-        assert_eq!(query, "/history?namespace=acme&state=DENIED&workspace=a+b%26c");
-        let fields = FormFields::parse(query.split_once('?').expect("a query").1.as_bytes());
-        assert_eq!((fields.get("workspace"), fields.namespace()), ("a b&c", Ok(acme)));
+
+        let url = link("/history", &acme, &[("state", "DENIED"), ("workspace", "a b&c")]);
+        assert_eq!(url, "/history?namespace=acme&state=DENIED&workspace=a+b%26c");
+        let query = parse(url.split_once('?').unwrap().1).unwrap();
+        assert_eq!((query.workspace.as_str(), query.namespace.parse()), ("a b&c", Ok(acme)));
+    }
+
+    #[test]
+    fn only_the_ends_of_a_value_are_trimmed() {
+        let form = parse("workspace=%09+a+%0D%0Ab%C2%A0%0D%0A").unwrap();
+        assert_eq!(form.workspace.as_str(), "a \r\nb");
+    }
+
+    #[test]
+    fn missing_and_blank_fields_get_the_defaults() {
+        for text in ["", "namespace&workspace=", "namespace=+&workspace=+", "other=1&other=2"] {
+            let form = parse(text).unwrap();
+            assert_eq!(form.namespace.parse(), Ok(Namespace::default_namespace()), "{text}");
+            assert!(form.workspace.is_empty() && form.approval.is_empty(), "{text}");
+        }
+    }
+
+    #[test]
+    fn doubled_field_is_refused() {
+        for text in ["workspace=a&workspace=a", "workspace=&%77orkspace=a", "namespace&namespace"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn list_has_exactly_the_raw_values_that_a_passkey_confirms() {
+        let raw = RawFields("approval=+b&workspace=w&approval=&%61pproval=%FF".into());
+        let expected = [" b", "", "\u{fffd}"];
+        assert_eq!(raw.parse::<Example>().unwrap().approval, expected);
+        assert_eq!(raw.values("approval"), expected);
     }
 }

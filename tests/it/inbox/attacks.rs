@@ -11,7 +11,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::OidcInbox;
+use super::{OidcInbox, reading::Reader};
 use crate::{
     browser::{Browser, PHONE},
     database::Database,
@@ -44,6 +44,51 @@ async fn cross_origin_form_changes_nothing() {
         return [answer.status(), (await answer.request().allHeaders()).cookie?.includes('session=')]";
     assert_eq!(browser.run(sent).await, serde_json::json!([403, true]));
     assert_eq!(site.backend.state(&id).await, ApprovalState::Pending);
+}
+
+#[tokio::test]
+async fn form_with_a_doubled_field_changes_nothing() {
+    let site = OidcInbox::new().await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let id = site.request("w1", "delete_workspace").await;
+    let hash = site.backend.get(&id).await.expect("the approval").request_hash;
+    let post = async |path: &str, fields: &str| {
+        let form = format!("approval={id}+{hash}&reason=checked&{fields}");
+        alice.send(alice.client.post(site.url(path)).body(form)).await
+    };
+
+    for (path, fields) in [
+        ("/decide", "decision=approve&decision=deny"),
+        ("/decide", "decision=approve&decision=approve"),
+        ("/decide", "decision=deny&reason=another"),
+        ("/decide", "decision=approve&namespace=default&namespace=acme"),
+        ("/change", "change=revoke&change=lift"),
+        ("/stop", "workspace=&workspace=w2"),
+        ("/resume", "stop=a&stop=b"),
+    ] {
+        let (status, page) = post(path, fields).await;
+        assert_eq!(status, StatusCode::BAD_REQUEST, "{fields}");
+        assert!(page.contains("more than once"), "{fields}: {page}");
+    }
+    assert_eq!(site.backend.state(&id).await, ApprovalState::Pending);
+
+    post("/decide", "decision=approve&unknown=1&unknown=2").await;
+    assert_eq!(site.backend.state(&id).await, ApprovalState::Approved);
+}
+
+#[tokio::test]
+async fn link_with_a_doubled_field_is_refused() {
+    let site = OidcInbox::new().await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    for path in [
+        "/?namespace=default&namespace=acme",
+        "/history?workspace=w1&workspace=w2",
+        "/login?next=/&next=/stop",
+    ] {
+        let (status, page) = alice.send(alice.client.get(site.url(path))).await;
+        assert_eq!(status, StatusCode::BAD_REQUEST, "{path}");
+        assert!(page.contains("more than once"), "{path}: {page}");
+    }
 }
 
 /// How many ports a process listens on, from the kernel's table of sockets (proc(5)).

@@ -22,6 +22,7 @@ use axum::{
 };
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
+use serde::Deserialize;
 use uuid::Uuid;
 
 use super::{
@@ -31,7 +32,7 @@ use super::{
 };
 use crate::{
     Inbox,
-    form::{FormFields, PostedForm},
+    form::{Posted, Query, Trimmed},
     view::layout::{Layout, Problem, add_cookies, redirect, redirect_with_cookies, render},
 };
 
@@ -122,14 +123,23 @@ struct PasskeyLoginPage<'a> {
     next: &'a str,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct LoginQuery {
+    /// The page to show after the login.
+    next: Trimmed,
+    /// Any value forces a new login.
+    again: Trimmed,
+}
+
 pub(crate) async fn start_login(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
-    query: FormFields,
+    Query { query, .. }: Query<LoginQuery>,
 ) -> Result<Response, Problem> {
     let verifier = new_key();
-    let next = local_path(query.get("next"));
-    let force_login = !query.get("again").is_empty();
+    let next = local_path(&query.next);
+    let force_login = !query.again.is_empty();
     if !force_login && inbox.is_signed_in(&headers).await? {
         return Ok(redirect(next));
     }
@@ -142,13 +152,23 @@ pub(crate) async fn start_login(
     inbox.redirect_to_provider(&headers, &verifier, &challenge(&verifier), next, force_login).await
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct TerminalQuery {
+    /// Where the terminal listens for the code.
+    port: Trimmed,
+    challenge: Trimmed,
+    /// Any value forces a new login.
+    again: Trimmed,
+}
+
 pub(crate) async fn start_terminal_login(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
-    query: FormFields,
+    Query { query, .. }: Query<TerminalQuery>,
 ) -> Result<Response, Problem> {
-    let port = query.get("port").parse::<u16>();
-    let challenge = query.get("challenge");
+    let port = query.port.parse::<u16>();
+    let challenge = query.challenge.as_str();
     let is_challenge = challenge.len() == 43
         && challenge.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-' || c == b'_');
     let (Ok(port), true) = (port, is_challenge) else {
@@ -156,7 +176,7 @@ pub(crate) async fn start_terminal_login(
         return Err(Problem::new(StatusCode::BAD_REQUEST, "This link is incomplete", text));
     };
 
-    let force_login = !query.get("again").is_empty();
+    let force_login = !query.again.is_empty();
     let verifier = format!("{TERMINAL_PREFIX}{port}-{challenge}");
     inbox.redirect_to_provider(&headers, &verifier, challenge, "/", force_login).await
 }
@@ -237,17 +257,25 @@ struct TerminalPage {
     letters: String,
 }
 
+/// The provider's response (RFC 6749, section 4.1.2).
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct CallbackQuery {
+    state: Trimmed,
+    code: Trimmed,
+    error: Trimmed,
+}
+
 /// The provider redirects people here after they log in.
 pub(crate) async fn callback(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
-    query: FormFields,
+    Query { query, .. }: Query<CallbackQuery>,
 ) -> Result<Response, Problem> {
     let provider = inbox.provider()?;
-    let pending = inbox
-        .cookie(&headers, &login_cookie_name(query.get("state")))
-        .and_then(PendingLogin::parse);
-    let Some(pending) = pending.filter(|pending| pending.state == query.get("state")) else {
+    let pending =
+        inbox.cookie(&headers, &login_cookie_name(&query.state)).and_then(PendingLogin::parse);
+    let Some(pending) = pending.filter(|pending| pending.state == query.state.as_str()) else {
         if inbox.is_signed_in(&headers).await? {
             return Ok(redirect("/"));
         }
@@ -259,14 +287,14 @@ pub(crate) async fn callback(
         form_urlencoded::parse(pending.next.as_bytes()).next().map(|(next, _)| next.into_owned());
     let next = next.unwrap_or_default();
 
-    let code = query.get("code");
+    let code = query.code.as_str();
     if code.is_empty() {
         // Some providers refuse a second login in the same browser.
         if inbox.is_signed_in(&headers).await? {
             return Ok(redirect(local_path(&next)));
         }
         // Such as access_denied (RFC 6749, section 4.1.2.1).
-        let why = approval_api::escape::Visible(query.get("error")).to_string();
+        let why = approval_api::escape::Visible(query.error.as_str()).to_string();
         return Err(Problem::new(StatusCode::FORBIDDEN, "Sign-in was refused", why));
     }
 
@@ -305,15 +333,22 @@ fn login_cookie_name(state: &str) -> String {
     format!("{LOGIN_COOKIE_PREFIX}{}", letters.take(8).collect::<String>())
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct TokenForm {
+    code: Trimmed,
+    verifier: Trimmed,
+}
+
 /// Gives a terminal the ID token for its code.
 pub(crate) async fn issue_terminal_token(
     State(inbox): State<Arc<Inbox>>,
-    PostedForm(form): PostedForm,
+    Posted { form, .. }: Posted<TokenForm>,
 ) -> Result<Response, Response> {
     let provider = inbox.provider().map_err(IntoResponse::into_response)?;
     let issuers = inbox.sign_in.issuers();
-    let logged_in = match provider.verify_code(form.get("code")).await {
-        Ok(code) => provider.redeem(code, form.get("verifier"), &issuers).await,
+    let logged_in = match provider.verify_code(&form.code).await {
+        Ok(code) => provider.redeem(code, &form.verifier, &issuers).await,
         Err(failure) => Err(failure),
     };
     match logged_in {
@@ -322,16 +357,22 @@ pub(crate) async fn issue_terminal_token(
     }
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct LinkQuery {
+    key: Trimmed,
+}
+
 /// Signs in with the link that `dev` has printed.
 pub(crate) async fn open_link(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
-    query: FormFields,
+    Query { query, .. }: Query<LinkQuery>,
 ) -> Result<Response, Problem> {
     let LoginMethod::OneTimeLink(link) = &inbox.login else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "Page not found", ""));
     };
-    if !link.take(query.get("key")) {
+    if !link.take(&query.key) {
         return Err(link_required());
     }
 

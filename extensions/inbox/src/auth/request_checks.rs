@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use approval_service::urls::PublicUrl;
 use axum::{
     Router,
-    extract::{DefaultBodyLimit, Request, State},
+    extract::{Request, State},
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
     middleware::{self, Next},
     response::{IntoResponse, Response},
@@ -15,10 +15,7 @@ use reqwest::Url;
 use tokio::time::timeout;
 use tower_http::csrf::CsrfLayer;
 
-use crate::{
-    Inbox, assets::Immutable, form::MAX_FORM_BYTES, pages::resubmit::preserve_form,
-    view::layout::Problem,
-};
+use crate::{Inbox, assets::Immutable, pages::resubmit::preserve_form, view::layout::Problem};
 
 /// The timeout for a page. It starts after the form has been read.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -42,9 +39,7 @@ const SECURITY_HEADERS: [(HeaderName, HeaderValue); 5] = [
 
 /// Limits the size of forms and the duration of requests.
 pub(crate) fn with_limits(app: Router<Arc<Inbox>>) -> Router<Arc<Inbox>> {
-    app.layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
-        .layer(middleware::from_fn(limit_time))
-        .layer(middleware::from_fn(preserve_form))
+    app.layer(middleware::from_fn(limit_time)).layer(middleware::from_fn(preserve_form))
 }
 
 async fn limit_time(request: Request, next: Next) -> Response {

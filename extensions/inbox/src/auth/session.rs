@@ -30,12 +30,13 @@ use axum::{
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use cookie::{Cookie, SameSite, time::Duration};
 use jiff::Timestamp;
+use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use crate::{
     Inbox,
-    form::FormFields,
+    form::{NamespaceField, Query},
     view::{
         card::MAX_REVIEW_REQUESTS,
         layout::{ActiveStop, Layout, Problem},
@@ -65,9 +66,9 @@ impl CurrentUser {
     pub(crate) async fn in_namespace_of(
         self,
         inbox: &Inbox,
-        form: &FormFields,
+        field: &NamespaceField,
     ) -> Result<Self, Problem> {
-        match form.namespace() {
+        match field.parse() {
             Ok(namespace) if namespace == self.namespace => Ok(self),
             Ok(namespace) => {
                 let stops = visible_stops(inbox, &self.caller, &namespace).await;
@@ -158,6 +159,13 @@ impl CurrentUser {
     }
 }
 
+/// The part of the query that all pages share.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NamespaceQuery {
+    namespace: NamespaceField,
+}
+
 /// A signed-in user, who may have no role.
 pub(crate) struct SignedIn(pub(crate) CurrentUser);
 
@@ -208,8 +216,8 @@ impl CurrentUser {
             }
         };
 
-        let Ok(fields) = FormFields::from_request_parts(parts, &()).await;
-        let namespace = fields.namespace().map_err(|why| {
+        let Query { query, .. } = Query::<NamespaceQuery>::from_request_parts(parts, &()).await?;
+        let namespace = query.namespace.parse().map_err(|why| {
             let text = format!("The namespace {why}.");
             Problem::new(StatusCode::BAD_REQUEST, "Invalid request", text).into_response()
         })?;

@@ -14,6 +14,7 @@ use axum::{
 };
 use uuid::Uuid;
 
+use super::RefusedForm;
 use crate::{
     Inbox,
     auth::session::{CurrentUser, SignedIn, login_again_path, no_role},
@@ -66,7 +67,7 @@ pub(crate) async fn page(
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let id = Uuid::try_parse(&id).map_err(|_| user.problem(&Error::ApprovalNotFound))?;
-    let response = render_page(&inbox, &user, id, String::new(), String::new()).await;
+    let response = render_page(&inbox, &user, id, None).await;
     if !matches!(&response, Err(problem) if problem.status == StatusCode::NOT_FOUND) {
         return response;
     }
@@ -83,19 +84,19 @@ pub(crate) async fn page(
 }
 
 /// The page, with a notice if a decision was refused.
-pub(crate) async fn render_page(
+pub(super) async fn render_page(
     inbox: &Inbox,
     user: &CurrentUser,
     id: Uuid,
-    notice: String,
-    reason: String,
+    refused: Option<RefusedForm>,
 ) -> Result<Response, Problem> {
     let namespace = &user.namespace;
     let this = page_of(namespace, &[id]);
     let request = inbox.read(user, id).await.map_err(|error| user.problem(&error))?;
 
     let card = &request.card;
-    let status = if notice.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
+    let status = if refused.is_some() { StatusCode::CONFLICT } else { StatusCode::OK };
+    let RefusedForm { notice, reason } = refused.unwrap_or_default();
     let receipt = if request.has_receipt && !card.is_pending {
         link(&format!("/approvals/{id}/receipt"), namespace, &[])
     } else {

@@ -6,16 +6,34 @@ use axum::{
     http::{Method, StatusCode},
     response::Response,
 };
+use serde::Deserialize;
 
 use crate::{
     Inbox,
     auth::session::CurrentUser,
-    form::FormFields,
+    form::{RawFields, Trimmed},
     view::layout::{Layout, render},
 };
 
 /// The field that says that the person has already chosen.
 const CHOSEN_FIELD: &str = "chosen";
+
+/// The workspace in a form or a query.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct WorkspaceFields {
+    /// An id or a display name.
+    workspace: Trimmed,
+    /// See [`CHOSEN_FIELD`].
+    chosen: Trimmed,
+}
+
+impl WorkspaceFields {
+    /// What the person has typed or chosen. Empty for all workspaces.
+    pub(super) fn as_str(&self) -> &str {
+        &self.workspace
+    }
+}
 
 #[derive(Template)]
 #[template(path = "choose_workspace.html", whitespace = "minimize")]
@@ -28,40 +46,36 @@ struct ChooseWorkspacePage<'a> {
     matches: Vec<NameMatch>,
 }
 
-/// A page that submits `fields` to `path` again, with the chosen id as `workspace`. `None` if that
+/// A page that submits `raw` to `path` again, with the chosen id as `workspace`. `None` if that
 /// field is no display name, or if the names cannot be read.
 pub(super) async fn page(
     inbox: &Inbox,
     user: &CurrentUser,
     method: Method,
     path: &str,
-    fields: &FormFields,
+    workspace: &WorkspaceFields,
+    raw: &RawFields,
 ) -> Option<Response> {
-    if !fields.get(CHOSEN_FIELD).is_empty() {
+    if !workspace.chosen.is_empty() {
         return None;
     }
 
-    let typed = fields.get("workspace");
+    let typed = workspace.as_str();
     let matches =
         inbox.service.workspaces_named(&user.caller, &user.namespace, typed).await.ok()?;
     if matches.is_empty() {
         return None;
     }
 
-    let page = ChooseWorkspacePage {
-        layout: user.layout(
-            if path.starts_with("/stop") {
-                "Which workspace should stop?"
-            } else {
-                "Which workspace?"
-            },
-            "",
-        ),
-        method,
-        path,
-        typed,
-        other_fields: fields.clone().into_pairs().filter(|(name, _)| name != "workspace").collect(),
-        matches,
-    };
+    let title =
+        if path.starts_with("/stop") { "Which workspace should stop?" } else { "Which workspace?" };
+    let layout = user.layout(title, "");
+    // The page adds these two fields itself, and a doubled field would be refused.
+    let other_fields = raw
+        .pairs()
+        .into_owned()
+        .filter(|(name, _)| name != "workspace" && name != CHOSEN_FIELD)
+        .collect();
+    let page = ChooseWorkspacePage { layout, method, path, typed, other_fields, matches };
     Some(render(StatusCode::OK, &page))
 }

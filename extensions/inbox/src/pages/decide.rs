@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
-use approval_api::proto;
+use approval_api::{names::Namespace, proto};
 use approval_core::{
-    approval::{Decision, State as ApprovalState},
+    approval::{State as ApprovalState, signature::Signature},
     error::Error,
 };
 use approval_display as display;
-use approval_evidence::passkey::Statement;
 use approval_service::{
+    extension::auth::Caller,
     proto::{
-        convert,
-        fields::FieldParser,
-        grpc_status,
+        convert, grpc_status,
         links::{link, page_of},
     },
     rpc::decide::NewVerdict,
@@ -25,28 +23,26 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::{FutureExt, StreamExt, stream};
+use serde::Deserialize;
 use uuid::Uuid;
 
-use super::{approval, passkeys, review};
+use super::{
+    RefusedForm, approval,
+    decision_form::{DecisionForm, Decisions, SelectedApproval},
+    passkeys::{self, PasskeyFields},
+    review,
+};
 use crate::{
     Inbox,
     auth::session::CurrentUser,
-    form::{FormFields, PostedForm},
+    form::{NamespaceField, Posted, Trimmed},
     view::{
         card::{MAX_REVIEW_REQUESTS, as_of},
         change,
         layout::{Layout, Problem, redirect, render},
-        queue::{MAX_GROUP_LINES, Queue},
+        queue::Queue,
     },
 };
-
-/// An approval in a form, and the hash of the request that the person was shown.
-struct SelectedApproval {
-    id: Uuid,
-    hash: String,
-    /// The run that the page showed. Empty if there is none.
-    last_run_id: String,
-}
 
 /// How many decisions of a form run concurrently, and so can share a commit.
 const MAX_CONCURRENT_DECISIONS: usize = 16;
@@ -71,118 +67,83 @@ struct OutcomesPage {
     queue: Queue,
 }
 
-/// The decisions in a form.
-struct Decisions {
-    decision: Decision,
-    reason: String,
-    ids: Vec<Uuid>,
-    /// One for each id.
-    verdicts: Vec<Result<NewVerdict, Error>>,
-}
-
-impl Decisions {
-    fn parse(form: &FormFields) -> Option<Self> {
-        // No button is preselected, and there is no default.
-        let (decision, allow_retry, text_field) = match form.get("decision") {
-            "approve" => (Decision::Approve, false, "note"),
-            "deny" => (Decision::Deny, false, "reason"),
-            "retry" => (Decision::Deny, true, "question"),
-            _ => return None,
-        };
-
-        // Without a selection, a group's button reads "Deny all". Approving always needs one.
-        let denies_all = decision == Decision::Deny && form.all("approval").next().is_none();
-        let field = if denies_all { "displayed" } else { "approval" };
-        // Browsers submit a line break as CR LF, but the script that asks for a challenge sends LF.
-        let reason = form.get(text_field).replace("\r\n", "\n");
-
-        let selected = selected(form, field)?;
-        let verdicts = selected.iter().map(|SelectedApproval { hash, last_run_id, .. }| {
-            FieldParser::run(|fields| {
-                NewVerdict::parse(fields, Some(decision), allow_retry, &reason, hash, last_run_id)
-            })
-        });
-        let verdicts = verdicts.collect();
-        Some(Self { decision, reason, ids: selected.iter().map(|one| one.id).collect(), verdicts })
-    }
-
-    /// What a passkey signs for them. `None` if one is invalid.
-    fn statements(&self, inbox: &Inbox, user: &CurrentUser) -> Option<Vec<Statement>> {
-        let origin = inbox.public_url.join("");
-        let statements = self.ids.iter().zip(&self.verdicts).map(|(id, verdict)| {
-            let approval = (&user.namespace, *id);
-            verdict.as_ref().ok()?.statement(&origin, approval, user.caller.principal())
-        });
-        statements.collect()
-    }
-}
-
 /// The passkey prompt for a form that is about to be sent to [`decide`].
 pub(crate) async fn challenge(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    PostedForm(form): PostedForm,
+    Posted { form, .. }: Posted<DecisionForm>,
 ) -> Result<Response, Problem> {
-    let user = user.in_namespace_of(&inbox, &form).await?;
-    let statements = Decisions::parse(&form).and_then(|all| all.statements(&inbox, &user));
-    let Some(statements) = statements else {
-        return Err(user.problem(&Error::invalid("form", "is incomplete")));
-    };
+    let user = user.in_namespace_of(&inbox, &form.namespace).await?;
+    let decisions = Decisions::parse(&form).ok_or_else(|| incomplete_form(&user))?;
+    let statements = decisions.statements(&inbox, &user).ok_or_else(|| incomplete_form(&user))?;
     passkeys::decision_challenge(&inbox, &user, &statements).await
 }
 
 pub(crate) async fn decide(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    PostedForm(form): PostedForm,
+    Posted { form, .. }: Posted<DecisionForm>,
 ) -> Result<Response, Problem> {
-    let user = user.in_namespace_of(&inbox, &form).await?;
-    let Some(decisions) = Decisions::parse(&form) else {
-        return Err(user.problem(&Error::invalid("form", "is incomplete")));
-    };
-    // No challenge is issued for an empty list, so an invalid form cannot be confirmed.
-    let statements = decisions.statements(&inbox, &user).unwrap_or_default();
-    let Decisions { decision, reason, ids, verdicts } = decisions;
-    let reason = reason.as_str();
-    if decision == Decision::Deny && reason.is_empty() {
-        let notice = match form.get("decision") {
-            "retry" => "Enter what should change.",
-            _ => "Enter a reason to deny.",
-        };
-        return not_decided(&inbox, &user, &ids, notice.to_owned(), reason).await;
+    let user = user.in_namespace_of(&inbox, &form.namespace).await?;
+    let decisions = Decisions::parse(&form).ok_or_else(|| incomplete_form(&user))?;
+    if let Some(notice) = decisions.missing_reason_notice() {
+        let refused = RefusedForm { notice: notice.to_owned(), reason: decisions.reason };
+        return not_decided(&inbox, &user, &decisions.ids, refused).await;
     }
 
-    let page = page_of(&user.namespace, &ids);
+    // No challenge is issued for an empty list, so an invalid form cannot be confirmed.
+    let statements = decisions.statements(&inbox, &user).unwrap_or_default();
+    let Decisions { reason, ids, verdicts, .. } = decisions;
     let caller = user.deciding_on(&ids);
-    let (caller, signatures) = match passkeys::sign(&inbox, &user, caller, &statements, &form).await
-    {
+    let signed = passkeys::sign(&inbox, &user, caller, &statements, &form.passkey).await;
+    let (caller, signatures) = match signed {
         Ok(signed) => signed,
-        Err(notice) => return not_decided(&inbox, &user, &ids, notice, reason).await,
+        Err(notice) => {
+            return not_decided(&inbox, &user, &ids, RefusedForm { notice, reason }).await;
+        }
     };
 
+    let results = record(&inbox, &caller, &user.namespace, &ids, verdicts, signatures).await;
+
+    let response = match (&ids[..], &results[..]) {
+        ([id], [Err(error)]) => {
+            let refused = RefusedForm { notice: refusal(&user, error), reason };
+            approval::render_page(&inbox, &user, *id, Some(refused)).await
+        }
+        // Redirect, so that reloading the page does not resubmit the decision.
+        ([_], _) => Ok(redirect(&page_of(&user.namespace, &ids))),
+        _ => Ok(outcomes(&inbox, &user, &ids, results).await),
+    };
+    response.map_err(|problem| after_decisions(&user, problem))
+}
+
+/// Records one verdict for each id, and returns the results in the same order. `signatures` is
+/// empty if no passkey was used.
+async fn record(
+    inbox: &Inbox,
+    caller: &Caller,
+    namespace: &Namespace,
+    ids: &[Uuid],
+    verdicts: Vec<Result<NewVerdict, Error>>,
+    signatures: Vec<Signature>,
+) -> Vec<Result<proto::Approval, Error>> {
     let service = &inbox.service;
-    let namespace = &user.namespace;
     let mut signatures = signatures.into_iter();
-    let calls = ids.clone().into_iter().zip(verdicts).map(|(id, mut verdict)| {
+    let mut calls = Vec::new();
+    for (&id, mut verdict) in ids.iter().zip(verdicts) {
         if let Ok(verdict) = &mut verdict {
             verdict.signature = signatures.next().map(Box::new);
         }
         let caller = caller.clone();
-        async move { service.record_verdict(caller, namespace, id, verdict?).await }.boxed()
-    });
-    let calls: Vec<_> = calls.collect();
-    let results: Vec<_> = stream::iter(calls).buffered(MAX_CONCURRENT_DECISIONS).collect().await;
+        let call = async move { service.record_verdict(caller, namespace, id, verdict?).await };
+        calls.push(call.boxed());
+    }
 
-    let response = match (&ids[..], &results[..]) {
-        ([id], [Err(error)]) => {
-            approval::render_page(&inbox, &user, *id, refusal(&user, error), reason.to_owned())
-                .await
-        }
-        // Redirect, so that reloading the page does not resubmit the decision.
-        ([_], _) => Ok(redirect(&page)),
-        _ => Ok(outcomes(&inbox, &user, &ids, results).await),
-    };
-    response.map_err(|problem| after_decisions(&user, problem))
+    stream::iter(calls).buffered(MAX_CONCURRENT_DECISIONS).collect().await
+}
+
+fn incomplete_form(user: &CurrentUser) -> Problem {
+    user.problem(&Error::invalid("form", "is incomplete"))
 }
 
 /// Renders the page of the approvals again, with the reason why nothing was decided.
@@ -190,19 +151,18 @@ async fn not_decided(
     inbox: &Inbox,
     user: &CurrentUser,
     ids: &[Uuid],
-    notice: String,
-    reason: &str,
+    refused: RefusedForm,
 ) -> Result<Response, Problem> {
     match ids {
-        [id] => approval::render_page(inbox, user, *id, notice, reason.to_owned()).await,
+        [id] => approval::render_page(inbox, user, *id, Some(refused)).await,
         _ if ids.len() > MAX_REVIEW_REQUESTS => Err(Problem {
             layout: Box::new(user.layout("No decisions were recorded", "")),
             status: StatusCode::CONFLICT,
-            text: notice,
+            text: refused.notice,
             next: ("Back to inbox", link("/", &user.namespace, &[])),
         }),
         _ => {
-            let page = review::render_page(inbox, user, ids, notice, reason.to_owned()).await?;
+            let page = review::render_page(inbox, user, ids, Some(refused)).await?;
             Ok((StatusCode::CONFLICT, page).into_response())
         }
     }
@@ -219,51 +179,47 @@ fn after_decisions(user: &CurrentUser, problem: Problem) -> Problem {
     Problem { layout, text: text.to_owned(), ..problem }
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ChangeFields {
+    namespace: NamespaceField,
+    /// See [`SelectedApproval::parse`].
+    approval: String,
+    /// The pressed button: see [`change::call`].
+    change: Trimmed,
+    reason: Trimmed,
+    #[serde(flatten)]
+    passkey: PasskeyFields,
+}
+
 /// Changes one approval, with a reason. The pressed button names the change.
 pub(crate) async fn change(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    PostedForm(form): PostedForm,
+    Posted { form, raw }: Posted<ChangeFields>,
 ) -> Result<Response, Problem> {
-    let user = user.in_namespace_of(&inbox, &form).await?;
-    let incomplete = || user.problem(&Error::invalid("form", "is incomplete"));
-    let Some(&[SelectedApproval { id, .. }]) = selected(&form, "approval").as_deref() else {
-        return Err(incomplete());
-    };
-    let namespace = &user.namespace;
-    let reason = form.get("reason").to_owned();
+    let user = user.in_namespace_of(&inbox, &form.namespace).await?;
+    let id = SelectedApproval::parse(&form.approval).ok_or_else(|| incomplete_form(&user))?.id;
+    let reason = form.reason.to_string();
 
     let caller = user.deciding_on(&[id]);
-    let caller = match passkeys::confirm(&inbox, &user, caller, "/change", &form).await {
+    let confirmed = passkeys::confirm(&inbox, &user, caller, "/change", &raw, &form.passkey).await;
+    let caller = match confirmed {
         Ok(caller) => caller,
-        Err(notice) => return not_decided(&inbox, &user, &[id], notice, &reason).await,
+        Err(notice) => {
+            return not_decided(&inbox, &user, &[id], RefusedForm { notice, reason }).await;
+        }
     };
 
-    let call = change::call(&inbox.service, caller, form.get("change"), (namespace, id), &reason);
-    match call.await {
-        Ok(None) => Err(incomplete()),
+    let namespace = &user.namespace;
+    match change::call(&inbox.service, caller, &form.change, (namespace, id), &form.reason).await {
+        Ok(None) => Err(incomplete_form(&user)),
         Ok(Some(_)) => Ok(redirect(&page_of(namespace, &[id]))),
         Err(error) => {
-            approval::render_page(&inbox, &user, id, refusal(&user, &error), reason).await
+            let refused = RefusedForm { notice: refusal(&user, &error), reason };
+            approval::render_page(&inbox, &user, id, Some(refused)).await
         }
     }
-}
-
-/// The chosen approvals. None if one is malformed, or there are too many or none.
-fn selected(form: &FormFields, field: &str) -> Option<Vec<SelectedApproval>> {
-    let selected = form.all(field).map(|one| {
-        let (id, hash) = one.split_once(' ')?;
-        let (hash, last_run_id) = hash.split_once(' ').unwrap_or((hash, ""));
-        // Decide accepts a call without a hash. The page always knows what it displayed.
-        let hash = Some(hash.to_owned()).filter(|hash| !hash.is_empty())?;
-        Some(SelectedApproval {
-            id: Uuid::try_parse(id).ok()?,
-            hash,
-            last_run_id: last_run_id.to_owned(),
-        })
-    });
-    let selected: Vec<SelectedApproval> = selected.collect::<Option<_>>()?;
-    (1..=MAX_GROUP_LINES).contains(&selected.len()).then_some(selected)
 }
 
 /// Why a decision was not recorded, for the person who made it.

@@ -20,8 +20,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
-use super::history;
-use crate::{Inbox, auth::session::CurrentUser, form::FormFields, view::layout::Problem};
+use super::list_query::ListQuery;
+use crate::{Inbox, auth::session::CurrentUser, form::Query, view::layout::Problem};
 
 /// Each download holds a few megabytes while the browser does not read.
 pub(crate) const MAX_EXPORTS_PER_PERSON: usize = 2;
@@ -48,11 +48,11 @@ pub(crate) async fn download(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
     headers: HeaderMap,
-    query: FormFields,
+    Query { query, .. }: Query<ListQuery>,
 ) -> Result<Response, Problem> {
     let problem = |error| user.problem(&error);
     // Unlike the page, the export also has the pending requests.
-    let (search, before) = history::search_by_state(&query, &[]).map_err(problem)?;
+    let (search, before) = query.search_by_state(&[]).map_err(problem)?;
 
     let _permit = inbox.exports.try_acquire(user.caller.principal()).ok_or_else(|| {
         let text = "Wait until one of your downloads has finished.";

@@ -14,9 +14,9 @@ use approval_service::proto::policy::presentation;
 use askama::Template;
 use axum::{http::StatusCode, response::Response};
 
+use super::list_query::ListQuery;
 use crate::{
     auth::session::CurrentUser,
-    form::FormFields,
     view::{
         buttons::Buttons,
         decision::DecisionControls,
@@ -83,7 +83,7 @@ struct GroupPage {
 /// the requests that were too large to list.
 pub(super) fn render_page(
     user: &CurrentUser,
-    query: &FormFields,
+    query: &ListQuery,
     mut mine: Vec<Row>,
     others: Vec<Row>,
     omitted: usize,
@@ -107,7 +107,7 @@ pub(super) fn render_page(
         .policy()
         .actions()
         .iter()
-        .find(|(name, _)| name.as_str() == query.get("action"));
+        .find(|(name, _)| name.as_str() == query.action.as_str());
     let in_title: Vec<&str> =
         action.iter().flat_map(|(_, rule)| &rule.title).flat_map(|title| title.fields()).collect();
 
@@ -136,7 +136,7 @@ pub(super) fn render_page(
         layout: user.layout(title, "/"),
         decidable: decidable().count(),
         routine: decidable().filter(|row| !row.is_flagged()).count(),
-        selects_all: query.get("select") == "all",
+        selects_all: query.selects_all(),
         must_log_in: needs_confirmation && !user.has_passkey(),
         needs_passkey: needs_confirmation && user.has_passkey(),
         controls: DecisionControls {

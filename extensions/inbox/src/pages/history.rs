@@ -2,33 +2,26 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
-use approval_core::{
-    approval::{State as ApprovalState, budget::BudgetUseEvent, period::Period},
-    error::Error,
-};
+use approval_api::names::{Action, Namespace};
+use approval_core::approval::{State as ApprovalState, budget::BudgetUseEvent, period::Period};
 use approval_display::record::retention_warning;
 use approval_policy::Policy;
-use approval_service::{
-    extension::BudgetUses,
-    proto::{convert, links::link},
-    rpc::read::ApprovalQuery,
-};
+use approval_service::proto::{convert, links::link};
 use askama::Template;
 use axum::{
     extract::State,
     http::{Method, StatusCode},
     response::Response,
 };
-use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
+use jiff::Timestamp;
 use prost_types::Timestamp as ProtoTimestamp;
 use uuid::Uuid;
 
-use super::choose_workspace;
+use super::{choose_workspace, list_query::ListQuery};
 use crate::{
     Inbox,
     auth::session::CurrentUser,
-    form::FormFields,
+    form::Query,
     view::{
         budget_use::BudgetUseRow,
         layout::{Layout, Problem, render},
@@ -49,9 +42,6 @@ const STATES: [ApprovalState; 7] = [
     ApprovalState::Revoked,
     ApprovalState::Cancelled,
 ];
-
-/// The query fields that the links to older rows and to the export keep.
-const FILTER_FIELDS: [&str; 6] = ["state", "action", "workspace", "person", "since", "until"];
 
 enum HistoryRow {
     Approval(Box<Row>),
@@ -108,12 +98,7 @@ pub(crate) struct Choice {
     pub(crate) is_chosen: bool,
 }
 
-fn choices<'a>(
-    query: &FormFields,
-    field: &str,
-    values: impl Iterator<Item = &'a str>,
-) -> Vec<Choice> {
-    let chosen = query.get(field);
+fn choices<'a>(chosen: &str, values: impl Iterator<Item = &'a str>) -> Vec<Choice> {
     values.map(|value| Choice { is_chosen: value == chosen, value: value.to_owned() }).collect()
 }
 
@@ -129,13 +114,13 @@ pub(crate) struct Filters {
 
 impl Filters {
     /// The filters that a query sets.
-    pub(crate) fn new(query: &FormFields, policy: &Policy) -> Self {
+    pub(crate) fn new(query: &ListQuery, policy: &Policy) -> Self {
         Self {
-            actions: choices(query, "action", policy.actions().keys().map(Action::as_str)),
-            workspace: query.get("workspace").to_owned(),
-            person: query.get("person").to_owned(),
-            since: query.get("since").to_owned(),
-            until: query.get("until").to_owned(),
+            actions: choices(&query.action, policy.actions().keys().map(Action::as_str)),
+            workspace: query.workspace.as_str().to_owned(),
+            person: query.person.to_string(),
+            since: query.since.to_string(),
+            until: query.until.to_string(),
         }
     }
 }
@@ -143,16 +128,17 @@ impl Filters {
 pub(crate) async fn page(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    query: FormFields,
+    Query { query, raw }: Query<ListQuery>,
 ) -> Result<Response, Problem> {
-    if let Some(page) = choose_workspace::page(&inbox, &user, Method::GET, "/history", &query).await
+    if let Some(page) =
+        choose_workspace::page(&inbox, &user, Method::GET, "/history", &query.workspace, &raw).await
     {
         return Ok(page);
     }
 
     let problem = |error| user.problem(&error);
-    let (search, before) = search_by_state(&query, &STATES).map_err(problem)?;
-    let words = query.get("words");
+    let (search, before) = query.search_by_state(&STATES).map_err(problem)?;
+    let words = query.words.as_str();
     let has_period = search.period != Period::default();
     let found = match words {
         "" => inbox.find(&user, search, before, PAGE_SIZE).await.map_err(problem)?,
@@ -182,8 +168,7 @@ pub(crate) async fn page(
     }
     rows.sort_by_key(|(id, _)| Reverse(*id));
 
-    let fields = FILTER_FIELDS.map(|name| (name, query.get(name)));
-    let fields: Vec<_> = fields.into_iter().filter(|(_, value)| !value.is_empty()).collect();
+    let fields = query.history_fields();
     let older = found.rest.map(|last| {
         let last = last.to_string();
         link(
@@ -203,86 +188,13 @@ pub(crate) async fn page(
         has_filters: !fields.is_empty(),
         export_link: link("/history.csv", &user.namespace, &fields),
         retention_warning: deleted_until.map(convert::timestamp).map(retention_warning),
-        states: choices(&query, "state", states),
+        states: choices(&query.state, states),
         filters: Filters::new(&query, policy),
         searched: found.rest.filter(|_| rows.len() < PAGE_SIZE).and_then(time_of),
         days: by_day(rows),
         older,
     };
     Ok(render(StatusCode::OK, &page))
-}
-
-/// Like [`search`], for the state that the query names. Without one, it selects budget uses and the
-/// approvals in `default_states`.
-pub(super) fn search_by_state(
-    query: &FormFields,
-    default_states: &[ApprovalState],
-) -> Result<(ApprovalQuery, Option<Uuid>), Error> {
-    let (states, budget_uses) = match query.get("state") {
-        "" => (default_states.to_vec(), BudgetUses::Included),
-        BudgetUseEvent::TYPE_NAME => (Vec::new(), BudgetUses::Only),
-        state => {
-            let state = state
-                .parse::<ApprovalState>()
-                .map_err(|why| Error::invalid("state", why.to_string()))?;
-            (vec![state], BudgetUses::Excluded)
-        }
-    };
-    let (search, before) = search(query, states)?;
-    Ok((ApprovalQuery { budget_uses, ..search }, before))
-}
-
-/// Parses a query into a filter for approvals in `states`, and the id before which the list starts.
-pub(crate) fn search(
-    query: &FormFields,
-    states: Vec<ApprovalState>,
-) -> Result<(ApprovalQuery, Option<Uuid>), Error> {
-    let invalid = |field: &str, why: String| Error::invalid(field, why);
-    let person = match query.get("person") {
-        "" => None,
-        name => Some(OnBehalfOf::parse(name).map_err(|why| invalid("person", why.to_string()))?),
-    };
-    let actions = match query.get("action") {
-        "" => Vec::new(),
-        action => vec![Action::parse(action).map_err(|why| invalid("action", why.to_string()))?],
-    };
-    let workspaces = match query.get("workspace") {
-        "" => Vec::new(),
-        id => vec![WorkspaceId::parse(id).map_err(|why| invalid("workspace", why.to_string()))?],
-    };
-    let before = match query.get("before") {
-        "" => None,
-        id => Some(Uuid::try_parse(id).map_err(|why| invalid("before", why.to_string()))?),
-    };
-
-    let time = |field: &str, days_later| match query.get(field) {
-        "" => Ok(None),
-        day => {
-            let time = midnight(day, days_later).map(Some);
-            time.ok_or_else(|| invalid(field, "is not a date".to_owned()))
-        }
-    };
-    let period = Period::new(time("since", 0)?, time("until", 1)?);
-    let period = period.map_err(|why| invalid("until", why.to_string()))?;
-
-    let search = ApprovalQuery {
-        workspaces,
-        include_descendants: true,
-        states,
-        actions,
-        person,
-        on_behalf_of: None,
-        period,
-        budget_uses: BudgetUses::Excluded,
-    };
-    Ok((search, before))
-}
-
-/// The start of a day in UTC, or of a later one. `None` outside the years 1 to 9999.
-fn midnight(day: &str, days_later: i8) -> Option<Timestamp> {
-    let day = day.parse::<Date>().ok().filter(|day| day.year() > 0)?;
-    let day = day.checked_add(days_later.days()).ok()?;
-    Some(day.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp())
 }
 
 /// The timestamp in an id.

@@ -20,12 +20,13 @@ use axum::{
     response::Response,
 };
 use jiff::{Timestamp, ToSpan, civil::Date, tz::Offset};
+use serde::Deserialize;
 
-use super::choose_workspace;
+use super::choose_workspace::{self, WorkspaceFields};
 use crate::{
     Inbox,
     auth::session::CurrentUser,
-    form::FormFields,
+    form::{Query, Trimmed},
     view::{
         chart::{Chart, OUTCOMES, Shape, outcomes},
         layout::{Layout, Problem, render},
@@ -86,21 +87,32 @@ struct ChartSection {
     table: Table,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct InsightsQuery {
+    /// The first and the last day, both included.
+    from: Trimmed,
+    to: Trimmed,
+    #[serde(flatten)]
+    workspace: WorkspaceFields,
+}
+
 pub(crate) async fn page(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    query: FormFields,
+    Query { query, raw }: Query<InsightsQuery>,
 ) -> Result<Response, Problem> {
     if let Some(page) =
-        choose_workspace::page(&inbox, &user, Method::GET, "/insights", &query).await
+        choose_workspace::page(&inbox, &user, Method::GET, "/insights", &query.workspace, &raw)
+            .await
     {
         return Ok(page);
     }
 
     let problem = |error| user.problem(&error);
-    let workspace = query.get("workspace");
-    let since = midnight(&query, "from", 0).map_err(problem)?;
-    let until = midnight(&query, "to", 1).map_err(problem)?;
+    let workspace = query.workspace.as_str();
+    let since = midnight("from", &query.from, 0).map_err(problem)?;
+    let until = midnight("to", &query.to, 1).map_err(problem)?;
     let parsed = FieldParser::run(|fields| {
         let workspace = fields.optional("workspace", workspace, |id| WorkspaceId::parse(id));
         workspace.zip(fields.period_from(since, until, Some))
@@ -205,8 +217,7 @@ async fn frequent(
 }
 
 /// The start of the UTC day that is `days_later` than the date in a field.
-fn midnight(query: &FormFields, field: &str, days_later: i32) -> Result<Option<Timestamp>, Error> {
-    let text = query.get(field);
+fn midnight(field: &str, text: &str, days_later: i32) -> Result<Option<Timestamp>, Error> {
     if text.is_empty() {
         return Ok(None);
     }

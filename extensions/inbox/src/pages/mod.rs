@@ -3,10 +3,12 @@
 pub(super) mod approval;
 mod choose_workspace;
 pub(super) mod decide;
+mod decision_form;
 pub(super) mod export;
 mod group;
 pub(super) mod history;
 pub(super) mod insights;
+mod list_query;
 pub(super) mod passkeys;
 pub(super) mod pending_list;
 pub(super) mod receipt_download;
@@ -14,3 +16,12 @@ pub(super) mod refresh;
 pub(super) mod resubmit;
 pub(super) mod review;
 pub(super) mod stop;
+
+/// A form that was refused, for the page that shows it again.
+#[derive(Default)]
+struct RefusedForm {
+    /// Why it was refused.
+    notice: String,
+    /// What the person had typed.
+    reason: String,
+}

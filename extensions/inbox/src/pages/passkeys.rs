@@ -23,6 +23,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use jiff::Timestamp;
+use serde::Deserialize;
 use uuid::Uuid;
 
 use crate::{
@@ -32,12 +33,49 @@ use crate::{
         passkeys::{Answer, Invitation, PasskeyError, Passkeys, Prompt, Purpose, open_invitation},
         session::{CurrentUser, database_problem, login_again_path},
     },
-    form::{FormFields, PostedForm},
+    form::{Posted, RawFields, Trimmed},
     view::layout::{Layout, Problem, render},
 };
 
 /// The fields that say what a form does. `approval` has the id and the request's hash.
+///
+/// A confirmation covers every raw value of these fields. The handler's struct is parsed from the
+/// same bytes, so it cannot have a value in them that the passkey did not confirm.
 const CONFIRMED_FIELDS: [&str; 4] = ["namespace", "approval", "change", "stop"];
+
+/// The fields that `passkeys.js` adds to a form. Empty if no passkey was used.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct PasskeyFields {
+    challenge: Trimmed,
+    credential: Trimmed,
+}
+
+impl PasskeyFields {
+    fn answer(&self) -> Answer<'_> {
+        Answer { challenge: &self.challenge, credential: &self.credential }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct RegistrationForm {
+    invitation: Trimmed,
+    secret: Trimmed,
+    /// The person's name for the new passkey.
+    name: Trimmed,
+    #[serde(flatten)]
+    passkey: PasskeyFields,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct SignInForm {
+    /// The page to show after the login.
+    next: Trimmed,
+    #[serde(flatten)]
+    passkey: PasskeyFields,
+}
 
 #[derive(Template)]
 #[template(path = "invitation.html", whitespace = "minimize")]
@@ -103,7 +141,7 @@ pub(crate) async fn invitation(
 
 pub(crate) async fn registration_challenge(
     State(inbox): State<Arc<Inbox>>,
-    PostedForm(form): PostedForm,
+    Posted { form, .. }: Posted<RegistrationForm>,
 ) -> Result<Response, Problem> {
     let passkeys = enabled(&inbox)?;
     let invitation = check_invitation(&inbox, &form).await?;
@@ -115,14 +153,14 @@ pub(crate) async fn registration_challenge(
 pub(crate) async fn register(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
-    PostedForm(form): PostedForm,
+    Posted { form, .. }: Posted<RegistrationForm>,
 ) -> Result<Response, Problem> {
     let passkeys = enabled(&inbox)?;
     let invitation = check_invitation(&inbox, &form).await?;
 
-    let name = passkey_name(form.get("name"));
+    let name = passkey_name(&form.name);
     passkeys
-        .register(&inbox.logins, &invitation, &name, answer(&form))
+        .register(&inbox.logins, &invitation, &name, form.passkey.answer())
         .await
         .map_err(not_registered)?;
 
@@ -143,9 +181,9 @@ fn passkey_name(typed: &str) -> String {
 /// if the name were later given to someone else.
 async fn check_invitation<'a>(
     inbox: &Inbox,
-    form: &'a FormFields,
+    form: &'a RegistrationForm,
 ) -> Result<Invitation<'a>, Problem> {
-    let invitation = Invitation::check(&inbox.logins, form.get("invitation"), form.get("secret"));
+    let invitation = Invitation::check(&inbox.logins, &form.invitation, &form.secret);
     let invitation = invitation.await.map_err(not_registered)?;
 
     let principal = &invitation.record.principal;
@@ -171,11 +209,12 @@ pub(crate) async fn sign_in_challenge(
 pub(crate) async fn sign_in(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
-    PostedForm(form): PostedForm,
+    Posted { form, .. }: Posted<SignInForm>,
 ) -> Result<Response, Problem> {
     let passkeys = enabled(&inbox)?;
-    let next = local_path(form.get("next"));
-    let key = passkeys.authenticate(&inbox.logins, &Purpose::SignIn, None, answer(&form)).await;
+    let next = local_path(&form.next);
+    let key =
+        passkeys.authenticate(&inbox.logins, &Purpose::SignIn, None, form.passkey.answer()).await;
     let (key, _) = key.map_err(|error| Problem {
         next: ("Sign in", login_again_path(next)),
         ..problem("You are not signed in", error)
@@ -188,9 +227,9 @@ pub(crate) async fn confirmation_challenge(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
     Path(path): Path<String>,
-    PostedForm(form): PostedForm,
+    raw: RawFields,
 ) -> Result<Response, Problem> {
-    prompt(&inbox, &user, &confirmation(&user, &format!("/{path}"), &form)).await
+    prompt(&inbox, &user, &confirmation(&user, &format!("/{path}"), &raw)).await
 }
 
 /// The prompt that signs the decisions of one form.
@@ -221,10 +260,11 @@ pub(super) async fn confirm(
     user: &CurrentUser,
     caller: Caller,
     path: &str,
-    form: &FormFields,
+    raw: &RawFields,
+    passkey: &PasskeyFields,
 ) -> Result<Caller, String> {
-    let purpose = confirmation(user, path, form);
-    check_answer(inbox, caller, &purpose, form).await.map(|(caller, _)| caller)
+    let purpose = confirmation(user, path, raw);
+    check_answer(inbox, caller, &purpose, passkey).await.map(|(caller, _)| caller)
 }
 
 /// Like [`confirm`], for decisions. Also returns the signature of each statement, or none at all.
@@ -233,19 +273,19 @@ pub(super) async fn sign(
     user: &CurrentUser,
     caller: Caller,
     statements: &[Statement],
-    form: &FormFields,
+    passkey: &PasskeyFields,
 ) -> Result<(Caller, Vec<Signature>), String> {
     let purpose = Purpose::Decide { session: user.session_hash, statements };
-    check_answer(inbox, caller, &purpose, form).await
+    check_answer(inbox, caller, &purpose, passkey).await
 }
 
 async fn check_answer(
     inbox: &Inbox,
     caller: Caller,
     purpose: &Purpose<'_>,
-    form: &FormFields,
+    passkey: &PasskeyFields,
 ) -> Result<(Caller, Vec<Signature>), String> {
-    let answer = answer(form);
+    let answer = passkey.answer();
     let Some(passkeys) = inbox.passkeys().filter(|_| !answer.credential.is_empty()) else {
         return Ok((caller, Vec::new()));
     };
@@ -265,13 +305,9 @@ async fn check_answer(
     }
 }
 
-fn confirmation<'a>(user: &CurrentUser, path: &'a str, form: &'a FormFields) -> Purpose<'a> {
-    let fields = CONFIRMED_FIELDS.iter().map(|name| form.all(name).collect()).collect();
+fn confirmation<'a>(user: &CurrentUser, path: &'a str, raw: &'a RawFields) -> Purpose<'a> {
+    let fields = CONFIRMED_FIELDS.iter().map(|name| raw.values(name)).collect();
     Purpose::Confirm { session: user.session_hash, path, fields }
-}
-
-fn answer(form: &FormFields) -> Answer<'_> {
-    Answer { challenge: form.get("challenge"), credential: form.get("credential") }
 }
 
 /// It has no login time, because signing in confirms no decision.

@@ -3,11 +3,8 @@
 
 use std::sync::Arc;
 
-use approval_core::{
-    approval::{Approval, State as ApprovalState},
-    error::Error,
-};
-use approval_service::proto::links::{ON_BEHALF_OF, REQUESTER, link};
+use approval_core::{approval::State as ApprovalState, error::Error};
+use approval_service::proto::links::link;
 use askama::Template;
 use axum::{
     extract::State,
@@ -15,24 +12,17 @@ use axum::{
     response::Response,
 };
 
-use super::{
-    choose_workspace, group,
-    history::{self, Filters},
-};
+use super::{choose_workspace, group, history::Filters, list_query::ListQuery};
 use crate::{
     Inbox,
     auth::session::CurrentUser,
-    form::FormFields,
+    form::Query,
     lookup::MAX_OTHER_NAMESPACES,
     view::{
         layout::{Layout, Problem, redirect, render},
         queue::{self, ListRow},
     },
 };
-
-/// The fields of a query that the links of this page keep.
-const FILTER_FIELDS: [&str; 8] =
-    ["words", "action", "workspace", "person", "since", "until", REQUESTER, ON_BEHALF_OF];
 
 #[derive(Template)]
 #[template(path = "waiting.html", whitespace = "minimize")]
@@ -76,21 +66,24 @@ impl PendingListPage {
 pub(crate) async fn page(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    query: FormFields,
+    Query { query, raw }: Query<ListQuery>,
 ) -> Result<Response, Problem> {
-    if let Some(page) = choose_workspace::page(&inbox, &user, Method::GET, "/", &query).await {
+    if let Some(page) =
+        choose_workspace::page(&inbox, &user, Method::GET, "/", &query.workspace, &raw).await
+    {
         return Ok(page);
     }
 
     let problem = |error| user.problem(&error);
     let namespace = &user.namespace;
     let policy = user.caller.policy();
-    let (filter, before) =
-        history::search(&query, vec![ApprovalState::Pending]).map_err(problem)?;
+    let (filter, before) = query.search(vec![ApprovalState::Pending]).map_err(problem)?;
     let other_namespaces = inbox.other_namespaces(&user).await.map_err(problem)?;
 
-    let matches = |one: &Approval| is_of_requester(one, &query);
-    let found = match inbox.find_pending(&user, filter, before, query.get("words"), matches).await {
+    let found = inbox
+        .find_pending(&user, filter, before, &query.words, |one| query.matches_requester(one))
+        .await;
+    let found = match found {
         Ok(found) => found,
         Err(Error::RoleMissing) if !other_namespaces.is_empty() => {
             return Ok(redirect(&other_namespaces[0].1));
@@ -102,8 +95,8 @@ pub(crate) async fn page(
     let (mine, others): (Vec<_>, Vec<_>) =
         rows.into_iter().partition(|row| row.card.buttons.is_mine());
 
-    let is_set = |field: &&str| !query.get(field).is_empty();
-    let is_filtered = FILTER_FIELDS.iter().any(is_set);
+    let fields = query.pending_fields();
+    let is_filtered = !fields.is_empty();
     let title = match (mine.len(), found.rest.is_some() || found.omitted > 0) {
         (0, false) if is_filtered && others.is_empty() => "No matching requests".to_owned(),
         (0, false) if !other_namespaces.is_empty() => {
@@ -115,9 +108,6 @@ pub(crate) async fn page(
         (count, true) => format!("{count}+ requests to review"),
     };
 
-    let fields = FILTER_FIELDS.map(|field| (field, query.get(field)));
-    let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
-    let fields: Vec<(&str, &str)> = fields.collect();
     let current_url = link("/", namespace, &fields);
     let older = found.rest.map(|last| {
         let last = last.to_string();
@@ -125,17 +115,17 @@ pub(crate) async fn page(
     });
 
     let can_select = mine.len() > 1;
-    if ["action", REQUESTER].iter().all(is_set) && mine.len() + others.len() > 0 {
+    if query.is_group() && mine.len() + others.len() > 0 {
         let links = group::Links { current_url, older, changes };
         return Ok(group::render_page(&user, &query, mine, others, found.omitted, links));
     }
 
     let page = PendingListPage {
         layout: user.layout(title, "/"),
-        words: query.get("words").to_owned(),
+        words: query.words.to_string(),
         filters: Filters::new(&query, policy),
         is_filtered,
-        has_filters: FILTER_FIELDS[1..].iter().any(is_set),
+        has_filters: fields.iter().any(|(name, _)| *name != "words"),
         current_url,
         mine: queue::rows(mine),
         others: queue::rows(others),
@@ -146,17 +136,4 @@ pub(crate) async fn page(
         changes,
     };
     Ok(render(StatusCode::OK, &page))
-}
-
-/// Whether a request matches the query's requester filter, if there is one.
-fn is_of_requester(approval: &Approval, query: &FormFields) -> bool {
-    let operation = &approval.request.operation;
-    let on_behalf_of = operation.on_behalf_of.as_ref().map_or("", |name| name.as_str());
-    match query.get(REQUESTER) {
-        "" => true,
-        requester => {
-            operation.requested_by.as_str() == requester
-                && on_behalf_of.trim() == query.get(ON_BEHALF_OF)
-        }
-    }
 }

@@ -11,9 +11,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::{FutureExt, stream};
+use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Inbox, auth::session::CurrentUser, form::FormFields};
+use crate::{
+    Inbox,
+    auth::session::CurrentUser,
+    form::{Query, Trimmed},
+};
 
 /// Hidden pages don't hold a stream.
 pub(crate) const MAX_STREAMS_PER_PERSON: usize = 10;
@@ -27,11 +32,18 @@ const KEEP_ALIVE_MESSAGE: &str = ":\n\n";
 /// The header with the last id that the browser has seen, when it reconnects.
 const LAST_EVENT_ID_HEADER: &str = "last-event-id";
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ChangesQuery {
+    /// The cursor at which the page was read.
+    after: Trimmed,
+}
+
 pub(crate) async fn stream(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
     headers: HeaderMap,
-    query: FormFields,
+    Query { query, .. }: Query<ChangesQuery>,
 ) -> Response {
     let service = &inbox.service;
     let caller = user.caller.clone();
@@ -40,7 +52,7 @@ pub(crate) async fn stream(
     };
 
     let last = headers.get(LAST_EVENT_ID_HEADER).and_then(|last| last.to_str().ok());
-    let cursor = last.unwrap_or_else(|| query.get("after")).to_owned();
+    let cursor = last.unwrap_or(&query.after).to_owned();
     let events = WatchQuery::after(user.namespace.clone(), cursor);
     let watch = match watch::start(service, caller, events).await {
         Ok(watch) => watch,

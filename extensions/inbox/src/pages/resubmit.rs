@@ -6,7 +6,7 @@ use std::sync::Arc;
 use approval_service::proto::links::page_of;
 use askama::Template;
 use axum::{
-    body::{Body, to_bytes},
+    body::Body,
     extract::Request,
     http::{Method, StatusCode},
     middleware::Next,
@@ -14,9 +14,10 @@ use axum::{
 };
 use uuid::Uuid;
 
+use super::decision_form::{Button, DecisionForm};
 use crate::{
     auth::session::login_path,
-    form::{FormFields, MAX_FORM_BYTES, exceeds_limits},
+    form::RawFields,
     view::{
         card::MAX_REVIEW_REQUESTS,
         layout::{Layout, Problem, Retry, render},
@@ -40,48 +41,52 @@ struct ResubmitPage {
     reason: Option<String>,
 }
 
-/// Buffers a request's form, and shows it again if the request can be retried.
+/// Reads a request's form for the handler, and shows it again if the request can be retried.
 pub(crate) async fn preserve_form(request: Request, next: Next) -> Response {
     if request.method() != Method::POST {
         return next.run(request).await;
     }
 
-    let (parts, body) = request.into_parts();
-    let form = match to_bytes(body, MAX_FORM_BYTES).await {
-        Ok(form) if !exceeds_limits(&form) => form,
-        _ => return StatusCode::PAYLOAD_TOO_LARGE.into_response(),
+    let (mut parts, body) = request.into_parts();
+    let Some(raw) = RawFields::read(body).await else {
+        return StatusCode::PAYLOAD_TOO_LARGE.into_response();
     };
-
+    parts.extensions.insert(raw.clone());
     let path = parts.uri.path().to_owned();
-    let mut response = next.run(Request::from_parts(parts, Body::from(form.clone()))).await;
-    let retry = response.extensions_mut().remove::<Retry>();
-    let Some(Problem { layout, status, text, next }) =
-        retry.and_then(|Retry(problem)| Arc::into_inner(problem))
-    else {
-        return response;
-    };
 
-    let form = FormFields::parse(&form);
+    let mut response = next.run(Request::from_parts(parts, Body::empty())).await;
+
+    let retry = response.extensions_mut().remove::<Retry>();
+    match retry.and_then(|Retry(problem)| Arc::into_inner(problem)) {
+        Some(problem) => render_page(problem, path, &raw),
+        None => response,
+    }
+}
+
+fn render_page(problem: Problem, path: String, raw: &RawFields) -> Response {
+    // The other forms use the same names for their namespace and approval, and have no decision.
+    let form: DecisionForm = raw.parse().unwrap_or_default();
+    let Problem { layout, status, text, next } = problem;
     let next = match status {
         StatusCode::UNAUTHORIZED => ("Sign in", login_path(&page_of_form(&form))),
         _ => next,
     };
-    let reason_field = match form.get("decision") {
-        "approve" => "note",
-        "retry" => "question",
-        _ => "reason",
-    };
+
+    let reason_field = form.button.map_or("reason", Button::text_field);
     let (reasons, fields): (Vec<_>, Vec<_>) =
-        form.into_pairs().partition(|(name, _)| name == reason_field);
+        raw.pairs().into_owned().partition(|(name, _)| name == reason_field);
     let reason = reasons.into_iter().next().map(|(_, reason)| reason);
     render(status, &ResubmitPage { layout, text, next, path, fields, reason_field, reason })
 }
 
 /// The page of the approvals in a form. A decision can need a login for this exact page.
-fn page_of_form(form: &FormFields) -> String {
-    let id = |one: &str| Uuid::try_parse(one.split(' ').next()?).ok();
-    let ids: Vec<Uuid> = form.all("approval").filter_map(id).collect();
-    match form.namespace() {
+fn page_of_form(form: &DecisionForm) -> String {
+    let ids: Vec<Uuid> = form
+        .approvals
+        .iter()
+        .filter_map(|value| Uuid::try_parse(value.split(' ').next()?).ok())
+        .collect();
+    match form.namespace.parse() {
         Ok(namespace) if (1..=MAX_REVIEW_REQUESTS).contains(&ids.len()) => {
             page_of(&namespace, &ids)
         }

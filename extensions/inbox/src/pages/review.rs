@@ -5,12 +5,14 @@ use std::sync::Arc;
 use approval_service::proto::links::{link, page_of};
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
+use serde::Deserialize;
 use uuid::Uuid;
 
+use super::RefusedForm;
 use crate::{
     Inbox,
     auth::session::{CurrentUser, login_again_path},
-    form::FormFields,
+    form::Query,
     view::{
         buttons::Buttons,
         card::{Card, MAX_REVIEW_REQUESTS},
@@ -43,31 +45,45 @@ struct ReviewPage {
     login: String,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReviewQuery {
+    /// The selected ids. Malformed ones are ignored.
+    #[serde(rename = "approval")]
+    approvals: Vec<String>,
+}
+
 pub(crate) async fn page(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    query: FormFields,
+    Query { query, .. }: Query<ReviewQuery>,
 ) -> Result<Response, Problem> {
-    let ids: Vec<Uuid> = query.all("approval").filter_map(|id| Uuid::try_parse(id).ok()).collect();
-    let notice = match ids.len().saturating_sub(MAX_REVIEW_REQUESTS) {
-        0 => String::new(),
-        rest => {
-            format!(
-                "You can review {MAX_REVIEW_REQUESTS} requests at a time. Left in your inbox: {rest}."
-            )
-        }
-    };
-    render_page(&inbox, &user, &ids, notice, String::new()).await
+    let ids: Vec<Uuid> = query.approvals.iter().filter_map(|id| Uuid::try_parse(id).ok()).collect();
+    render_page(&inbox, &user, &ids, None).await
+}
+
+/// The notice for a selection that does not fit on one page.
+fn overflow_notice(selected: usize) -> Option<String> {
+    match selected.saturating_sub(MAX_REVIEW_REQUESTS) {
+        0 => None,
+        rest => Some(format!(
+            "You can review {MAX_REVIEW_REQUESTS} requests at a time. Left in your inbox: {rest}."
+        )),
+    }
 }
 
 /// The page, with a notice if the form lacked something or selected too many.
-pub(crate) async fn render_page(
+pub(super) async fn render_page(
     inbox: &Inbox,
     user: &CurrentUser,
     ids: &[Uuid],
-    notice: String,
-    reason: String,
+    refused: Option<RefusedForm>,
 ) -> Result<Response, Problem> {
+    let (notice, reason) = match refused {
+        Some(RefusedForm { notice, reason }) => (notice, reason),
+        None => (overflow_notice(ids.len()).unwrap_or_default(), String::new()),
+    };
+
     let namespace = &user.namespace;
     let ids = &ids[..ids.len().min(MAX_REVIEW_REQUESTS)];
     let this = page_of(namespace, ids);

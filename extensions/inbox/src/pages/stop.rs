@@ -20,12 +20,16 @@ use axum::{
     response::Response,
 };
 use jiff::Timestamp;
+use serde::Deserialize;
 
-use super::{choose_workspace, passkeys};
+use super::{
+    choose_workspace::{self, WorkspaceFields},
+    passkeys::{self, PasskeyFields},
+};
 use crate::{
     Inbox,
     auth::session::{CurrentUser, login_again_path},
-    form::{FormFields, PostedForm},
+    form::{NamespaceField, Posted, Query, Trimmed},
     view::{
         layout::{Layout, Problem, redirect, render},
         queue::{self, ListRow},
@@ -41,6 +45,40 @@ const MAX_NAMED_STOPS: usize = 10;
 
 /// The path of the second page.
 pub(crate) const CONFIRM_PATH: &str = "/stop/check";
+
+/// The fields that these pages pass to each other, in forms and in links.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct StopForm {
+    namespace: NamespaceField,
+    #[serde(flatten)]
+    workspace: WorkspaceFields,
+    /// One of [`stoppable_subtrees`].
+    subtree: Trimmed,
+    requester: Trimmed,
+    reason: Trimmed,
+    /// The id of the stop to resume.
+    stop: Trimmed,
+    /// See [`STOPPED_FIELD`].
+    stopped: Trimmed,
+    #[serde(flatten)]
+    passkey: PasskeyFields,
+}
+
+impl StopForm {
+    fn requested_stop(&self, parser: &mut FieldParser, user: &CurrentUser) -> Option<NewStop> {
+        let namespace = Some(user.namespace.clone());
+        NewStop::parse(parser, namespace, self.requested_workspace(), &self.requester)
+    }
+
+    /// A typed workspace replaces the selected subtree.
+    fn requested_workspace(&self) -> &str {
+        match self.workspace.as_str() {
+            "" => &self.subtree,
+            typed => typed,
+        }
+    }
+}
 
 #[derive(Template)]
 #[template(path = "stop.html", whitespace = "minimize")]
@@ -104,7 +142,7 @@ struct ConfirmStopPage {
 pub(crate) async fn page(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    query: FormFields,
+    Query { query, .. }: Query<StopForm>,
 ) -> Response {
     render_form(&inbox, &user, &query, String::new()).await
 }
@@ -113,25 +151,27 @@ pub(crate) async fn page(
 pub(crate) async fn check(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    PostedForm(fields): PostedForm,
+    Posted { form, raw }: Posted<StopForm>,
 ) -> Result<Response, Problem> {
-    let user = user.in_namespace_of(&inbox, &fields).await?;
+    let user = user.in_namespace_of(&inbox, &form.namespace).await?;
     if let Some(page) =
-        choose_workspace::page(&inbox, &user, Method::POST, CONFIRM_PATH, &fields).await
+        choose_workspace::page(&inbox, &user, Method::POST, CONFIRM_PATH, &form.workspace, &raw)
+            .await
     {
         return Ok(page);
     }
-    render_confirmation(&inbox, &user, &fields, String::new()).await
+    render_confirmation(&inbox, &user, &form, String::new()).await
 }
 
 /// The second page, from the link on a request.
 pub(crate) async fn check_link(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    query: FormFields,
+    Query { query, raw }: Query<StopForm>,
 ) -> Result<Response, Problem> {
     if let Some(page) =
-        choose_workspace::page(&inbox, &user, Method::GET, CONFIRM_PATH, &query).await
+        choose_workspace::page(&inbox, &user, Method::GET, CONFIRM_PATH, &query.workspace, &raw)
+            .await
     {
         return Ok(page);
     }
@@ -141,13 +181,13 @@ pub(crate) async fn check_link(
 pub(crate) async fn stop(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    PostedForm(fields): PostedForm,
+    Posted { form, .. }: Posted<StopForm>,
 ) -> Result<Response, Problem> {
-    let user = user.in_namespace_of(&inbox, &fields).await?;
+    let user = user.in_namespace_of(&inbox, &form.namespace).await?;
     let stopped = async {
         let (stop, reason) = FieldParser::run(|parser| {
-            let stop = requested_stop(parser, &user, &fields);
-            stop.zip(parser.reason(fields.get("reason")))
+            let stop = form.requested_stop(parser, &user);
+            stop.zip(parser.reason(&form.reason))
         })?;
         inbox.service.create_stop(&user.caller, stop, reason).await
     };
@@ -156,49 +196,33 @@ pub(crate) async fn stop(
             let id = stop.id.to_string();
             Ok(redirect(&link("/stop", &user.namespace, &[(STOPPED_FIELD, &id)])))
         }
-        Err(error) => render_confirmation(&inbox, &user, &fields, refusal(&error)).await,
+        Err(error) => render_confirmation(&inbox, &user, &form, refusal(&error)).await,
     }
 }
 
 pub(crate) async fn resume(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
-    PostedForm(fields): PostedForm,
+    Posted { form, raw }: Posted<StopForm>,
 ) -> Result<Response, Problem> {
-    let user = user.in_namespace_of(&inbox, &fields).await?;
+    let user = user.in_namespace_of(&inbox, &form.namespace).await?;
     let caller = user.resuming_stops();
-    let caller = match passkeys::confirm(&inbox, &user, caller, "/resume", &fields).await {
+    let confirmed = passkeys::confirm(&inbox, &user, caller, "/resume", &raw, &form.passkey).await;
+    let caller = match confirmed {
         Ok(caller) => caller,
-        Err(notice) => return Ok(render_form(&inbox, &user, &fields, notice).await),
+        Err(notice) => return Ok(render_form(&inbox, &user, &form, notice).await),
     };
 
     let resumed = async {
         let (id, reason) = FieldParser::run(|parser| {
-            let id = parser.stop_id(fields.get("stop"));
-            id.zip(parser.reason(fields.get("reason")))
+            let id = parser.stop_id(&form.stop);
+            id.zip(parser.reason(&form.reason))
         })?;
         inbox.service.resume_stop(&caller, &user.namespace, id, reason).await
     };
     match resumed.await {
         Ok(()) => Ok(redirect(&link("/stop", &user.namespace, &[]))),
-        Err(error) => Ok(render_form(&inbox, &user, &fields, refusal(&error)).await),
-    }
-}
-
-fn requested_stop(
-    parser: &mut FieldParser,
-    user: &CurrentUser,
-    fields: &FormFields,
-) -> Option<NewStop> {
-    let namespace = Some(user.namespace.clone());
-    NewStop::parse(parser, namespace, requested_workspace(fields), fields.get("requester"))
-}
-
-/// A typed workspace replaces the selected subtree.
-fn requested_workspace(fields: &FormFields) -> &str {
-    match fields.get("workspace") {
-        "" => fields.get("subtree"),
-        typed => typed,
+        Err(error) => Ok(render_form(&inbox, &user, &form, refusal(&error)).await),
     }
 }
 
@@ -248,21 +272,19 @@ fn refusal(error: &Error) -> String {
 async fn render_form(
     inbox: &Inbox,
     user: &CurrentUser,
-    fields: &FormFields,
+    form: &StopForm,
     notice: String,
 ) -> Response {
     let layout = user.layout("Stop", "/stop");
-    let impact = inbox
-        .service
-        .active_stop_impact(&user.caller, &user.namespace, fields.get(STOPPED_FIELD))
-        .await;
+    let impact =
+        inbox.service.active_stop_impact(&user.caller, &user.namespace, &form.stopped).await;
     let impact = impact.map(|reach| display::stop_impact(reach.cancelled, reach.warning));
 
     let resume_form = |at: usize| {
         let stop = &layout.stops[at];
         let others = layout.stops.iter().enumerate().filter(|(other, _)| *other != at);
         let others: Vec<&str> = others.map(|(_, other)| other.target.as_str()).collect();
-        let is_about = stop.stop.id == fields.get("stop");
+        let is_about = stop.stop.id == form.stop.as_str();
         ResumeForm {
             id: stop.stop.id.clone(),
             target: stop.target.clone(),
@@ -273,7 +295,7 @@ async fn render_form(
                 }
                 others => format!("Other active stops: {}.", others.join("; ")),
             },
-            reason: if is_about { fields.get("reason").to_owned() } else { String::new() },
+            reason: if is_about { form.reason.to_string() } else { String::new() },
         }
     };
 
@@ -282,11 +304,11 @@ async fn render_form(
         stops: (0..layout.stops.len()).map(resume_form).collect(),
         is_being_restored: inbox.service.is_being_restored(&user.namespace).await,
         layout,
-        workspace: fields.get("workspace").to_owned(),
+        workspace: form.workspace.as_str().to_owned(),
         subtrees: stoppable_subtrees(inbox, user).await,
-        requester: fields.get("requester").to_owned(),
-        reason: match fields.get("stop") {
-            "" => fields.get("reason").to_owned(),
+        requester: form.requester.to_string(),
+        reason: match form.stop.as_str() {
+            "" => form.reason.to_string(),
             _ => String::new(),
         },
         notice,
@@ -304,12 +326,12 @@ async fn render_form(
 async fn render_confirmation(
     inbox: &Inbox,
     user: &CurrentUser,
-    fields: &FormFields,
+    form: &StopForm,
     notice: String,
 ) -> Result<Response, Problem> {
     let mut ending = Vec::new();
     let impact = async {
-        let stop = FieldParser::run(|parser| requested_stop(parser, user, fields))?;
+        let stop = FieldParser::run(|parser| form.requested_stop(parser, user))?;
         let impact = inbox.service.preview_impact(&user.caller, stop).await?;
         ending = inbox.rows(user, &impact.open).await?;
         Ok::<_, Error>(impact)
@@ -328,8 +350,8 @@ async fn render_confirmation(
         Err(error) => Err(format!("{}.", grpc_status::message(&error))),
     };
 
-    let workspace = requested_workspace(fields).to_owned();
-    let requester = fields.get("requester").to_owned();
+    let workspace = form.requested_workspace().to_owned();
+    let requester = form.requester.to_string();
     let names = inbox.service.workspace_names(&user.caller, &user.namespace, &[&workspace]).await;
     let label = text::workspace(&workspace, names.unwrap_or_default().get(&workspace));
     let mut layout = user.layout("", "/stop");
@@ -346,7 +368,7 @@ async fn render_confirmation(
         layout,
         workspace,
         requester,
-        reason: fields.get("reason").to_owned(),
+        reason: form.reason.to_string(),
         target,
         effect,
         notice,

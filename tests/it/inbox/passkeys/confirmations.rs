@@ -104,6 +104,36 @@ async fn signature_confirms_only_its_own_decision() {
     unsigned.assert_refused("Confirm this with your passkey");
 }
 
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn signed_form_is_refused_if_a_field_is_doubled() {
+    let site = PasskeyInbox::new().await;
+    let mut phone = site.phone_of("maria").await;
+    let cookie = session_cookie(&mut phone).await;
+    let id = site.request("w1", "drop_database").await;
+    let deny = site.decision(&id, "deny").await;
+    let mut lift = deny.clone();
+    lift[1] = ("change", "lift".to_owned());
+
+    for (path, form, button) in
+        [("/decide", deny, ("decision", "approve")), ("/change", lift, ("change", "revoke"))]
+    {
+        let signature = answer(&mut phone, &site.prompt(path, &cookie, &form).await).await;
+        let signed = [form, signature].concat();
+        for (name, value) in [button, ("reason", "another"), ("credential", "")] {
+            for position in [0, signed.len()] {
+                let mut doubled = signed.clone();
+                doubled.insert(position, (name, value.to_owned()));
+                site.post(path, &cookie, &doubled).await.assert_refused("more than once");
+            }
+        }
+
+        // The refused forms have neither changed the approval nor used up the signature.
+        let reply = site.post(path, &cookie, &signed).await;
+        assert_eq!(reply.status, StatusCode::SEE_OTHER, "{}", reply.text);
+    }
+}
+
 /// The service's login must be able to start sessions, so a thief of its password can, too.
 #[tokio::test]
 #[ignore = "needs Chromium"]

@@ -4,6 +4,8 @@
 //! expiry. The database records a challenge only after a registered passkey has answered it. So
 //! visitors can neither fill the database nor crowd out other people's challenges.
 
+use std::borrow::Cow;
+
 use approval_evidence::passkey::{Statement, StatementGroup};
 use approval_service::extension::logins::{KeyHash, Logins};
 use aws_lc_rs::hmac;
@@ -29,7 +31,7 @@ pub(crate) enum Purpose<'a> {
     Confirm {
         session: KeyHash,
         path: &'a str,
-        fields: Vec<Vec<&'a str>>,
+        fields: Vec<Vec<Cow<'a, str>>>,
     },
     /// The decisions in one form of one session.
     Decide {
