@@ -20,7 +20,8 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use crate::render_limits::MAX_CONCURRENT_PAGES;
 
-/// One share for each of the three kinds of pages, and one for forms and logins.
+/// More than the three kinds of pages can occupy with all their permits, so they cannot hold up
+/// forms and logins. No thread is reserved: forms and logins can occupy all of them.
 const THREADS: usize = 4 * MAX_CONCURRENT_PAGES;
 
 /// The threads that build pages. A handler occupies one only while it computes.

@@ -61,14 +61,15 @@ fn stop_links(
         (label, name.as_str())
     });
 
-    let stop_link = |(label, requester): (String, &str)| {
+    let mut links = Vec::new();
+    for (label, requester) in [principal].into_iter().chain(person) {
         let mut fields = vec![("requester", requester)];
         if scope != Scope::All {
             fields.push(("workspace", operation.workspace_id.as_str()));
         }
-        (text::sentence(&label), link(stop::CONFIRM_PATH, namespace, &fields))
-    };
-    [principal].into_iter().chain(person).map(stop_link).collect()
+        links.push((text::sentence(&label), link(stop::CONFIRM_PATH, namespace, &fields)));
+    }
+    links
 }
 
 impl Inbox {

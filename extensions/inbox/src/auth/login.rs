@@ -110,6 +110,16 @@ impl<'a> PendingLogin<'a> {
         let time = Timestamp::from_second(parts.next()?.parse().ok()?).ok()?;
         Some(Self { state, verifier, time, next: parts.next()? })
     }
+
+    fn decoded_next(&self) -> String {
+        let decoded = form_urlencoded::parse(self.next.as_bytes()).next();
+        decoded.map(|(next, _)| next.into_owned()).unwrap_or_default()
+    }
+
+    /// The port and the challenge, if a terminal has started the login.
+    fn terminal(&self) -> Option<(&'a str, &'a str)> {
+        self.verifier.strip_prefix(TERMINAL_PREFIX)?.split_once('-')
+    }
 }
 
 /// The prefix of the verifier field in the cookie if a terminal holds the verifier.
@@ -215,13 +225,15 @@ impl Inbox {
         logins.sort_by_key(|(_, login)| {
             std::cmp::Reverse(PendingLogin::parse(login).map(|one| one.time))
         });
-        let is_old = |(_, login): &(&str, &str)| {
+
+        let mut deletions = Vec::new();
+        for (name, login) in logins {
             bytes = bytes.saturating_sub(login.len());
-            bytes == 0
-        };
-        let old = logins.into_iter().filter(is_old);
-        old.map(|(name, _)| self.set_cookie(&format!("{LOGIN_COOKIE_PREFIX}{name}"), "", 0))
-            .collect()
+            if bytes == 0 {
+                deletions.push(self.set_cookie(&format!("{LOGIN_COOKIE_PREFIX}{name}"), "", 0));
+            }
+        }
+        deletions
     }
 
     pub(crate) async fn is_signed_in(&self, headers: &HeaderMap) -> Result<bool, Problem> {
@@ -283,9 +295,7 @@ pub(crate) async fn callback(
         return Err(Problem::new(StatusCode::BAD_REQUEST, "This sign-in has expired", text));
     };
 
-    let next =
-        form_urlencoded::parse(pending.next.as_bytes()).next().map(|(next, _)| next.into_owned());
-    let next = next.unwrap_or_default();
+    let next = pending.decoded_next();
 
     let code = query.code.as_str();
     if code.is_empty() {
@@ -298,20 +308,8 @@ pub(crate) async fn callback(
         return Err(Problem::new(StatusCode::FORBIDDEN, "Sign-in was refused", why));
     }
 
-    let terminal = pending
-        .verifier
-        .strip_prefix(TERMINAL_PREFIX)
-        .and_then(|terminal| terminal.split_once('-'));
-    if let Some((port, challenge)) = terminal {
-        let code = provider.sign_code(code).await.map_err(login_problem)?;
-        let code: String = form_urlencoded::byte_serialize(code.as_bytes()).collect();
-        let link = format!("http://127.0.0.1:{port}/?code={code}");
-        let page = TerminalPage {
-            layout: Layout::signed_out("Sign in a terminal"),
-            link,
-            letters: confirmation_code(challenge),
-        };
-        return Ok(render(StatusCode::OK, &page));
+    if let Some((port, challenge)) = pending.terminal() {
+        return terminal_page(provider, code, port, challenge).await;
     }
 
     let issuers = inbox.sign_in.issuers();
@@ -326,6 +324,24 @@ pub(crate) async fn callback(
         .await?;
     add_cookies(&mut response, &[inbox.set_cookie(&login_cookie_name(pending.state), "", 0)]);
     Ok(response)
+}
+
+/// The page whose link hands the code to the terminal that started the login.
+async fn terminal_page(
+    provider: &OidcProvider,
+    code: &str,
+    port: &str,
+    challenge: &str,
+) -> Result<Response, Problem> {
+    let code = provider.sign_code(code).await.map_err(login_problem)?;
+    let code: String = form_urlencoded::byte_serialize(code.as_bytes()).collect();
+    let link = format!("http://127.0.0.1:{port}/?code={code}");
+    let page = TerminalPage {
+        layout: Layout::signed_out("Sign in a terminal"),
+        link,
+        letters: confirmation_code(challenge),
+    };
+    Ok(render(StatusCode::OK, &page))
 }
 
 fn login_cookie_name(state: &str) -> String {

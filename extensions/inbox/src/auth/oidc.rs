@@ -334,9 +334,9 @@ impl OidcProvider {
     async fn discover(&self) -> Result<ProviderMetadata, LoginError> {
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
         let endpoints: ProviderMetadata = self.fetch(self.client.get(url)).await?;
-        let refused = |why: String| Err(LoginError::Refused(self.name.clone(), why));
         if endpoints.issuer != self.issuer {
-            return refused(format!("as another issuer: {}", endpoints.issuer));
+            let why = format!("as another issuer: {}", endpoints.issuer);
+            return Err(LoginError::Refused(self.name.clone(), why));
         }
 
         let urls = [&endpoints.authorization_endpoint, &endpoints.token_endpoint];
@@ -344,7 +344,8 @@ impl OidcProvider {
         let are_safe = urls.all(|url| Url::parse(url).is_ok_and(|url| is_secure_url(&url)));
         drop(urls);
         if !are_safe {
-            return refused("with an address that is no https URL".to_owned());
+            let why = "with an address that is no https URL".to_owned();
+            return Err(LoginError::Refused(self.name.clone(), why));
         }
         Ok(endpoints)
     }
@@ -357,12 +358,9 @@ impl OidcProvider {
 
     /// Returns the body of a successful response.
     async fn send(&self, request: RequestBuilder) -> Result<Vec<u8>, LoginError> {
-        let unreachable = |error: reqwest::Error| {
-            LoginError::Unreachable(self.name.clone(), error.without_url().to_string())
-        };
-        let response = request.send().await.map_err(unreachable)?;
+        let response = request.send().await.map_err(|error| self.unreachable(error))?;
         let status = response.status();
-        let json = body(response).await.map_err(unreachable)?;
+        let json = body(response).await.map_err(|error| self.unreachable(error))?;
 
         if !status.is_success() {
             let provider = self.name.clone();
@@ -376,6 +374,10 @@ impl OidcProvider {
         Ok(json)
     }
 
+    fn unreachable(&self, error: reqwest::Error) -> LoginError {
+        LoginError::Unreachable(self.name.clone(), error.without_url().to_string())
+    }
+
     fn invalid_json(&self, error: &serde_json::Error) -> LoginError {
         // serde_json's error can quote the input, which may hold a token.
         let why = format!("something unexpected at column {}", error.column());
@@ -385,8 +387,10 @@ impl OidcProvider {
 
 /// Unlike plain HTTP Basic, OAuth form-encodes both parts first (RFC 6749, section 2.3.1).
 fn basic_credentials(client_id: &str, secret: &str) -> Result<HeaderValue, LoginError> {
-    let encode = |part: &str| String::from_iter(form_urlencoded::byte_serialize(part.as_bytes()));
-    let credentials = STANDARD.encode(format!("{}:{}", encode(client_id), encode(secret)));
+    let client_id: String = form_urlencoded::byte_serialize(client_id.as_bytes()).collect();
+    let secret: String = form_urlencoded::byte_serialize(secret.as_bytes()).collect();
+    let credentials = STANDARD.encode(format!("{client_id}:{secret}"));
+
     let mut value = HeaderValue::try_from(format!("Basic {credentials}"))
         .map_err(|error| LoginError::Secret(error.to_string()))?;
     value.set_sensitive(true);

@@ -43,13 +43,12 @@ pub(crate) fn with_limits(app: Router<Arc<Inbox>>) -> Router<Arc<Inbox>> {
 }
 
 async fn limit_time(request: Request, next: Next) -> Response {
-    let timed_out = |_| {
+    timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| {
         let text = "Check whether your decision was recorded before you try again.";
         let next = ("Back to inbox", "/".to_owned());
         let status = StatusCode::SERVICE_UNAVAILABLE;
         Problem { next, ..Problem::new(status, "The request timed out", text) }.into_response()
-    };
-    timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(timed_out)
+    })
 }
 
 /// The checks and headers of all responses.

@@ -154,7 +154,7 @@ impl CurrentUser {
 
     fn logged_in_for(&self, is_this: impl Fn(&str) -> bool) -> Caller {
         let is_for_it = self.session.login_for.as_deref().is_some_and(is_this);
-        let login_time = self.caller.login_time().filter(|_| is_for_it);
+        let login_time = if is_for_it { self.caller.login_time() } else { None };
         self.sign_in.logged_in_at(self.caller.clone(), login_time)
     }
 }
@@ -191,12 +191,11 @@ impl CurrentUser {
         inbox: &Arc<Inbox>,
         needs_role: bool,
     ) -> Result<Self, Response> {
-        let failed = |failure| database_problem(failure).into_response();
         let key = inbox.cookie(&parts.headers, SESSION_COOKIE).map(key_hash);
         // An automatic refresh does not count as user activity.
         let is_use = is_navigation(parts);
         let session = match key {
-            Some(key) => inbox.session(&key, is_use).await.map_err(failed)?,
+            Some(key) => inbox.session(&key, is_use).await.map_err(database_response)?,
             None => None,
         };
         let (Some(key), Some((session, now))) = (key, session) else {
@@ -208,7 +207,7 @@ impl CurrentUser {
             Ok(caller) if caller.has_any_role() || !needs_role => caller,
             caller => {
                 // The session stays deleted even if the permissions are restored.
-                inbox.logins.end_session(&key).await.map_err(failed)?;
+                inbox.logins.end_session(&key).await.map_err(database_response)?;
                 return Err(match caller {
                     Ok(_) => no_role(&session.principal, None).into_response(),
                     Err(_) => sign_in_first(parts),
@@ -290,6 +289,10 @@ pub(crate) fn database_problem(failure: StoreError) -> Problem {
     let text = grpc_status::message(&failure.into());
     let next = ("Back to inbox", "/".to_owned());
     Problem { next, ..Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Something went wrong", text) }
+}
+
+fn database_response(failure: StoreError) -> Response {
+    database_problem(failure).into_response()
 }
 
 /// The error page for a user without a role.

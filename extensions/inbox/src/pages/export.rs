@@ -3,7 +3,7 @@
 
 use std::{io, sync::Arc};
 
-use approval_api::names::Namespace;
+use approval_api::{names::Namespace, proto::ListApprovalsResponse};
 use approval_core::error::Error;
 use approval_display::{export, record::HistoryRecord};
 use approval_service::{
@@ -50,9 +50,8 @@ pub(crate) async fn download(
     headers: HeaderMap,
     Query { query, .. }: Query<ListQuery>,
 ) -> Result<Response, Problem> {
-    let problem = |error| user.problem(&error);
     // Unlike the page, the export also has the pending requests.
-    let (search, before) = query.search_by_state(&[]).map_err(problem)?;
+    let (search, before) = query.search_by_state(&[]).map_err(|error| user.problem(&error))?;
 
     let _permit = inbox.exports.try_acquire(user.caller.principal()).ok_or_else(|| {
         let text = "Wait until one of your downloads has finished.";
@@ -63,8 +62,8 @@ pub(crate) async fn download(
     let mut export = Export { inbox, caller, headers, namespace, search, before, _permit };
 
     // Before the response starts, so that a refusal can be shown as an error page.
-    let rows = export.page().await.map_err(problem)?;
-    let header_line = export::header().map_err(|why| problem(Error::internal(why)))?;
+    let rows = export.page().await.map_err(|error| user.problem(&error))?;
+    let header_line = export::header().map_err(|why| user.problem(&Error::internal(why)))?;
     let first = [BYTE_ORDER_MARK.as_bytes(), &header_line, &rows].concat();
 
     // An error aborts the response, so the browser reports a failed download.
@@ -81,19 +80,10 @@ pub(crate) async fn download(
 impl Export {
     /// The lines of the next page, under the current permissions.
     async fn page(&mut self) -> Result<Vec<u8>, Error> {
-        let Self { inbox, caller, namespace, search, before, .. } = &*self;
-        let service = &inbox.service;
-        let read = |caller: Caller| async move {
-            let found =
-                service.find(&caller, namespace, search.clone(), *before, PAGE_SIZE).await?;
-            let reader = service
-                .reader(&caller, namespace, &found.approvals, jiff::Timestamp::now())
-                .await?;
-            list_response(&found, &reader)
-        };
         // A browser cannot retry in the middle of a download, as other callers of a list do.
         let (page, rest) = loop {
-            match read(service.renewed(caller)?).await {
+            let caller = self.inbox.service.renewed(&self.caller)?;
+            match self.read(&caller).await {
                 Err(Error::PolicyReloaded) => {}
                 page => break page?,
             }
@@ -101,6 +91,16 @@ impl Export {
 
         self.before = rest;
         export::rows(&HistoryRecord::all(&page)).map_err(Error::internal)
+    }
+
+    /// The records of the next page, and the id below which the export continues.
+    async fn read(&self, caller: &Caller) -> Result<(ListApprovalsResponse, Option<Uuid>), Error> {
+        let Self { inbox, namespace, search, before, .. } = self;
+        let service = &inbox.service;
+        let found = service.find(caller, namespace, search.clone(), *before, PAGE_SIZE).await?;
+        let reader =
+            service.reader(caller, namespace, &found.approvals, jiff::Timestamp::now()).await?;
+        list_response(&found, &reader)
     }
 
     /// A step of the stream after the first page. `None` at the end.

@@ -126,21 +126,22 @@ pub(super) fn render_page(
     let mut lines: Vec<RequestLine> = lines.collect();
     lines.sort_by_key(|line| (!line.row.card.buttons.is_mine(), !line.row.is_flagged()));
 
-    let decidable = || lines.iter().map(|line| &line.row).filter(|row| row.card.buttons.is_mine());
+    let decidable: Vec<&Row> =
+        lines.iter().map(|line| &line.row).filter(|row| row.card.buttons.is_mine()).collect();
     // The list has no fresh sign-in of its own: see `CurrentUser::deciding_on`.
     let needs_confirmation = action
         .is_some_and(|(name, _)| user.caller.policy().confirmation(name).is_some())
-        || decidable().any(|row| row.card.buttons == Buttons::Login);
+        || decidable.iter().any(|row| row.card.buttons == Buttons::Login);
 
     let page = GroupPage {
         layout: user.layout(title, "/"),
-        decidable: decidable().count(),
-        routine: decidable().filter(|row| !row.is_flagged()).count(),
+        decidable: decidable.len(),
+        routine: decidable.iter().filter(|row| !row.is_flagged()).count(),
         selects_all: query.selects_all(),
         must_log_in: needs_confirmation && !user.has_passkey(),
         needs_passkey: needs_confirmation && user.has_passkey(),
         controls: DecisionControls {
-            total: Some(decidable().count()),
+            total: Some(decidable.len()),
             has_selection: true,
             ..DecisionControls::default()
         },
@@ -186,16 +187,13 @@ impl RequestLine {
         });
         // A title abbreviates long values.
         let is_complete = !has_cut_amount && !title.contains('…');
-        // It may name only one command of a line, or shorten its placeholders.
-        let is_shell = |name: &str| rule.fields.get(name).is_some_and(|kind| kind == "shell");
-        let is_whole = |name: &str| row.title.whole_commands.iter().any(|field| field == name);
-        let is_in_title = |name: &str| {
-            is_complete && (!is_shell(name) || is_whole(name)) && in_title.contains(&name)
-        };
 
-        let own = fields
-            .iter()
-            .filter(|&(name, value)| common.get(name) != Some(value) && !is_in_title(name));
+        let own = fields.iter().filter(|&(name, value)| {
+            let is_in_title = is_complete
+                && in_title.contains(&name.as_str())
+                && !is_shortened_command(&row, name, rule);
+            common.get(name) != Some(value) && !is_in_title
+        });
         let shown = texts_within(MAX_LINE_CHARS, own)
             .filter(|fields| fields.iter().all(|(_, text)| !text.contains('\n')));
         let is_long = shown.is_none() || !has_all_fields;
@@ -220,6 +218,12 @@ impl RequestLine {
             (!names_workspace).then(|| ("in".to_owned(), exact(&row.card.summary.workspace_id)));
         Self { fields: workspace.into_iter().chain(fields).chain(missing).collect(), reasons, row }
     }
+}
+
+/// A title may name only one command of a shell field, or shorten the command's placeholders.
+fn is_shortened_command(row: &Row, field: &str, rule: &ActionPolicy) -> bool {
+    let is_shell = rule.fields.get(field).is_some_and(|kind| kind == "shell");
+    is_shell && !row.title.whole_commands.iter().any(|whole| whole == field)
 }
 
 /// Joins a request's reasons into one line, including the reasons from retries.

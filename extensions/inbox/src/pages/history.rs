@@ -3,10 +3,16 @@
 use std::{cmp::Reverse, sync::Arc};
 
 use approval_api::names::{Action, Namespace};
-use approval_core::approval::{State as ApprovalState, budget::BudgetUseEvent, period::Period};
+use approval_core::{
+    approval::{State as ApprovalState, budget::BudgetUseEvent, period::Period},
+    error::Error,
+};
 use approval_display::record::retention_warning;
 use approval_policy::Policy;
-use approval_service::proto::{convert, links::link};
+use approval_service::{
+    extension::Page,
+    proto::{convert, links::link},
+};
 use askama::Template;
 use axum::{
     extract::State,
@@ -136,37 +142,22 @@ pub(crate) async fn page(
         return Ok(page);
     }
 
-    let problem = |error| user.problem(&error);
-    let (search, before) = query.search_by_state(&STATES).map_err(problem)?;
+    render_page(&inbox, &user, &query).await.map_err(|error| user.problem(&error))
+}
+
+async fn render_page(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    query: &ListQuery,
+) -> Result<Response, Error> {
+    let (search, before) = query.search_by_state(&STATES)?;
     let words = query.words.as_str();
     let has_period = search.period != Period::default();
     let found = match words {
-        "" => inbox.find(&user, search, before, PAGE_SIZE).await.map_err(problem)?,
-        words => {
-            inbox.search_history(&user, &search, before, words, PAGE_SIZE).await.map_err(problem)?
-        }
+        "" => inbox.find(user, search, before, PAGE_SIZE).await?,
+        words => inbox.search_history(user, &search, before, words, PAGE_SIZE).await?,
     };
-
-    let policy = user.caller.policy();
-    let mut rows = Vec::new();
-    let requests = inbox.rows(&user, &found.approvals).await.map_err(problem)?;
-    for (approval, row) in found.approvals.iter().zip(requests) {
-        rows.push((approval.id(), HistoryRow::Approval(Box::new(row))));
-    }
-
-    let operations: Vec<_> = found.uses.iter().map(BudgetUseEvent::operation).collect();
-    let ids: Vec<&str> = operations.iter().map(|one| one.workspace_id.as_str()).collect();
-    let names = inbox
-        .service
-        .workspace_names(&user.caller, &user.namespace, &ids)
-        .await
-        .map_err(problem)?;
-    for event in &found.uses {
-        let has_receipt = inbox.service.has_receipts();
-        let row = BudgetUseRow::new(event, &user, &names, has_receipt);
-        rows.push((event.used.id, HistoryRow::BudgetUse(Box::new(row.map_err(problem)?))));
-    }
-    rows.sort_by_key(|(id, _)| Reverse(*id));
+    let rows = history_rows(inbox, user, &found).await?;
 
     let fields = query.history_fields();
     let older = found.rest.map(|last| {
@@ -179,7 +170,7 @@ pub(crate) async fn page(
     });
 
     let states = STATES.iter().map(|state| state.as_str()).chain([BudgetUseEvent::TYPE_NAME]);
-    let deleted_until = found.deleted_until.filter(|_| has_period || found.rest.is_none());
+    let deleted_until = if has_period || found.rest.is_none() { found.deleted_until } else { None };
     let page = HistoryPage {
         layout: user.layout("History", "/history"),
         namespace: user.namespace.to_string(),
@@ -189,12 +180,37 @@ pub(crate) async fn page(
         export_link: link("/history.csv", &user.namespace, &fields),
         retention_warning: deleted_until.map(convert::timestamp).map(retention_warning),
         states: choices(&query.state, states),
-        filters: Filters::new(&query, policy),
-        searched: found.rest.filter(|_| rows.len() < PAGE_SIZE).and_then(time_of),
+        filters: Filters::new(query, user.caller.policy()),
+        searched: if rows.len() < PAGE_SIZE { found.rest.and_then(time_of) } else { None },
         days: by_day(rows),
         older,
     };
     Ok(render(StatusCode::OK, &page))
+}
+
+/// The approvals and the budget uses with their ids, newest first.
+async fn history_rows(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    found: &Page,
+) -> Result<Vec<(Uuid, HistoryRow)>, Error> {
+    let mut rows = Vec::new();
+    let requests = inbox.rows(user, &found.approvals).await?;
+    for (approval, row) in found.approvals.iter().zip(requests) {
+        rows.push((approval.id(), HistoryRow::Approval(Box::new(row))));
+    }
+
+    let operations: Vec<_> = found.uses.iter().map(BudgetUseEvent::operation).collect();
+    let ids: Vec<&str> = operations.iter().map(|one| one.workspace_id.as_str()).collect();
+    let names = inbox.service.workspace_names(&user.caller, &user.namespace, &ids).await?;
+    for event in &found.uses {
+        let has_receipt = inbox.service.has_receipts();
+        let row = BudgetUseRow::new(event, user, &names, has_receipt);
+        rows.push((event.used.id, HistoryRow::BudgetUse(Box::new(row?))));
+    }
+
+    rows.sort_by_key(|(id, _)| Reverse(*id));
+    Ok(rows)
 }
 
 /// The timestamp in an id.

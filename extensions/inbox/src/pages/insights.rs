@@ -109,19 +109,26 @@ pub(crate) async fn page(
         return Ok(page);
     }
 
-    let problem = |error| user.problem(&error);
+    render_page(&inbox, &user, &query).await.map_err(|error| user.problem(&error))
+}
+
+async fn render_page(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    query: &InsightsQuery,
+) -> Result<Response, Error> {
     let workspace = query.workspace.as_str();
-    let since = midnight("from", &query.from, 0).map_err(problem)?;
-    let until = midnight("to", &query.to, 1).map_err(problem)?;
-    let parsed = FieldParser::run(|fields| {
+    let since = midnight("from", &query.from, 0)?;
+    let until = midnight("to", &query.to, 1)?;
+    let (root, period) = FieldParser::run(|fields| {
         let workspace = fields.optional("workspace", workspace, |id| WorkspaceId::parse(id));
         workspace.zip(fields.period_from(since, until, Some))
-    });
-    let (root, period) = parsed.map_err(problem)?;
+    })?;
 
-    let stats =
-        inbox.service.stats_of(&user.caller, &user.namespace, root.as_slice(), true, period);
-    let stats = stats.await.map_err(problem)?;
+    let stats = inbox
+        .service
+        .stats_of(&user.caller, &user.namespace, root.as_slice(), true, period)
+        .await?;
 
     let start = stats.start_time.and_then(|time| Timestamp::from_second(time.seconds).ok());
     let search = ApprovalQuery {
@@ -130,25 +137,13 @@ pub(crate) async fn page(
         period: Period { since: start, ..period },
         ..ApprovalQuery::default()
     };
-    let (frequent, sampled) = frequent(&inbox, &user, search).await.map_err(problem)?;
+    let (frequent, sampled) = frequent(inbox, user, search).await?;
 
-    let names = inbox
-        .service
-        .workspace_names(&user.caller, &user.namespace, &[workspace])
-        .await
-        .map_err(problem)?;
+    let names = inbox.service.workspace_names(&user.caller, &user.namespace, &[workspace]).await?;
 
-    let date = |day: Option<&DayStats>| day.map(|day| day.date.clone()).unwrap_or_default();
-    let from = date(stats.days.first());
-    let to = date(stats.days.last());
-    let today = Offset::UTC.to_datetime(user.now).date();
-    let presets = PRESET_DAYS.map(|days| {
-        let first = today.saturating_sub((days - 1).days()).to_string();
-        let fields = [("from", first.as_str()), ("workspace", workspace)];
-        let fields = Vec::from_iter(fields.into_iter().filter(|(_, value)| !value.is_empty()));
-        let is_current = first == from && today.to_string() == to;
-        (days, link("/insights", &user.namespace, &fields), is_current)
-    });
+    let from = stats.days.first().map(|day| day.date.clone()).unwrap_or_default();
+    let to = stats.days.last().map(|day| day.date.clone()).unwrap_or_default();
+    let presets = presets(user, workspace, &from, &to);
 
     let total = stats.total.unwrap_or_default();
     let hints = stats
@@ -161,7 +156,7 @@ pub(crate) async fn page(
         to,
         workspace: workspace.to_owned(),
         workspace_label: text::sentence(&text::workspace(workspace, names.get(workspace))),
-        presets: presets.into(),
+        presets,
         period: stats::period(&stats),
         warnings: stats::warnings(&stats),
         totals: [
@@ -181,6 +176,19 @@ pub(crate) async fn page(
         sections: [requests(&stats), decision_times(&stats)],
     };
     Ok(render(StatusCode::OK, &page))
+}
+
+/// The links to the preset periods. `from` and `to` are the days that the page shows.
+fn presets(user: &CurrentUser, workspace: &str, from: &str, to: &str) -> Vec<(i32, String, bool)> {
+    let today = Offset::UTC.to_datetime(user.now).date();
+    let presets = PRESET_DAYS.map(|days| {
+        let first = today.saturating_sub((days - 1).days()).to_string();
+        let fields = [("from", first.as_str()), ("workspace", workspace)];
+        let fields = Vec::from_iter(fields.into_iter().filter(|(_, value)| !value.is_empty()));
+        let is_current = first == from && today.to_string() == to;
+        (days, link("/insights", &user.namespace, &fields), is_current)
+    });
+    presets.into()
 }
 
 /// The most frequent requests, and the size of the sample if it is not the whole period.
@@ -228,11 +236,6 @@ fn midnight(field: &str, text: &str, days_later: i32) -> Result<Option<Timestamp
 }
 
 fn requests(stats: &GetStatsResponse) -> ChartSection {
-    let row = |day: &DayStats| {
-        let stats = day.stats.unwrap_or_default();
-        let counts = [stats.requests].into_iter().chain(outcomes(&stats));
-        [day.date.clone()].into_iter().chain(counts.map(|count| count.to_string())).collect()
-    };
     ChartSection {
         title: "Requests per day",
         legend: OUTCOMES.map(|name| (name.to_lowercase(), name)).into(),
@@ -240,22 +243,12 @@ fn requests(stats: &GetStatsResponse) -> ChartSection {
         table: Table {
             label: "Figures of requests per day",
             headings: ["Day", "Requests"].into_iter().chain(OUTCOMES).collect(),
-            rows: stats.days.iter().map(row).collect(),
+            rows: stats.days.iter().map(requests_row).collect(),
         },
     }
 }
 
 fn decision_times(stats: &GetStatsResponse) -> ChartSection {
-    let row = |day: &DayStats| {
-        let stats = day.stats.unwrap_or_default();
-        let decided = (stats.approved + stats.denied).to_string();
-        vec![
-            day.date.clone(),
-            decided,
-            duration(stats.decision_median),
-            duration(stats.decision_p90),
-        ]
-    };
     ChartSection {
         title: "Time to a decision",
         legend: vec![("median".to_owned(), "Median"), ("p90".to_owned(), "90th percentile")],
@@ -263,7 +256,19 @@ fn decision_times(stats: &GetStatsResponse) -> ChartSection {
         table: Table {
             label: "Figures of the time to a decision",
             headings: vec!["Day", "Decided", "Median", "90th percentile"],
-            rows: stats.days.iter().map(row).collect(),
+            rows: stats.days.iter().map(decision_times_row).collect(),
         },
     }
+}
+
+fn requests_row(day: &DayStats) -> Vec<String> {
+    let stats = day.stats.unwrap_or_default();
+    let counts = [stats.requests].into_iter().chain(outcomes(&stats));
+    [day.date.clone()].into_iter().chain(counts.map(|count| count.to_string())).collect()
+}
+
+fn decision_times_row(day: &DayStats) -> Vec<String> {
+    let stats = day.stats.unwrap_or_default();
+    let decided = (stats.approved + stats.denied).to_string();
+    vec![day.date.clone(), decided, duration(stats.decision_median), duration(stats.decision_p90)]
 }

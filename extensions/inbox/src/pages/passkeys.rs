@@ -111,8 +111,10 @@ pub(crate) async fn list(
     let records = records.map_err(database_problem)?;
 
     let keys = records.iter().filter_map(|record| {
-        let registered =
-            record.register_time.filter(|_| record.state == PasskeyState::Registered)?;
+        if record.state != PasskeyState::Registered {
+            return None;
+        }
+        let registered = record.register_time?;
         Some(ListedPasskey {
             id: record.id,
             name: exact(&record.name),
@@ -286,8 +288,9 @@ async fn check_answer(
     passkey: &PasskeyFields,
 ) -> Result<(Caller, Vec<Signature>), String> {
     let answer = passkey.answer();
-    let Some(passkeys) = inbox.passkeys().filter(|_| !answer.credential.is_empty()) else {
-        return Ok((caller, Vec::new()));
+    let passkeys = match inbox.passkeys() {
+        Some(passkeys) if !answer.credential.is_empty() => passkeys,
+        _ => return Ok((caller, Vec::new())),
     };
 
     let checked =

@@ -74,24 +74,31 @@ pub(crate) async fn page(
         return Ok(page);
     }
 
-    let problem = |error| user.problem(&error);
+    render_page(&inbox, &user, &query).await.map_err(|error| user.problem(&error))
+}
+
+async fn render_page(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    query: &ListQuery,
+) -> Result<Response, Error> {
     let namespace = &user.namespace;
     let policy = user.caller.policy();
-    let (filter, before) = query.search(vec![ApprovalState::Pending]).map_err(problem)?;
-    let other_namespaces = inbox.other_namespaces(&user).await.map_err(problem)?;
+    let (filter, before) = query.search(vec![ApprovalState::Pending])?;
+    let other_namespaces = inbox.other_namespaces(user).await?;
 
     let found = inbox
-        .find_pending(&user, filter, before, &query.words, |one| query.matches_requester(one))
+        .find_pending(user, filter, before, &query.words, |one| query.matches_requester(one))
         .await;
     let found = match found {
         Ok(found) => found,
         Err(Error::RoleMissing) if !other_namespaces.is_empty() => {
             return Ok(redirect(&other_namespaces[0].1));
         }
-        Err(error) => return Err(problem(error)),
+        Err(error) => return Err(error),
     };
     let changes = link("/changes", namespace, &[("after", &found.cursor)]);
-    let rows = inbox.pending_rows(&user, found.approvals).await.map_err(problem)?;
+    let rows = inbox.pending_rows(user, found.approvals).await?;
     let (mine, others): (Vec<_>, Vec<_>) =
         rows.into_iter().partition(|row| row.card.buttons.is_mine());
 
@@ -117,13 +124,13 @@ pub(crate) async fn page(
     let can_select = mine.len() > 1;
     if query.is_group() && mine.len() + others.len() > 0 {
         let links = group::Links { current_url, older, changes };
-        return Ok(group::render_page(&user, &query, mine, others, found.omitted, links));
+        return Ok(group::render_page(user, query, mine, others, found.omitted, links));
     }
 
     let page = PendingListPage {
         layout: user.layout(title, "/"),
         words: query.words.to_string(),
-        filters: Filters::new(&query, policy),
+        filters: Filters::new(query, policy),
         is_filtered,
         has_filters: fields.iter().any(|(name, _)| *name != "words"),
         current_url,

@@ -4,7 +4,6 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use approval_api::proto;
 use approval_core::error::Error;
 use approval_display as display;
 use approval_policy::{Policy, UnlistedActions};
@@ -92,8 +91,8 @@ struct StopPage {
     /// The active stops.
     stops: Vec<ResumeForm>,
     is_being_restored: bool,
-    /// Why nothing was changed. Empty if no change was attempted.
-    notice: String,
+    /// Why nothing was changed. `None` if no change was attempted.
+    notice: Option<String>,
     /// The effect of the stop that was just created, if any.
     impact: String,
     /// The link that logs the person in again. Empty if they can resume without it.
@@ -135,7 +134,7 @@ struct ConfirmStopPage {
     effect: Result<String, String>,
     /// The unused approvals and the requests that it closes.
     ending: Vec<ListRow>,
-    notice: String,
+    notice: Option<String>,
 }
 
 /// The first page, and the active stops.
@@ -144,7 +143,7 @@ pub(crate) async fn page(
     user: CurrentUser,
     Query { query, .. }: Query<StopForm>,
 ) -> Response {
-    render_form(&inbox, &user, &query, String::new()).await
+    render_form(&inbox, &user, &query, None).await
 }
 
 /// The second page.
@@ -160,7 +159,7 @@ pub(crate) async fn check(
     {
         return Ok(page);
     }
-    render_confirmation(&inbox, &user, &form, String::new()).await
+    render_confirmation(&inbox, &user, &form, None).await
 }
 
 /// The second page, from the link on a request.
@@ -175,7 +174,7 @@ pub(crate) async fn check_link(
     {
         return Ok(page);
     }
-    render_confirmation(&inbox, &user, &query, String::new()).await
+    render_confirmation(&inbox, &user, &query, None).await
 }
 
 pub(crate) async fn stop(
@@ -196,7 +195,7 @@ pub(crate) async fn stop(
             let id = stop.id.to_string();
             Ok(redirect(&link("/stop", &user.namespace, &[(STOPPED_FIELD, &id)])))
         }
-        Err(error) => render_confirmation(&inbox, &user, &form, refusal(&error)).await,
+        Err(error) => render_confirmation(&inbox, &user, &form, Some(refusal(&error))).await,
     }
 }
 
@@ -210,7 +209,7 @@ pub(crate) async fn resume(
     let confirmed = passkeys::confirm(&inbox, &user, caller, "/resume", &raw, &form.passkey).await;
     let caller = match confirmed {
         Ok(caller) => caller,
-        Err(notice) => return Ok(render_form(&inbox, &user, &form, notice).await),
+        Err(notice) => return Ok(render_form(&inbox, &user, &form, Some(notice)).await),
     };
 
     let resumed = async {
@@ -222,7 +221,7 @@ pub(crate) async fn resume(
     };
     match resumed.await {
         Ok(()) => Ok(redirect(&link("/stop", &user.namespace, &[]))),
-        Err(error) => Ok(render_form(&inbox, &user, &form, refusal(&error)).await),
+        Err(error) => Ok(render_form(&inbox, &user, &form, Some(refusal(&error))).await),
     }
 }
 
@@ -273,35 +272,16 @@ async fn render_form(
     inbox: &Inbox,
     user: &CurrentUser,
     form: &StopForm,
-    notice: String,
+    notice: Option<String>,
 ) -> Response {
     let layout = user.layout("Stop", "/stop");
     let impact =
         inbox.service.active_stop_impact(&user.caller, &user.namespace, &form.stopped).await;
     let impact = impact.map(|reach| display::stop_impact(reach.cancelled, reach.warning));
 
-    let resume_form = |at: usize| {
-        let stop = &layout.stops[at];
-        let others = layout.stops.iter().enumerate().filter(|(other, _)| *other != at);
-        let others: Vec<&str> = others.map(|(_, other)| other.target.as_str()).collect();
-        let is_about = stop.stop.id == form.stop.as_str();
-        ResumeForm {
-            id: stop.stop.id.clone(),
-            target: stop.target.clone(),
-            remains: match &others[..] {
-                [] => format!("No other stops are active{}.", layout.stop_place("")),
-                others if others.len() > MAX_NAMED_STOPS => {
-                    format!("{} other stops are active.", others.len())
-                }
-                others => format!("Other active stops: {}.", others.join("; ")),
-            },
-            reason: if is_about { form.reason.to_string() } else { String::new() },
-        }
-    };
-
     let must_confirm = user.resuming_stops().confirm_all(Timestamp::now()).is_err();
     let page = StopPage {
-        stops: (0..layout.stops.len()).map(resume_form).collect(),
+        stops: (0..layout.stops.len()).map(|index| resume_form(&layout, index, form)).collect(),
         is_being_restored: inbox.service.is_being_restored(&user.namespace).await,
         layout,
         workspace: form.workspace.as_str().to_owned(),
@@ -320,34 +300,38 @@ async fn render_form(
         },
         needs_passkey: must_confirm && user.has_passkey(),
     };
-    render(status(&page.notice), &page)
+    render(status(page.notice.as_deref()), &page)
+}
+
+/// The form for one of the layout's stops. It keeps a reason that was typed for that stop.
+fn resume_form(layout: &Layout, index: usize, form: &StopForm) -> ResumeForm {
+    let stop = &layout.stops[index];
+    let others = layout.stops.iter().enumerate().filter(|(other, _)| *other != index);
+    let others: Vec<&str> = others.map(|(_, other)| other.target.as_str()).collect();
+    let was_submitted = stop.stop.id == form.stop.as_str();
+    ResumeForm {
+        id: stop.stop.id.clone(),
+        target: stop.target.clone(),
+        remains: match &others[..] {
+            [] => format!("No other stops are active{}.", layout.stop_place("")),
+            others if others.len() > MAX_NAMED_STOPS => {
+                format!("{} other stops are active.", others.len())
+            }
+            others => format!("Other active stops: {}.", others.join("; ")),
+        },
+        reason: if was_submitted { form.reason.to_string() } else { String::new() },
+    }
 }
 
 async fn render_confirmation(
     inbox: &Inbox,
     user: &CurrentUser,
     form: &StopForm,
-    notice: String,
+    notice: Option<String>,
 ) -> Result<Response, Problem> {
-    let mut ending = Vec::new();
-    let impact = async {
-        let stop = FieldParser::run(|parser| form.requested_stop(parser, user))?;
-        let impact = inbox.service.preview_impact(&user.caller, stop).await?;
-        ending = inbox.rows(user, &impact.open).await?;
-        Ok::<_, Error>(impact)
-    };
-    let effect = match impact.await {
-        Ok(impact) => {
-            // Approved requests come first, because closing them is more surprising.
-            ending.sort_by_key(|row| row.card.is_pending);
-            let unlisted = if impact.has_unlisted { " Only the newest are listed." } else { "" };
-            Ok(display::stop_impact(impact.cancelled, impact.warning) + unlisted)
-        }
-        Err(Error::NotAnApprover) => {
-            let instead = describe_subtrees(&stoppable_subtrees(inbox, user).await);
-            Err(format!("Your role does not allow you to stop this. {instead}"))
-        }
-        Err(error) => Err(format!("{}.", grpc_status::message(&error))),
+    let (effect, ending) = match preview(inbox, user, form).await {
+        Ok((effect, ending)) => (Ok(effect), ending),
+        Err(error) => (Err(preview_refusal(inbox, user, error).await), Vec::new()),
     };
 
     let workspace = form.requested_workspace().to_owned();
@@ -358,11 +342,13 @@ async fn render_confirmation(
     let target = layout.stop_target(&label, &requester);
     layout.title = format!("Stop {}?", text::plain(&target));
 
-    let is_same =
-        |stop: &proto::Stop| stop.workspace_id == workspace && stop.requester == requester;
+    let is_stopped = layout
+        .stops
+        .iter()
+        .any(|active| active.stop.workspace_id == workspace && active.stop.requester == requester);
     let page = ConfirmStopPage {
-        is_stopped: layout.stops.iter().any(|active| is_same(&active.stop)),
-        ending: queue::rows(ending),
+        is_stopped,
+        ending,
         place: layout.stop_place(&label),
         may_have_hooks: may_have_hooks(user.caller.policy()),
         layout,
@@ -373,9 +359,38 @@ async fn render_confirmation(
         effect,
         notice,
     };
-    Ok(render(status(&page.notice), &page))
+    Ok(render(status(page.notice.as_deref()), &page))
 }
 
-fn status(notice: &str) -> StatusCode {
-    if notice.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT }
+/// Describes the side effects of the requested stop, and lists the approvals that it would close.
+async fn preview(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    form: &StopForm,
+) -> Result<(String, Vec<ListRow>), Error> {
+    let stop = FieldParser::run(|parser| form.requested_stop(parser, user))?;
+    let impact = inbox.service.preview_impact(&user.caller, stop).await?;
+
+    let mut ending = inbox.rows(user, &impact.open).await?;
+    // Approved requests come first, because closing them is more surprising.
+    ending.sort_by_key(|row| row.card.is_pending);
+
+    let unlisted = if impact.has_unlisted { " Only the newest are listed." } else { "" };
+    let effect = display::stop_impact(impact.cancelled, impact.warning) + unlisted;
+    Ok((effect, queue::rows(ending)))
+}
+
+/// Why the person cannot create the requested stop.
+async fn preview_refusal(inbox: &Inbox, user: &CurrentUser, error: Error) -> String {
+    match error {
+        Error::NotAnApprover => {
+            let instead = describe_subtrees(&stoppable_subtrees(inbox, user).await);
+            format!("Your role does not allow you to stop this. {instead}")
+        }
+        error => format!("{}.", grpc_status::message(&error)),
+    }
+}
+
+fn status(notice: Option<&str>) -> StatusCode {
+    if notice.is_none() { StatusCode::OK } else { StatusCode::CONFLICT }
 }

@@ -95,8 +95,6 @@ impl Signer {
         purpose: &Purpose<'_>,
         token: &str,
     ) -> Result<Challenge<State>, PasskeyError> {
-        let decode =
-            |text: &str| URL_SAFE_NO_PAD.decode(text).or(Err(PasskeyError::WrongChallenge));
         let (payload, tag) = token.split_once('.').ok_or(PasskeyError::WrongChallenge)?;
         hmac::verify(&self.key, &json(&(purpose, payload))?, &decode(tag)?)
             .or(Err(PasskeyError::WrongChallenge))?;
@@ -108,6 +106,10 @@ impl Signer {
         }
         Ok(Challenge { state, hash: Sha256::digest(payload).into(), expire_time })
     }
+}
+
+fn decode(text: &str) -> Result<Vec<u8>, PasskeyError> {
+    URL_SAFE_NO_PAD.decode(text).or(Err(PasskeyError::WrongChallenge))
 }
 
 fn json(value: &impl Serialize) -> Result<Vec<u8>, PasskeyError> {

@@ -218,10 +218,11 @@ impl Passkeys {
         let seed = key_hash(&new_key());
         options["challenge"] = URL_SAFE_NO_PAD.encode(purpose.challenge(&seed)?.0).into();
         if let Some(person) = person {
-            let allow =
-                |id| json!({"type": "public-key", "id": URL_SAFE_NO_PAD.encode::<Vec<u8>>(id)});
-            options["allowCredentials"] =
-                credential_ids(logins, person).await?.into_iter().map(allow).collect();
+            options["allowCredentials"] = credential_ids(logins, person)
+                .await?
+                .into_iter()
+                .map(|id| json!({"type": "public-key", "id": URL_SAFE_NO_PAD.encode(id)}))
+                .collect();
         }
 
         Ok(Prompt { options, challenge: Signer::load(logins).await?.sign(purpose, &seed)? })
