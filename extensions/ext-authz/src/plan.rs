@@ -169,36 +169,55 @@ impl AuthorizationService {
             // could permit the same operation again later.
             Decision::Gate(gated) | Decision::Observe(Waived::Gate(gated), _) => {
                 auth_layer::check_namespace(&check.metadata, gated.namespace.as_str())?;
-                let idempotent = gated.idempotent;
-                let undeclared = gated.undeclared.clone();
-                // An MCP client gives up without disconnecting, so its call could run unnoticed.
-                let wait = if is_tool_call { Wait::default() } else { gated.wait };
-                let is_separate = check.protocol == Protocol::CheckHttpRequest;
-                let waiting = Waiting { wait, is_separate };
-                match self.gate_call(incoming, *gated) {
-                    Ok(call) => {
-                        let ChosenKey { key, is_from_proxy: has_proxy_key } =
-                            choose_key(call.key, &check.extensions, consumes)?;
-                        let call = ParsedRequire { key, consumes, ..call };
-                        let ask = Ask { call, waiting, idempotent, has_proxy_key, undeclared };
-                        Step::Ask(Box::new(ask))
-                    }
-                    Err(refused) => {
-                        counted.set_outcome(TrafficOutcome::Refused, Some(refused.rule()));
-                        Step::Respond(Outcome::Reject(refused))
-                    }
-                }
+                self.gated_step(incoming, *gated, consumes, is_tool_call, &mut counted)?
             }
         };
 
         Ok(Plan { step, reply, counted: Some(counted) })
     }
 
+    /// Prepares the call to the gate, or refuses a request from which no call can be made.
+    fn gated_step(
+        &self,
+        incoming: BackendRequest<'_>,
+        gated: GatedRequest,
+        consumes: Consumes,
+        is_tool_call: bool,
+        counted: &mut CheckedRequest,
+    ) -> Result<Step, Error> {
+        // An MCP client gives up without disconnecting, so its call could run unnoticed.
+        let wait = if is_tool_call { Wait::default() } else { gated.wait };
+        let waiting = match incoming.check.protocol {
+            Protocol::CheckHttpRequest => Waiting::InSeparateChecks(wait),
+            Protocol::Envoy | Protocol::ForwardAuth | Protocol::CheckToolCall => {
+                Waiting::InOneCheck(wait)
+            }
+        };
+
+        let idempotent = gated.idempotent;
+        let undeclared = gated.undeclared.clone();
+        let call = match self.gate_call(incoming, gated) {
+            Ok(call) => call,
+            Err(refused) => {
+                counted.set_outcome(TrafficOutcome::Refused, Some(refused.rule()));
+                return Ok(Step::Respond(Outcome::Reject(refused)));
+            }
+        };
+
+        let ChosenKey { key, is_from_proxy: has_proxy_key } =
+            choose_key(call.key, &incoming.check.extensions, consumes)?;
+        let call = ParsedRequire { key, consumes, ..call };
+        let ask = Ask { call, waiting, idempotent, has_proxy_key, undeclared };
+        Ok(Step::Ask(Box::new(ask)))
+    }
+
     /// The format of a response to anything but a tool call.
     fn format(&self, request: &HttpRequest<'_>) -> ResponseFormat {
-        match request.header("content-type").filter(|_| request.is_grpc()) {
-            Some(types) => ResponseFormat::Grpc(types.replace(HEADER_SEPARATOR, ",")),
-            None => ResponseFormat::Http(
+        match request.header("content-type") {
+            Some(types) if request.is_grpc() => {
+                ResponseFormat::Grpc(types.replace(HEADER_SEPARATOR, ","))
+            }
+            Some(_) | None => ResponseFormat::Http(
                 self.proxy.pending_status,
                 ErrorFormat::of(|name| request.header(name)),
             ),
@@ -278,10 +297,10 @@ fn choose_key(
 /// The key for the gate. The backend must see the same key, so one that it may read differently is
 /// refused: Envoy joins two headers with a comma, and replaces bytes that are not UTF-8 with `!`.
 fn idempotency_key(owner: &str, key: &str) -> Result<IdempotencyKey, Rejection> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.:-".contains(&byte);
     // The quotes are those of a structured header (RFC 9651).
     let text = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(key);
-    if !(1..=128).contains(&text.len()) || !text.bytes().all(is_plain) {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.:-".contains(&byte));
+    if !(1..=128).contains(&text.len()) || !is_plain {
         let why = "the Idempotency-Key must have 1 to 128 letters, digits, _, ., : and -";
         return Err(Rejection::plain(RejectionKind::Invalid, why));
     }

@@ -20,18 +20,30 @@ use super::response::Rejection;
 
 /// How a check treats the `wait` of its route.
 #[derive(Clone, Copy)]
-pub(super) struct Waiting {
-    pub(super) wait: Wait,
+pub(super) enum Waiting {
+    /// One check finds the request pending, waits for the decision, and consumes the approval.
+    InOneCheck(Wait),
     /// The proxy makes three checks: one finds the request pending, one waits without consuming,
     /// and one consumes. So it can cancel a wait without losing an approval.
-    pub(super) is_separate: bool,
+    InSeparateChecks(Wait),
 }
 
 impl Waiting {
-    /// Whether the proxy should follow this answer with a check that waits.
-    pub(super) fn proxy_should_wait(self, consumes: Consumes, answer: &GateAnswer) -> bool {
-        let has_wait = self.is_separate && self.wait != Wait::default();
-        has_wait && consumes == Consumes::Any && approvable_id(answer).is_some()
+    /// Whether the route has a `wait`.
+    pub(super) fn is_enabled(self) -> bool {
+        match self {
+            Self::InOneCheck(wait) | Self::InSeparateChecks(wait) => wait != Wait::default(),
+        }
+    }
+
+    /// The approval's id, if the proxy should follow this answer with a check that waits.
+    pub(super) fn proxy_waits_for(self, consumes: Consumes, answer: &GateAnswer) -> Option<&str> {
+        match self {
+            Self::InSeparateChecks(_) if self.is_enabled() && consumes == Consumes::Any => {
+                approvable_id(answer)
+            }
+            Self::InSeparateChecks(_) | Self::InOneCheck(_) => None,
+        }
     }
 
     /// Asks the gate. If the request is pending and a slot is free, waits for the decision about
@@ -47,41 +59,74 @@ impl Waiting {
         caller: Caller,
         call: ParsedRequire,
     ) -> Result<GateAnswer, Error> {
-        let Self { wait, is_separate } = self;
-        let wait = wait.within(deadline);
-        if is_separate && matches!(call.consumes, Consumes::PollOnly(_)) {
-            let expires = caller.certificate().map(|certificate| certificate.not_after);
-            let answer =
-                approvals.ask_gate(None, slot, caller, ParsedRequire { wait, ..call }).await?;
-            // If the proxy's certificate expired during the wait, the error makes the proxy repeat
-            // the check on a new connection.
-            let has_expired = expires.is_some_and(|expires| expires <= Timestamp::now());
-            if has_expired && answer.has_open_approval() {
-                return Err(Error::CertificateExpired);
+        match self {
+            Self::InOneCheck(wait) => {
+                ask_in_one_check(approvals, wait, deadline, slot, caller, call).await
             }
-            return Ok(answer);
+            Self::InSeparateChecks(wait) => {
+                ask_in_separate_checks(approvals, wait, deadline, slot, caller, call).await
+            }
         }
-
-        // A proxy that names an approval, or asks not to consume one, does its own waiting.
-        if is_separate || wait.is_zero() || call.consumes != Consumes::Any {
-            return approvals.ask_gate(deadline, slot, caller, call).await;
-        }
-
-        let until = Instant::now() + wait;
-        let answer = approvals.ask_gate(deadline, slot, caller.clone(), call.clone()).await?;
-        let wait = until.saturating_duration_since(Instant::now());
-        let Some(id) = approvable_id(&answer).filter(|_| !wait.is_zero()) else {
-            return Ok(answer);
-        };
-        let id = id.parse().map_err(Error::internal)?;
-        drop(answer);
-
-        // Name the approval. If two identical requests wait, the first consumes the approval, and
-        // the second must then fail instead of creating a new request.
-        let call = ParsedRequire { consumes: Consumes::Only(id), wait, ..call };
-        // `wait` already ends before the deadline.
-        approvals.ask_gate(None, slot, caller, call).await
     }
+}
+
+async fn ask_in_one_check(
+    approvals: &Arc<ApprovalService>,
+    wait: Wait,
+    deadline: Option<Duration>,
+    slot: &Arc<CallSlot>,
+    caller: Caller,
+    call: ParsedRequire,
+) -> Result<GateAnswer, Error> {
+    let wait = wait.within(deadline);
+    // A proxy that names an approval, or asks not to consume one, does its own waiting.
+    if wait.is_zero() || call.consumes != Consumes::Any {
+        return approvals.ask_gate(deadline, slot, caller, call).await;
+    }
+
+    let until = Instant::now() + wait;
+    let answer = approvals.ask_gate(deadline, slot, caller.clone(), call.clone()).await?;
+    let wait = until.saturating_duration_since(Instant::now());
+    if wait.is_zero() {
+        return Ok(answer);
+    }
+    let Some(id) = approvable_id(&answer) else {
+        return Ok(answer);
+    };
+    let id = id.parse().map_err(Error::internal)?;
+    drop(answer);
+
+    // Name the approval. If two identical requests wait, the first consumes the approval, and
+    // the second must then fail instead of creating a new request.
+    let call = ParsedRequire { consumes: Consumes::Only(id), wait, ..call };
+    // `wait` already ends before the deadline.
+    approvals.ask_gate(None, slot, caller, call).await
+}
+
+/// Answers any of the proxy's three checks. Only the second one waits.
+async fn ask_in_separate_checks(
+    approvals: &Arc<ApprovalService>,
+    wait: Wait,
+    deadline: Option<Duration>,
+    slot: &Arc<CallSlot>,
+    caller: Caller,
+    call: ParsedRequire,
+) -> Result<GateAnswer, Error> {
+    if !matches!(call.consumes, Consumes::PollOnly(_)) {
+        return approvals.ask_gate(deadline, slot, caller, call).await;
+    }
+
+    let wait = wait.within(deadline);
+    let expires = caller.certificate().map(|certificate| certificate.not_after);
+    let answer = approvals.ask_gate(None, slot, caller, ParsedRequire { wait, ..call }).await?;
+
+    // If the proxy's certificate expired during the wait, the error makes the proxy repeat
+    // the check on a new connection.
+    let has_expired = expires.is_some_and(|expires| expires <= Timestamp::now());
+    if has_expired && answer.has_open_approval() {
+        return Err(Error::CertificateExpired);
+    }
+    Ok(answer)
 }
 
 /// The id of the pending request, unless nobody can approve it.
