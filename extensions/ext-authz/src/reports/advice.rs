@@ -42,6 +42,46 @@ impl Advice {
     pub(super) fn text(text: impl Into<String>) -> Self {
         Self { text: text.into(), toml: String::new() }
     }
+
+    fn never_allowed(why: &str) -> Self {
+        Self::text(format!("No policy allows this: {why}."))
+    }
+}
+
+/// A refused request that no route lists.
+struct Unlisted<'a> {
+    /// `GET` for a `HEAD` request.
+    method: &'a str,
+    /// The group's path template, with `{id}` for the segments that are not stored.
+    target: &'a str,
+    /// A path that matches the template.
+    example: &'a str,
+    /// See [`lookalike_warning`].
+    warning: Option<&'a str>,
+}
+
+impl Unlisted<'_> {
+    fn is_read(&self) -> bool {
+        READS.contains(&self.method)
+    }
+
+    fn is_encoded(&self) -> bool {
+        self.target.contains('%')
+    }
+
+    /// `allow` is not offered for a path with `{id}`: that segment may really name an operation.
+    fn may_offer_allow(&self) -> bool {
+        self.warning.is_none()
+            && !self.target.contains(ID)
+            && check_is_harmless(self.method, self.target).is_ok()
+    }
+
+    fn with_warning(&self, text: &str) -> String {
+        match self.warning {
+            Some(warning) => format!("{text} {warning}"),
+            None => text.to_owned(),
+        }
+    }
 }
 
 /// Remembers its suggestions, so that all of them are valid together.
@@ -63,7 +103,6 @@ impl<'a> Adviser<'a> {
         routes: &mut Routes,
         group: &Group,
     ) -> Advice {
-        let never = |why| Advice::text(format!("No policy allows this: {why}."));
         match group.rule {
             None => Advice::default(),
             Some(RefusalRule::Policy) => Advice::text("A refuse rule in the policy applies."),
@@ -88,17 +127,17 @@ impl<'a> Adviser<'a> {
                      only if it resembles no gated route.",
                 )
             }
-            Some(RefusalRule::AmbiguousPath) => {
-                never("backends disagree about the path, for example because of //, .. or ;")
-            }
-            Some(RefusalRule::OverridingHeader) => {
-                never("a header overrides the method, the path or another header on some backends")
-            }
-            Some(RefusalRule::OverridingField) => {
-                never("a field such as _method leads some backends to a gated route")
-            }
+            Some(RefusalRule::AmbiguousPath) => Advice::never_allowed(
+                "backends disagree about the path, for example because of //, .. or ;",
+            ),
+            Some(RefusalRule::OverridingHeader) => Advice::never_allowed(
+                "a header overrides the method, the path or another header on some backends",
+            ),
+            Some(RefusalRule::OverridingField) => Advice::never_allowed(
+                "a field such as _method leads some backends to a gated route",
+            ),
             Some(RefusalRule::AmbiguousBody) => {
-                never("the body is compressed, malformed or ambiguous")
+                Advice::never_allowed("the body is compressed, malformed or ambiguous")
             }
             Some(RefusalRule::UnreadableGrpc) => Advice::text(
                 "Only one protobuf message can be held. If this is a client stream, allow its \
@@ -111,7 +150,7 @@ impl<'a> Adviser<'a> {
                     None => "No GraphQL rule matches this field. Add one to graphql.rules.",
                 })
             }
-            Some(RefusalRule::AmbiguousGraphql) => never(
+            Some(RefusalRule::AmbiguousGraphql) => Advice::never_allowed(
                 "it is not one GraphQL operation in JSON at the endpoint's own path, but for \
                  example a batch, an upload, a WebSocket, or the hash of a persisted query, which \
                  clients repeat with its text",
@@ -156,33 +195,25 @@ impl<'a> Adviser<'a> {
             return Advice::text(TOO_MANY);
         }
 
-        let path = Path::read(&example);
-        let gated = backend.routes.routes.iter().filter(|route| route.effect.is_guarded());
-        let gated = gated.filter(|route| !route.is_fallback());
-        let warning = gated
-            .map(|route| &route.request)
-            .find(|gate| gate.matches_leniently(&path))
-            .map(|gate| {
-                format!(" Careful: some backends treat this path as the gated route {gate}.")
-            });
-        let warning = warning.unwrap_or_default();
+        let warning = lookalike_warning(backend, &example);
+        let unlisted = Unlisted {
+            method,
+            target: &group.target,
+            example: &example,
+            warning: warning.as_deref(),
+        };
+        suggest_longer_route(backend, routes, &unlisted)
+            .unwrap_or_else(|| self.suggest_new_route(backend, routes, &unlisted))
+    }
 
-        if let Some((shorter, longer)) = backend.routes.longer_route(method, &path)
-            && add_if_it_helps(routes, &longer, method, &example)
-        {
-            let keys = longer.effect.gate_rule().map(|gate| gate_keys(backend, gate));
-            let keys = keys.unwrap_or_else(|| "allow = true\n".to_owned());
-            return Advice {
-                text: format!(
-                    "The last field of {shorter} seems to contain slashes. This route also matches \
-                     all longer paths, and the path without that field.{warning}"
-                ),
-                toml: route_table(backend, &longer.request) + &keys,
-            };
-        }
-
-        let Some(request) = literal_template(method, &group.target) else {
-            return Advice::text("No policy allows this: a route cannot name this request.");
+    fn suggest_new_route(
+        &mut self,
+        backend: &Backend,
+        routes: &mut Routes,
+        unlisted: &Unlisted<'_>,
+    ) -> Advice {
+        let Some(request) = literal_template(unlisted.method, unlisted.target) else {
+            return Advice::never_allowed("a route cannot name this request");
         };
         if let Some(enforced) = backend.continued_leaf(&request) {
             return Advice::text(format!(
@@ -191,41 +222,60 @@ impl<'a> Adviser<'a> {
             ));
         }
 
-        let is_encoded = group.target.contains('%');
-        // `allow` could open a gated read under a path variant, and `{+name}` can hold any path.
-        let may_be_gated = backend.routes.routes.iter().any(|route @ Route { request, .. }| {
-            route.effect.is_guarded()
-                && request.is_for(method)
-                && (is_encoded || request.matches_leniently(&path))
-        });
-        let is_read = READS.contains(&method);
-        let effect = if is_read && !may_be_gated {
-            Effect::Allow
-        } else {
-            let word = request.last_literal().unwrap_or("root");
-            let Some(gate) = self.new_gate(backend, &format!("{method}_{word}")) else {
-                return Advice::text("No route lists this.");
-            };
-            // If the request may reach an enforced route, observe mode refuses it today. Enforce
-            // the new route too, or adding it would let the request pass.
-            let enforce = backend.may_reach_enforced(method, &example);
-            Effect::Gate(Box::new(GateRule { enforce, ..gate }))
+        let Some(effect) = self.choose_effect(backend, &request, unlisted) else {
+            return Advice::text("No route lists this.");
         };
-
         let route = Route { request, effect, websocket: false };
-        if !add_if_it_helps(routes, &route, method, &example) {
-            return Advice::text(if is_encoded {
-                "A route matches, but its field does not accept %2F, %25 or %23. Write that \
-                     field as {+name}."
-                    .to_owned()
-            } else {
-                format!("No route at the end of the policy can allow this.{warning}")
-            });
+
+        if add_if_it_helps(routes, &route, unlisted.method, unlisted.example) {
+            self.describe_route(backend, &route, unlisted)
+        } else if unlisted.is_encoded() {
+            Advice::text(
+                "A route matches, but its field does not accept %2F, %25 or %23. Write that field \
+                 as {+name}.",
+            )
+        } else {
+            Advice::text(unlisted.with_warning("No route at the end of the policy can allow this."))
+        }
+    }
+
+    /// Allows a read that cannot reach a gated route, and gates anything else. `None` if the gate
+    /// would have no valid action or workspace.
+    fn choose_effect(
+        &self,
+        backend: &Backend,
+        request: &Template,
+        unlisted: &Unlisted<'_>,
+    ) -> Option<Effect> {
+        let Unlisted { method, example, .. } = *unlisted;
+        let path = Path::read(example);
+        // `allow` could open a gated read under a path variant, and `{+name}` can hold any path.
+        let may_be_gated = backend.routes.routes.iter().any(|route| {
+            route.effect.is_guarded()
+                && route.request.is_for(method)
+                && (unlisted.is_encoded() || route.request.matches_leniently(&path))
+        });
+        if unlisted.is_read() && !may_be_gated {
+            return Some(Effect::Allow);
         }
 
+        let word = request.last_literal().unwrap_or("root");
+        let gate = self.new_gate(backend, &format!("{method}_{word}"))?;
+        // If the request may reach an enforced route, observe mode refuses it today. Enforce
+        // the new route too, or adding it would let the request pass.
+        let enforce = backend.may_reach_enforced(method, example);
+        Some(Effect::Gate(Box::new(GateRule { enforce, ..gate })))
+    }
+
+    fn describe_route(
+        &mut self,
+        backend: &Backend,
+        route: &Route,
+        unlisted: &Unlisted<'_>,
+    ) -> Advice {
         let table = route_table(backend, &route.request);
         let mut advice = match route.effect.gate_rule() {
-            Some(gate) if is_read => {
+            Some(gate) if unlisted.is_read() => {
                 let text = "No route lists this read, and it could reach a gated one.";
                 self.hold(backend, text, &table, gate)
             }
@@ -236,15 +286,10 @@ impl<'a> Adviser<'a> {
             },
         };
 
-        // Don't offer `allow` for a path with `{id}`: that segment may really name an operation.
-        if route.effect.gate_rule().is_some()
-            && warning.is_empty()
-            && !group.target.contains(ID)
-            && check_is_harmless(method, &group.target).is_ok()
-        {
+        if route.effect.gate_rule().is_some() && unlisted.may_offer_allow() {
             advice.toml += ALLOW_INSTEAD;
         }
-        Advice { text: advice.text + &warning, ..advice }
+        Advice { text: unlisted.with_warning(&advice.text), ..advice }
     }
 
     fn for_tool(&mut self, backend: &Backend, routes: &mut Routes, name: &str) -> Advice {
@@ -256,7 +301,8 @@ impl<'a> Adviser<'a> {
             return Advice::text(TOO_MANY);
         }
 
-        let Some(gate) = self.new_gate(backend, name).filter(|_| is_name(name)) else {
+        let gate = if is_name(name) { self.new_gate(backend, name) } else { None };
+        let Some(gate) = gate else {
             return Advice::text("The policy does not list the tool. Its name is not stored.");
         };
         let enforce = backend.may_be_enforced_tool(name);
@@ -331,6 +377,38 @@ impl<'a> Adviser<'a> {
     }
 }
 
+/// A sentence for the operator, if some backends would take the path for that of a gated route.
+fn lookalike_warning(backend: &Backend, example: &str) -> Option<String> {
+    let path = Path::read(example);
+    let gated = backend.routes.routes.iter().find(|route| {
+        route.effect.is_guarded() && !route.is_fallback() && route.request.matches_leniently(&path)
+    })?;
+    Some(format!("Careful: some backends treat this path as the gated route {}.", gated.request))
+}
+
+/// Suggests a copy of an existing route whose last field accepts slashes, if that helps.
+fn suggest_longer_route(
+    backend: &Backend,
+    routes: &mut Routes,
+    unlisted: &Unlisted<'_>,
+) -> Option<Advice> {
+    let Unlisted { method, example, .. } = *unlisted;
+    let (shorter, longer) = backend.routes.longer_route(method, &Path::read(example))?;
+    if !add_if_it_helps(routes, &longer, method, example) {
+        return None;
+    }
+
+    let keys = match longer.effect.gate_rule() {
+        Some(gate) => gate_keys(backend, gate),
+        None => "allow = true\n".to_owned(),
+    };
+    let text = unlisted.with_warning(&format!(
+        "The last field of {shorter} seems to contain slashes. This route also matches all longer \
+         paths, and the path without that field."
+    ));
+    Some(Advice { text, toml: route_table(backend, &longer.request) + &keys })
+}
+
 /// The route is only a comment, because the sender may have disguised a write.
 fn for_read_with_body(backend: &Backend, group: &Group) -> Advice {
     let request = literal_template(&group.method, &group.target);
@@ -355,7 +433,7 @@ pub(super) fn literal_template(method: &str, target: &str) -> Option<Template> {
     });
     let text = format!("{method} {}", segments.collect::<Vec<_>>().join("/"));
     let is_plain = text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
-    Template::try_from(text).ok().filter(|_| is_plain)
+    if is_plain { Template::try_from(text).ok() } else { None }
 }
 
 /// Appends a route if the policy would accept it there, and the example then has a route.
@@ -382,14 +460,10 @@ pub(super) fn route_table(backend: &Backend, request: &Template) -> String {
 
 /// The keys of a gated route or tool, one on each line.
 fn gate_keys(backend: &Backend, gate: &GateRule) -> String {
-    let list = |sources: &[Source]| {
-        let items: Vec<String> = sources.iter().map(string).collect();
-        (!items.is_empty()).then(|| format!("[{}]", items.join(", ")))
-    };
     let context =
         gate.context.iter().map(|(name, from)| format!("{} = {}", string(name), string(from)));
     let context = context.collect::<Vec<_>>().join(", ");
-    let flag = |is_set: bool| is_set.then(|| "true".to_owned());
+
     let keys = [
         ("action", Some(string(&gate.action))),
         ("workspace_id", Some(string(&gate.workspace_id))),
@@ -403,6 +477,20 @@ fn gate_keys(backend: &Backend, gate: &GateRule) -> String {
         ("enforce", flag(gate.enforce)),
     ];
     keys.into_iter().filter_map(|(key, value)| Some(format!("{key} = {}\n", value?))).collect()
+}
+
+/// A TOML array. `None` if it would be empty, which is the default.
+fn list(sources: &[Source]) -> Option<String> {
+    if sources.is_empty() {
+        return None;
+    }
+    let items: Vec<String> = sources.iter().map(string).collect();
+    Some(format!("[{}]", items.join(", ")))
+}
+
+/// A TOML boolean. `None` if it would be false, which is the default.
+fn flag(is_set: bool) -> Option<String> {
+    if is_set { Some("true".to_owned()) } else { None }
 }
 
 /// A TOML string.
