@@ -1,7 +1,7 @@
 //! `[proxy]`: the settings for proxies. Its keys are in [`ProxyConfig`], which `approvalctl` reads
 //! too.
 
-use std::path::PathBuf;
+use std::path::Path;
 
 use approval_policy::proxy_config::{PendingStatus, ProxyConfig, UserSource};
 use approval_routes::Settings;
@@ -49,16 +49,18 @@ impl Proxy {
 
 /// Reads the redaction key, and returns the settings for matching requests against the policy.
 fn route_settings(proxy: &ProxyConfig) -> Result<Settings, String> {
-    let read = |file: &PathBuf| {
-        let with_path =
-            |why: String| format!("proxy.redaction_key_file: {}: {why}", file.display());
-        let text = std::fs::read_to_string(file).map_err(|error| with_path(error.to_string()))?;
-        match text.trim() {
-            key if key.len() < MIN_REDACTION_KEY_BYTES => Err(with_path(format!(
-                "must have at least {MIN_REDACTION_KEY_BYTES} random characters"
-            ))),
-            key => Ok(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes())),
-        }
-    };
-    Ok(proxy.settings(proxy.redaction_key_file.as_ref().map(read).transpose()?))
+    let key = proxy.redaction_key_file.as_deref().map(|file| {
+        read_redaction_key(file)
+            .map_err(|why| format!("proxy.redaction_key_file: {}: {why}", file.display()))
+    });
+    Ok(proxy.settings(key.transpose()?))
+}
+
+fn read_redaction_key(file: &Path) -> Result<hmac::Key, String> {
+    let text = std::fs::read_to_string(file).map_err(|error| error.to_string())?;
+    let key = text.trim();
+    if key.len() < MIN_REDACTION_KEY_BYTES {
+        return Err(format!("must have at least {MIN_REDACTION_KEY_BYTES} random characters"));
+    }
+    Ok(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()))
 }

@@ -77,13 +77,21 @@ impl AuthorizationService {
         counted: Option<&mut CheckedRequest>,
     ) -> Result<Outcome, Error> {
         let stops = self.approvals.stops();
-        let of_sender = |active: &StopsByNamespace| sender.stops(caller, active);
         let stop = match &workspaces {
             Some(workspaces) => {
                 let workspaces: Vec<_> = workspaces.iter().collect();
-                stops.find_covering(of_sender, &workspaces, ignores_case).await?
+                stops
+                    .find_covering(
+                        |active: &StopsByNamespace| sender.stops(caller, active),
+                        &workspaces,
+                        ignores_case,
+                    )
+                    .await?
             }
-            None => of_sender(stops.active().await?.as_ref()).into_iter().next(),
+            None => {
+                let active = stops.active().await?;
+                sender.stops(caller, &active).into_iter().next()
+            }
         };
         if let Some(stop) = &stop {
             let gated_call = call.as_ref().and_then(|call| call.as_ref().ok());

@@ -21,19 +21,20 @@ pub(super) struct Sender {
 impl Sender {
     /// The stops that apply to it, in any workspace.
     pub(super) fn stops(&self, caller: &Caller, active: &StopsByNamespace) -> Vec<Arc<Stop>> {
-        let applies_to = |stop: &Stop, on_behalf_of: Option<&OnBehalfOf>| {
-            let requester = caller.actor();
-            let people = caller.policy().people();
-            StopSubject { requester, on_behalf_of, people }.is_stopped_by(stop)
-        };
         let stops = self.stopped_namespaces.iter().flat_map(|namespace| active.of(namespace));
         let applicable = stops.filter(|stop| match self.names.as_deref() {
             None => true,
-            Some([]) => applies_to(stop, None),
-            Some(names) => names.iter().any(|name| applies_to(stop, Some(name))),
+            Some([]) => applies_to(stop, caller, None),
+            Some(names) => names.iter().any(|name| applies_to(stop, caller, Some(name))),
         });
         applicable.cloned().collect()
     }
+}
+
+fn applies_to(stop: &Stop, caller: &Caller, on_behalf_of: Option<&OnBehalfOf>) -> bool {
+    let requester = caller.actor();
+    let people = caller.policy().people();
+    StopSubject { requester, on_behalf_of, people }.is_stopped_by(stop)
 }
 
 impl AuthorizationService {

@@ -58,13 +58,9 @@ fn parse_check(
     body: Bytes,
     request_id: Option<&str>,
 ) -> Result<ProxyCheck, Error> {
-    let mut required = |name| {
-        take(&mut headers, name)?
-            .ok_or_else(|| Error::invalid(name, "is missing: the proxy must set this header"))
-    };
-    let method = required("x-forwarded-method")?;
-    let host = required("x-forwarded-host")?;
-    let target = required("x-forwarded-uri")?;
+    let method = take_required(&mut headers, "x-forwarded-method")?;
+    let host = take_required(&mut headers, "x-forwarded-host")?;
+    let target = take_required(&mut headers, "x-forwarded-uri")?;
     let request_id = request_id.map(|name| take(&mut headers, name)).transpose()?.flatten();
     let sent = match take(&mut headers, NO_BODY_HEADER)?.as_deref() {
         _ if !body.is_empty() => BodySent::Body,
@@ -98,6 +94,11 @@ fn take(headers: &mut HeaderMap, name: &str) -> Result<Option<String>, Error> {
     }
     let value = headers.remove(name).filter(|value| !value.is_empty());
     Ok(value.map(|value| text(value.as_bytes()).into_owned()))
+}
+
+fn take_required(headers: &mut HeaderMap, name: &str) -> Result<String, Error> {
+    take(headers, name)?
+        .ok_or_else(|| Error::invalid(name, "is missing: the proxy must set this header"))
 }
 
 fn forbidden(Rejection { mut headers, body, .. }: Rejection) -> Response<Body> {

@@ -58,14 +58,15 @@ impl<'a> Offers<'a> {
         let stored = stored.filter(|line| line.backend == backend.name.as_str());
         let denied = counted.chain(stored.map(|line| (line.method, line.path))).collect();
 
-        let is_dangerous = |(group, count): &&(Group, Count)| {
+        let mut dangerous = Vec::new();
+        for (group, count) in held {
             // Skip paths with escapes such as `%2F`: a suggested `{id}` field cannot match them.
-            !group.target.contains('%') && check_group_is_harmless(group, count).is_err()
-        };
-        let dangerous = held.iter().filter(is_dangerous);
-        let dangerous =
-            dangerous.map(|(group, _)| (group.method.clone(), example_path(&group.target)));
-        Self { backend, routes, denied, dangerous: dangerous.collect(), attempts: 0 }
+            if !group.target.contains('%') && check_group_is_harmless(group, count).is_err() {
+                dangerous.push((group.method.clone(), example_path(&group.target)));
+            }
+        }
+
+        Self { backend, routes, denied, dangerous, attempts: 0 }
     }
 
     pub(super) fn advise(&mut self, group: &Group, count: &Count) -> Advice {
@@ -96,22 +97,19 @@ impl<'a> Offers<'a> {
 
         check_group_is_harmless(group, count)?;
         let request = literal_template(method, &group.target).ok_or("No route can name it.")?;
-        let is_covered = |(method, path): &(String, String)| {
-            request.is_for(method) && request.matches(&Path::read(path))
-        };
-        if self.denied.iter().any(is_covered) {
+        if covers_any(&request, &self.denied) {
             return Err("Such a request was denied.");
-        } else if self.dangerous.iter().any(is_covered) {
+        } else if covers_any(&request, &self.dangerous) {
             return Err("Its route would also allow another held request that may be dangerous.");
-
         }
+
         let path = Path::read(&example);
-        let names_it = |route: &Route| {
+        let is_named = self.routes.routes.iter().any(|route| {
             route.effect.is_guarded()
                 && !route.is_fallback()
                 && route.request.matches_leniently(&path)
-        };
-        if self.routes.routes.iter().any(names_it) || self.routes.shadows(&request) {
+        });
+        if is_named || self.routes.shadows(&request) {
             return Err(NAMED);
         }
 
@@ -134,10 +132,16 @@ impl<'a> Offers<'a> {
     }
 }
 
+/// Whether the template matches one of these methods and paths.
+fn covers_any(template: &Template, requests: &[(String, String)]) -> bool {
+    requests
+        .iter()
+        .any(|(method, path)| template.is_for(method) && template.matches(&Path::read(path)))
+}
+
 fn check_group_is_harmless(group: &Group, count: &Count) -> Result<(), &'static str> {
     check_is_harmless(&group.method, &group.target)?;
-    let is_selector = |name: &String| words::is_in(DISPATCHER_FIELDS, &name.to_lowercase());
-    if count.names.query.iter().any(is_selector) {
+    if count.names.query.iter().any(|name| words::is_in(DISPATCHER_FIELDS, &name.to_lowercase())) {
         Err("Its query seems to choose the operation.")
     } else {
         Ok(())

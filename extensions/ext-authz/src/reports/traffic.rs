@@ -59,12 +59,10 @@ pub(super) async fn traffic_report(
     service.traffic.store().await;
 
     let policy = caller.policy().clone();
-    let is_wanted = |backend: &Backend| {
-        backend.namespace == namespace && name.as_ref().is_none_or(|name| backend.name == *name)
-    };
     let mut stored = Vec::new();
     for (index, backend) in caller.policy().backends().iter().enumerate() {
-        if is_wanted(backend) {
+        if backend.namespace == namespace && name.as_ref().is_none_or(|name| backend.name == *name)
+        {
             let counts = service.traffic.stored(caller.principal(), backend, since).await?;
             stored.push((index, counts));
         }
@@ -102,9 +100,6 @@ fn reports(
 }
 
 fn traffic(backend: &Backend, report: Report) -> v1alpha::BackendTraffic {
-    let without_advice = |groups: Vec<(Group, Count)>| -> Vec<v1alpha::RequestGroup> {
-        groups.into_iter().map(|(one, count)| group((one, count, Advice::default()))).collect()
-    };
     v1alpha::BackendTraffic {
         name: backend.name.to_string(),
         observed: backend.mode == Mode::Observe,
@@ -117,6 +112,10 @@ fn traffic(backend: &Backend, report: Report) -> v1alpha::BackendTraffic {
         unmatched_routes: report.unmatched,
         other_groups: without_advice(report.other_groups),
     }
+}
+
+fn without_advice(groups: Vec<(Group, Count)>) -> Vec<v1alpha::RequestGroup> {
+    groups.into_iter().map(|(one, count)| group((one, count, Advice::default()))).collect()
 }
 
 fn group((group, count, advice): (Group, Count, Advice)) -> v1alpha::RequestGroup {

@@ -37,19 +37,20 @@ impl Rejection {
     /// [`Self::http_message`], adapted to the client. npm prints a UUID as `***`, so npm gets the
     /// approval id without hyphens.
     pub(super) fn message_for(&self, client: ErrorFormat) -> String {
-        match self.approval.as_deref().filter(|_| client == ErrorFormat::Npm) {
-            Some(ApprovalSummary { id, .. }) => {
+        match self.approval.as_deref() {
+            Some(ApprovalSummary { id, .. }) if client == ErrorFormat::Npm => {
                 self.http_message().replace(id, &id.replace('-', ""))
             }
-            None => self.http_message(),
+            Some(_) | None => self.http_message(),
         }
     }
 
     /// The message in an HTTP body, for people and models.
     pub(super) fn http_message(&self) -> String {
         let can_be_approved = self.kind == RejectionKind::Pending && self.blocked_reason.is_empty();
-        let Some(approval) = self.approval.as_deref().filter(|_| can_be_approved) else {
-            return self.message();
+        let approval = match self.approval.as_deref() {
+            Some(approval) if can_be_approved => approval,
+            Some(_) | None => return self.message(),
         };
 
         let ApprovalSummary { id, namespace, url, .. } = approval;

@@ -146,10 +146,14 @@ pub(super) struct Hints {
 /// again, a sender's `x-approval-id` could pass for ours, and `Upgrade` opens a channel that the
 /// gate cannot see.
 pub(super) fn removed(headers: &[(&str, &str)]) -> Vec<String> {
-    let is_removed = |name: &&str| {
-        RETRY_HEADERS.contains(name) || [APPROVAL_ID_HEADER, UPGRADE_HEADER].contains(name)
-    };
-    headers.iter().map(|(name, _)| *name).filter(is_removed).map(str::to_owned).collect()
+    headers
+        .iter()
+        .map(|(name, _)| *name)
+        .filter(|name| {
+            RETRY_HEADERS.contains(name) || [APPROVAL_ID_HEADER, UPGRADE_HEADER].contains(name)
+        })
+        .map(str::to_owned)
+        .collect()
 }
 
 impl Rejection {
@@ -261,42 +265,15 @@ impl Rejection {
         let (code, mut headers, body) = match format {
             ResponseFormat::Http(pending, errors) => {
                 let code = if self.kind == RejectionKind::Pending { pending.0 } else { code };
-                let mut body = errors.body(code, label, &self.reason, &self.message_for(*errors));
-                if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
-                    body["approval_id"] = id.as_str().into();
-                    body["action"] = action.as_str().into();
-                }
-                if let Earlier::Passed(Some(result)) = self.earlier {
-                    body["result"] = result.as_str().to_ascii_lowercase().into();
-                }
-                if !self.hints.other_headers.is_empty() {
-                    body["other_headers"] = self.hints.other_headers.clone().into();
-                }
-                if !self.hints.undeclared_values.is_empty() {
-                    body["unnamed_values"] = self.hints.undeclared_values.clone().into();
-                }
-                if !self.blocked_reason.is_empty() {
-                    body["blocked_reason"] = self.blocked_reason.as_str().into();
-                }
-                (code, vec![json], body.to_string())
+                (code, vec![json], self.http_body(code, *errors).to_string())
             }
             ResponseFormat::Grpc(content_type) => {
                 (200, self.grpc_headers(content_type), String::new())
             }
             // With another status, Apollo Client reports only that status.
             ResponseFormat::Graphql => {
-                let mut extensions = json!({ "code": label.to_ascii_uppercase() });
-                if let Some(approval) = &self.approval {
-                    extensions["approval_id"] = approval.id.as_str().into();
-                }
-                let mut message = self.http_message();
-                if self.cause == Some(Cause::PersistedQuery) {
-                    message.clone_from(&self.reason);
-                    extensions["code"] = "PERSISTED_QUERY_NOT_FOUND".into();
-                }
-                let error = json!({ "message": message, "extensions": extensions });
                 let headers = vec![json, header("cache-control", "no-store")];
-                (200, headers, json!({ "errors": [error] }).to_string())
+                (200, headers, self.graphql_body().to_string())
             }
             ResponseFormat::JsonRpc(client) => {
                 let result =
@@ -310,6 +287,44 @@ impl Rejection {
         headers.extend(self.approval.map(|about| header(APPROVAL_ID_HEADER, &about.id)));
         headers.extend(self.retry_after.map(|wait| header("retry-after", &wait.to_string())));
         HttpRejection { status: code.into(), headers, body: body.into() }
+    }
+
+    fn http_body(&self, code: u16, errors: ErrorFormat) -> Value {
+        let mut body =
+            errors.body(code, self.kind.label(), &self.reason, &self.message_for(errors));
+        if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
+            body["approval_id"] = id.as_str().into();
+            body["action"] = action.as_str().into();
+        }
+        if let Earlier::Passed(Some(result)) = self.earlier {
+            body["result"] = result.as_str().to_ascii_lowercase().into();
+        }
+        if !self.hints.other_headers.is_empty() {
+            body["other_headers"] = self.hints.other_headers.clone().into();
+        }
+        if !self.hints.undeclared_values.is_empty() {
+            body["unnamed_values"] = self.hints.undeclared_values.clone().into();
+        }
+        if !self.blocked_reason.is_empty() {
+            body["blocked_reason"] = self.blocked_reason.as_str().into();
+        }
+        body
+    }
+
+    fn graphql_body(&self) -> Value {
+        let mut extensions = json!({ "code": self.kind.label().to_ascii_uppercase() });
+        if let Some(approval) = &self.approval {
+            extensions["approval_id"] = approval.id.as_str().into();
+        }
+
+        let mut message = self.http_message();
+        if self.cause == Some(Cause::PersistedQuery) {
+            message.clone_from(&self.reason);
+            extensions["code"] = "PERSISTED_QUERY_NOT_FOUND".into();
+        }
+
+        let error = json!({ "message": message, "extensions": extensions });
+        json!({ "errors": [error] })
     }
 
     /// Asks the client to show the page of a pending approval and to repeat the call. Only once:
