@@ -103,33 +103,14 @@ impl RequestBody {
     /// before the deadline, because a client stream may never end.
     pub(super) async fn read(&mut self, deadline: Option<Deadline>) -> Result<(), Rejection> {
         self.stage = Stage::Buffered;
-        let is_http2 = self.is_http2;
-        let Some(mut body) = self.rest.take().filter(|body| !body.is_end_stream()) else {
+        let Some(body) = self.rest.take().filter(|body| !body.is_end_stream()) else {
             return Ok(());
-        };
-
-        let read = async move {
-            let malformed = || {
-                Rejection::invalid(StatusCode::BAD_REQUEST, "the body is malformed or ends early")
-            };
-            let mut buffer = Buffer::default();
-            while buffer.0.len() <= MAX_CHECKED_BYTES {
-                let frame = match body.frame().await {
-                    Some(Ok(frame)) => frame,
-                    None if !is_cut_off(&body, is_http2) => return Ok((buffer, None)),
-                    Some(Err(_)) | None => return Err(malformed()),
-                };
-                if let Some(Err(full)) = frame.data_ref().map(|data| buffer.extend(data)) {
-                    discard(body);
-                    return Err(full);
-                }
-            }
-            Ok((buffer, Some(body)))
         };
 
         let limit = deadline.map(Deadline::remaining).map_or(READ_TIMEOUT, |remaining| {
             remaining.saturating_sub(DEADLINE_MARGIN).max(remaining / 2).min(READ_TIMEOUT)
         });
+        let read = read_prefix(body, self.is_http2);
         let (buffer, rest) = timeout(limit, read).await.map_err(|_| {
             Rejection::invalid(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time")
         })??;
@@ -161,6 +142,29 @@ impl RequestBody {
             discard(rest);
         }
     }
+}
+
+/// Buffers the bytes for a check. Also returns the rest of the body if it is too long.
+async fn read_prefix(
+    mut body: Incoming,
+    is_http2: bool,
+) -> Result<(Buffer, Option<Incoming>), Rejection> {
+    let mut buffer = Buffer::default();
+    while buffer.0.len() <= MAX_CHECKED_BYTES {
+        let frame = match body.frame().await {
+            Some(Ok(frame)) => frame,
+            None if !is_cut_off(&body, is_http2) => return Ok((buffer, None)),
+            Some(Err(_)) | None => {
+                let why = "the body is malformed or ends early";
+                return Err(Rejection::invalid(StatusCode::BAD_REQUEST, why));
+            }
+        };
+        if let Some(Err(full)) = frame.data_ref().map(|data| buffer.extend(data)) {
+            discard(body);
+            return Err(full);
+        }
+    }
+    Ok((buffer, Some(body)))
 }
 
 /// Whether a body that has no more frames was reset. hyper reports a reset with the code `NO_ERROR`

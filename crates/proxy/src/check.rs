@@ -7,7 +7,7 @@ use approval_api::{escape::Sentence, ext_authz::RejectionKind, names::BackendNam
 use approval_client::{
     Error, Gate,
     proto::{
-        CheckHttpRequestRequest, NAMESPACE_KEY,
+        CheckHttpRequestRequest, CheckHttpRequestResponse, NAMESPACE_KEY,
         check_http_request_response::{self as answer, Answer, Forward},
     },
     reason,
@@ -16,7 +16,7 @@ use approval_core::approval::gate::Consumes;
 use approval_runtime::telemetry::outage::Outage;
 use http::HeaderName;
 use tokio::time::{Instant, sleep};
-use tonic::{ConnectError, Request, Status};
+use tonic::{ConnectError, Request, Response, Status, transport::Channel};
 use tonic_types::StatusExt;
 use uuid::Uuid;
 
@@ -178,34 +178,14 @@ impl Checker {
         consumes: Consumes,
         timeout: Duration,
     ) -> Result<Option<Answer>, Error> {
-        let message = || CheckHttpRequestRequest {
-            backend: self.backend.to_string(),
-            user_header: self.user_header.clone(),
-            consume: consumes.may_consume(),
-            approval_id: consumes.named().map(|id| id.to_string()).unwrap_or_default(),
-            ..request.describe()
-        };
-        let send = |channel, mut message: Request<CheckHttpRequestRequest>| async move {
-            // A load balancer in front of several authorities routes by this header.
-            if !self.authority.namespace.is_empty() {
-                let namespace = self
-                    .authority
-                    .namespace
-                    .parse()
-                    .map_err(|_| Status::invalid_argument("invalid --namespace"))?;
-                message.metadata_mut().insert(NAMESPACE_KEY, namespace);
-            }
-            HttpCheckServiceClient::new(channel).check_http_request(message).await
-        };
-
         let start = Instant::now();
-        let mut answer = self.authority.gate.call_service_once(timeout, message, send).await;
+        let mut answer = self.call_once(request, consumes, timeout).await;
         if matches!(&answer, Err(Error::Unavailable(status)) if reason(status) == "CERTIFICATE_EXPIRED")
         {
             // The authority is closing this connection, and the next has the renewed certificate.
             sleep(RETRY_DELAY).await;
             let remaining = timeout.saturating_sub(start.elapsed()).max(WAIT_MARGIN);
-            answer = self.authority.gate.call_service_once(remaining, message, send).await;
+            answer = self.call_once(request, consumes, remaining).await;
         }
 
         match &answer {
@@ -216,6 +196,45 @@ impl Checker {
             Err(error) => self.outage.record_refusal(Sentence(&error.to_string())),
         }
         Ok(answer?.answer)
+    }
+
+    async fn call_once(
+        &self,
+        request: &Prepared,
+        consumes: Consumes,
+        timeout: Duration,
+    ) -> Result<CheckHttpRequestResponse, Error> {
+        self.authority
+            .gate
+            .call_service_once(
+                timeout,
+                || CheckHttpRequestRequest {
+                    backend: self.backend.to_string(),
+                    user_header: self.user_header.clone(),
+                    consume: consumes.may_consume(),
+                    approval_id: consumes.named().map(|id| id.to_string()).unwrap_or_default(),
+                    ..request.describe()
+                },
+                |channel, message| self.send(channel, message),
+            )
+            .await
+    }
+
+    async fn send(
+        &self,
+        channel: Channel,
+        mut message: Request<CheckHttpRequestRequest>,
+    ) -> Result<Response<CheckHttpRequestResponse>, Status> {
+        // A load balancer in front of several authorities routes by this header.
+        if !self.authority.namespace.is_empty() {
+            let namespace = self
+                .authority
+                .namespace
+                .parse()
+                .map_err(|_| Status::invalid_argument("invalid --namespace"))?;
+            message.metadata_mut().insert(NAMESPACE_KEY, namespace);
+        }
+        HttpCheckServiceClient::new(channel).check_http_request(message).await
     }
 }
 

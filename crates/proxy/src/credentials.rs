@@ -89,39 +89,38 @@ impl Credentials {
 /// password of Basic authentication.
 fn has_token(value: &HeaderValue, token: TokenHash) -> bool {
     let Ok(value) = value.to_str() else { return false };
-    let is_token = |text: &str| TokenHash::of(text.trim()) == Some(token);
-    let after = |separator: char| value.split_once(separator).map(|(_, rest)| rest);
-    let basic = || {
-        let (_, encoded) =
-            value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
-        String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()
-    };
-    [after(' '), Some(value), after('=')].into_iter().flatten().any(is_token)
-        || basic().is_some_and(|pair| pair.splitn(2, ':').any(is_token))
+    let after_scheme = value.split_once(' ').map(|(_, rest)| rest);
+    let after_name = value.split_once('=').map(|(_, rest)| rest);
+    [after_scheme, Some(value), after_name].into_iter().flatten().any(|text| is_token(text, token))
+        || decode_basic(value)
+            .is_some_and(|pair| pair.splitn(2, ':').any(|text| is_token(text, token)))
+}
+
+fn is_token(text: &str, token: TokenHash) -> bool {
+    TokenHash::of(text.trim()) == Some(token)
+}
+
+/// The `user:password` of Basic authentication.
+fn decode_basic(value: &str) -> Option<String> {
+    let (_, encoded) =
+        value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
+    String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()
 }
 
 impl Files {
     fn read(&self) -> Result<Secrets> {
-        let read = |option: &str, file: &Path| {
-            if is_misplaced_token(file) {
-                bail!(
-                    "the value of {option} looks like a token: put it in a file, and pass its path"
-                );
-            }
-            fs::read_to_string(file)
-                .with_context(|| format!("cannot read {option} {}", file.display()))
-        };
-        let headers = read("--backend-headers", &self.backend_headers)?;
+        let headers = read_file("--backend-headers", &self.backend_headers)?;
         let (names, values) =
             parse_headers(&headers, self.user_header.as_ref()).map_err(|why| {
                 anyhow!("--backend-headers {}: {why}", self.backend_headers.display())
             })?;
 
-        let token = read("--client-token-file", &self.client_token)?;
+        let token = read_file("--client-token-file", &self.client_token)?;
         let token = token.trim();
         let file = self.client_token.display();
         let is_one_word = token.bytes().all(|byte| byte.is_ascii_graphic());
-        let Some(client_token) = TokenHash::of(token).filter(|_| is_one_word) else {
+        let hash = if is_one_word { TokenHash::of(token) } else { None };
+        let Some(client_token) = hash else {
             bail!("--client-token-file {file} must hold one token of at least 16 ASCII characters");
         };
         if values.iter().any(|value| has_token(value, client_token)) {
@@ -131,6 +130,14 @@ impl Files {
         }
         Ok(Secrets { names, values, client_token })
     }
+}
+
+/// Reads the file that a command-line option names.
+fn read_file(option: &str, file: &Path) -> Result<String> {
+    if is_misplaced_token(file) {
+        bail!("the value of {option} looks like a token: put it in a file, and pass its path");
+    }
+    fs::read_to_string(file).with_context(|| format!("cannot read {option} {}", file.display()))
 }
 
 /// Parses lines of `Name: value`. The error names every invalid line by its number.

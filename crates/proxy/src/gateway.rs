@@ -226,7 +226,7 @@ impl Gateway {
     /// even if the client disconnects.
     async fn execute(
         &self,
-        Exchange { mut request, mut record, client, .. }: Exchange,
+        Exchange { request, mut record, client, .. }: Exchange,
         approval: ConsumedApproval,
         is_exclusive: bool,
         kind: CallKind,
@@ -245,16 +245,7 @@ impl Gateway {
         } else if request.is_past_deadline() {
             Err(Failure::NotSent("its deadline has passed"))
         } else {
-            if let Some(deadline) = request.deadline {
-                deadline.write(&mut request.headers);
-            }
-            if is_graphql {
-                // The result is in the body.
-                request.headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
-            }
-            self.rules.add_credential(&mut request);
-            let sending = self.upstream.send(request, Connection::New);
-            self.closing.run_until_cancelled(sending).await.unwrap_or(Err(Failure::NoResponse))
+            self.send_approved(request, kind).await
         };
 
         let head = sent.as_ref().map(Response::status).map_err(|failure| *failure);
@@ -286,10 +277,38 @@ impl Gateway {
             (Err(failure), _) => BackendOutcome::Failure(failure),
         };
 
+        self.report_result(approval, outcome, is_exclusive).await;
+    }
+
+    async fn send_approved(
+        &self,
+        mut request: Prepared,
+        kind: CallKind,
+    ) -> Result<Response<ResponseBody>, Failure> {
+        if let Some(deadline) = request.deadline {
+            deadline.write(&mut request.headers);
+        }
+        if kind == CallKind::Graphql {
+            // The result is in the body.
+            request.headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+        }
+        self.rules.add_credential(&mut request);
+
+        let sending = self.upstream.send(request, Connection::New);
+        self.closing.run_until_cancelled(sending).await.unwrap_or(Err(Failure::NoResponse))
+    }
+
+    async fn report_result(
+        &self,
+        approval: ConsumedApproval,
+        outcome: BackendOutcome,
+        is_exclusive: bool,
+    ) {
         let Some((result, detail)) = outcome.report(is_exclusive) else {
             METRICS.approvals_in_doubt.inc();
             return;
         };
+
         let report = ReportResultRequest {
             namespace: approval.namespace,
             approval_id: approval.id.to_string(),

@@ -53,12 +53,9 @@ impl Host {
         match self {
             Self::Fixed(host) => drop(headers.insert(HOST, host.clone())),
             Self::Kept(hosts) => {
-                let is_listed = |name: &HeaderValue| {
-                    let mut hosts = hosts.iter().map(|host| host.as_str().as_bytes());
-                    hosts.any(|host| host.eq_ignore_ascii_case(name.as_bytes()))
-                };
                 let forwarded = headers.get_all(FORWARDED_HOST);
-                if !headers.get_all(HOST).iter().chain(forwarded).all(is_listed) {
+                let mut names = headers.get_all(HOST).iter().chain(forwarded);
+                if !names.all(|name| is_listed(name, hosts)) {
                     let why = "the proxy's --keep-host does not list this host with its port";
                     return Err(Rejection::refused(StatusCode::MISDIRECTED_REQUEST, why));
                 }
@@ -66,6 +63,10 @@ impl Host {
         }
         Ok(())
     }
+}
+
+fn is_listed(name: &HeaderValue, hosts: &[Authority]) -> bool {
+    hosts.iter().any(|host| host.as_str().as_bytes().eq_ignore_ascii_case(name.as_bytes()))
 }
 
 /// Whether a name differs from one of the others at most in its punctuation. CGI reads `x_user` as
@@ -87,7 +88,8 @@ pub(super) fn remove_where(headers: &mut HeaderMap, is_removed: impl Fn(&str) ->
 /// The value of a header that occurs exactly once.
 pub(super) fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue> {
     let mut values = headers.get_all(name).iter();
-    values.next().filter(|_| values.next().is_none())
+    let first = values.next()?;
+    if values.next().is_none() { Some(first) } else { None }
 }
 
 fn connection_options(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {

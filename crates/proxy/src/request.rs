@@ -138,7 +138,8 @@ impl Rules {
 
         // Other upgrades are dropped. Java offers `h2c` with each request, and no case in the
         // policy can allow a request that has an undeclared header.
-        let protocol = protocol.filter(|_| method == Method::GET && body.is_end_stream());
+        let may_upgrade = method == Method::GET && body.is_end_stream();
+        let protocol = if may_upgrade { protocol } else { None };
         let upgrade = protocol.zip(extensions.remove::<OnUpgrade>()).map(|(protocol, upgrade)| {
             headers.insert(UPGRADE, protocol);
             upgrade
@@ -167,10 +168,12 @@ impl Rules {
         });
         let token = token.transpose()?;
 
-        let invalid = |reason| Rejection::invalid(StatusCode::BAD_REQUEST, reason);
-        let target = uri.path_and_query().filter(|target| target.as_str().starts_with('/'));
-        let Some(target) = target.filter(|_| *method != Method::CONNECT).cloned() else {
-            return Err(invalid("the request must be for a path, and cannot open a tunnel"));
+        let is_tunnel = *method == Method::CONNECT;
+        let target = match uri.path_and_query() {
+            Some(target) if target.as_str().starts_with('/') && !is_tunnel => target.clone(),
+            Some(_) | None => {
+                return Err(invalid("the request must be for a path, and cannot open a tunnel"));
+            }
         };
         if ECHO_METHODS.iter().any(|echo| echo.eq_ignore_ascii_case(method.as_str())) {
             let why = "this method would show the headers that the backend gets";
@@ -221,6 +224,10 @@ impl Rules {
             response_headers.remove(header::SET_COOKIE);
         }
     }
+}
+
+fn invalid(reason: &str) -> Rejection {
+    Rejection::invalid(StatusCode::BAD_REQUEST, reason)
 }
 
 impl Prepared {

@@ -103,16 +103,7 @@ pub(super) struct Upstream {
 impl Upstream {
     /// `ca`: a PEM file with the certificate authorities for an `https` origin.
     pub(super) fn new(origin: Origin, ca: Option<&Path>, options: Options) -> Result<Self> {
-        let roots = match (origin.scheme == Scheme::HTTPS, ca) {
-            (false, None) => RootCertStore::empty(),
-            (false, Some(_)) => bail!("--to-ca needs an https:// URL in --to"),
-            (true, None) => pem::system_roots().map_err(|why| anyhow!("{why}; set --to-ca"))?,
-            (true, Some(file)) => {
-                let name = file.display();
-                let text = fs::read(file).with_context(|| format!("cannot read --to-ca {name}"))?;
-                pem::roots(&text).map_err(|why| anyhow!("--to-ca {name} {why}"))?
-            }
-        };
+        let roots = trusted_roots(&origin, ca)?;
         let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
@@ -155,17 +146,17 @@ impl Upstream {
         } else {
             self.exchange_http1(request, connection).await
         };
-        let error = match sent {
-            Ok(mut response) => {
-                self.outage.record_success();
-                self.check_location(response.headers());
-                // A backend's version must not end the client's keep-alive.
-                *response.version_mut() = Version::HTTP_11;
-                return Ok(response);
-            }
-            Err(error) => error,
-        };
+        let mut response = sent.map_err(|error| self.record_failure(&error, is_http2))?;
 
+        self.outage.record_success();
+        self.check_location(response.headers());
+        // A backend's version must not end the client's keep-alive.
+        *response.version_mut() = Version::HTTP_11;
+        Ok(response)
+    }
+
+    /// Records an outage if the error suggests one, and decides whether the request was sent.
+    fn record_failure(&self, error: &anyhow::Error, is_http2: bool) -> Failure {
         // If the client disconnects or stalls, the body that we send fails. hyper then resets the
         // stream, or reports a user error.
         let is_only_this_request = error.chain().any(|cause| {
@@ -182,11 +173,11 @@ impl Upstream {
         // Connecting includes the TLS handshake.
         let is_unsent = error.is::<NotConnected>()
             || error.downcast_ref::<legacy::Error>().is_some_and(legacy::Error::is_connect);
-        Err(if is_unsent {
+        if is_unsent {
             Failure::NotSent("the proxy cannot connect to the backend")
         } else {
             Failure::NoResponse
-        })
+        }
     }
 
     /// Warns once if the backend sends clients to its own address.
@@ -247,7 +238,7 @@ impl Upstream {
         *request.headers_mut() = headers;
 
         let mut response = client.request(request).await?;
-        let protocol = websocket_upgrade(response.headers()).filter(|_| upgrade.is_some());
+        let protocol = if upgrade.is_some() { websocket_upgrade(response.headers()) } else { None };
         remove_hop_by_hop(response.headers_mut());
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let protocol = protocol.context("it switched to a protocol that was not requested")?;
@@ -256,4 +247,17 @@ impl Upstream {
         }
         Ok(response.map(|body| ResponseBody::new(body, None)))
     }
+}
+
+fn trusted_roots(origin: &Origin, ca: Option<&Path>) -> Result<RootCertStore> {
+    Ok(match (origin.scheme == Scheme::HTTPS, ca) {
+        (false, None) => RootCertStore::empty(),
+        (false, Some(_)) => bail!("--to-ca needs an https:// URL in --to"),
+        (true, None) => pem::system_roots().map_err(|why| anyhow!("{why}; set --to-ca"))?,
+        (true, Some(file)) => {
+            let name = file.display();
+            let text = fs::read(file).with_context(|| format!("cannot read --to-ca {name}"))?;
+            pem::roots(&text).map_err(|why| anyhow!("--to-ca {name} {why}"))?
+        }
+    })
 }
