@@ -52,18 +52,21 @@ impl<'a> ShellLine<'a> {
         field: &str,
         rules: &'a RuleSet,
     ) -> Option<Self> {
-        let text = |name: &str| context.get(name).and_then(Value::as_str);
-        let source = text(field).filter(|_| text(TOOL_FIELD) != Some(POWERSHELL_TOOL))?;
+        if context.get(TOOL_FIELD).and_then(Value::as_str) == Some(POWERSHELL_TOOL) {
+            return None;
+        }
+        let source = context.get(field)?.as_str()?;
+        let directory = context.get(DIRECTORY_FIELD).and_then(Value::as_str);
 
         let chosen = DIRECTORY_ARGUMENTS
             .into_iter()
             .filter_map(|name| context.get(INPUT_FIELD)?.get(name)?.as_str())
-            .filter(|path| !path.is_empty() && Some(*path) != text(DIRECTORY_FIELD));
+            .filter(|path| !path.is_empty() && Some(*path) != directory);
         let analysis = analyze_in(chosen, source, rules)?;
 
         // Another argument of the tool, such as `workdir`, can replace the directory.
         let stays = !analysis.changes_directory && !context.contains_key(INPUT_FIELD);
-        Some(Self { source, directory: text(DIRECTORY_FIELD).filter(|_| stays), analysis })
+        Some(Self { source, directory: if stays { directory } else { None }, analysis })
     }
 
     /// The matches in the order of the line, but with file deletions last, because those are often

@@ -33,16 +33,6 @@ pub fn mask(
     description: &str,
     mut keyed_hash: impl FnMut(&[u8]) -> [u8; 32],
 ) -> Masked {
-    let mut placeholder = |secret: &str| {
-        keyed_hash(secret.as_bytes())[..HASH_BYTES].iter().fold(
-            PREFIX.to_owned(),
-            |mut text, byte| {
-                let _ = write!(text, "{byte:02x}");
-                text
-            },
-        )
-    };
-
     let mut in_line = Vec::new();
     let mut in_description = Vec::new();
     let mut masked_line = escape_placeholders(line);
@@ -50,7 +40,7 @@ pub fn mask(
         let mut seen = BTreeSet::new();
         for value in secrets.maskable() {
             // The quotes between the pieces stay, so the quoting stays balanced.
-            let placeholder = placeholder(&line[value.span()]);
+            let placeholder = placeholder(keyed_hash(line[value.span()].as_bytes()));
             let replacements =
                 [placeholder.clone()].into_iter().chain(std::iter::repeat(String::new()));
             in_line.extend(value.pieces().into_iter().zip(replacements));
@@ -61,6 +51,7 @@ pub fn mask(
                 }
             }
         }
+
         if !in_line.is_empty() {
             let masked = replace(line, in_line);
             // A last defence: the approver must see the same commands and matches.
@@ -71,9 +62,18 @@ pub fn mask(
     }
 
     for range in plain_secrets(description) {
-        in_description.push((range.clone(), placeholder(&description[range])));
+        let hash = keyed_hash(description[range.clone()].as_bytes());
+        in_description.push((range, placeholder(hash)));
     }
     Masked { line: masked_line, description: replace(description, in_description) }
+}
+
+fn placeholder(hash: [u8; 32]) -> String {
+    let mut text = PREFIX.to_owned();
+    for byte in &hash[..HASH_BYTES] {
+        let _ = write!(text, "{byte:02x}");
+    }
+    text
 }
 
 /// Escapes text that imitates a placeholder, for a line that [`mask`] cannot read.
@@ -97,10 +97,9 @@ pub fn shorten_placeholders(text: &str) -> String {
 }
 
 fn is_same(before: &Analysis, after: &Analysis) -> bool {
-    let rules = |analysis: &Analysis| {
-        analysis.matches.iter().map(|found| found.rule.id.clone()).collect::<Vec<_>>()
-    };
-    before.commands.len() == after.commands.len() && rules(before) == rules(after)
+    let rules_before = before.matches.iter().map(|found| &found.rule.id);
+    let rules_after = after.matches.iter().map(|found| &found.rule.id);
+    before.commands.len() == after.commands.len() && rules_before.eq(rules_after)
 }
 
 /// Of two overlapping replacements, the one that starts first or is longer wins.

@@ -67,14 +67,20 @@ pub fn is_secret(place: Place, name: &str) -> bool {
     let plain = letters(name);
     let stem = plain.trim_end_matches(|c: char| c.is_ascii_digit());
     let stem = REPETITIONS.iter().find_map(|word| stem.strip_suffix(word)).unwrap_or(stem);
-    let has_ending = |endings: &[&str]| endings.iter().any(|ending| stem.ends_with(ending));
-    has_ending(&ENDINGS)
+
+    has_ending(stem, &ENDINGS)
         || match place {
-            Place::Command => has_ending(&COMMAND_ENDINGS),
-            Place::Header => has_header_word(name) || has_ending(&HEADER_ENDINGS),
-            Place::Query => has_ending(&FIELD_ENDINGS) || QUERY_NAMES.contains(&plain.as_str()),
-            Place::Body => has_ending(&FIELD_ENDINGS),
+            Place::Command => has_ending(stem, &COMMAND_ENDINGS),
+            Place::Header => has_header_word(name) || has_ending(stem, &HEADER_ENDINGS),
+            Place::Query => {
+                has_ending(stem, &FIELD_ENDINGS) || QUERY_NAMES.contains(&plain.as_str())
+            }
+            Place::Body => has_ending(stem, &FIELD_ENDINGS),
         }
+}
+
+fn has_ending(stem: &str, endings: &[&str]) -> bool {
+    endings.iter().any(|ending| stem.ends_with(ending))
 }
 
 fn has_header_word(name: &str) -> bool {

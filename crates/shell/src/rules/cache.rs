@@ -92,25 +92,25 @@ impl Entries {
 impl StoredAnalysis {
     /// `None` if a rule is not in the set.
     fn of(analysis: &Analysis<'_>, rules: &RuleSet) -> Option<Self> {
-        let store = |found: &Match<'_>| {
+        let matches = analysis.matches.iter().map(|found| {
             let rule = rules.iter().position(|rule| ptr::eq(rule, found.rule))?;
             Some(StoredMatch { rule, words: found.words.clone(), span: found.span.clone() })
-        };
+        });
         Some(Self {
             commands: analysis.commands.clone(),
-            matches: analysis.matches.iter().map(store).collect::<Option<_>>()?,
+            matches: matches.collect::<Option<_>>()?,
             changes_directory: analysis.changes_directory,
         })
     }
 
     /// `None` if a rule is not in the set.
     fn restore<'r>(&self, rules: &'r RuleSet) -> Option<Analysis<'r>> {
-        let restore = |StoredMatch { rule, words, span }: &StoredMatch| {
+        let matches = self.matches.iter().map(|StoredMatch { rule, words, span }| {
             Some(Match { rule: rules.iter().nth(*rule)?, words: words.clone(), span: span.clone() })
-        };
+        });
         Some(Analysis {
             commands: self.commands.clone(),
-            matches: self.matches.iter().map(restore).collect::<Option<_>>()?,
+            matches: matches.collect::<Option<_>>()?,
             changes_directory: self.changes_directory,
         })
     }

@@ -41,7 +41,6 @@ impl Code {
         let mut templates = Vec::new();
         let bytes = text.as_bytes();
         let mut at = 0;
-        let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_' || !byte.is_ascii();
         let mut starts_line = true;
         let mut template_start = None;
 
@@ -50,8 +49,8 @@ impl Code {
             let mut length = 1;
             if starts_line && ["-- ", "# ", "// "].iter().any(|start| rest.starts_with(start)) {
                 length = rest.find('\n').unwrap_or(rest.len());
-            } else if is_word(&byte) {
-                length = bytes[at..].iter().take_while(|byte| is_word(byte)).count();
+            } else if is_word_byte(byte) {
+                length = rest.bytes().take_while(|&byte| is_word_byte(byte)).count();
                 tokens.push(rest[..length].to_ascii_lowercase());
                 // An apostrophe, unlike the quote in `f'…'`, opens no string.
                 length += usize::from(length > 1 && rest[length..].starts_with('\''));
@@ -95,12 +94,18 @@ impl Code {
 
     /// The verb of the first call such as `delete_bucket(…)`.
     pub(crate) fn destructive_call(&self) -> Option<&'static str> {
-        let is_collection =
-            |tokens: &&[String]| tokens[1] == "new" && COLLECTIONS.contains(&&*tokens[2]);
-        let collections: BTreeSet<&str> =
-            self.tokens.windows(3).filter(is_collection).map(|tokens| &*tokens[0]).collect();
+        let collections: BTreeSet<&str> = self
+            .tokens
+            .windows(3)
+            .filter(|tokens| tokens[1] == "new" && COLLECTIONS.contains(&&*tokens[2]))
+            .map(|tokens| &*tokens[0])
+            .collect();
+
         self.tokens.windows(2).enumerate().find_map(|(at, pair)| {
-            let name = Some(&pair[0]).filter(|_| pair[1] == "(")?;
+            if pair[1] != "(" {
+                return None;
+            }
+            let name = &pair[0];
             let before = self.tokens[..at].last().map_or("", String::as_str);
             if any_glob(&HARMLESS_CALLS, name)
                 || any_glob(&HARMLESS_RECEIVERS, before)
@@ -114,23 +119,31 @@ impl Code {
 
     /// The words of the first phrase that the code contains.
     pub(crate) fn find(&self, phrases: &[List<Term>]) -> Option<String> {
-        let starts_at = |start: usize, phrase: &[Term]| {
-            phrase.iter().zip(start..).all(|(term, at)| {
-                let token = self.tokens.get(at).filter(|token| *token != ";");
-                let is_present = token.is_some_and(|token| any_glob(&term.alternatives, token));
-                is_present != (term.kind == Kind::Absent)
-            })
-        };
-        // `EXPLAIN ANALYZE` runs its statement, but a plain `EXPLAIN` does not.
-        let runs = |at: &usize| *at == 0 || self.tokens[at - 1] != "explain";
-        (0..self.tokens.len()).filter(runs).find_map(|at| {
-            let phrase = phrases.iter().find(|phrase| starts_at(at, phrase))?;
+        (0..self.tokens.len()).find_map(|at| {
+            // `EXPLAIN ANALYZE` runs its statement, but a plain `EXPLAIN` does not.
+            if at > 0 && self.tokens[at - 1] == "explain" {
+                return None;
+            }
+
+            let phrase = phrases.iter().find(|phrase| self.has_phrase_at(at, phrase))?;
             let pairs = phrase.iter().zip(&self.tokens[at..]);
             Some(literal_words(
                 pairs.filter_map(|(term, token)| find_glob(&term.alternatives, token)),
             ))
         })
     }
+
+    fn has_phrase_at(&self, start: usize, phrase: &[Term]) -> bool {
+        phrase.iter().zip(start..).all(|(term, at)| {
+            let token = self.tokens.get(at).filter(|token| *token != ";");
+            let is_present = token.is_some_and(|token| any_glob(&term.alternatives, token));
+            is_present != (term.kind == Kind::Absent)
+        })
+    }
+}
+
+fn is_word_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
 
 /// The inside of the string literal at the start of `text`.

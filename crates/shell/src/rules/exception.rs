@@ -38,11 +38,10 @@ impl Call<'_> {
     /// An option such as `--context=staging` confines the whole command. Without one, the pattern
     /// must account for every operand, or `make deploy-docs` would cover `make deploy-docs deploy`.
     pub(crate) fn is_excepted_by(&self, patterns: &[Pattern]) -> bool {
-        let confines = |term: &Term| {
-            term.kind == Kind::Option && term.alternatives.iter().all(|one| one.contains('='))
-        };
         patterns.iter().any(|pattern| {
-            let is_confined = pattern.terms.iter().any(confines);
+            let is_confined = pattern.terms.iter().any(|term| {
+                term.kind == Kind::Option && term.alternatives.iter().all(|one| one.contains('='))
+            });
             let reading = if is_confined { Reading::Subcommands } else { Reading::Complete };
             self.surely_matches(pattern, reading)
                 && !self.has_other_environment(pattern)
@@ -55,12 +54,11 @@ impl Call<'_> {
     fn has_unlisted_alias(&self, pattern: &Pattern) -> bool {
         let terms = pattern.terms.iter().filter(|term| term.kind == Kind::Option);
         let listed: Vec<&Glob> = terms.flat_map(|term| term.alternatives.iter()).collect();
-        let is_listed = |name: &str| listed.iter().any(|one| glob(option_name(one), name));
-        let has_fixed_value =
-            |name: &str| listed.iter().any(|one| one.contains('=') && glob(option_name(one), name));
+        let with_value: Vec<&Glob> =
+            listed.iter().copied().filter(|one| one.contains('=')).collect();
         OPTION_ALIASES.iter().any(|names| {
-            names.iter().any(|&name| has_fixed_value(name))
-                && names.iter().any(|&name| !is_listed(name) && self.may_have(name))
+            names.iter().any(|&name| lists_option(&with_value, name))
+                && names.iter().any(|&name| !lists_option(&listed, name) && self.may_have(name))
         })
     }
 
@@ -70,17 +68,22 @@ impl Call<'_> {
         let required = pattern.terms.iter().filter(|term| term.kind != Kind::Absent);
         let words = required.flat_map(|term| term.alternatives.iter());
         let words: Vec<&Glob> = words.chain(pattern.programs.iter()).collect();
-        let pattern_mentions = |name: &str| words.iter().any(|word| has_word(word, name));
-        let pattern_has = |option: &str| words.iter().any(|word| glob(option_name(word), option));
-        let pattern_sets = |text: &str| words.iter().any(|it| it.contains('=') && glob(it, text));
-        let is_variable =
-            |name: &str| name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'));
-        !self.mentions.iter().all(|part| production_words(part).all(pattern_mentions))
-            || self.options.iter().any(|it| it.name.starts_with("--env") && !pattern_has(it.name))
-            || self.operands.iter().any(|operand| {
-                operand.text.split_once('=').is_some_and(|(name, _)| is_variable(name))
-                    && !pattern_sets(&operand.lowercase)
-            })
+
+        let mentions_production = self
+            .mentions
+            .iter()
+            .flat_map(|part| production_words(part))
+            .any(|name| !words.iter().any(|word| has_word(word, name)));
+        let has_env_option = self
+            .options
+            .iter()
+            .any(|option| option.name.starts_with("--env") && !lists_option(&words, option.name));
+        let sets_variable = self.operands.iter().any(|operand| {
+            operand.text.split_once('=').is_some_and(|(name, _)| is_variable(name))
+                && !words.iter().any(|word| word.contains('=') && glob(word, &operand.lowercase))
+        });
+
+        mentions_production || has_env_option || sets_variable
     }
 
     fn surely_matches(&self, pattern: &Pattern, reading: Reading) -> bool {
@@ -96,17 +99,26 @@ impl Call<'_> {
 
     /// Whether one of the options is given, and none of them with another value.
     fn has_only(&self, patterns: &[Glob]) -> bool {
-        let is_named =
-            |option: &&CallOption<'_>| patterns.iter().any(|one| option.matches(option_name(one)));
-        let is_certain = |option: &CallOption<'_>| {
-            !may_take_value(option.previous)
-                && patterns
-                    .iter()
-                    .any(|one| glob(option_name(one), option.name) && option.matches(one))
-        };
+        let mut named = self
+            .options
+            .iter()
+            .filter(|option| patterns.iter().any(|one| option.matches(option_name(one))));
         patterns.iter().any(|one| self.surely_has(one))
-            && self.options.iter().filter(is_named).all(is_certain)
+            && named.all(|option| is_surely_one_of(option, patterns))
     }
+}
+
+fn is_surely_one_of(option: &CallOption<'_>, patterns: &[Glob]) -> bool {
+    !may_take_value(option.previous)
+        && patterns.iter().any(|one| glob(option_name(one), option.name) && option.matches(one))
+}
+
+fn lists_option(patterns: &[&Glob], name: &str) -> bool {
+    patterns.iter().any(|pattern| glob(option_name(pattern), name))
+}
+
+fn is_variable(name: &str) -> bool {
+    name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
 }
 
 /// The words of a lower-case text that may mean production, as in `prod1`, `prodeu` and `-eprod`.

@@ -114,9 +114,11 @@ impl Reader {
 
     fn exception(&self, text: &str) -> Result<Pattern, String> {
         let pattern = self.pattern(text)?;
-        let is_loose =
-            |term: &Term| matches!(term.kind, Kind::Mention | Kind::NoEnvironment | Kind::PathWord);
-        if pattern.terms.iter().any(is_loose) {
+        let is_loose = pattern
+            .terms
+            .iter()
+            .any(|term| matches!(term.kind, Kind::Mention | Kind::NoEnvironment | Kind::PathWord));
+        if is_loose {
             return Err(format!("the exception `{text}` can only have operands and options"));
         }
         Ok(pattern)
@@ -124,8 +126,8 @@ impl Reader {
 
     fn phrase(&self, text: &str) -> Result<List<Term>, String> {
         let terms = self.terms(text)?;
-        let is_word = |term: &Term| matches!(term.kind, Kind::Operand | Kind::Absent);
-        if terms.is_empty() || !terms.iter().all(is_word) {
+        let are_words = terms.iter().all(|term| matches!(term.kind, Kind::Operand | Kind::Absent));
+        if terms.is_empty() || !are_words {
             return Err(format!("the phrase `{text}` must consist of words"));
         }
         Ok(terms)
@@ -180,7 +182,6 @@ impl Reader {
 
 /// Only a program knows which of its options take a value, so a pattern must say it with `=`.
 fn check_option_values(words: &[&str], terms: &[Term]) -> Result<(), String> {
-    let is_bare = |option: &str| option.starts_with('-') && !option.contains('=');
     for (words, terms) in words.windows(2).zip(terms.windows(2)) {
         if terms[1].kind == Kind::Operand && terms[0].alternatives.iter().any(|one| is_bare(one)) {
             let option = words[0];
@@ -211,6 +212,11 @@ fn check_option_values(words: &[&str], terms: &[Term]) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Whether it is an option without a value.
+fn is_bare(word: &str) -> bool {
+    word.starts_with('-') && !word.contains('=')
 }
 
 /// Only the names of options are case-sensitive.

@@ -38,7 +38,8 @@ pub(super) fn in_path<'g>(verbs: &'g [Glob], text: &str) -> Option<&'g str> {
 }
 
 pub(super) fn find_verb<'g>(verbs: &'g [Glob], word: &str) -> Option<&'g str> {
-    find_glob(verbs, word).filter(|_| !any_glob(&NOT_VERBS, word))
+    let verb = find_glob(verbs, word)?;
+    if any_glob(&NOT_VERBS, word) { None } else { Some(verb) }
 }
 
 pub(super) fn whole_word<'g>(verbs: &'g [Glob], word: &str) -> Option<&'g str> {

@@ -24,13 +24,13 @@ pub(crate) struct Roots {
 
 impl Roots {
     pub(crate) fn new(location: Location<'_>) -> Self {
-        let absolute = |path: &str| join("/", path.strip_prefix('/')?);
         let start = absolute(location.directory).unwrap_or_else(|| "./".to_owned());
         let home = location.home.and_then(absolute).unwrap_or_else(|| "~/".to_owned());
-        let may_be_project = |path: &Path| path != "/" && !home.starts_with(path);
-        let repository = location.git_root.and_then(absolute).filter(may_be_project);
+
+        let repository =
+            location.git_root.and_then(absolute).filter(|root| may_be_project(root, &home));
         let has_repository = repository.is_some();
-        let is_plain = may_be_project(&start) && !any_glob(&SYSTEM, &start);
+        let is_plain = may_be_project(&start, &home) && !any_glob(&SYSTEM, &start);
         let project = repository.or_else(|| is_plain.then(|| start.clone()));
         Self { start, home, project, has_repository }
     }
@@ -38,8 +38,11 @@ impl Roots {
     /// `None` if the path could be anywhere.
     pub(crate) fn resolve(&self, directory: Option<&Path>, path: &str) -> Option<Path> {
         // `.*` can match `..`, and braces can hide any path.
-        let may_climb = |part: &str| part.starts_with(['.', '[']) && is_glob(part);
-        if path.is_empty() || path.contains('{') || components(path).rev().skip(1).any(may_climb) {
+        let may_climb = components(path)
+            .rev()
+            .skip(1)
+            .any(|part| part.starts_with(['.', '[']) && is_glob(part));
+        if path.is_empty() || path.contains('{') || may_climb {
             return None;
         }
         match path.split_once('/').unwrap_or((path, "")) {
@@ -72,26 +75,20 @@ impl Roots {
         if self.project.as_ref().is_some_and(|project| may_overlap(path, project)) {
             return false;
         }
-        let path = match path.strip_prefix(&self.home).filter(|_| self.home != "/") {
-            Some(inside) => format!("~/{}", inside.to_ascii_lowercase()),
-            None => path.to_ascii_lowercase(),
+
+        let path = match path.strip_prefix(&self.home) {
+            Some(inside) if self.home != "/" => format!("~/{}", inside.to_ascii_lowercase()),
+            Some(_) | None => path.to_ascii_lowercase(),
         };
-        let contains_it = |directory: &str| {
-            let inside = path.strip_prefix(directory).and_then(|rest| rest.strip_prefix('/'));
-            // `/tmp/*` includes the files of every other program.
-            let is_named = |name: &str| name.contains(char::is_alphanumeric);
-            inside.is_some_and(|inside| {
-                directory.starts_with('~') || components(inside).next().is_some_and(is_named)
-            })
-        };
-        !has_data(&path) && OUTSIDE.iter().any(|directory| contains_it(directory))
+        !has_data(&path)
+            && OUTSIDE.iter().any(|directory| is_in_temporary_directory(&path, directory))
     }
 
     /// Whether it is in the project, and neither data, a dump, a key nor a copy of those.
     pub(crate) fn is_ordinary_file(&self, path: &str) -> bool {
-        let is_ordinary =
-            |inside: String| !has_data(&inside) && !components(&inside).any(|part| part == ".git");
-        self.in_project(path).is_some_and(is_ordinary)
+        let Some(inside) = self.in_project(path) else { return false };
+        !has_data(&inside)
+            && !components(&inside).any(|part| part == ".git")
             && !may_be_copy_of(&PROTECTED, &file_name(path))
     }
 
@@ -100,6 +97,25 @@ impl Roots {
         file_name(path).contains(".json")
             && has_data(self.in_project(path).as_deref().unwrap_or(path))
     }
+}
+
+/// `None` if the path is relative, or climbs above the root.
+fn absolute(path: &str) -> Option<Path> {
+    join("/", path.strip_prefix('/')?)
+}
+
+fn may_be_project(path: &str, home: &str) -> bool {
+    path != "/" && !home.starts_with(path)
+}
+
+fn is_in_temporary_directory(path: &str, directory: &str) -> bool {
+    let Some(inside) = path.strip_prefix(directory).and_then(|rest| rest.strip_prefix('/')) else {
+        return false;
+    };
+    // `/tmp/*` includes the files of every other program.
+    let is_named =
+        components(inside).next().is_some_and(|name| name.contains(char::is_alphanumeric));
+    directory.starts_with('~') || is_named
 }
 
 /// Whether it is source code, text or a `.bak` file.
@@ -180,10 +196,14 @@ pub(crate) fn is_glob(part: &str) -> bool {
 
 /// Whether one path may be the other or contain it. Either can have wildcards.
 pub(crate) fn may_overlap(one: &str, other: &str) -> bool {
-    let may_select = |part: &str, name: &str| match part.split_once(['*', '?', '[']) {
-        Some((prefix, _)) => name.starts_with(prefix),
-        None => part.eq_ignore_ascii_case(name),
-    };
     let mut pairs = one.split_terminator('/').zip(other.split_terminator('/'));
     pairs.all(|(one, other)| may_select(one, other) || may_select(other, one))
+}
+
+/// Whether a path component, which can have wildcards, may match `name`.
+fn may_select(part: &str, name: &str) -> bool {
+    match part.split_once(['*', '?', '[']) {
+        Some((prefix, _)) => name.starts_with(prefix),
+        None => part.eq_ignore_ascii_case(name),
+    }
 }

@@ -130,28 +130,29 @@ impl<'a> Call<'a> {
     }
 
     fn has_required(&self, terms: &[Term]) -> bool {
-        let is_required =
-            |term: &&Term| matches!(term.kind, Kind::Option | Kind::Mention | Kind::PathWord);
+        let mut required = terms
+            .iter()
+            .filter(|term| matches!(term.kind, Kind::Option | Kind::Mention | Kind::PathWord));
         self.has_operands(terms, Reading::Generous)
-            && terms.iter().filter(is_required).all(|term| self.alternative(term).is_some())
+            && required.all(|term| self.alternative(term).is_some())
     }
 
     fn is_exempt(&self, terms: &[Term]) -> bool {
         // Only the operand after the pattern's own counts, because a later one may name a target.
         let position = terms.iter().take_while(|term| term.kind == Kind::Operand).count();
         let next = self.operands.iter().filter(|operand| !operand.may_be_value).nth(position);
-        let has = |argument: &Glob| {
-            if argument.starts_with('-') {
-                self.surely_has(argument)
-            } else if argument.contains('=') {
-                // A setting such as `of=/dev/null` can stand anywhere.
-                self.may_have(argument)
-            } else {
-                next.is_some_and(|operand| glob(argument, &operand.lowercase))
-            }
-        };
+
         terms.iter().any(|Term { kind, alternatives }| match kind {
-            Kind::Absent => alternatives.iter().any(has),
+            Kind::Absent => alternatives.iter().any(|argument| {
+                if argument.starts_with('-') {
+                    self.surely_has(argument)
+                } else if argument.contains('=') {
+                    // A setting such as `of=/dev/null` can stand anywhere.
+                    self.may_have(argument)
+                } else {
+                    next.is_some_and(|operand| glob(argument, &operand.lowercase))
+                }
+            }),
             Kind::NoEnvironment => {
                 self.names_environment(alternatives)
                     && !PRODUCTION.iter().any(|&name| self.mentions.contains(name))
@@ -182,28 +183,22 @@ impl<'a> Call<'a> {
     /// Reads strictly, because it exempts the command: `/usr/local/bin/fly` is not `local`.
     fn names_environment(&self, names: &[Glob]) -> bool {
         let is_script = self.program.starts_with("deploy");
-        let has_suffix = |task: &str| {
-            let suffix =
-                task.strip_prefix("deploy").and_then(|rest| rest.strip_prefix([':', '-', '_']));
-            suffix.is_some_and(|suffix| any_glob(names, suffix))
-        };
-        let sets = |name: &str, value: &str| {
-            any_glob(&ENVIRONMENT_SETTINGS, name) && any_glob(names, value)
-        };
-        let in_option = |option: &CallOption<'_>| {
+        let in_program = self.program.split('.').next().is_some_and(|stem| deploys_to(stem, names));
+        let in_option = self.options.iter().any(|option| {
             let name = option.name.trim_start_matches('-');
-            sets(name, option.value.unwrap_or(option.next))
+            sets_environment(name, option.value.unwrap_or(option.next), names)
                 || is_script && any_glob(names, name) && self.surely_has(option.name)
-        };
-        let in_operand = |Operand { lowercase, may_be_value, .. }: &Operand| {
+        });
+        let in_operand = self.operands.iter().any(|Operand { lowercase, may_be_value, .. }| {
             !may_be_value
-                && (has_suffix(lowercase)
+                && (deploys_to(lowercase, names)
                     || is_script && any_glob(names, lowercase)
-                    || lowercase.split_once('=').is_some_and(|(name, value)| sets(name, value)))
-        };
-        self.program.split('.').next().is_some_and(has_suffix)
-            || self.options.iter().any(in_option)
-            || self.operands.iter().any(in_operand)
+                    || lowercase
+                        .split_once('=')
+                        .is_some_and(|(name, value)| sets_environment(name, value, names)))
+        });
+
+        in_program || in_option || in_operand
     }
 
     pub(super) fn has_operands(&self, terms: &[Term], reading: Reading) -> bool {
@@ -211,42 +206,15 @@ impl<'a> Call<'a> {
         let mut reached = vec![false; self.operands.len() + 1];
         reached[0] = true;
         for term in terms {
-            let mut arrived = false;
             match term.kind {
                 Kind::AnyOperands => {
+                    let mut arrived = false;
                     for position in &mut reached {
                         arrived |= *position;
                         *position = arrived;
                     }
                 }
-                Kind::Operand => {
-                    let mut next = vec![false; reached.len()];
-                    for (index, operand) in self.operands.iter().enumerate() {
-                        arrived |= reached[index];
-                        let counts = match reading {
-                            Reading::Generous => true,
-                            Reading::Subcommands => !operand.may_be_value,
-                            Reading::Complete => !operand.text.contains(".."),
-                        };
-                        next[index + 1] =
-                            arrived && counts && any_glob(&term.alternatives, &operand.lowercase);
-                        arrived &= match reading {
-                            // Even an option that is usually a flag may take a value here.
-                            Reading::Generous => {
-                                operand.may_be_value
-                                    || operand.previous != "--"
-                                        && any_glob(&FLAGS, operand.previous)
-                            }
-                            Reading::Subcommands => {
-                                arrived
-                                    && operand.may_be_value
-                                    && in_subcommand(operand.text).is_none()
-                            }
-                            Reading::Complete => false,
-                        };
-                    }
-                    reached = next;
-                }
+                Kind::Operand => reached = self.consume_operand(term, &reached, reading),
                 _ => {}
             }
         }
@@ -256,6 +224,34 @@ impl<'a> Call<'a> {
         } else {
             reached.contains(&true)
         }
+    }
+
+    /// Advances the `reached` positions of [`Self::has_operands`] by one term.
+    fn consume_operand(&self, term: &Term, reached: &[bool], reading: Reading) -> Vec<bool> {
+        let mut next = vec![false; reached.len()];
+        let mut arrived = false;
+        for (index, operand) in self.operands.iter().enumerate() {
+            arrived |= reached[index];
+            let counts = match reading {
+                Reading::Generous => true,
+                Reading::Subcommands => !operand.may_be_value,
+                Reading::Complete => !operand.text.contains(".."),
+            };
+            next[index + 1] = arrived && counts && any_glob(&term.alternatives, &operand.lowercase);
+
+            arrived &= match reading {
+                // Even an option that is usually a flag may take a value here.
+                Reading::Generous => {
+                    operand.may_be_value
+                        || operand.previous != "--" && any_glob(&FLAGS, operand.previous)
+                }
+                Reading::Subcommands => {
+                    arrived && operand.may_be_value && in_subcommand(operand.text).is_none()
+                }
+                Reading::Complete => false,
+            };
+        }
+        next
     }
 
     /// Reads generously, because the argument makes the command dangerous.
@@ -273,36 +269,55 @@ impl<'a> Call<'a> {
 
     /// Reads strictly, because the option exempts the command.
     pub(super) fn surely_has(&self, pattern: &str) -> bool {
-        let is_revoked = |found: &CallOption| {
-            let name = found.name.trim_start_matches('-');
-            let name = if found.name.starts_with("--") { name } else { "dry-run" };
-            self.options.iter().any(|other| {
-                let other_name = other.name.trim_start_matches('-');
-                let value = other.value.unwrap_or(other.next);
-                other_name.strip_prefix("no-") == Some(name)
-                    || other_name == name && matches!(value, "false" | "none" | "no" | "0")
-            })
-        };
         let name = pattern.split('=').next().unwrap_or(pattern);
-        // The `h` in `kubectl -nshop` and the `n` in `git clean -enotes` belong to a value.
-        let is_option = |found: &&CallOption| {
-            let is_cluster = || {
-                let mut before = found.name.chars().take_while(|&letter| !name.ends_with(letter));
-                matches!(self.program.as_str(), "git" | "rsync")
-                    && !before.any(|l| "eos".contains(l))
-            };
-            found.matches(name) && (name.len() > 2 || found.name == name || is_cluster())
-        };
         // The last one wins.
-        self.options.iter().rfind(is_option).is_some_and(|option| {
+        let last = self.options.iter().rfind(|option| self.is_surely_named(option, name));
+        last.is_some_and(|option| {
             option.matches(pattern)
                 && (pattern.contains('=') || option.value.is_none())
                 // With a value, it selects a version instead of printing one.
                 && (pattern != "--version" || option.next.is_empty())
                 && !TEXT_OPTIONS.contains(&option.previous)
-                && (pattern.ends_with("=0") || !is_revoked(option))
+&& (pattern.ends_with("=0") || !self.is_revoked(option))
         })
     }
+
+    /// The `h` in `kubectl -nshop` and the `n` in `git clean -enotes` belong to a value.
+    fn is_surely_named(&self, option: &CallOption<'_>, name: &str) -> bool {
+        if !option.matches(name) {
+            return false;
+        }
+        if name.len() > 2 || option.name == name {
+            return true;
+        }
+
+        // The option is a cluster of letters.
+        let mut before = option.name.chars().take_while(|&letter| !name.ends_with(letter));
+        matches!(self.program.as_str(), "git" | "rsync")
+            && !before.any(|letter| "eos".contains(letter))
+    }
+
+    /// Whether the option is turned off, as by `--no-dry-run` or `--dry-run=false`.
+    fn is_revoked(&self, found: &CallOption<'_>) -> bool {
+        let name = found.name.trim_start_matches('-');
+        let name = if found.name.starts_with("--") { name } else { "dry-run" };
+        self.options.iter().any(|other| {
+            let other_name = other.name.trim_start_matches('-');
+            let value = other.value.unwrap_or(other.next);
+            other_name.strip_prefix("no-") == Some(name)
+                || other_name == name && matches!(value, "false" | "none" | "no" | "0")
+        })
+    }
+}
+
+/// Whether a task such as `deploy:staging` names one of the environments.
+fn deploys_to(task: &str, environments: &[Glob]) -> bool {
+    let suffix = task.strip_prefix("deploy").and_then(|rest| rest.strip_prefix([':', '-', '_']));
+    suffix.is_some_and(|suffix| any_glob(environments, suffix))
+}
+
+fn sets_environment(name: &str, value: &str, environments: &[Glob]) -> bool {
+    any_glob(&ENVIRONMENT_SETTINGS, name) && any_glob(environments, value)
 }
 
 impl CallOption<'_> {

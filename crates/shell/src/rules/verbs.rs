@@ -1,5 +1,7 @@
 //! Finds destructive verbs in the subcommands, the options and the name of any program.
 
+use std::cell::LazyCell;
+
 use super::{
     CACHE_CLEANUPS, LOOKUPS, RULES, STRONGEST, TAKE_NAMES, TASK_RUNNERS, TEST_SCRIPTS,
     VALUE_OPTIONS,
@@ -7,7 +9,7 @@ use super::{
     is_known,
     names::{find_verb, in_script_name, in_subcommand, whole_word, words},
     paths::is_editable,
-    pattern::{Call, program_name},
+    pattern::{Call, CallOption, program_name},
 };
 
 /// Beyond this many operands, a word such as `reset` is more likely a name than a subcommand.
@@ -31,11 +33,7 @@ impl Call<'_> {
             return None;
         }
 
-        let mut named = None;
-        let mut is_new = |word: &str| {
-            let named = named.get_or_insert_with(|| self.named_words());
-            !any_glob(named, word)
-        };
+        let named = LazyCell::new(|| self.named_words());
         let mut subcommands = 0;
         let mut expects_names = false;
         for (index, operand) in self.operands.iter().enumerate() {
@@ -56,7 +54,7 @@ impl Call<'_> {
                 in_subcommand(operand.text)
             };
             match verb {
-                Some(verb) if is_new(word) => return Some(verb),
+                Some(verb) if !any_glob(named.as_slice(), word) => return Some(verb),
                 Some(_) if !runs_each => return None,
                 _ => {}
             }
@@ -71,15 +69,9 @@ impl Call<'_> {
         }
 
         self.options.iter().find_map(|option| {
-            let name = option.name.trim_start_matches('-');
-            let action = words(name).into_iter().find(|word| word != "force")?;
-            let verb = match option.value {
-                Some("false") => None,
-                _ if any_glob(&CACHE_CLEANUPS, name) => None,
-                Some(value) if name == "action" => whole_word(&STRONGEST, value),
-                _ => find_verb(&STRONGEST, &action),
-            };
-            verb.filter(|_| is_new(&format!("--{name}")))
+            let verb = in_option(option)?;
+            let long_form = format!("--{}", option.name.trim_start_matches('-'));
+            if any_glob(named.as_slice(), &long_form) { None } else { Some(verb) }
         })
     }
 
@@ -96,6 +88,18 @@ impl Call<'_> {
         let terms = similar.flat_map(|pattern| pattern.terms.iter());
         let words = terms.flat_map(|term| term.alternatives.iter());
         words.map(AsRef::as_ref).filter(|word| *word != "*").collect()
+    }
+}
+
+/// The verb in `--force-delete` or `--action=delete`.
+fn in_option(option: &CallOption<'_>) -> Option<&'static str> {
+    let name = option.name.trim_start_matches('-');
+    let action = words(name).into_iter().find(|word| word != "force")?;
+    match option.value {
+        Some("false") => None,
+        _ if any_glob(&CACHE_CLEANUPS, name) => None,
+        Some(value) if name == "action" => whole_word(&STRONGEST, value),
+        _ => find_verb(&STRONGEST, &action),
     }
 }
 

@@ -78,7 +78,6 @@ fn named_value(word: &str) -> Option<(&str, Range<usize>)> {
 /// The names and values of the secrets in the query of `URL` or `name=URL`. A value has no
 /// character that could start another parameter or a path, not even after decoding.
 fn query_secrets(word: &str) -> Vec<(&str, Range<usize>)> {
-    let is_url = |text: &str| text.starts_with("https://") || text.starts_with("http://");
     let has_url = is_url(word) || word.split_once('=').is_some_and(|(_, value)| is_url(value));
     if !has_url || word.contains(char::is_whitespace) {
         return Vec::new();
@@ -102,6 +101,14 @@ fn query_secrets(word: &str) -> Vec<(&str, Range<usize>)> {
         start = end + 1;
     }
     found
+}
+
+fn is_url(text: &str) -> bool {
+    text.starts_with("https://") || text.starts_with("http://")
+}
+
+fn is_scheme(text: &str) -> bool {
+    text.bytes().all(|byte| is_name_byte(byte) || byte == b'+')
 }
 
 /// Whether a MySQL client surely reads the word after this one as an option, and not as a value.
@@ -130,13 +137,18 @@ fn url_passwords(word: &str) -> impl Iterator<Item = Range<usize>> {
 fn bearer_tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
     const SCHEME: &str = "bearer ";
     let lowercase = text.to_ascii_lowercase();
-    let is_header = |at: &usize| lowercase[..*at].trim_end_matches(' ').ends_with([':', '=']);
-    let starts: Vec<_> =
-        lowercase.match_indices(SCHEME).map(|(at, _)| at).filter(is_header).collect();
-    starts.into_iter().filter_map(|at| {
+    let in_headers: Vec<_> = lowercase
+        .match_indices(SCHEME)
+        .map(|(at, _)| at)
+        .filter(|&at| lowercase[..at].trim_end_matches(' ').ends_with([':', '=']))
+        .collect();
+
+    in_headers.into_iter().filter_map(|at| {
         let start = at + SCHEME.len();
-        let is_token = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~+/=|".contains(byte);
-        let length = text[start..].bytes().take_while(is_token).count();
+        let length = text[start..]
+            .bytes()
+            .take_while(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=|".contains(byte))
+            .count();
         (length > 0).then_some(start..start + length)
     })
 }
@@ -261,7 +273,6 @@ impl Secrets {
         let mut previous = "";
         for word in arguments {
             let text = word.as_str();
-            let is_scheme = |scheme: &str| scheme.bytes().all(|b| is_name_byte(b) || b == b'+');
             let is_setting = text.starts_with("--")
                 || text.split_once("://").is_some_and(|(scheme, _)| is_scheme(scheme))
                 || matches!(previous, "-H" | "--header");
@@ -309,30 +320,44 @@ impl Secrets {
     ) -> bool {
         let span = value.span();
         let text = value.as_str();
-        let overlaps = |other: &Range<usize>| other.start < span.end && span.start < other.end;
-        let is_in = |words: &[Range<usize>]| words.iter().any(overlaps);
         let variable = name.as_ref().filter(|name| !name.starts_with('-'));
 
         let is_parsed_again =
-            self.scripts.iter().any(|(script, inner)| inner > depth && overlaps(script));
+            self.scripts.iter().any(|(script, inner)| inner > depth && overlaps(&span, script));
         let is_expanded =
             variable.is_some_and(|name| self.expands_indirectly || self.expanded.contains(name));
         // Bash runs a substitution even in a quoted value if it evaluates that as a number.
         let may_run = text.contains("$(")
             || text.contains('`')
-            || variable.is_some() && (is_in(&self.code) || is_in(read_back));
-        if is_parsed_again || is_expanded || may_run || is_in(&self.visible) {
+            || variable.is_some()
+                && (overlaps_any(&span, &self.code) || overlaps_any(&span, read_back));
+        if is_parsed_again || is_expanded || may_run || overlaps_any(&span, &self.visible) {
             return false;
         }
 
-        // A further `=` may start another setting, as in `--set token=a,replicas=0`.
-        let is_plain = |c: char| c.is_alphanumeric() || "-_.~+/:@%^!#*?,".contains(c);
-        let is_one_word = text.trim_end_matches('=').chars().all(is_plain)
-            && !text.contains("../")
-            && value.pieces().len() == 1;
-        let is_data = is_in(&self.assignments) || variable.is_none() && is_in(&self.settings);
+        let is_data = overlaps_any(&span, &self.assignments)
+            || variable.is_none() && overlaps_any(&span, &self.settings);
         // No list has every way to read a variable, so a dangerous command is never a secret.
-        let is_dangerous = || crate::analyze(text).is_ok_and(|all| !all.matches.is_empty());
-        is_one_word || is_data && !is_in(read_back) && !is_dangerous()
+        is_one_word(value) || is_data && !overlaps_any(&span, read_back) && !is_dangerous(text)
     }
+}
+
+fn is_one_word(value: &Text) -> bool {
+    let text = value.as_str();
+    // A further `=` may start another setting, as in `--set token=a,replicas=0`.
+    text.trim_end_matches('=').chars().all(|c| c.is_alphanumeric() || "-_.~+/:@%^!#*?,".contains(c))
+        && !text.contains("../")
+        && value.pieces().len() == 1
+}
+
+fn is_dangerous(command: &str) -> bool {
+    crate::analyze(command).is_ok_and(|analysis| !analysis.matches.is_empty())
+}
+
+fn overlaps(span: &Range<usize>, other: &Range<usize>) -> bool {
+    other.start < span.end && span.start < other.end
+}
+
+fn overlaps_any(span: &Range<usize>, others: &[Range<usize>]) -> bool {
+    others.iter().any(|other| overlaps(span, other))
 }

@@ -48,9 +48,9 @@ const HEADER_ENDINGS: [&str; 6] =
     ["auth", "authkey", "authorization", "applicationkey", "cookie", "subscriptionkey"];
 
 pub(super) fn prefixed_tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
-    let is_part = |byte: &u8| is_name_byte(*byte) || b"-./".contains(byte);
+    let words = text.as_bytes().split(|byte| !is_name_byte(*byte) && !b"-./".contains(byte));
     let mut start = 0;
-    text.as_bytes().split(move |byte| !is_part(byte)).filter_map(move |word| {
+    words.filter_map(move |word| {
         let range = start..start + word.len();
         start = range.end + 1;
         let rest = TOKEN_PREFIXES.iter().find_map(|prefix| word.strip_prefix(prefix.as_bytes()))?;

@@ -79,6 +79,16 @@ struct Surroundings {
     repeats: bool,
 }
 
+impl Surroundings {
+    /// What `child` inherits. Its scope and its chain reach at least to its own end.
+    fn for_child(&self, child: &Node, scope_end: usize, chain_end: usize) -> Self {
+        let end = child.span.end;
+        let scope_end = scope_end.max(end);
+        let chain_end = chain_end.max(end);
+        Self { scope_end, chain_end, pipeline_scope_end: 0, ..self.clone() }
+    }
+}
+
 impl Script {
     pub(crate) fn parse(source: &Text) -> Result<Self, ParseError> {
         let tokens = scan::scan(source)?;
@@ -91,10 +101,9 @@ impl Script {
     }
 
     pub(crate) fn defines_function(&self, source: &Text) -> bool {
-        let text = |token: &Token| &source.as_str()[token.span.clone()];
-        self.tokens
-            .windows(2)
-            .any(|pair| matches!((text(&pair[0]), text(&pair[1])), ("(", ")") | ("function", _)))
+        self.tokens.windows(2).any(|pair| {
+            matches!((pair[0].text(source), pair[1].text(source)), ("(", ")") | ("function", _))
+        })
     }
 
     /// Every word with its position, including those of `for`, `case` and `[[`.
@@ -149,9 +158,11 @@ impl Script {
         };
 
         for token in own.chain(redirects).filter_map(|index| self.tokens.get(index)) {
-            let assigns = || word::assigned_name(&source.as_str()[token.span.clone()]).is_some();
             match &token.kind {
-                Kind::Word(word) if command.words.is_empty() && assigns() => {
+                Kind::Word(word)
+                    if command.words.is_empty()
+                        && word::assigned_name(token.text(source)).is_some() =>
+                {
                     command.assignments.push(word);
                 }
                 Kind::Word(word) => command.words.push(word),
@@ -167,16 +178,6 @@ impl Script {
         node: &'n Node,
         mut around: Surroundings,
     ) -> Vec<(&'n Node, Surroundings)> {
-        let scoped = |child: &'n Node,
-                      around: &Surroundings,
-                      scope_end: usize,
-                      chain_end: usize| {
-            let end = child.span.end;
-            let scope_end = scope_end.max(end);
-            let chain_end = chain_end.max(end);
-            (child, Surroundings { scope_end, chain_end, pipeline_scope_end: 0, ..around.clone() })
-        };
-
         let (bodies, redirects): (Vec<&Node>, &[Node]) = match &node.kind {
             NodeKind::List { items } => {
                 let chain_end = around.chain_end.max(node.span.end);
@@ -189,7 +190,8 @@ impl Script {
                     };
                     let chained = [before, item.operator].contains(&Some(ListOperator::And));
                     before = item.operator;
-                    scoped(&item.command, &around, scope_end, if chained { chain_end } else { 0 })
+                    let chain_end = if chained { chain_end } else { 0 };
+                    (&item.command, around.for_child(&item.command, scope_end, chain_end))
                 });
                 return children.collect();
             }
@@ -198,7 +200,7 @@ impl Script {
                     if stage.span.start > node.span.start {
                         around.upstream = node.span.start..stage.span.start;
                     }
-                    let (stage, mut inner) = scoped(stage, &around, 0, 0);
+                    let mut inner = around.for_child(stage, 0, 0);
                     if stage.span.end == node.span.end {
                         inner.pipeline_scope_end = around.scope_end;
                     }
@@ -239,7 +241,7 @@ impl Script {
         };
 
         around.redirects.extend(redirects.iter().map(|node| self.token_at(node.span.start)));
-        bodies.into_iter().map(|body| scoped(body, &around, 0, 0)).collect()
+        bodies.into_iter().map(|body| (body, around.for_child(body, 0, 0))).collect()
     }
 }
 
@@ -273,8 +275,10 @@ fn outline(source: &str, tokens: &[Token]) -> Result<String, ParseError> {
 }
 
 fn is_test_operator(word: &str) -> bool {
-    let is_short_option = |name: &str| name.len() <= 2 && name.bytes().all(is_name_byte);
-    matches!(word, "=" | "==" | "!=" | "=~") || word.strip_prefix('-').is_some_and(is_short_option)
+    let is_short_option = word
+        .strip_prefix('-')
+        .is_some_and(|name| name.len() <= 2 && name.bytes().all(is_name_byte));
+    matches!(word, "=" | "==" | "!=" | "=~") || is_short_option
 }
 
 #[cfg(test)]

@@ -14,6 +14,13 @@ pub(super) struct Token {
     pub(super) kind: Kind,
 }
 
+impl Token {
+    /// The token as it is written, with its quotes.
+    pub(super) fn text<'s>(&self, source: &'s Text) -> &'s str {
+        &source.as_str()[self.span.clone()]
+    }
+}
+
 #[derive(Debug)]
 pub(super) enum Kind {
     Word(Word),
@@ -198,12 +205,14 @@ impl Scanner<'_> {
             }
             let line = source[text_start..self.at].replace("\\\n", "");
 
-            // Inside a substitution, bash also ends the body at `EOF)`.
-            let closes = |rest: &str| enclosed && rest.contains(')');
             if line == delimiter {
                 self.eat("\n");
                 break line_start;
-            } else if source[text_start..self.at].strip_prefix(delimiter).is_some_and(closes) {
+            } else if enclosed
+                && let Some(rest) = source[text_start..self.at].strip_prefix(delimiter)
+                && rest.contains(')')
+            {
+                // Inside a substitution, bash also ends the body at `EOF)`.
                 self.at = text_start + delimiter.len();
                 break line_start;
             } else if !self.eat("\n") {

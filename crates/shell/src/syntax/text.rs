@@ -18,8 +18,8 @@ struct Origin {
 
 impl Text {
     pub(crate) fn line(line: &str) -> Self {
-        let origin = |start| Origin { start, end: start + 1, expanded: false };
-        Self { string: line.to_owned(), origins: (0..).map(origin).take(line.len()).collect() }
+        let origins = (0..).map(|start| Origin { start, end: start + 1, expanded: false });
+        Self { string: line.to_owned(), origins: origins.take(line.len()).collect() }
     }
 
     /// Joins with spaces, as `eval` and `ssh` join their arguments.

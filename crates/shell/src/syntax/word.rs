@@ -28,8 +28,12 @@ impl Word {
 
     /// The words that `${NAME:-words}` may become. `:=` and `:+` count too, also without the colon.
     pub(crate) fn default_words(&self) -> Vec<Self> {
+        if !self.text.is_expanded(0) {
+            return Vec::new();
+        }
+
         let inside = self.as_str().strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
-        let words = inside.filter(|_| self.text.is_expanded(0)).and_then(|inside| {
+        let words = inside.and_then(|inside| {
             let rest = inside.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
             rest.trim_start_matches(':').strip_prefix(['-', '=', '+'])
         });

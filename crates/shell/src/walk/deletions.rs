@@ -52,10 +52,9 @@ pub(super) struct Deletions<'r> {
 
 fn operands<'w>(arguments: &[&'w Word]) -> Vec<&'w Word> {
     let end = arguments.iter().position(|word| word.as_str() == "--").unwrap_or(arguments.len());
-    let is_operand = |word: &&&Word| !word.as_str().starts_with('-') || !word.text.is_literal();
     arguments[..end]
         .iter()
-        .filter(is_operand)
+        .filter(|word| !word.as_str().starts_with('-') || !word.text.is_literal())
         .chain(arguments.iter().skip(end + 1))
         .copied()
         .collect()
@@ -73,9 +72,10 @@ impl<'r> Walker<'_, 'r> {
         }
         let operands = operands(arguments);
         let Some((destination, sources)) = operands.split_last() else { return Ok(()) };
-        let names_target =
-            |word: &&Word| word.as_str().starts_with('-') && word.as_str().contains('t');
-        if sources.is_empty() || arguments.iter().any(names_target) {
+        let names_target = arguments
+            .iter()
+            .any(|word| word.as_str().starts_with('-') && word.as_str().contains('t'));
+        if sources.is_empty() || names_target {
             return self.fill(None);
         }
 
@@ -162,7 +162,7 @@ impl<'r> Walker<'_, 'r> {
             || is_store(expanded.as_deref().unwrap_or(name))
             || paths.iter().flatten().any(|path| self.roots.is_json_data(path));
 
-        if let Some(rule) = self.rules.get(OVERWRITE_DATA).filter(|_| destroys) {
+        if destroys && let Some(rule) = self.rules.get(OVERWRITE_DATA) {
             let program = Word { text: Text::line(writer), ..Word::default() };
             self.delete(rule, writer.to_owned(), &[&program, file], context)?;
             return Ok(None);
@@ -182,10 +182,12 @@ impl<'r> Walker<'_, 'r> {
             "find" => self.finds_disposable_files(words, context)?,
             program => self.has_disposable_targets(program, words, context)?,
         };
-        let is_relative = |word: &&Word| !word.as_str().starts_with(['-', '/', '$']);
+        let has_relative_path =
+            words[1..].iter().any(|word| !word.as_str().starts_with(['-', '/', '$']));
+
         if !passes {
             self.report(rule, pattern_words, context);
-        } else if context.repeats && words[1..].iter().any(is_relative) {
+        } else if context.repeats && has_relative_path {
             let span = context.span.clone().unwrap_or_default();
             self.deletions.repeated.push(Match { rule, words: pattern_words, span });
         }
@@ -198,10 +200,13 @@ impl<'r> Walker<'_, 'r> {
         words: &[&Word],
         context: &Context,
     ) -> Result<bool, ParseError> {
-        let is_size =
-            |at: usize| program == "truncate" && matches!(words[at - 1].as_str(), "-s" | "--size");
-        let arguments: Vec<_> =
-            (1..words.len()).filter(|&at| !is_size(at)).map(|at| words[at]).collect();
+        let mut arguments = Vec::new();
+        for pair in words.windows(2) {
+            let is_size = program == "truncate" && matches!(pair[0].as_str(), "-s" | "--size");
+            if !is_size {
+                arguments.push(pair[1]);
+            }
+        }
         let targets = operands(&arguments);
         targets.iter().for_each(|target| self.secrets.keep_visible(target));
 
@@ -258,13 +263,13 @@ impl<'r> Walker<'_, 'r> {
 
         self.spend(self.deletions.written.len())?;
         let position = target.text.span().start;
-        let is_own = |path: &str| {
+        let is_own = all(&paths, |path| {
             self.deletions
                 .written
                 .iter()
                 .any(|(own, scope)| own == path && scope.contains(&position))
-        };
-        if all(&paths, is_own) {
+        });
+        if is_own {
             return Ok(true);
         }
 
@@ -342,8 +347,8 @@ impl<'r> Walker<'_, 'r> {
             self.deletions.filled.iter().flatten().map(|filled| filled.len() + path.len()).sum();
         self.spend(paths.len() * size)?;
         let is_untouched =
-            |path: &str| all(&self.deletions.filled, |filled| !may_overlap(path, filled));
-        Ok(!all(&paths, is_untouched))
+            all(&paths, |path| all(&self.deletions.filled, |filled| !may_overlap(path, filled)));
+        Ok(!is_untouched)
     }
 }
 

@@ -103,9 +103,11 @@ impl Walker<'_, '_> {
 
     /// Whether the line has surely not left the project, or the directory in which it starts.
     pub(super) fn is_in_project(&self) -> bool {
-        let is_inside =
-            |path: &Option<Path>| path.as_ref().is_some_and(|path| self.roots.contains(path));
-        !self.directories.is_lost && self.directories.current.iter().all(is_inside)
+        let Directories { current, is_lost, .. } = &self.directories;
+        !is_lost
+            && current
+                .iter()
+                .all(|path| path.as_ref().is_some_and(|path| self.roots.contains(path)))
     }
 
     /// Adds the current directories to those in which a script has been.
@@ -123,20 +125,24 @@ impl Walker<'_, '_> {
             return Ok([None].into());
         };
         let Directories { current, is_lost, .. } = &self.directories;
-        let bases = current.iter().map(|base| base.as_ref().filter(|_| !is_lost));
+        let bases = current.iter().map(|base| if *is_lost { None } else { base.as_ref() });
         let found: Candidates = bases.map(|base| self.roots.resolve(base, path)).collect();
+
         // Each component is later compared with several lists.
-        let cost = |path: &Path| path.len() + 2 * WORD_COST * path.matches('/').count();
-        self.spend(found.iter().flatten().map(cost).sum())?;
+        let costs = found
+            .iter()
+            .flatten()
+            .map(|path| path.len() + 2 * WORD_COST * path.matches('/').count());
+        self.spend(costs.sum())?;
         Ok(found)
     }
 
     /// Notes `NAME=/a/path` and `NAME=$(mktemp …)`.
     pub(super) fn note_value(&mut self, word: &Word, scope_end: usize, depth: usize) -> Walked {
         let Some((name, value)) = word.as_str().split_once('=') else { return Ok(()) };
-        let is_plain = |byte: u8| is_name_byte(byte) || b"/.-".contains(&byte);
+        let is_plain = value.bytes().all(|byte| is_name_byte(byte) || b"/.-".contains(&byte));
         let text = match &word.substitutions[..] {
-            [] if value.bytes().all(is_plain) && !value.starts_with('-') => Some(value.to_owned()),
+            [] if is_plain && !value.starts_with('-') => Some(value.to_owned()),
             [source] if source.as_str().split(' ').next() == Some("mktemp") => {
                 let command = source.as_str();
                 let is_whole = value == format!("$({command})") || value == format!("`{command}`");
@@ -215,13 +221,17 @@ impl Walker<'_, '_> {
 
 /// How often `name` stands alone in `line`, as in `name=…`, `read name` and `for name in`.
 fn possible_assignments(line: &str, name: &str) -> usize {
-    let is_part = |byte: u8| is_name_byte(byte) || b"$-/.".contains(&byte);
-    let stands_alone = |&(at, _): &(usize, &str)| {
-        let before = &line[..at];
-        let after = &line[at + name.len()..];
-        !before.ends_with("${")
-            && !before.bytes().next_back().is_some_and(is_part)
-            && !after.bytes().next().is_some_and(|byte| is_name_byte(byte) || byte == b'.')
-    };
-    line.match_indices(name).filter(stands_alone).count()
+    line.match_indices(name)
+        .filter(|&(at, _)| stands_alone(&line[..at], &line[at + name.len()..]))
+        .count()
+}
+
+/// Whether the name between these two strings is neither expanded nor part of a longer word.
+fn stands_alone(before: &str, after: &str) -> bool {
+    !before.ends_with("${")
+        && !before
+            .bytes()
+            .next_back()
+            .is_some_and(|byte| is_name_byte(byte) || b"$-/.".contains(&byte))
+        && !after.bytes().next().is_some_and(|byte| is_name_byte(byte) || byte == b'.')
 }

@@ -8,16 +8,16 @@ use crate::{
 
 /// Whether the commands after this one may see other variables, whatever its program is.
 pub(super) fn is_set_by_syntax(command: &Command) -> bool {
-    let may_assign = |word: &&Word| {
-        let text = word.as_str();
-        // `${NAME:=value}`, or `cp .env.eu .env`.
-        text.split_once("${").is_some_and(|(_, rest)| rest.contains('='))
-            || any_glob(&[".env*", "*.env"], &program_name(text))
-    };
     let redirected = command.redirects.iter().map(|(_, word)| word);
     // Even a plain assignment changes a variable that was exported before.
     command.words.is_empty() && !command.assignments.is_empty()
-        || command.words.iter().chain(redirected).any(may_assign)
+        || command.words.iter().chain(redirected).any(|word| may_assign(word.as_str()))
+}
+
+/// `${NAME:=value}`, or `cp .env.eu .env`.
+fn may_assign(text: &str) -> bool {
+    text.split_once("${").is_some_and(|(_, rest)| rest.contains('='))
+        || any_glob(&[".env*", "*.env"], &program_name(text))
 }
 
 /// Whether a program may change the variables of the shell that runs it.

@@ -15,20 +15,19 @@ impl Walker<'_, '_> {
         find: &[&Word],
         xargs: &[&Word],
     ) -> Result<bool, ParseError> {
-        let program = |words: &[&Word]| words.first().map(|word| program_name(word.as_str()));
-        if program(xargs).as_deref() != Some("xargs") || program(find).as_deref() != Some("find") {
+        if !has_program(xargs, "xargs") || !has_program(find, "find") {
             return Ok(false);
         }
 
         // Other actions and options print or read other paths.
-        let prints = |word: &&str| {
+        let printing_actions = find.iter().map(|word| word.as_str()).filter(|word| {
             ["-print", "-fprint", "-exec", "-ok", "-ls"]
                 .iter()
                 .any(|action| word.starts_with(action))
-        };
+        });
         let arguments = xargs[1..].iter().map(|word| word.as_str());
         let options: Vec<_> = arguments.take_while(|word| word.starts_with('-')).collect();
-        Ok(find.iter().map(|word| word.as_str()).filter(prints).eq(["-print0"])
+        Ok(printing_actions.eq(["-print0"])
             && matches!(options[..], ["-0" | "-0r" | "-r0"] | ["-0", "-r"] | ["-r", "-0"])
             && self.finds_disposable_files(find, &Context::default())?)
     }
@@ -40,8 +39,9 @@ impl Walker<'_, '_> {
         context: &Context,
     ) -> Result<bool, ParseError> {
         let arguments: Vec<&str> = words[1..].iter().map(|word| word.as_str()).collect();
-        let is_root = |word: &&&str| !word.starts_with(['-', '(', '!']);
-        let (roots, expression) = arguments.split_at(arguments.iter().take_while(is_root).count());
+        let root_count =
+            arguments.iter().take_while(|word| !word.starts_with(['-', '(', '!'])).count();
+        let (roots, expression) = arguments.split_at(root_count);
 
         let is_plain = words.iter().all(|word| word.text.is_literal())
             && !expression.iter().any(|word| matches!(*word, "-follow" | "-files0-from" | ","));
@@ -78,20 +78,34 @@ impl Walker<'_, '_> {
     }
 }
 
+fn has_program(command: &[&Word], program: &str) -> bool {
+    command.first().is_some_and(|word| program_name(word.as_str()) == program)
+}
+
 /// `find` acts only on files with one of these names. Empty if it may act on others.
 fn required_names<'a>(expression: &[&'a str]) -> Vec<&'a str> {
     const ACTIONS: [&str; 6] = ["-delete", "-exec", "-execdir", "-ok", "-okdir", "-print0"];
     let first_action = expression.iter().take_while(|word| !ACTIONS.contains(word)).count();
     let (tests, actions) = expression.split_at(first_action);
-    let is_negated = |at: usize| at > 0 && matches!(tests[at - 1], "!" | "-not");
-    let is_name =
-        |at: usize| matches!(tests.get(at), Some(&("-name" | "-iname"))) && !is_negated(at);
+
     // Every alternative must have a name, and no group may be negated.
     let is_certain = !actions.iter().any(|word| matches!(*word, "-o" | "-or"))
         && tests.iter().enumerate().all(|(at, test)| match *test {
-            "-o" | "-or" => at >= 2 && is_name(at - 2) && is_name(at + 1),
-            "(" => !is_negated(at),
+            "-o" | "-or" => at >= 2 && is_name_test(tests, at - 2) && is_name_test(tests, at + 1),
+            "(" => !is_negated(tests, at),
             _ => true,
         });
-    (1..tests.len()).filter(|at| is_certain && is_name(at - 1)).map(|at| tests[at]).collect()
+    if !is_certain {
+        return Vec::new();
+    }
+
+    (1..tests.len()).filter(|at| is_name_test(tests, at - 1)).map(|at| tests[at]).collect()
+}
+
+fn is_name_test(tests: &[&str], at: usize) -> bool {
+    matches!(tests.get(at), Some(&("-name" | "-iname"))) && !is_negated(tests, at)
+}
+
+fn is_negated(tests: &[&str], at: usize) -> bool {
+    at > 0 && matches!(tests[at - 1], "!" | "-not")
 }

@@ -29,6 +29,15 @@ impl Input {
     fn new(text: Text) -> Self {
         Self { span: text.span(), text: Rc::new(text), is_file_name: false }
     }
+
+    fn lowercase(&self) -> String {
+        self.text.as_str().to_ascii_lowercase()
+    }
+
+    fn may_reconnect(&self) -> bool {
+        let text = self.lowercase();
+        RECONNECTIONS.iter().any(|word| text.contains(word))
+    }
 }
 
 impl Walker<'_, '_> {
@@ -61,7 +70,11 @@ impl Walker<'_, '_> {
         for name in expanded_names(word.as_str()) {
             self.collect(self.variables.get(name).cloned().unwrap_or_default(), &mut inputs)?;
         }
-        for source in word.substitutions.iter().filter(|_| depth > 0) {
+        if depth == 0 {
+            return Ok(inputs);
+        }
+
+        for source in &word.substitutions {
             let script = self.parse(source)?;
             for command in script.commands(source)? {
                 self.output(&command, depth - 1, &mut inputs)?;
@@ -74,9 +87,11 @@ impl Walker<'_, '_> {
         self.spend(word.text.len())?;
         inputs.push(Input { is_file_name: true, ..Input::new(word.text.clone()) });
         self.collect(self.written_to(word), inputs)?;
-        inputs.extend(
-            self.expansions(word, depth)?.into_iter().filter(|_| word.substitutions.len() == 1),
-        );
+
+        let expansions = self.expansions(word, depth)?;
+        if word.substitutions.len() == 1 {
+            inputs.extend(expansions);
+        }
         Ok(())
     }
 
@@ -101,18 +116,22 @@ impl Walker<'_, '_> {
         self.spend(WORD_COST + command.words.len())?;
         self.redirected(command, depth, inputs)?;
         let Some((program, arguments)) = command.words.split_first() else { return Ok(()) };
-        let operands = || arguments.iter().skip_while(|word| word.as_str().starts_with('-'));
+        let option_count =
+            arguments.iter().take_while(|word| word.as_str().starts_with('-')).count();
+        let operands = &arguments[option_count..];
 
         // A program such as `pg_dump` stands for the file that it would write.
-        let dumps =
-            |word: &&&Word| ["dump", "dumpall"].iter().any(|end| word.as_str().ends_with(end));
-        if let Some(word) = command.words.iter().find(dumps) {
+        let dumper = command
+            .words
+            .iter()
+            .find(|word| ["dump", "dumpall"].iter().any(|end| word.as_str().ends_with(end)));
+        if let Some(word) = dumper {
             self.file(word, 0, inputs)?;
         }
 
         match program_name(program.as_str()).as_str() {
             program @ ("echo" | "yes" | "printf" | "which" | "command") => {
-                let texts = operands().map(|word| &word.text);
+                let texts = operands.iter().map(|word| &word.text);
                 // Each argument of `printf '%s\n'` is a line.
                 let lines = if program == "printf" {
                     texts.cloned().collect()
@@ -123,13 +142,13 @@ impl Walker<'_, '_> {
                     self.spend(WORD_COST + line.len())?;
                     inputs.push(Input::new(line.with_line_breaks()));
                 }
-                for word in operands() {
+                for word in operands {
                     inputs.extend(self.expansions(word, depth)?);
                 }
             }
             // `sed 's/^/rm /'`
             "sed" => {
-                for word in operands().take(1) {
+                if let Some(word) = operands.first() {
                     self.spend(word.text.len())?;
                     let mut slashes = word.as_str().match_indices('/').map(|(at, _)| at).skip(1);
                     if let (Some(start), Some(end)) = (slashes.next(), slashes.last()) {
@@ -139,14 +158,14 @@ impl Walker<'_, '_> {
             }
             // `awk '{print "rm " $1}'`, or a query that selects statements.
             "awk" | "jq" | "psql" | "mysql" | "sqlite3" => {
-                for word in operands() {
+                for word in operands {
                     self.spend(word.text.len())?;
                     let strings = Code::new(word.as_str()).strings.into_iter();
                     inputs.extend(strings.map(|string| Input::new(word.text.slice(string))));
                 }
             }
             "cat" | "pv" | "zcat" | "gunzip" | "gzip" | "bzcat" | "xzcat" | "zstd" | "zstdcat" => {
-                operands().try_for_each(|word| self.file(word, depth, inputs))?
+                operands.iter().try_for_each(|word| self.file(word, depth, inputs))?
             }
             _ => {}
         }
@@ -165,8 +184,9 @@ impl Walker<'_, '_> {
         self.collect(context.stdin.to_vec(), &mut inputs)?;
         self.redirected(command, 1, &mut inputs)?;
 
-        let position = |at: usize| earlier.partition_point(|other| other.span.start < at);
-        let stages = &earlier[position(command.upstream.start)..position(command.upstream.end)];
+        let first = earlier.partition_point(|other| other.span.start < command.upstream.start);
+        let end = earlier.partition_point(|other| other.span.start < command.upstream.end);
+        let stages = &earlier[first..end];
         for stage in stages {
             let known = inputs.len();
             self.output(stage, 1, &mut inputs)?;
@@ -191,8 +211,10 @@ impl Walker<'_, '_> {
     }
 
     pub(super) fn note_written_files(&mut self, command: &Command, context: &Context) -> Walked {
-        let writes = |redirect| matches!(redirect, Redirect::Overwrite | Redirect::Append);
-        let redirected = command.redirects.iter().filter(|(redirect, _)| writes(*redirect));
+        let redirected = command
+            .redirects
+            .iter()
+            .filter(|(redirect, _)| matches!(redirect, Redirect::Overwrite | Redirect::Append));
         let after_tee = command.words.iter().skip_while(|word| word.as_str() != "tee").skip(1);
         let files = redirected.map(|(_, file)| file).chain(after_tee);
         for file in
@@ -227,8 +249,32 @@ impl Walker<'_, '_> {
         arguments: &[&Word],
         context: &Context,
     ) -> Walked {
+        let inputs = self.code_inputs(arguments, context)?;
+
+        let mut context = context.clone();
+        if !context.excepted.is_empty() && inputs.iter().any(Input::may_reconnect) {
+            context.excepted = Rc::default();
+        }
+
+        for input in &inputs {
+            let context = context.including(&input.span);
+            self.code(language, &input.text, &context)?;
+            if input.is_file_name && language == Language::Query {
+                self.feed_database(&input.lowercase(), arguments, &context)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The standard input, the arguments, and what the line has put into their files and variables.
+    fn code_inputs(
+        &mut self,
+        arguments: &[&Word],
+        context: &Context,
+    ) -> Result<Vec<Input>, ParseError> {
         let mut inputs = Vec::new();
         self.collect(context.stdin.to_vec(), &mut inputs)?;
+
         let mut previous = "";
         for word in arguments {
             if CODE_OPTIONS.contains(&previous) || word.as_str().starts_with("--eval=") {
@@ -238,6 +284,7 @@ impl Walker<'_, '_> {
                 matches!(previous, "-f" | "--file") || word.as_str().starts_with("--file=");
             let is_env_file = previous == "--env-file" || word.as_str().starts_with("--env-file=");
             previous = word.as_str();
+
             // `mysql -e"DROP TABLE t"`
             let attached = ["-e", "-c", "-q", "-Q"].iter().any(|o| word.as_str().starts_with(o));
             let text = word.text.slice(if attached { 2 } else { 0 }..word.text.len());
@@ -247,22 +294,7 @@ impl Walker<'_, '_> {
             }
             inputs.extend(self.expansions(word, 1)?);
         }
-
-        let mut context = context.clone();
-        let lowercase = |input: &Input| input.text.as_str().to_ascii_lowercase();
-        let reconnects = |text: String| RECONNECTIONS.iter().any(|word| text.contains(word));
-        if !context.excepted.is_empty() && inputs.iter().map(lowercase).any(reconnects) {
-            context.excepted = Rc::default();
-        }
-
-        for input in &inputs {
-            let context = context.including(&input.span);
-            self.code(language, &input.text, &context)?;
-            if input.is_file_name && language == Language::Query {
-                self.feed_database(&lowercase(input), arguments, &context)?;
-            }
-        }
-        Ok(())
+        Ok(inputs)
     }
 
     /// A file also counts as a dump if it is named after the database, or goes to production.
@@ -312,10 +344,10 @@ impl Walker<'_, '_> {
             let context =
                 Context { guessed: true, elsewhere: true, stdin: Rc::default(), ..context.clone() };
             // `["git", "reset", "--hard"]` is one command.
-            let in_one_list = |a: &Range<usize>, b: &Range<usize>| {
+            let lists = code.strings.chunk_by(|a, b| {
                 text.as_str()[a.end..b.start].chars().all(|c| "'\", [".contains(c))
-            };
-            for list in code.strings.chunk_by(in_one_list) {
+            });
+            for list in lists {
                 let strings: Vec<_> = list.iter().map(|one| text.slice(one.clone())).collect();
                 self.possible_script(&Text::join(&strings), &context)?;
             }

@@ -65,14 +65,15 @@ impl<'r> Walker<'_, 'r> {
     /// Replaces the exceptions of the command around this one with its own.
     pub(super) fn with_exceptions(&self, call: &Call, words: &[&Word], outer: &Context) -> Context {
         // An expansion could add an option that overrides the one in the exception.
-        let is_plain = |word: &&Word| word.text.is_literal() && !word.as_str().contains('{');
+        let is_plain =
+            words.iter().all(|word| word.text.is_literal() && !word.as_str().contains('{'));
         let may_except = self.is_hook
             && !outer.elsewhere
             && !outer.has_own_variables
             && !self.has_set_variables
             && self.is_in_project()
             && outer.supplied == Supplied::Nothing
-            && words.iter().all(is_plain);
+            && is_plain;
         let rules = self.rules.iter().filter(|one| may_except && call.is_excepted_by(&one.except));
         Context { excepted: rules.map(|rule| rule.id.to_string()).collect(), ..outer.clone() }
     }

@@ -23,7 +23,7 @@ use crate::{
     Analysis, Location, MAX_LINE_BYTES,
     ParseError::{self, Syntax, TooComplex, TooLong},
     rules::{
-        PRODUCTION, Rule, RuleSet,
+        PRODUCTION, RuleSet,
         paths::{Roots, is_store},
         production_words,
     },
@@ -144,8 +144,10 @@ pub(crate) fn line<'r>(
     walker.script(&Text::line(line), &Context::default())?;
 
     let Walker { mut analysis, secrets, .. } = walker;
-    let position = |rule: &Rule| rules.iter().position(|other| other.id == rule.id);
-    analysis.matches.sort_by_key(|found| (found.span.start, found.span.end, position(found.rule)));
+    analysis.matches.sort_by_key(|found| {
+        let rule_position = rules.iter().position(|rule| rule.id == found.rule.id);
+        (found.span.start, found.span.end, rule_position)
+    });
     analysis.matches.dedup_by_key(|found| (found.span.clone(), &found.rule.id));
     Ok((analysis, secrets))
 }
@@ -240,8 +242,8 @@ impl Walker<'_, '_> {
     }
 
     fn command(&mut self, command: &Command, source: &Text, mut context: Context) -> Walked {
-        let words = || command.assignments.iter().chain(&command.words);
-        let mut mentions: BTreeSet<_> = words().flat_map(|word| parts(word)).collect();
+        let words = command.assignments.iter().chain(&command.words);
+        let mut mentions: BTreeSet<_> = words.flat_map(|word| parts(word)).collect();
         self.spend(context.mentions.iter().map(|part| 4 + part.len()).sum())?;
         mentions.extend(context.mentions.iter().cloned());
         mentions.extend(self.environments.iter().cloned());
@@ -250,7 +252,19 @@ impl Walker<'_, '_> {
         // `for` sets a variable, and a command that repeats also sees those that are set later.
         self.has_set_variables |= context.repeats || environment::is_set_by_syntax(command);
 
-        for word in words() {
+        self.find_secrets(command, &context);
+        self.note_variables(command, source, &context)?;
+        self.overwrite(command, source, &context)?;
+        self.run(&command.words, &context)?;
+
+        // `kubectl config use-context prod` redirects later commands, as a variable would.
+        self.has_set_variables |= self.is_hook
+            && context.mentions.iter().any(|part| production_words(part).next().is_some());
+        self.note_written_files(command, &context)
+    }
+
+    fn find_secrets(&mut self, command: &Command, context: &Context) {
+        for word in command.assignments.iter().chain(&command.words) {
             self.secrets.visit(word, context.depth);
         }
         if !context.may_be_other_code {
@@ -262,10 +276,14 @@ impl Walker<'_, '_> {
                 self.secrets.visit_document(body, context.depth);
             }
         }
+    }
 
+    /// Notes the variables that the command assigns, declares or reads from a file.
+    fn note_variables(&mut self, command: &Command, source: &Text, context: &Context) -> Walked {
         let program = command.words.first().map_or("", |word| word.as_str());
         let declares = matches!(program, "export" | "local" | "declare" | "readonly");
-        for word in command.assignments.iter().chain(command.words.iter().filter(|_| declares)) {
+        let declared: &[&Word] = if declares { &command.words } else { &[] };
+        for word in command.assignments.iter().chain(declared) {
             if !context.may_be_other_code {
                 self.secrets.note_assignment(word);
             }
@@ -287,13 +305,7 @@ impl Walker<'_, '_> {
         {
             self.note_environment(file);
         }
-
-        self.overwrite(command, source, &context)?;
-        self.run(&command.words, &context)?;
-        // `kubectl config use-context prod` redirects later commands, as a variable would.
-        self.has_set_variables |= self.is_hook
-            && context.mentions.iter().any(|part| production_words(part).next().is_some());
-        self.note_written_files(command, &context)
+        Ok(())
     }
 
     fn note_environment(&mut self, word: &Word) {

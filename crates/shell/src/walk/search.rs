@@ -10,6 +10,7 @@ use super::{
     Context, Walked, Walker, deletions::Supplied, directories::DIRECTORY_OPTIONS, environment,
 };
 use crate::{
+    ParseError,
     rules::{self, Call, Code, Language, NOUNS, any_glob, is_destructive_script, program_name},
     syntax::{Text, Word, expanded_names},
 };
@@ -75,27 +76,19 @@ impl Walker<'_, '_> {
     ) -> Walked {
         let arguments = &words[1..];
         let program = call.program.as_str();
-        let mut context = outer.deeper()?;
+        let mut context = wrapped_context(wrapper, program, words[0], outer)?;
         self.analysis.changes_directory |= wrapper == Wrapper::Remote;
-        context.elsewhere |= wrapper != Wrapper::Local || matches!(program, "su" | "runuser");
-        context.has_own_variables |= environment::is_set_by_wrapper(words[0]);
-        if matches!(program, "xargs" | "parallel") {
-            context.supplied = match context.supplied {
-                Supplied::DisposableOnStdin => Supplied::DisposableArguments,
-                _ => Supplied::Unknown,
-            };
-        }
 
         // Until the container's name has passed, a program's name may be anything.
         let mut before_target = wrapper == Wrapper::Remote;
         let mut after_subcommand = false;
-        let text_at = |at: usize| arguments.get(at).map_or("", |word| word.as_str());
         for (at, word) in arguments.iter().enumerate() {
             let text = word.as_str();
-            let previous = at.checked_sub(1).map_or("", text_at);
+            let previous = arguments[..at].last().map_or("", |word| word.as_str());
+            let next = arguments.get(at + 1).map_or("", |word| word.as_str());
             // `words` starts with the wrapper, so this is the word before `word`.
             context.has_own_variables |= environment::is_set_by_wrapper(words[at]);
-            if let Some(directory) = directory_option(program, text, text_at(at + 1)) {
+            if let Some(directory) = directory_option(program, text, next) {
                 self.analysis.changes_directory = true;
                 if !context.elsewhere {
                     self.change_directory(Some(directory), false)?;
@@ -145,6 +138,17 @@ impl Walker<'_, '_> {
             }
         }
 
+        self.run_without_command(wrapper, call, outer, &context)
+    }
+
+    /// Applies the rules to the wrapper itself, if no argument is certain to be its command.
+    fn run_without_command(
+        &mut self,
+        wrapper: Wrapper,
+        call: &Call,
+        outer: &Context,
+        inner: &Context,
+    ) -> Walked {
         for rule in self.rules.iter() {
             if let Some(pattern) = call.find_generic(&rule.commands) {
                 self.report(rule, call.words_of(pattern), outer);
@@ -153,9 +157,9 @@ impl Walker<'_, '_> {
         self.apply_verbs(call, outer);
 
         // Without a command, these start a shell.
-        if wrapper == Wrapper::Remote || matches!(program, "sudo" | "su" | "at") {
+        if wrapper == Wrapper::Remote || matches!(call.program.as_str(), "sudo" | "su" | "at") {
             for input in outer.stdin.iter().filter(|input| !input.is_file_name) {
-                let context = Context { stdin: Rc::default(), ..context.including(&input.span) };
+                let context = Context { stdin: Rc::default(), ..inner.including(&input.span) };
                 self.possible_script(&input.text, &context)?;
             }
         }
@@ -186,12 +190,13 @@ impl Walker<'_, '_> {
             // It may only read a script, as a linter does.
             rules::is_named(&name) || text.starts_with("./") && self.is_written_script(word)
         } else {
-            let is_assigned = || expanded_names(text).any(|name| self.variables.contains_key(name));
             rules::is_known(&name)
                 || is_destructive_script(text)
                 || self.is_written_script(word)
                 || word.default_words().first().is_some_and(|first| rules::is_named(first.as_str()))
-                || wrapper == Wrapper::Local && text.starts_with('$') && is_assigned()
+                || wrapper == Wrapper::Local
+                    && text.starts_with('$')
+                    && expanded_names(text).any(|name| self.variables.contains_key(name))
         }
     }
 
@@ -230,6 +235,25 @@ impl Walker<'_, '_> {
         }
         Ok(())
     }
+}
+
+/// What a command inherits from its wrapper, whatever the wrapper's arguments are.
+fn wrapped_context(
+    wrapper: Wrapper,
+    program: &str,
+    first_word: &Word,
+    outer: &Context,
+) -> Result<Context, ParseError> {
+    let mut context = outer.deeper()?;
+    context.elsewhere |= wrapper != Wrapper::Local || matches!(program, "su" | "runuser");
+    context.has_own_variables |= environment::is_set_by_wrapper(first_word);
+    if matches!(program, "xargs" | "parallel") {
+        context.supplied = match context.supplied {
+            Supplied::DisposableOnStdin => Supplied::DisposableArguments,
+            _ => Supplied::Unknown,
+        };
+    }
+    Ok(context)
 }
 
 /// Only capitals tell SQL from prose.

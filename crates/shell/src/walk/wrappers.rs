@@ -24,13 +24,17 @@ fn split_gated_commands<'a, 'w>(
     };
     let dashes = arguments.iter().position(|word| word.as_str() == "--");
     let own = &arguments[..dashes.unwrap_or(arguments.len())];
-    let may_expand = |word: &Word| !word.text.is_literal() || word.as_str().contains('{');
+
     let may_run = matches!(subcommand.as_str(), "run" | "mcp") || may_expand(subcommand);
     let after_expansions = (1..own.len()).filter(|&at| {
         may_run && may_expand(own[at - 1]) && rules::is_named(&program_name(own[at].as_str()))
     });
     let after_dashes = dashes.map(|at| at + 1).filter(|&at| at < arguments.len());
     (own, after_expansions.chain(after_dashes).map(|at| &arguments[at..]).collect())
+}
+
+fn may_expand(word: &Word) -> bool {
+    !word.text.is_literal() || word.as_str().contains('{')
 }
 
 impl Walker<'_, '_> {
@@ -109,9 +113,13 @@ impl Walker<'_, '_> {
             }
         }
 
-        if !self.is_written_script(program) {
-            return Ok(());
+        if self.is_written_script(program) {
+            self.run_written_script(program, context)?;
         }
+        Ok(())
+    }
+
+    fn run_written_script(&mut self, program: &Word, context: &Context) -> Walked {
         let name = program_name(program.as_str());
         // Taken out while it runs, because a script may call itself.
         let Some(content) = self.files.remove(&name) else { return Ok(()) };
