@@ -4,7 +4,7 @@ use approval_api::{
     escape::Sentence,
     proto::v1alpha::{ActionTraffic, BackendTraffic, GetTrafficRequest, RequestGroup},
 };
-use approval_policy::parse::duration;
+use approval_core::duration;
 use clap::Args;
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use approval_policy::parse::duration;
+use approval_core::duration;
 
 /// Commands repeat their call while they wait, because the API limits one call to 60 s. 24 h is
 /// the longest timeout that we have tried with coding agents, and the default request lifetime.

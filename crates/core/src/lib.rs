@@ -7,11 +7,13 @@
 //! | `model` | the plain types below those rules, which [`approval`] re-exports |
 //! | [`stats`] | counts of requests and times to a decision, per day and per action |
 //! | [`traffic`] | counts of the requests that proxies ask about |
+//! | [`duration`] | the parser for durations such as `90d`, in files and on command lines |
 //! | [`error`] | the errors that callers get |
 //!
 //! The feature `test-util` adds the examples that the service's tests share.
 
 pub mod approval;
+pub mod duration;
 pub mod error;
 mod model;
 pub mod stats;

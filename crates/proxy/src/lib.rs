@@ -14,7 +14,7 @@ use std::{net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Du
 
 use anyhow::{Context, Result};
 use approval_api::names::{BackendName, OnBehalfOf};
-use approval_policy::parse::duration;
+use approval_core::duration;
 use approval_runtime::{
     admin::{self, Phase, Readiness},
     logs,

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_policy::parse::duration;
+use approval_core::duration;
 use approval_service::urls::is_loopback;
 use jiff::SignedDuration;
 use reqwest::Url;

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_policy::parse::duration;
+use approval_core::duration;
 use approval_runtime::{logs::LogFormat, tls::TlsConfig};
 use jiff::SignedDuration;
 use serde::{Deserialize, Deserializer, de::Error};

@@ -6,10 +6,13 @@ use approval_api::{
     digest::{canonical, sha256_hex},
     names::{Action, BackendName, Principal},
 };
-use approval_core::approval::{
-    case_fold::fold,
-    people::{People, Person},
-    quorum::MAX_QUORUM,
+use approval_core::{
+    approval::{
+        case_fold::fold,
+        people::{People, Person},
+        quorum::MAX_QUORUM,
+    },
+    duration::HumanDuration,
 };
 use approval_routes::Source;
 use jiff::SignedDuration;
@@ -20,10 +23,7 @@ use super::{
     Binding, Confirmation, Policy, Role, Rule, UnlistedActions, approvers, condition::FieldTypes,
     refusal::RefusalTable, severity::Severity, title::Title,
 };
-use crate::parse::{
-    document::{self, FileError, FileErrors},
-    duration::HumanDuration,
-};
+use crate::parse::document::{self, FileError, FileErrors};
 
 mod backends;
 mod bindings;

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use approval_api::names::{Action, BackendName, Namespace, Text};
+use approval_core::duration;
 use approval_routes::{
     Effect, GateRule, InvalidValue, OperationType, REQUEST_FIELD, RefuseRule, Route, Routes,
     Source, Template, Tool, Wait, glob_matches,
@@ -11,10 +12,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::{
-    Rule, UnlistedActions,
-    condition::FieldType,
-    parse::{document::FileErrors, duration},
-    refusal::check_reason,
+    Rule, UnlistedActions, condition::FieldType, parse::document::FileErrors, refusal::check_reason,
 };
 
 /// The field of a template that names the workspace if the route does not.

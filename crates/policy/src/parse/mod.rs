@@ -1,4 +1,3 @@
-//! Parsers for hand-written files and command-line values.
+//! Parsers for hand-written files.
 
 pub mod document;
-pub mod duration;

@@ -8,16 +8,19 @@ use approval_api::{
     proto::{self, BudgetUses, ListApprovalsRequest},
 };
 use approval_command::files;
-use approval_core::approval::{
-    Operation, Terms,
-    budget::Usage,
-    tree::{Node, Tree},
+use approval_core::{
+    approval::{
+        Operation, Terms,
+        budget::Usage,
+        tree::{Node, Tree},
+    },
+    duration,
 };
 use approval_display::{
     record::{HistoryRecord, retention_warning},
     short_id,
 };
-use approval_policy::{CaseTerms, Policy, Requirement, file, groups_in, parse::duration};
+use approval_policy::{CaseTerms, Policy, Requirement, file, groups_in};
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 
