@@ -4,7 +4,6 @@ on:
   pull_request:
     paths:
       - clients/**
-      - crates/proxy/**
       - crates/routes/**
       - crates/runtime/**
       - crates/store/src/client/**
