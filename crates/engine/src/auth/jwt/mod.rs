@@ -1,28 +1,25 @@
 //! Verifies the JSON Web Tokens of OIDC issuers. The issuer's key decides which algorithm is used,
 //! never the token.
 
-use std::{
-    collections::HashMap,
-    mem,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::HashMap, sync::Arc, time::Instant};
 
 use approval_api::names::{Alias, Principal};
 use approval_core::{approval::people::join_aliases, error::Error};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::{SignedDuration, Timestamp};
-use parking_lot::Mutex;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use self::{cache::TokenCache, members::JsonObject};
+pub use self::error::TokenError;
+use self::{cache::TokenCache, log_limiter::RefusalLogLimiter, members::JsonObject};
 use super::{
     Identity,
     jwks::{KeySet, Keys, Thumbprint},
 };
 
 mod cache;
+mod error;
+mod log_limiter;
 mod members;
 
 /// Longer tokens are refused before they are decoded.
@@ -33,65 +30,6 @@ pub(super) const LEEWAY: SignedDuration = SignedDuration::from_secs(30);
 
 /// Longer names from unverified tokens are truncated in the log.
 const MAX_LOGGED_CHARS: usize = 100;
-
-/// Why a token is refused. The reason is logged, but not returned to the caller.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TokenError {
-    /// The token is too long to be decoded.
-    #[error("it is too long ({0} bytes)")]
-    TooLong(usize),
-    /// Invalid segments, base64url or JSON, or a field of the wrong type.
-    #[error("it is malformed: {0}")]
-    Malformed(String),
-    /// The header requires an extension. We support none.
-    #[error("its header lists critical extensions")]
-    Critical,
-    /// No issuer of that name is configured.
-    #[error("no issuer {0:?} is configured")]
-    UnknownIssuer(String),
-    /// No fetch of the issuer's keys has succeeded yet.
-    #[error("the issuer's keys have not been fetched yet")]
-    KeysNotFetched,
-    /// The issuer has no usable key.
-    #[error("the issuer has no known keys")]
-    NoKeys,
-    /// The issuer has no key with this id.
-    #[error("the issuer has no key {0:?}")]
-    UnknownKey(String),
-    /// The token names no key, and the issuer has several.
-    #[error("it does not identify one of the issuer's keys")]
-    NoKeyNamed,
-    /// The header's algorithm is not supported.
-    #[error("its algorithm {0:?} is not RS256, ES256 or EdDSA")]
-    UnknownAlgorithm(String),
-    /// The header's algorithm differs from the key's.
-    #[error("its algorithm {0:?} does not match the key")]
-    Algorithm(String),
-    /// No candidate key verifies it.
-    #[error("the signature is invalid")]
-    Signature,
-    /// The token is for another service.
-    #[error("it is for another audience")]
-    Audience,
-    /// A required claim is missing.
-    #[error("it has no {0}")]
-    Missing(String),
-    /// `exp` has passed.
-    #[error("it has expired")]
-    Expired,
-    /// `exp` is too far ahead. An attacker with the key could issue a token that never expires.
-    #[error("it is valid for longer than the issuer's max_lifetime")]
-    LongLived,
-    /// `nbf` is in the future.
-    #[error("it is not valid yet")]
-    NotYetValid,
-    /// An ID token belongs to another login.
-    #[error("its nonce does not match this login")]
-    Nonce,
-    /// This claim is not a valid principal name.
-    #[error("its {0} {1}")]
-    Subject(String, String),
-}
 
 /// The supported key algorithms.
 const ALGORITHMS: [&str; 3] = ["RS256", "ES256", "EdDSA"];
@@ -387,37 +325,6 @@ pub struct Issuers {
     refusals: Arc<RefusalLogLimiter>,
     /// Starts empty after a reload, which can change what a token means.
     verified: Arc<TokenCache>,
-}
-
-/// Refusals logged per second. The limit keeps attackers from flooding the log.
-const MAX_REFUSAL_LOGS_PER_SECOND: u32 = 10;
-
-/// Rate-limits log lines about refused tokens.
-#[derive(Debug, Default)]
-struct RefusalLogLimiter(Mutex<LogWindow>);
-
-#[derive(Debug, Default)]
-struct LogWindow {
-    since: Option<Instant>,
-    logged: u32,
-    suppressed: u64,
-}
-
-impl RefusalLogLimiter {
-    /// `None` if this refusal must not be logged. Otherwise the number of refusals that were
-    /// suppressed since the last logged one.
-    fn try_log(&self, now: Instant) -> Option<u64> {
-        let mut window = self.0.lock();
-        if window.since.is_none_or(|since| now >= since + Duration::from_secs(1)) {
-            (window.since, window.logged) = (Some(now), 0);
-        }
-        if window.logged == MAX_REFUSAL_LOGS_PER_SECOND {
-            window.suppressed += 1;
-            return None;
-        }
-        window.logged += 1;
-        Some(mem::take(&mut window.suppressed))
-    }
 }
 
 impl FromIterator<Issuer> for Issuers {
