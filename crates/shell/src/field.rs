@@ -10,6 +10,12 @@ use crate::{Analysis, Match, Rule, RuleSet, rules::DELETE_FILES};
 /// The field's type in a policy.
 pub const FIELD_TYPE: &str = "shell";
 
+/// The action that a coding agent's hook requests for a shell command.
+pub const RUN_COMMAND: &str = "run_command";
+
+/// The action that a coding agent's hook requests for a call of any other tool.
+pub const USE_TOOL: &str = "use_tool";
+
 /// The fields in which a coding agent's hook sends the directory, the tool's name and the tool's
 /// other arguments.
 pub const DIRECTORY_FIELD: &str = "cwd";

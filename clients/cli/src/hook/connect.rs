@@ -17,6 +17,7 @@ use approval_client::{
 };
 use approval_command::files::write_private;
 use approval_runtime::process::stop_signal;
+use approval_shell::field::RUN_COMMAND;
 use clap::{Args, Parser, ValueEnum, builder::NonEmptyStringValueParser};
 use http::{Uri, uri::Scheme};
 use serde_json::json;
@@ -28,7 +29,6 @@ use super::{
     agent::Agent,
     gate::{GateArgs, is_decided_by},
     install,
-    payload::RUN_COMMAND,
 };
 use crate::{
     ask::{ask, ask_secret, is_interactive},

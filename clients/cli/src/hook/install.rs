@@ -13,6 +13,7 @@ use std::{
 
 use approval_client::{ApprovalError, ShownApproval, Verdict, proto::UnlistedActions};
 use approval_command::{Program, shell};
+use approval_shell::field::{RUN_COMMAND, USE_TOOL};
 use clap::Args;
 use serde_json::json;
 use uuid::Uuid;
@@ -20,7 +21,6 @@ use uuid::Uuid;
 use super::{
     agent::{Agent, HookLine},
     gate::GateArgs,
-    payload::{RUN_COMMAND, USE_TOOL},
     settings::Entry,
 };
 use crate::{

@@ -3,7 +3,7 @@
 use std::{io, sync::mpsc, thread};
 
 use approval_api::{escape::is_blank, json};
-use approval_shell::field::{DIRECTORY_ARGUMENTS, POWERSHELL_TOOL};
+use approval_shell::field::{DIRECTORY_ARGUMENTS, POWERSHELL_TOOL, RUN_COMMAND, USE_TOOL};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
@@ -11,12 +11,6 @@ use crate::{
     authority::CALL_TIMEOUT,
     exit::{CommandFailure, Exit},
 };
-
-/// The action for a shell command.
-pub(super) const RUN_COMMAND: &str = "run_command";
-
-/// The action for a call of any other tool.
-pub(super) const USE_TOOL: &str = "use_tool";
 
 /// The names that coding agents give their shell tools. In any other tool, `command`, `description`
 /// and `timeout` are ordinary arguments.

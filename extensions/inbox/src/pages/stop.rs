@@ -12,6 +12,7 @@ use approval_service::{
     proto::{fields::FieldParser, grpc_status, links::link},
     rpc::stop::NewStop,
 };
+use approval_shell::field::{RUN_COMMAND, USE_TOOL};
 use askama::Template;
 use axum::{
     extract::State,
@@ -228,10 +229,7 @@ pub(crate) async fn resume(
 /// Whether the policy can hold the requests of `approvalctl hook`.
 fn may_have_hooks(policy: &Policy) -> bool {
     policy.unlisted_actions() == UnlistedActions::Gate
-        || policy
-            .actions()
-            .keys()
-            .any(|action| matches!(action.as_str(), "run_command" | "use_tool"))
+        || policy.actions().keys().any(|action| matches!(action.as_str(), RUN_COMMAND | USE_TOOL))
 }
 
 /// The workspaces that the person may stop, each with its descendants. Empty if they may stop the
