@@ -3,7 +3,10 @@
 //! Two different values never look the same: strings that could pass for another value are quoted,
 //! and so are names that could pass for a path.
 
-use std::collections::BTreeMap;
+use std::{
+    borrow::{Borrow, Cow},
+    collections::BTreeMap,
+};
 
 use approval_api::{
     digest::Context,
@@ -75,10 +78,29 @@ fn decode(body: &str) -> Option<Fields<'_>> {
     }
 }
 
+/// A JSON value that [`take`] can descend into.
+pub trait JsonNode: Sized {
+    type Name: Borrow<str> + Ord;
+
+    /// `None` unless the value is an object.
+    fn fields_mut(&mut self) -> Option<&mut BTreeMap<Self::Name, Self>>;
+}
+
+impl<'a> JsonNode for Tree<'a> {
+    type Name = Cow<'a, str>;
+
+    fn fields_mut(&mut self) -> Option<&mut Fields<'a>> {
+        match &mut self.children {
+            Children::Fields(fields) => Some(fields),
+            Children::Items(_) | Children::None => None,
+        }
+    }
+}
+
 /// Removes the value at a path such as `plan.before`, and the objects that this leaves empty.
-pub fn take<'a>(fields: &mut Fields<'a>, path: &str) -> Option<Tree<'a>> {
+pub fn take<N: JsonNode>(fields: &mut BTreeMap<N::Name, N>, path: &str) -> Option<N> {
     let Some((name, rest)) = path.split_once('.') else { return fields.remove(path) };
-    let Children::Fields(inner) = &mut fields.get_mut(name)?.children else { return None };
+    let inner = fields.get_mut(name)?.fields_mut()?;
     let taken = take(inner, rest)?;
     if inner.is_empty() {
         fields.remove(name);

@@ -11,7 +11,7 @@ use approval_api::{
     json::{Children, Lists, Tree},
     proto::ActionPolicy,
 };
-use approval_display::context::{self, field_name, quote, single_line_string};
+use approval_display::context::{self, JsonNode, field_name, quote, single_line_string};
 
 /// The width of a value on a phone.
 const SCREEN_LINE_BYTES: usize = 40;
@@ -159,15 +159,15 @@ pub(super) fn parse(context: &Context, rule: &ActionPolicy) -> Fields {
     })
 }
 
-/// Removes the value at a path such as `plan.before`, and the objects that this leaves empty.
-pub(super) fn take(fields: &mut Fields, path: &str) -> Option<Node> {
-    let Some((name, rest)) = path.split_once('.') else { return fields.remove(path) };
-    let Node::Object { fields: inner, .. } = fields.get_mut(name)? else { return None };
-    let taken = take(inner, rest)?;
-    if inner.is_empty() {
-        fields.remove(name);
+impl JsonNode for Node {
+    type Name = String;
+
+    fn fields_mut(&mut self) -> Option<&mut Fields> {
+        match self {
+            Self::Object { fields, .. } => Some(fields),
+            Self::Literal(_) | Self::String(_) | Self::List(_) => None,
+        }
     }
-    Some(taken)
 }
 
 impl Node {

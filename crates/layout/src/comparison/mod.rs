@@ -8,7 +8,7 @@ use approval_api::{
     proto::{ActionPolicy, Approval, ApprovalState, NoticeKind},
 };
 use approval_display::{
-    context::{field_name, rule_for},
+    context::{self, field_name, rule_for},
     shorten::{excerpt, is_digest},
 };
 use approval_shell::field;
@@ -181,7 +181,7 @@ fn changes(contexts: [&Context; 2], rule: &ActionPolicy) -> Block {
         contexts.map(|context| {
             let mut fields = tree::parse(context, rule);
             if let Some(path) = left_out {
-                tree::take(&mut fields, path);
+                context::take(&mut fields, path);
             }
             Node::Object { fields, is_encoded: false }
         })

@@ -179,7 +179,7 @@ struct Leaf {
 fn split(context: &Context, rule: &ActionPolicy) -> (Vec<Leaf>, [Option<Node>; 2]) {
     let mut fields = tree::parse(context, rule);
     let sides = match rule.diff.as_slice() {
-        [before, after] => [before, after].map(|path| tree::take(&mut fields, path)),
+        [before, after] => [before, after].map(|path| context::take(&mut fields, path)),
         _ => [None, None],
     };
 
