@@ -104,27 +104,37 @@ impl Parameters {
             return vec![HighlightGroup { label: None, excerpts }];
         }
 
-        let mut by_pattern: BTreeMap<&str, Vec<Excerpt>> = BTreeMap::new();
+        let mut by_pattern: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for (place, line) in &lines {
             for found in &line.matches {
-                let excerpt = Excerpt::of_matches(place, line, slice::from_ref(found));
-                by_pattern.entry(&found.pattern).or_default().push(excerpt);
+                by_pattern.entry(&found.pattern).or_default().push((place, line, found));
             }
         }
 
         let mut groups = Vec::new();
-        for (pattern, mut excerpts) in by_pattern {
-            let unit = if excerpts.len() == 1 { "line" } else { "lines" };
-            let mut label = format!("\"{}\" in {} {unit}", Visible(pattern.trim()), excerpts.len());
-            if excerpts.len() > MAX_QUOTED_HIGHLIGHTS {
-                excerpts.truncate(MAX_QUOTED_HIGHLIGHTS);
-                label += &format!(", of which only the first {MAX_QUOTED_HIGHLIGHTS} are quoted");
-            }
+        for (pattern, matches) in by_pattern {
+            let label = group_label(pattern, matches.len());
+            let excerpts = matches
+                .into_iter()
+                .take(MAX_QUOTED_HIGHLIGHTS)
+                .map(|(place, line, found)| {
+                    Excerpt::of_matches(place, line, slice::from_ref(found))
+                })
+                .collect();
             groups.push(HighlightGroup { label: Some(label), excerpts });
         }
         groups.sort_by_key(|group| group.excerpts.len());
         groups
     }
+}
+
+fn group_label(pattern: &str, line_count: usize) -> String {
+    let unit = if line_count == 1 { "line" } else { "lines" };
+    let mut label = format!("\"{}\" in {line_count} {unit}", Visible(pattern.trim()));
+    if line_count > MAX_QUOTED_HIGHLIGHTS {
+        label += &format!(", of which only the first {MAX_QUOTED_HIGHLIGHTS} are quoted");
+    }
+    label
 }
 
 impl Excerpt {
