@@ -9,7 +9,7 @@ use std::{fmt::Write, io};
 
 use approval_api::{
     escape::{is_invisible, is_misleading, quoted},
-    proto::{Approval, ApprovalState, BudgetUse, Decision, OperationResult, Struct},
+    proto::{Approval, ApprovalState, BudgetUse, Decision, FollowUp, OperationResult, Struct},
 };
 use csv::{QuoteStyle, Terminator, WriterBuilder};
 
@@ -60,9 +60,9 @@ pub fn rows(records: &[HistoryRecord<'_>]) -> io::Result<Vec<u8>> {
         let row = match record {
             HistoryRecord::Approval(approval) => approval_row(approval),
             HistoryRecord::BudgetUse(used) => use_row(used),
-        };
-        let invalid = |why| io::Error::other(format!("the context of {} {why}", record.id()));
-        writer.write_record(row.map_err(invalid)?.cells().map(text_cell))?;
+        }
+        .map_err(|why| io::Error::other(format!("the context of {} {why}", record.id())))?;
+        writer.write_record(row.cells().map(text_cell))?;
     }
     writer.into_inner().map_err(|error| error.into_error())
 }
@@ -87,27 +87,40 @@ fn approver_aliases(approval: &Approval) -> Vec<String> {
     entries
 }
 
+/// `PRINCIPAL: GROUP` for each group of each verdict.
+fn approver_groups(approval: &Approval) -> Vec<String> {
+    let mut entries = Vec::new();
+    for verdict in &approval.verdicts {
+        for group in &verdict.groups {
+            entries.push(format!("{}: {}", quoted(&verdict.approver), quoted(group)));
+        }
+    }
+    entries
+}
+
+/// The approval's follow-up, or an empty one if the approval is in another state.
+fn follow_up_in_state(approval: &Approval, state: ApprovalState) -> FollowUp {
+    if approval.state() == state {
+        approval.follow_up.clone().unwrap_or_default()
+    } else {
+        FollowUp::default()
+    }
+}
+
 fn approval_row(approval: &Approval) -> Result<Row, String> {
-    let approving = || approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
-    let approvers: Vec<String> = approving().map(|verdict| quoted(&verdict.approver)).collect();
+    let approving: Vec<_> =
+        approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve).collect();
+    let approvers: Vec<String> =
+        approving.iter().map(|verdict| quoted(&verdict.approver)).collect();
     // Quoted, so that a reason cannot pass for the reason of another approver.
-    let approver_reasons: Vec<String> = approving()
+    let approver_reasons: Vec<String> = approving
+        .iter()
         .filter(|verdict| !verdict.reason.is_empty())
         .map(|verdict| format!("{}: {}", quoted(&verdict.approver), quoted(&verdict.reason)))
         .collect();
 
-    let mut approver_groups = Vec::new();
-    for verdict in &approval.verdicts {
-        for group in &verdict.groups {
-            approver_groups.push(format!("{}: {}", quoted(&verdict.approver), quoted(group)));
-        }
-    }
-
-    let name = |value: &str, prefix| value.trim_start_matches(prefix).to_ascii_lowercase();
-    let follow_up = |state| {
-        approval.follow_up.clone().filter(|_| approval.state() == state).unwrap_or_default()
-    };
-    let [report, lift] = [ApprovalState::Consumed, ApprovalState::Denied].map(follow_up);
+    let report = follow_up_in_state(approval, ApprovalState::Consumed);
+    let lift = follow_up_in_state(approval, ApprovalState::Denied);
 
     Ok(Row {
         id: approval.id.clone(),
@@ -125,12 +138,12 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         approvers: approvers.join(", "),
         approver_reasons: approver_reasons.join(", "),
         approver_aliases: approver_aliases(approval).join(", "),
-        approver_groups: approver_groups.join(", "),
+        approver_groups: approver_groups(approval).join(", "),
         requester_alias: approval.requester_alias.clone(),
-        outcome: name(approval.state().as_str_name(), "APPROVAL_STATE_"),
+        outcome: enum_cell(approval.state().as_str_name(), "APPROVAL_STATE_"),
         result: match approval.result() {
             OperationResult::Unspecified => String::new(),
-            result => name(result.as_str_name(), "OPERATION_RESULT_"),
+            result => enum_cell(result.as_str_name(), "OPERATION_RESULT_"),
         },
         closed_by: approval.closed_by.clone(),
         close_reason: approval.close_reason.clone(),
@@ -168,6 +181,11 @@ fn use_row(used: &BudgetUse) -> Result<Row, String> {
         erased_utc: utc(used.erase_time),
         ..Row::default()
     })
+}
+
+/// `denied` for `APPROVAL_STATE_DENIED`.
+fn enum_cell(name: &str, prefix: &str) -> String {
+    name.trim_start_matches(prefix).to_ascii_lowercase()
 }
 
 /// Empty if the context was erased, because `{}` would say that there were no parameters.

@@ -35,18 +35,12 @@ pub const UNUSUAL: &str = "Unlike the rest";
 /// Groups the pending requests of one requester for one action, at the position of the first one.
 /// Every other item is a group of one, and so is a request of high severity.
 pub fn group<T>(items: Vec<T>, approval: impl Fn(&T) -> &Approval) -> Vec<Vec<T>> {
-    let key = |item: &T| {
-        let one = approval(item);
-        let key = [&one.namespace, &one.action, &one.requested_by, &one.on_behalf_of];
-        (one.state() == ApprovalState::Pending && !one.has_high_severity())
-            .then(|| key.map(String::clone))
-    };
-    let sizes = count(items.iter().filter_map(key));
+    let sizes = count(items.iter().filter_map(|item| group_key(approval(item))));
 
     let mut groups = Vec::<Vec<T>>::new();
     let mut positions = HashMap::new();
     for item in items {
-        let position = match key(&item).filter(|key| sizes[key] >= MIN_GROUP_SIZE) {
+        let position = match group_key(approval(&item)).filter(|key| sizes[key] >= MIN_GROUP_SIZE) {
             Some(key) => *positions.entry(key).or_insert(groups.len()),
             None => groups.len(),
         };
@@ -56,6 +50,15 @@ pub fn group<T>(items: Vec<T>, approval: impl Fn(&T) -> &Approval) -> Vec<Vec<T>
         }
     }
     groups
+}
+
+/// What the requests of a group share. `None` for an approval that is never grouped.
+fn group_key(approval: &Approval) -> Option<[String; 4]> {
+    if approval.state() != ApprovalState::Pending || approval.has_high_severity() {
+        return None;
+    }
+    let Approval { namespace, action, requested_by, on_behalf_of, .. } = approval;
+    Some([namespace, action, requested_by, on_behalf_of].map(String::clone))
 }
 
 /// `Delete workspace: 183 requests from agent-7`. `name` formats a name for use in a sentence.
@@ -230,8 +233,7 @@ fn magnitude(value: &Value) -> Option<f64> {
     }
     let text = value.text_as_sent()?;
     // In a nested list, a comma separates items and not thousands.
-    let is_nested = !value.json().starts_with('"') && text.ends_with('\n');
-    if is_nested {
+    if value.is_collection() {
         text.split([',', ':']).filter_map(scalar_magnitude).max_by(f64::total_cmp)
     } else {
         scalar_magnitude(&text)
@@ -239,9 +241,8 @@ fn magnitude(value: &Value) -> Option<f64> {
 }
 
 fn scalar_magnitude(value: &str) -> Option<f64> {
-    let is_digit = |c: char| c.is_ascii_digit();
-    let start = value.find(is_digit)?;
-    let last = value.rfind(is_digit)?;
+    let start = value.find(|c: char| c.is_ascii_digit())?;
+    let last = value.rfind(|c: char| c.is_ascii_digit())?;
     let prefix = value[..start].rsplit([' ', '"']).next()?;
     let is_currency = prefix.len() == 3 && prefix.bytes().all(|c| c.is_ascii_uppercase());
     if prefix.contains(char::is_alphabetic) && !is_currency {

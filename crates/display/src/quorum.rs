@@ -3,7 +3,7 @@
 
 use approval_api::{
     escape::quoted,
-    proto::{Approval, ApprovalState},
+    proto::{Approval, ApprovalState, DisplayHints},
 };
 
 use super::{notices::blocked_by_policy, subject};
@@ -33,7 +33,7 @@ pub fn clauses(approval: &Approval) -> String {
 
 /// For a row of a list: `1 of 3 · needs dba, leads`. Empty whenever [`sentences`] is.
 pub fn badge(approval: &Approval, name: fn(&str) -> String) -> String {
-    let Some(hints) = approval.display_hints.as_ref().filter(|_| is_waiting(approval)) else {
+    let Some(hints) = hints_if_waiting(approval) else {
         return String::new();
     };
 
@@ -53,7 +53,7 @@ pub fn badge(approval: &Approval, name: fn(&str) -> String) -> String {
 /// One entry for each missing approver: `someone in dba`. If the remaining places depend on who
 /// approves next, a single sentence describes them all. Empty if no group is missing.
 pub fn open_places(approval: &Approval, name: fn(&str) -> String) -> Vec<String> {
-    let Some(hints) = approval.display_hints.as_ref().filter(|_| is_waiting(approval)) else {
+    let Some(hints) = hints_if_waiting(approval) else {
         return Vec::new();
     };
     if hints.missing_groups.len() != to_count(hints.missing_group_approvers) {
@@ -107,7 +107,7 @@ fn count(approval: &Approval) -> Option<String> {
 
 /// `someone in security`. `None` if no required group is missing.
 fn waiting_for(approval: &Approval, name: fn(&str) -> String) -> Option<String> {
-    let hints = approval.display_hints.as_ref().filter(|_| is_waiting(approval))?;
+    let hints = hints_if_waiting(approval)?;
 
     // Each group, with the number of its members who would help.
     let groups: Vec<(String, usize)> = hints
@@ -143,6 +143,10 @@ fn waiting_for(approval: &Approval, name: fn(&str) -> String) -> Option<String> 
     }
 }
 
+fn hints_if_waiting(approval: &Approval) -> Option<&DisplayHints> {
+    if is_waiting(approval) { approval.display_hints.as_ref() } else { None }
+}
+
 fn is_waiting(approval: &Approval) -> bool {
     approval.state() == ApprovalState::Pending && blocked_by_policy(approval).is_none()
 }
@@ -162,7 +166,7 @@ pub fn progress(approval: &Approval) -> String {
 
 #[cfg(test)]
 mod tests {
-    use approval_api::proto::{DisplayHints, PolicyChange};
+    use approval_api::proto::PolicyChange;
 
     use super::*;
 

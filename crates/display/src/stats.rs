@@ -33,38 +33,43 @@ pub fn settled(stats: &Stats) -> i32 {
 pub fn hints(stats: &Stats) -> Vec<String> {
     let Stats { approved, denied, expired, cancelled, used, unused, failed, .. } = *stats;
     let settled = settled(stats);
-    let reaches = |part: i32, whole: i32, percent: i64| {
-        whole >= MIN_SAMPLE_SIZE && 100 * i64::from(part) >= percent * i64::from(whole)
-    };
+    let mut hints = Vec::new();
 
     // One denial, revocation or stop shows that the question can matter.
     let was_never_prevented = denied == 0 && unused == 0 && cancelled == 0;
-    let always_approved = (was_never_prevented && reaches(approved, settled, 90)).then(|| {
+    if was_never_prevented && reaches_percent(approved, settled, 90) {
         let median = duration(stats.decision_median);
-        format!("{approved} of {settled} approved, median {median}. Consider a case or a budget.")
-    });
+        hints.push(format!(
+            "{approved} of {settled} approved, median {median}. Consider a case or a budget."
+        ));
+    }
 
-    let often = |part, whole, percent, text: &str| {
-        reaches(part, whole, percent).then(|| format!("{} {text}", share(part, whole)))
-    };
-    let hints = [
-        always_approved,
-        often(
-            expired,
-            settled,
-            25,
-            "expire undecided. Check that approvers are notified, or raise pending_ttl.",
-        ),
-        often(denied, settled, 50, "are denied. Find out why requesters keep asking."),
-        often(
-            unused,
-            used + unused,
-            25,
-            "of approvals are never used. Check that the requester retries.",
-        ),
-        often(failed, used, 25, "of approved operations fail. Validate them before asking."),
-    ];
-    hints.into_iter().flatten().collect()
+    if reaches_percent(expired, settled, 25) {
+        let share = share(expired, settled);
+        hints.push(format!(
+            "{share} expire undecided. Check that approvers are notified, or raise pending_ttl."
+        ));
+    }
+    if reaches_percent(denied, settled, 50) {
+        let share = share(denied, settled);
+        hints.push(format!("{share} are denied. Find out why requesters keep asking."));
+    }
+    if reaches_percent(unused, used + unused, 25) {
+        let share = share(unused, used + unused);
+        hints.push(format!(
+            "{share} of approvals are never used. Check that the requester retries."
+        ));
+    }
+    if reaches_percent(failed, used, 25) {
+        let share = share(failed, used);
+        hints.push(format!("{share} of approved operations fail. Validate them before asking."));
+    }
+    hints
+}
+
+/// Always false if the sample is too small.
+fn reaches_percent(part: i32, whole: i32, percent: i64) -> bool {
+    whole >= MIN_SAMPLE_SIZE && 100 * i64::from(part) >= percent * i64::from(whole)
 }
 
 /// A row of the table of actions. The name is not escaped.
@@ -113,9 +118,12 @@ pub fn duration(duration: Option<Duration>) -> String {
 /// The period: `1 Dec 2026 to 30 Dec 2026, UTC`. If it ends at midnight, this names its last day.
 pub fn period(stats: &GetStatsResponse) -> String {
     let until = timestamp(stats.end_time);
-    let last =
-        until.checked_sub(SignedDuration::from_hours(24)).ok().filter(|_| is_midnight(until));
-    format!("{} to {}, UTC", moment(timestamp(stats.start_time)), moment(last.unwrap_or(until)))
+    let last = if is_midnight(until) {
+        until.checked_sub(SignedDuration::from_hours(24)).unwrap_or(until)
+    } else {
+        until
+    };
+    format!("{} to {}, UTC", moment(timestamp(stats.start_time)), moment(last))
 }
 
 /// Why the figures may cover less than the requested period.

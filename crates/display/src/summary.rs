@@ -137,6 +137,11 @@ impl Value {
         Some(self.inline_list().unwrap_or_else(|| exact(&self.json) + "\n"))
     }
 
+    /// Whether this is a list or an object, and not empty.
+    pub(crate) fn is_collection(&self) -> bool {
+        !self.json.starts_with('"') && !is_scalar(&self.json)
+    }
+
     /// The JSON of each item, if this is a short list of scalars.
     pub(crate) fn scalar_items(&self) -> Option<Vec<&str>> {
         if self.json.len() > MAX_SHORT_VALUE_BYTES {
