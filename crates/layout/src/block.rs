@@ -43,17 +43,20 @@ impl Block {
 
     /// The size of a diff: `2 lines removed, 1 added`.
     pub fn summary(&self) -> String {
-        let lines = |count| if count == 1 { "1 line".to_owned() } else { format!("{count} lines") };
         match (self.count(Change::Removed), self.count(Change::Added)) {
             _ if self.timed_out => {
                 "The comparison took too long, so both values are shown in full".to_owned()
             }
             (0, 0) => "No differences".to_owned(),
-            (removed, 0) => format!("{} removed", lines(removed)),
-            (0, added) => format!("{} added", lines(added)),
-            (removed, added) => format!("{} removed, {added} added", lines(removed)),
+            (removed, 0) => format!("{} removed", line_count(removed)),
+            (0, added) => format!("{} added", line_count(added)),
+            (removed, added) => format!("{} removed, {added} added", line_count(removed)),
         }
     }
+}
+
+fn line_count(count: usize) -> String {
+    if count == 1 { "1 line".to_owned() } else { format!("{count} lines") }
 }
 
 /// Starts each list item on the line of its bullet.
@@ -78,10 +81,12 @@ fn merge_bullets(lines: Vec<ValueLine>) -> Vec<ValueLine> {
 
 /// Keeps a requester from pushing a line off the screen with empty ones.
 fn count_empty_lines(lines: Vec<ValueLine>) -> Vec<ValueLine> {
-    let key = |line: &ValueLine| {
-        (line.is_verbatim && line.text.is_empty()).then_some((line.change, line.depth))
-    };
-    let runs = lines.chunk_by(|one, next| key(one).is_some() && key(one) == key(next));
+    let runs = lines.chunk_by(|one, next| {
+        is_empty_line(one)
+            && is_empty_line(next)
+            && one.change == next.change
+            && one.depth == next.depth
+    });
     let runs = runs.flat_map(|run| match run {
         // In a value, the bracket is escaped.
         [first, ..] if run.len() > MAX_EMPTY_LINES => {
@@ -90,4 +95,8 @@ fn count_empty_lines(lines: Vec<ValueLine>) -> Vec<ValueLine> {
         run => run.to_vec(),
     });
     runs.collect()
+}
+
+fn is_empty_line(line: &ValueLine) -> bool {
+    line.is_verbatim && line.text.is_empty()
 }

@@ -34,10 +34,13 @@ impl Diff {
         let mut differ = Differ { lines: Vec::new(), deadline: Instant::now() + timeout };
         let timed_out = differ.optional(Label::None, 0, old, new).is_err();
         if timed_out {
-            let lines = |node: Option<&Node>| node.map(|node| node.lines(Label::None, 0));
             differ.lines.clear();
-            differ.push(Change::Removed, lines(old).unwrap_or_default());
-            differ.push(Change::Added, lines(new).unwrap_or_default());
+            if let Some(old) = old {
+                differ.push(Change::Removed, old.lines(Label::None, 0));
+            }
+            if let Some(new) = new {
+                differ.push(Change::Added, new.lines(Label::None, 0));
+            }
         }
         Self { lines: differ.lines, timed_out }
     }
@@ -109,14 +112,11 @@ impl Differ {
 
     /// Aligns equal items first, so that removing the first item does not change all others.
     fn items(&mut self, depth: usize, old: &[Node], new: &[Node]) -> Result<(), TimedOut> {
-        let lines = |items: &[Node]| -> Vec<ValueLine> {
-            items.iter().flat_map(|item| item.lines(Label::Item, depth)).collect()
-        };
         for (tag, old_range, new_range) in self.align(old, new)? {
             let old = &old[old_range];
             let new = &new[new_range];
             if tag == DiffTag::Equal {
-                self.lines.extend(lines(new));
+                self.lines.extend(item_lines(new, depth));
             } else if old.len() == new.len() {
                 for (old, new) in old.iter().zip(new) {
                     self.values(Label::Item, depth, old, new)?;
@@ -124,8 +124,8 @@ impl Differ {
             } else {
                 // Matching lines could build a new item from parts of two old ones, and show it as
                 // unchanged.
-                self.push(Change::Removed, lines(old));
-                self.push(Change::Added, lines(new));
+                self.push(Change::Removed, item_lines(old, depth));
+                self.push(Change::Added, item_lines(new, depth));
             }
         }
         Ok(())
@@ -163,6 +163,10 @@ impl Differ {
         }
         Ok(edits.iter().map(DiffOp::as_tag_tuple).collect())
     }
+}
+
+fn item_lines(items: &[Node], depth: usize) -> Vec<ValueLine> {
+    items.iter().flat_map(|item| item.lines(Label::Item, depth)).collect()
 }
 
 fn has_final_newline(lines: &[ValueLine]) -> bool {

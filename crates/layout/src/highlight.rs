@@ -105,8 +105,6 @@ impl Match<'_> {
     /// Its words in an escaped text. `DROP ` skips `dropped`, because an excerpt around that word
     /// would make the warning look like a false alarm.
     fn ranges_in(&self, text: &str) -> Vec<Range<usize>> {
-        // A space may be shown as a mark or an escape, and a value may end in a quote.
-        let is_gap = |c: char| c.is_whitespace() || is_mark(c) || matches!(c, '"' | '⟨' | '\\');
         let text = text.to_ascii_lowercase();
         let Self { pattern, words, continues, .. } = self;
         let ranges = text.match_indices(words.as_str()).map(|(at, _)| at..at + words.len());
@@ -122,4 +120,9 @@ impl Match<'_> {
             })
             .collect()
     }
+}
+
+/// A space may be shown as a mark or an escape, and a value may end in a quote.
+fn is_gap(c: char) -> bool {
+    c.is_whitespace() || is_mark(c) || matches!(c, '"' | '⟨' | '\\')
 }

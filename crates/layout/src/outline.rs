@@ -40,7 +40,9 @@ impl Outline {
 
             // The first field of a list item shares its line with the bullet.
             let object = if line.bullets > 0 { Some(at) } else { parents[at] };
-            if let Some(object) = object.filter(|_| is_identity(line)) {
+            if let Some(object) = object
+                && is_identity(line)
+            {
                 identities[object].get_or_insert(at);
             }
         }

@@ -226,7 +226,9 @@ impl Node {
                         ..ValueLine::default()
                     }
                 }));
-                if let Some(last) = lines.last_mut().filter(|_| text.ends_with('\n')) {
+                if text.ends_with('\n')
+                    && let Some(last) = lines.last_mut()
+                {
                     last.text.push(FINAL_NEWLINE_MARK);
                 }
             }
@@ -244,8 +246,6 @@ impl Node {
 
     /// The line with the label, and with the value if that is a scalar. `None`: there is neither.
     pub(super) fn first_line(&self, label: Label<'_>, depth: usize) -> Option<ValueLine> {
-        let looks_structured =
-            |text: &str| text.contains(": ") || text.ends_with(':') || text.starts_with(['•', '|']);
         let (text, source) = match (label, self.scalar()) {
             (Label::None, None) => return None,
             (Label::Item, None) => Default::default(),
@@ -270,6 +270,11 @@ impl Node {
         };
         Some(ValueLine { text, source, key, depth, bullets, ..ValueLine::default() })
     }
+}
+
+/// Whether a string could pass for a field, a list item or a line of a multi-line string.
+fn looks_structured(text: &str) -> bool {
+    text.contains(": ") || text.ends_with(':') || text.starts_with(['•', '|'])
 }
 
 impl Label<'_> {

@@ -75,27 +75,28 @@ impl Comparison {
         let earlier =
             earlier.filter(|(earlier, _)| run.is_none_or(|run| run.approval_id == earlier.id));
         let time = run.map_or_else(|| earlier?.0.create_time, |run| run.time);
-        let skipped = |why: &str| {
-            let summary = why.to_owned();
-            Some(Self { heading: not_compared, time, summary, ..Self::default() })
-        };
 
         let Some((earlier, earlier_context)) = earlier else {
             return match run {
-                Some(run) if run.approval_id.is_empty() => skipped("A budget allowed it"),
+                Some(run) if run.approval_id.is_empty() => {
+                    Some(Self::without_diff(not_compared, time, "A budget allowed it"))
+                }
                 // The terminal looks for the earlier approval only if this one is pending.
                 _ if !is_pending => None,
-                Some(_) => skipped("Its approval is not available"),
-                None if !rule.diff.is_empty() => skipped("None was found"),
+                Some(_) => {
+                    Some(Self::without_diff(not_compared, time, "Its approval is not available"))
+                }
+                None if !rule.diff.is_empty() => {
+                    Some(Self::without_diff(not_compared, time, "None was found"))
+                }
                 None => None,
             };
         };
         if earlier.erase_time.is_some() {
-            return skipped("Its parameters were erased");
+            return Some(Self::without_diff(not_compared, time, "Its parameters were erased"));
         }
         if context == earlier_context {
-            let summary = "No differences".to_owned();
-            return Some(Self { heading, time, summary, ..Self::default() });
+            return Some(Self::without_diff(heading, time, "No differences"));
         }
 
         // In a series or with a `diff`, each request replaces the state that the earlier one left.
@@ -109,7 +110,7 @@ impl Comparison {
         let is_command = rule.fields.values().any(|kind| kind == field::FIELD_TYPE);
         if !replaces_earlier && is_command && has_other_title {
             // Its title is left out, because it could be mistaken for this request's.
-            return skipped("That was a different operation");
+            return Some(Self::without_diff(not_compared, time, "That was a different operation"));
         }
 
         let contexts = [earlier_context, context];
@@ -129,6 +130,10 @@ impl Comparison {
             changes: fold::fold(changes.lines),
             is_collapsed,
         })
+    }
+
+    fn without_diff(heading: &'static str, time: Option<Timestamp>, summary: &str) -> Self {
+        Self { heading, time, summary: summary.to_owned(), ..Self::default() }
     }
 }
 
@@ -177,20 +182,28 @@ fn rows_by_name(context: &Context) -> BTreeMap<String, Row> {
 }
 
 fn changes(contexts: [&Context; 2], rule: &ActionPolicy) -> Block {
-    let values = |left_out: Option<&String>| {
-        contexts.map(|context| {
-            let mut fields = tree::parse(context, rule);
-            if let Some(path) = left_out {
-                context::take(&mut fields, path);
-            }
-            Node::Object { fields, is_encoded: false }
-        })
-    };
     // The state that each request claimed to start from would repeat the earlier changes.
-    let without_claims = values(rule.diff.first());
-    let [old, new] =
-        if without_claims[0] == without_claims[1] { values(None) } else { without_claims };
+    let without_claims = parse_both(contexts, rule, rule.diff.first().map(String::as_str));
+    let [old, new] = if without_claims[0] == without_claims[1] {
+        parse_both(contexts, rule, None)
+    } else {
+        without_claims
+    };
     Block::of_diff(Diff::new(Some(&old), Some(&new), diff::TIMEOUT))
+}
+
+fn parse_both(
+    contexts: [&Context; 2],
+    rule: &ActionPolicy,
+    omitted_path: Option<&str>,
+) -> [Node; 2] {
+    contexts.map(|context| {
+        let mut fields = tree::parse(context, rule);
+        if let Some(path) = omitted_path {
+            context::take(&mut fields, path);
+        }
+        Node::Object { fields, is_encoded: false }
+    })
 }
 
 #[cfg(test)]

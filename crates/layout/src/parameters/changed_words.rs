@@ -41,9 +41,9 @@ fn mark(old: &ValueLine, new: &mut ValueLine) -> Option<String> {
         return Some(String::new());
     }
 
-    let [old_words, new_words] = [&old.text, &new.text].map(|text| Vec::from_iter(text.split(' ')));
-    let is_same = |(old, new): &(&&str, &&str)| old == new;
-    let start = old_words.iter().zip(&new_words).take_while(is_same).count();
+    let old_words: Vec<&str> = old.text.split(' ').collect();
+    let new_words: Vec<&str> = new.text.split(' ').collect();
+    let start = old_words.iter().zip(&new_words).take_while(|(old, new)| old == new).count();
     let runs_another_program = new.is_command && start == 0;
     let is_too_long = old.text.len().max(new.text.len()) > MAX_MARKED_LINE_BYTES;
     if runs_another_program || is_too_long {
@@ -51,9 +51,9 @@ fn mark(old: &ValueLine, new: &mut ValueLine) -> Option<String> {
     }
 
     let from_the_end = old_words[start..].iter().rev().zip(new_words[start..].iter().rev());
-    let end = from_the_end.take_while(is_same).count();
-    let [removed, added] =
-        [&old_words, &new_words].map(|words| words[start..words.len() - end].join(" "));
+    let end = from_the_end.take_while(|(old, new)| old == new).count();
+    let removed = old_words[start..old_words.len() - end].join(" ");
+    let added = new_words[start..new_words.len() - end].join(" ");
     if !added.is_empty() {
         let offset: usize = new_words[..start].iter().map(|word| word.len() + 1).sum();
         new.emphasis = offset..offset + added.len();

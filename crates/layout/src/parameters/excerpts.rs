@@ -148,8 +148,7 @@ impl Excerpt {
     /// Quotes all matches on a line or none, because the first one may be the harmless one.
     fn of_matches(place: &str, line: &ValueLine, matches: &[LineMatch]) -> Self {
         let marks = merged_ranges(matches);
-        let whole_line = || Self::new(place.to_owned(), line, 0..line.text.len(), &marks);
-        let excerpt = if matches.iter().all(|found| found.is_complete) {
+        let around_marks = if matches.iter().all(|found| found.is_complete) {
             marks
                 .chunk_by(|left, right| right.start - left.end <= 2 * HIGHLIGHT_MARGIN_BYTES)
                 .map(|nearby| {
@@ -158,10 +157,11 @@ impl Excerpt {
                     Self::new(place.to_owned(), line, start..end, nearby)
                 })
                 .reduce(Self::followed_by)
-                .unwrap_or_else(whole_line)
         } else {
-            whole_line()
+            None
         };
+        let excerpt = around_marks
+            .unwrap_or_else(|| Self::new(place.to_owned(), line, 0..line.text.len(), &marks));
 
         if excerpt.text.len() > MAX_HIGHLIGHT_BYTES {
             return Self { text: TOO_LONG.to_owned(), marks: Vec::new(), ..excerpt };

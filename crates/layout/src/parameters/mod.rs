@@ -62,8 +62,47 @@ pub struct FieldDiff {
 }
 
 impl Row {
+    fn new(leaf: Leaf, highlighter: &Highlighter<'_>) -> Self {
+        let Leaf { name, mut line, mut lines } = leaf;
+        highlighter.mark(once(&mut line).chain(&mut lines));
+        set_paths(&mut lines);
+        let block = if lines.is_empty() { None } else { Some(Block::of_value(lines)) };
+        Self { name, line, block }
+    }
+
     fn lines_mut(&mut self) -> impl Iterator<Item = &mut ValueLine> {
         once(&mut self.line).chain(self.block.iter_mut().flat_map(|block| &mut block.lines))
+    }
+}
+
+impl FieldDiff {
+    /// `None` if the action has no `diff`, or both values are missing.
+    fn new(
+        old: Option<&Node>,
+        new: Option<&Node>,
+        rule: &ActionPolicy,
+        highlighter: &Highlighter<'_>,
+    ) -> Option<Self> {
+        let [before, after] = rule.diff.as_slice() else { return None };
+        if old.is_none() && new.is_none() {
+            return None;
+        }
+
+        let mut diff = Diff::new(old, new, diff::TIMEOUT);
+        // Each side by itself, or a removed line could split a match in the new value.
+        for other_side in [Change::Removed, Change::Added] {
+            highlighter.mark(diff.lines.iter_mut().filter(|line| line.change != other_side));
+        }
+        set_paths(&mut diff.lines);
+
+        let claim = format!("\"{before}\" is the requester's claim, and is not verified");
+        let note = match (old, new) {
+            (None, _) => format!("The requester sent no \"{before}\""),
+            (_, None) => format!("The requester sent no \"{after}\". {claim}"),
+            (Some(_), Some(_)) => claim,
+        };
+        let block = Block::of_diff(diff);
+        Some(Self { name: format!("{before} → {after}"), note, block, is_numbered: false })
     }
 }
 
@@ -72,44 +111,14 @@ impl Parameters {
         let highlighter = Highlighter::new(&rule.highlight);
         let (values, [old, new]) = split(context, rule);
 
-        let rows = values.into_iter().map(|Leaf { name, mut line, mut lines }| {
-            highlighter.mark(once(&mut line).chain(&mut lines));
-            set_paths(&mut lines);
-            Row { name, line, block: (!lines.is_empty()).then(|| Block::of_value(lines)) }
-        });
-        let mut rows: Vec<Row> = rows.collect();
-
+        let mut rows: Vec<Row> =
+            values.into_iter().map(|leaf| Row::new(leaf, &highlighter)).collect();
         let shell = rule.fields.iter().filter(|(_, kind)| *kind == field::FIELD_TYPE);
         let mut first: Vec<String> = shell.map(|(name, _)| name.clone()).collect();
         first.sort();
         sort(&mut rows, &[first, rule.required_context.clone()].concat());
 
-        let diff = match rule.diff.as_slice() {
-            [before, after] if old.is_some() || new.is_some() => {
-                let mut diff = Diff::new(old.as_ref(), new.as_ref(), diff::TIMEOUT);
-                // Each side by itself, or a removed line could split a match in the new value.
-                for other_side in [Change::Removed, Change::Added] {
-                    highlighter
-                        .mark(diff.lines.iter_mut().filter(|line| line.change != other_side));
-                }
-                set_paths(&mut diff.lines);
-                let claim = format!("\"{before}\" is the requester's claim, and is not verified");
-                let note = match (&old, &new) {
-                    (None, _) => format!("The requester sent no \"{before}\""),
-                    (_, None) => format!("The requester sent no \"{after}\". {claim}"),
-                    (Some(_), Some(_)) => claim,
-                };
-                let block = Block::of_diff(diff);
-                Some(FieldDiff {
-                    name: format!("{before} → {after}"),
-                    note,
-                    block,
-                    is_numbered: false,
-                })
-            }
-            _ => None,
-        };
-
+        let diff = FieldDiff::new(old.as_ref(), new.as_ref(), rule, &highlighter);
         let mut parameters = Self { rows, diff };
         if parameters.screen_lines() > MAX_SHORT_SCREEN_LINES
             && let Some(diff) = &mut parameters.diff
