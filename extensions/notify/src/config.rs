@@ -158,9 +158,7 @@ pub fn check(endpoints: &[NotifyConfig]) -> anyhow::Result<()> {
     let mut seen = BTreeSet::new();
     for endpoint in endpoints {
         let name = &endpoint.name;
-        let allowed =
-            |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_';
-        if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(allowed) {
+        if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(is_name_char) {
             bail!(
                 "notify: name = {name:?}: a name must have 1 to {MAX_NAME_CHARS} characters of \
                  a-z, 0-9, '-' and '_'"
@@ -172,6 +170,10 @@ pub fn check(endpoints: &[NotifyConfig]) -> anyhow::Result<()> {
         endpoint.check().map_err(|why| anyhow!("notify: the endpoint {name:?} {why}"))?;
     }
     Ok(())
+}
+
+fn is_name_char(c: char) -> bool {
+    c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_'
 }
 
 #[cfg(test)]

@@ -190,32 +190,31 @@ impl Channel {
 
 fn receiver(config: &NotifyConfig) -> Result<Receiver> {
     let url = read(&config.url_file, "url_file")?;
-    let address = || ReceiverUrl::parse(url.trim());
+    let url = url.trim();
+
     let receiver = match config.kind {
-        EndpointKind::Webhook => {
-            let keys = config.keys_file.as_deref().context("needs keys_file")?;
-            let keys = read(keys, "keys_file")?;
-            let address = address().context("url_file")?;
-            let headers = match &config.headers_file {
-                Some(file) => {
-                    parse_headers(&read(file, "headers_file")?).context("headers_file")?
-                }
-                None => HeaderMap::new(),
-            };
-            let webhook = Webhook::new(address, &keys, headers).context("keys_file")?;
-            return Ok(Receiver::Webhook(webhook));
-        }
-        EndpointKind::Slack => address().map(Channel::Slack),
-        EndpointKind::Teams => address().map(Channel::Teams),
-        EndpointKind::Ntfy => address().and_then(Topic::new).map(Channel::Ntfy),
+        EndpointKind::Webhook => return webhook(config, url).map(Receiver::Webhook),
+        EndpointKind::Slack => ReceiverUrl::parse(url).map(Channel::Slack),
+        EndpointKind::Teams => ReceiverUrl::parse(url).map(Channel::Teams),
+        EndpointKind::Ntfy => ReceiverUrl::parse(url).and_then(Topic::new).map(Channel::Ntfy),
         EndpointKind::Email => {
             let from = config.from.clone().context("needs from")?;
-            let url = url.trim();
             let to = config.to.clone();
             Mailer::new(&config.name, url, from, to, config.allow_plaintext).map(Channel::Email)
         }
     };
     receiver.map(Receiver::People).context("url_file")
+}
+
+fn webhook(config: &NotifyConfig, url: &str) -> Result<Webhook> {
+    let keys = config.keys_file.as_deref().context("needs keys_file")?;
+    let keys = read(keys, "keys_file")?;
+    let address = ReceiverUrl::parse(url).context("url_file")?;
+    let headers = match &config.headers_file {
+        Some(file) => parse_headers(&read(file, "headers_file")?).context("headers_file")?,
+        None => HeaderMap::new(),
+    };
+    Webhook::new(address, &keys, headers).context("keys_file")
 }
 
 pub(super) fn read(file: &Path, key: &str) -> Result<String> {

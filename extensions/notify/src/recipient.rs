@@ -34,8 +34,9 @@ impl Recipient {
             return true;
         }
         let Some(owner) = policy.self_approver(&event.approval, path) else { return true };
-        let is_owner = |person: &OnBehalfOf| policy.people().is_name_of(person, &owner);
-        is_owner(&self.person) || !team.iter().any(is_owner)
+        let people = policy.people();
+        people.is_name_of(&self.person, &owner)
+            || !team.iter().any(|person| people.is_name_of(person, &owner))
     }
 
     /// Whether the policy shows that the person neither owns the request nor can decide it. In

@@ -90,6 +90,16 @@ fn request_kinds(policy: &Policy) -> Vec<RequestKind<'_>> {
 /// keep from every endpoint for people. They ignore `workspaces`, because the tree is not known.
 pub fn routing_warnings(endpoints: &[NotifyConfig], policy: &Policy) -> Vec<String> {
     let kinds = request_kinds(policy);
+    let mut warnings = unknown_name_warnings(endpoints, &kinds, policy);
+    warnings.extend(silenced_request_warnings(endpoints, &kinds));
+    warnings
+}
+
+fn unknown_name_warnings(
+    endpoints: &[NotifyConfig],
+    kinds: &[RequestKind<'_>],
+    policy: &Policy,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     for endpoint in endpoints {
         let name = &endpoint.name;
@@ -105,9 +115,13 @@ pub fn routing_warnings(endpoints: &[NotifyConfig], policy: &Policy) -> Vec<Stri
             }
         }
     }
+    warnings
+}
 
+fn silenced_request_warnings(endpoints: &[NotifyConfig], kinds: &[RequestKind<'_>]) -> Vec<String> {
     let namespaces = namespaces_to_check(endpoints);
-    for kind in &kinds {
+    let mut warnings = Vec::new();
+    for kind in kinds {
         let place = match namespaces.iter().find(|name| is_silenced(kind, name, endpoints)) {
             Some(namespace) if namespace.as_str() == OTHER_NAMESPACE => {
                 "the namespaces that no endpoint names".to_owned()

@@ -88,21 +88,25 @@ impl EndpointGroup {
 
 fn personal_endpoints(config: &NotifyConfig, topics: &[TopicEntry]) -> Result<Vec<Endpoint>> {
     let server = read(&config.url_file, "url_file")?;
-    let endpoint = |TopicEntry { person, topic }: &TopicEntry| -> Result<Endpoint> {
+    let mut endpoints = Vec::new();
+    for TopicEntry { person, topic } in topics {
         // A person who is removed would still read a shared topic.
         let uses = topics.iter().filter(|other| other.topic == *topic).count();
         ensure!(uses == 1, "the topic of {person} is also in another entry");
+
         let address = ReceiverUrl::parse(server.trim()).context("url_file")?;
         let channel = Topic::on_server(address, topic).map(Channel::Ntfy).with_context(|| {
             format!("the topic of {person} must have 1 to 64 letters, digits, '-' and '_'")
         })?;
+
         // With a new topic, a person who returns gets a new cursor instead of all old stops.
         // A new URL or access token keeps the cursor, so that the backlog is still delivered.
         let name = format!("{}/{person}/{}", config.name, &sha256_hex(topic)[..6]);
         let recipient = Recipient { person: person.clone() };
-        Ok(Endpoint::with_receiver(config, name, Receiver::People(channel), Some(recipient)))
-    };
-    topics.iter().map(endpoint).collect()
+        let receiver = Receiver::People(channel);
+        endpoints.push(Endpoint::with_receiver(config, name, receiver, Some(recipient)));
+    }
+    Ok(endpoints)
 }
 
 #[cfg(test)]

@@ -46,6 +46,22 @@ pub(crate) struct Mailer {
     missed_recipients: IntCounter,
 }
 
+/// Why one SMTP transaction failed.
+enum Failure {
+    TimedOut,
+    Smtp(smtp::Error),
+}
+
+impl From<Failure> for SendError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::TimedOut => Self::retryable("the mail server did not respond"),
+            Failure::Smtp(error) if error.is_permanent() => Self::Refused(error.to_string()),
+            Failure::Smtp(error) => Self::retryable(error),
+        }
+    }
+}
+
 impl Mailer {
     /// Reads the server's URL: `smtps://USER:PASSWORD@HOST`, or `smtp://...?tls=required` for
     /// STARTTLS. Plaintext only on this machine, or if it is allowed.
@@ -82,10 +98,10 @@ impl Mailer {
         let mail = self.mail(message, Timestamp::now()).map_err(SendError::retryable)?;
         match self.deliver(mail.envelope(), &mail).await {
             // The library gives up at the first refused recipient, and does not say which it was.
-            Err(Some(error)) if is_refusal(&error) && self.to.len() > 1 => {
+            Err(Failure::Smtp(error)) if is_refusal(&error) && self.to.len() > 1 => {
                 self.send_separately(&mail).await
             }
-            delivered => delivered.map_err(failure),
+            delivered => delivered.map_err(SendError::from),
         }
     }
 
@@ -94,17 +110,18 @@ impl Mailer {
         for to in &self.to {
             match self.deliver(&self.envelope_for(to)?, mail).await {
                 Ok(()) => {}
-                Err(Some(error)) if is_refusal(&error) => refusals.push((to, error)),
+                Err(Failure::Smtp(error)) if is_refusal(&error) => refusals.push((to, error)),
                 // The retry goes to all recipients, because a duplicate is better than a lost
                 // message.
-                Err(error) => return Err(failure(error)),
+                Err(failure) => return Err(failure.into()),
             }
         }
 
         if refusals.len() == self.to.len() {
             // Report a temporary error if there is one, because the same message may pass later.
             let errors = refusals.into_iter().map(|(_, error)| error);
-            return Err(failure(errors.max_by_key(smtp::Error::is_transient)));
+            let error = errors.max_by_key(smtp::Error::is_transient);
+            return Err(error.map_or(Failure::TimedOut, Failure::Smtp).into());
         }
 
         // A later retry would repeat the message for the recipients who have it. So those who were
@@ -113,8 +130,8 @@ impl Mailer {
             let error = if refusal.is_transient() {
                 match self.deliver(&self.envelope_for(to)?, mail).await {
                     Ok(()) => continue,
-                    Err(Some(error)) if is_refusal(&error) => error,
-                    Err(error) => return Err(failure(error)),
+                    Err(Failure::Smtp(error)) if is_refusal(&error) => error,
+                    Err(failure) => return Err(failure.into()),
                 }
             } else {
                 refusal
@@ -130,16 +147,14 @@ impl Mailer {
             .map_err(SendError::retryable)
     }
 
-    /// `Err(None)`: the server has not answered in time. The library limits only the time for
-    /// connecting.
-    async fn deliver(
-        &self,
-        envelope: &Envelope,
-        mail: &lettre::Message,
-    ) -> Result<(), Option<smtp::Error>> {
+    /// Has its own timeout, because the library limits only the time for connecting.
+    async fn deliver(&self, envelope: &Envelope, mail: &lettre::Message) -> Result<(), Failure> {
         let text = mail.formatted();
-        let sent = timeout(self.timeout, self.server.send_raw(envelope, &text)).await;
-        sent.map_err(|_| None)?.map(drop).map_err(Some)
+        match timeout(self.timeout, self.server.send_raw(envelope, &text)).await {
+            Ok(Ok(_response)) => Ok(()),
+            Ok(Err(error)) => Err(Failure::Smtp(error)),
+            Err(_elapsed) => Err(Failure::TimedOut),
+        }
     }
 
     fn mail(
@@ -181,14 +196,6 @@ impl Mailer {
 /// (RFC 5321 section 3.8).
 fn is_refusal(error: &smtp::Error) -> bool {
     error.status().is_some_and(|code| u16::from(code) != 421)
-}
-
-fn failure(error: Option<smtp::Error>) -> SendError {
-    match error {
-        None => SendError::retryable("the mail server did not respond"),
-        Some(error) if error.is_permanent() => SendError::Refused(error.to_string()),
-        Some(error) => SendError::retryable(error),
-    }
 }
 
 impl fmt::Debug for Mailer {

@@ -60,8 +60,9 @@ fn is_link(word: &str) -> bool {
         .map(|pair| pair[1])
         .collect();
     // The last label of a domain name has at least two letters. An IP address has four numbers.
-    let is_name = |part: &&str| part.chars().take_while(|c| c.is_alphabetic()).count() >= 2;
-    word.contains("://") || joined.iter().any(is_name) || joined.len() >= 3
+    let is_domain =
+        joined.iter().any(|part| part.chars().take_while(|c| c.is_alphabetic()).count() >= 2);
+    word.contains("://") || is_domain || joined.len() >= 3
 }
 
 /// Escapes some characters of a string, and truncates the result to `max_bytes` bytes.

@@ -52,8 +52,9 @@ impl Topic {
 
     /// `None` unless the name has 1 to 64 ASCII letters, digits, `-` and `_`.
     pub(crate) fn on_server(mut server: ReceiverUrl, name: &str) -> Option<Self> {
-        let allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-        if name.is_empty() || name.len() > 64 || !name.chars().all(allowed) {
+        let has_valid_chars =
+            name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
+        if name.is_empty() || name.len() > 64 || !has_valid_chars {
             return None;
         }
         let root = format!("{}/", server.url.path().trim_end_matches('/'));

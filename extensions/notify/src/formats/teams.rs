@@ -47,12 +47,15 @@ fn body(message: &Message, now: Timestamp) -> Value {
     body.extend(blocks(&message.text(now, &STYLE)));
 
     // A webhook cannot tell us who pressed a button, so the card only links to the page.
-    let open = |url| json!({"type": "Action.OpenUrl", "title": "Open", "url": url});
+    let actions = match &message.link {
+        Some(url) => json!([{"type": "Action.OpenUrl", "title": "Open", "url": url}]),
+        None => json!([]),
+    };
     let card = json!({
         "type": "AdaptiveCard",
         "version": CARD_VERSION,
         "body": body,
-        "actions": message.link.iter().map(open).collect::<Vec<_>>(),
+        "actions": actions,
         "msteams": {"width": "full"},
     });
 
@@ -63,16 +66,18 @@ fn body(message: &Message, now: Timestamp) -> Value {
 
 /// One block for each line, with a separator between two approvals.
 fn blocks(text: &str) -> Vec<Value> {
-    let paragraphs = text.split("\n\n").flat_map(|paragraph| paragraph.lines().enumerate());
-    let block = |(number, line): (usize, &str)| {
-        let mut block = json!({"type": "RichTextBlock", "inlines": inlines(line)});
-        match number {
-            0 => block["separator"] = true.into(),
-            _ => block["spacing"] = "None".into(),
+    let mut blocks = Vec::new();
+    for paragraph in text.split("\n\n") {
+        for (number, line) in paragraph.lines().enumerate() {
+            let mut block = json!({"type": "RichTextBlock", "inlines": inlines(line)});
+            match number {
+                0 => block["separator"] = true.into(),
+                _ => block["spacing"] = "None".into(),
+            }
+            blocks.push(block);
         }
-        block
-    };
-    paragraphs.map(block).collect()
+    }
+    blocks
 }
 
 /// A line such as `Why: ...` or `> ...`. What follows our label or mark is in a monospace font.
@@ -87,18 +92,24 @@ fn inlines(line: &str) -> Vec<Value> {
 fn runs(text: &str, style: &Value) -> Vec<Value> {
     let text = with_layout(text);
     let lower_case = text.to_ascii_lowercase();
-    let is_function =
-        |at: &usize| ["{{date", "{{time"].iter().any(|f| lower_case[*at..].starts_with(f));
-    let cuts = text.match_indices('{').map(|(at, _)| at).filter(is_function).map(|at| at + 1);
-    let bounds: Vec<usize> = [0].into_iter().chain(cuts).chain([text.len()]).collect();
+    let mut bounds = vec![0];
+    for (at, _) in text.match_indices('{') {
+        let rest = &lower_case[at..];
+        if rest.starts_with("{{date") || rest.starts_with("{{time") {
+            bounds.push(at + 1);
+        }
+    }
+    bounds.push(text.len());
+
     let parts = bounds.windows(2).map(|pair| &text[pair[0]..pair[1]]);
-    let run = |part: &str| {
+    let mut runs = Vec::new();
+    for part in parts.filter(|part| !part.is_empty()) {
         let mut run = style.clone();
         run["type"] = "TextRun".into();
         run["text"] = part.into();
-        run
-    };
-    parts.filter(|part| !part.is_empty()).map(run).collect()
+        runs.push(run);
+    }
+    runs
 }
 
 /// Keeps indentation, which would collapse, and lets long words wrap.

@@ -83,8 +83,26 @@ impl Digest {
         }
     }
 
+    /// Drops the unsent request for a decision if the event has made it pointless, and updates
+    /// `undecided`.
+    fn remove_if_settled(&mut self, event: &Event) {
+        let approval = &event.approval;
+        if approval.state() != State::Pending {
+            let section = self.sections.get(&approval.id());
+            if section.is_some_and(Section::is_pending) {
+                self.sections.remove(&approval.id());
+                self.sources.remove(&approval.id());
+            }
+        }
+
+        let is_denied_duplicate = matches!(approval.cancellation(), Some(CancelCause::Denial(_)));
+        if is_denied_duplicate || matches!(event.kind, EventKind::Approved | EventKind::Denied) {
+            self.undecided.remove(&approval.id());
+        }
+    }
+
     fn is_due(&self, last_message: Option<Instant>, delays: Delays) -> bool {
-        let interval_start = last_message.filter(|_| !self.skips_interval());
+        let interval_start = if self.skips_interval() { None } else { last_message };
         // A full digest must not wait: further events would not be read, and one may be a stop.
         self.sections.len() >= MAX_SECTIONS_PER_MESSAGE
             || self
@@ -353,18 +371,7 @@ impl EndpointWorker {
         };
 
         let approval = &event.approval;
-        if approval.state() != State::Pending {
-            let section = digest.sections.get(&approval.id());
-            if section.is_some_and(Section::is_pending) {
-                digest.sections.remove(&approval.id());
-                digest.sources.remove(&approval.id());
-            }
-        }
-        let is_denied_duplicate = matches!(approval.cancellation(), Some(CancelCause::Denial(_)));
-        if is_denied_duplicate || matches!(event.kind, EventKind::Approved | EventKind::Denied) {
-            digest.undecided.remove(&approval.id());
-        }
-
+        digest.remove_if_settled(event);
         let needs_follow_up = digest.announced.update_chat(approval.id(), approval.state());
         for sequence_id in digest.announced.update_notifications(approval.id(), approval.state()) {
             follow_ups.clear_notification(sequence_id);

@@ -226,15 +226,11 @@ fn body(
     policy: &Policy,
     endpoint: &Endpoint,
 ) -> Result<String, Error> {
-    let convert = |entry: &Entry| {
-        convert::event(namespace, logged.revision, entry, &logged.annotations, policy)
+    let visible = match &logged.entry {
+        Entry::Stop(event) => &Entry::Stop(endpoint.visible_stop(event)),
+        Entry::Workspace(event) => &Entry::Workspace(event.redacted(|path| endpoint.covers(path))),
+        Entry::Approval(_) | Entry::BudgetUsed(_) => &logged.entry,
     };
-    let event = match &logged.entry {
-        Entry::Stop(event) => convert(&Entry::Stop(endpoint.visible_stop(event))),
-        Entry::Workspace(event) => {
-            convert(&Entry::Workspace(event.redacted(|path| endpoint.covers(path))))
-        }
-        Entry::Approval(_) | Entry::BudgetUsed(_) => convert(&logged.entry),
-    };
-    proto::line(&event?).map_err(Error::internal)
+    let event = convert::event(namespace, logged.revision, visible, &logged.annotations, policy)?;
+    proto::line(&event).map_err(Error::internal)
 }

@@ -81,6 +81,10 @@ fn abridged(mut items: Vec<String>) -> String {
     items.join("\n")
 }
 
+fn request_count(sections: &[Section]) -> usize {
+    sections.iter().map(|section| section.size).sum()
+}
+
 fn detail_lines(details: &LabeledFields, style: &Style, max_bytes: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for (label, text) in details.iter().filter(|(_, text)| !text.is_empty()) {
@@ -281,19 +285,19 @@ impl Message {
     }
 
     fn truncated_text(&self, now: Timestamp, style: &Style, max_bytes: usize) -> String {
-        let size =
-            |sections: &[Section]| sections.iter().map(|section| section.size).sum::<usize>();
-        let several = size(&self.sections) > 1;
+        let several = request_count(&self.sections) > 1;
         let link = self.link.as_deref().and_then(style.link);
         let mut lines = detail_lines(&self.details, style, max_bytes);
-        lines.extend(link.clone().filter(|_| self.sections.is_empty()));
+        if self.sections.is_empty() {
+            lines.extend(link.clone());
+        }
         let mut text = lines.join("\n");
 
         for (shown, section) in self.sections.iter().enumerate() {
             let next = section.text(several, now, style, max_bytes);
             if shown > 0 {
                 text.push_str("\n\n");
-                let mut rest = format!("and {} more", size(&self.sections[shown..]));
+                let mut rest = format!("and {} more", request_count(&self.sections[shown..]));
                 if let Some(link) = &link {
                     rest = rest + "\n" + link;
                 }

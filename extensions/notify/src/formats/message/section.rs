@@ -228,14 +228,8 @@ impl Section {
             details.push(("More", command));
         }
 
-        let has_own_warning = |one: &&Self| {
-            // The details start with a line for each of the approval's notices.
-            let mut lines = one.approval.notices().iter().zip(&one.details);
-            lines.any(|(notice, line)| {
-                (notice.warning || !notice.label.is_empty()) && !common.contains(line)
-            })
-        };
-        let warned: Vec<Self> = sections.iter().filter(has_own_warning).cloned().collect();
+        let warned: Vec<Self> =
+            sections.iter().filter(|one| one.has_own_warning(&common)).cloned().collect();
 
         let group = Self {
             heading: escape(&groups::heading(&first.approval, sections.len(), quoted)),
@@ -245,6 +239,15 @@ impl Section {
             ..first.clone()
         };
         [vec![group], warned].concat()
+    }
+
+    /// Whether it has a warning or a labelled note that is not among the `common` details.
+    fn has_own_warning(&self, common: &LabeledFields) -> bool {
+        // The details start with a line for each of the approval's notices.
+        let mut lines = self.approval.notices().iter().zip(&self.details);
+        lines.any(|(notice, line)| {
+            (notice.warning || !notice.label.is_empty()) && !common.contains(line)
+        })
     }
 
     pub(crate) fn approval_id(&self) -> &str {
