@@ -13,7 +13,10 @@ use approval_core::{
 };
 use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 
-use crate::service::{Service, call, principal, revocation, verdict};
+use crate::{
+    server::ACTIONS,
+    service::{Service, call, call_under, principal, revocation, verdict},
+};
 
 /// Each command, with the state in which it leaves a pending request.
 fn commands() -> [(Command, State); 8] {
@@ -78,17 +81,19 @@ async fn call_shares_a_batch_with_each_command_on_its_approval() {
     }
 }
 
+/// The second batch can overtake a slow first one, so the commands succeed in either order.
 #[tokio::test]
 async fn two_commands_on_one_approval_never_share_a_batch() {
     let service = Service::new().await;
-    let id = service.pending().await;
-    let namespace = Namespace::default_namespace();
-    let run =
-        |command| service.executor.command(&namespace, id, command, CommitPermissions::unchecked());
-    let withdraw = Command::Withdraw { requester: principal("backend"), reason: Text::empty() };
-    let (approved, withdrawn) =
-        tokio::join!(biased; run(verdict(principal("bob"), Decision::Approve)), run(withdraw));
-    assert!(approved.is_ok() && withdrawn.is_ok(), "{approved:?} {withdrawn:?}");
+    let id = service.hold(call_under(ACTIONS, "org_token_mint", "{}")).await;
+
+    let (alice, bob) = tokio::join!(
+        service.command(id, verdict(principal("alice"), Decision::Approve)),
+        service.command(id, verdict(principal("bob"), Decision::Approve)),
+    );
+
+    let states = [alice.unwrap().state(), bob.unwrap().state()];
+    assert!(states.contains(&State::Pending) && states.contains(&State::Approved), "{states:?}");
     let batches = "SELECT count(DISTINCT batch_id) FROM approval_authority.events";
     assert_eq!(service.database.count(batches).await, 3);
 }

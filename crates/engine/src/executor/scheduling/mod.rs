@@ -1,13 +1,17 @@
 //! Chooses the jobs for a lane's next batch.
 //!
-//! Jobs run in order of arrival, except that denials and revocations are *promoted*: they skip the
-//! queue, because they may be about to prevent an operation. The order has two properties:
+//! Jobs join batches in order of arrival, except that denials and revocations are *promoted*: they
+//! skip the queue, because they may be about to prevent an operation. The order has two properties:
 //!
 //! 1. Later arrivals can only about double the number of batches that a job waits. Promoted jobs
 //!    take no other job's place in a batch, and overtake the other commands on their approval at
 //!    most in every second batch.
 //! 2. Within that limit, a requester cannot delay a denial or a revocation with its own calls, and
 //!    both overtake an approving verdict.
+//!
+//! Batches need not commit in that order. The next one starts beside a slow batch, so that one
+//! stuck connection doesn't hold up the lane, and it may get the log's lock first. Either order is
+//! safe, because each batch decides on what it reads under that lock.
 
 use std::{collections::HashSet, mem};
 
