@@ -26,6 +26,8 @@ pub enum Cause {
     ReadOnly,
     /// It rejects the user or the password.
     LoginRefused,
+    /// The service cannot use it safely until an administrator changes it.
+    Misconfigured,
     Other,
 }
 
@@ -70,6 +72,11 @@ impl StoreError {
         Self::Unavailable { cause: Cause::Other, message: message.into() }
     }
 
+    /// `message` must name the remedy.
+    pub(super) fn misconfigured(message: String) -> Self {
+        Self::Unavailable { cause: Cause::Misconfigured, message }
+    }
+
     /// A connection could not be made.
     pub(super) fn connecting(error: tokio_postgres::Error) -> Self {
         let message = explain_rejected_certificate(&error).unwrap_or_else(|| describe(&error));
@@ -95,7 +102,7 @@ impl StoreError {
     /// Logs a failure of work that will be retried.
     pub fn log(&self, work: &str) {
         match self {
-            Self::Unavailable { cause: Cause::LoginRefused, message } => {
+            Self::Unavailable { cause: Cause::LoginRefused | Cause::Misconfigured, message } => {
                 CONNECTION_OUTAGE.record_refusal(message)
             }
             Self::Unavailable { message, .. } => CONNECTION_OUTAGE.record_failure(message),

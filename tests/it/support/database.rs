@@ -38,14 +38,23 @@ impl Database {
         Self::from("template0").await
     }
 
+    /// Like [`Self::empty`], with an encoding such as `LATIN1`.
+    pub async fn with_encoding(encoding: &str) -> Self {
+        Self::create(&format!("TEMPLATE template0 ENCODING '{encoding}' LOCALE 'C'")).await
+    }
+
     async fn from(template: &str) -> Self {
+        Self::create(&format!("TEMPLATE {template}")).await
+    }
+
+    async fn create(options: &str) -> Self {
         let cluster = tokio::task::spawn_blocking(SharedCluster::get).await.expect("a cluster");
         let name = cluster.new_database_name();
         let client = connect(&cluster.url("postgres")).await;
         // A copy of the files is faster in memory. On a disk, it waits for two checkpoints.
         let is_in_memory = std::env::temp_dir().starts_with("/dev/shm");
         let strategy = if is_in_memory { "FILE_COPY" } else { "WAL_LOG" };
-        let create = format!("CREATE DATABASE {name} TEMPLATE {template} STRATEGY {strategy}");
+        let create = format!("CREATE DATABASE {name} {options} STRATEGY {strategy}");
         // PostgreSQL waits 5 s for sessions on the template to end, and then gives up.
         let mut tries = 0;
         while let Err(error) = client.batch_execute(&create).await {

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, time::Duration};
 use refinery::Migration;
 use tokio_postgres::{Client, error::SqlState};
 
-use super::{CREATE_SCHEMA, has_schema, role};
+use super::{CREATE_SCHEMA, check_encoding, has_schema, role};
 use crate::{Store, StoreError, client::transaction::commit_migration};
 
 mod embedded {
@@ -100,7 +100,9 @@ pub fn own_migrations() -> Vec<Migration> {
 impl Store {
     /// All known migrations with their states, then unknown ones.
     pub async fn migrations(&self) -> Result<Vec<MigrationStatus>, StoreError> {
-        statuses(&self.unpooled().await?, &own_migrations()).await
+        let client = self.unpooled().await?;
+        check_encoding(&client).await?;
+        statuses(&client, &own_migrations()).await
     }
 
     /// Applies missing migrations and returns their names. Waits while another process migrates,
@@ -117,6 +119,7 @@ impl Store {
     /// Like [`Self::migrate`], for a release with these migrations, oldest first.
     pub async fn migrate_to(&self, known: &[Migration]) -> Result<Vec<String>, StoreError> {
         let client = self.unpooled().await?;
+        check_encoding(&client).await?;
         // Create the role before anything else, so that no schema is left without it.
         role::ensure(&client).await?;
         let mut applied = Vec::new();

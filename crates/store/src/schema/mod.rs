@@ -28,6 +28,9 @@ SELECT /* check_server() */ current_setting('fsync') AS fsync,
     current_setting('server_version_num')::integer AS version, pg_is_in_recovery() AS is_standby,
     current_setting('transaction_read_only')::boolean AS is_read_only";
 
+const ENCODING: &str =
+    "SELECT /* check_encoding() */ current_setting('server_encoding') AS encoding";
+
 /// Works without any privilege on the schema.
 const HAS_SCHEMA: &str = "\
 SELECT /* has_schema() */ count(*) > 0 AS has_schema FROM pg_catalog.pg_class AS c
@@ -99,6 +102,19 @@ pub(super) fn check_durability(fsync: &str, synchronous_commit: &str) -> Result<
     }
 }
 
+/// Refuses a database that cannot store every character. A stop would fail there because of an
+/// apostrophe in its reason.
+async fn check_encoding(client: &tokio_postgres::Client) -> Result<(), StoreError> {
+    let encoding: String = client.query_one(ENCODING, &[]).await?.try_get("encoding")?;
+    if encoding == "UTF8" {
+        return Ok(());
+    }
+    Err(StoreError::misconfigured(format!(
+        "the database's encoding is {encoding}, but the service needs UTF8; create another one \
+         with: CREATE DATABASE approvals ENCODING 'UTF8' LOCALE 'C' TEMPLATE template0"
+    )))
+}
+
 fn refuse(why: String) -> Result<(), StoreError> {
     Err(StoreError::unavailable(why))
 }
@@ -109,6 +125,7 @@ impl Store {
         let needed = own_migrations().last().map_or(0, |last| last.version());
         let lease = self.connection().await?;
         // These statements are not cached, because they run only at startup.
+        lease.with_timeout(check_encoding(&lease)).await?;
         if !lease.with_timeout(lease.query_one(HAS_SCHEMA, &[])).await?.try_get("has_schema")? {
             return Ok(SchemaStatus::TooOld(needed));
         }
@@ -143,9 +160,11 @@ impl Store {
         newer_server(&client.query(COMPATIBILITY, &[]).await?)
     }
 
-    /// Whether the database has no table in any schema.
+    /// Whether the database has no table in any schema. Fails unless its encoding is UTF8.
     pub async fn is_empty(&self) -> Result<bool, StoreError> {
-        Ok(self.unpooled().await?.query_one(IS_EMPTY, &[]).await?.try_get("is_empty")?)
+        let client = self.unpooled().await?;
+        check_encoding(&client).await?;
+        Ok(client.query_one(IS_EMPTY, &[]).await?.try_get("is_empty")?)
     }
 
     /// A connection without the service's timeouts. Migrations may take a long time.

@@ -25,7 +25,7 @@ use approval_runtime::{
 };
 use approval_service::{server::Settings, transport::limits::Limits};
 use approval_store::{
-    Store, StoreError,
+    Cause, Store, StoreError,
     client::pooler::SessionMode,
     postgres::{IfMissing, PrivateDatabase},
     schema::{
@@ -319,6 +319,9 @@ enum StartError {
 impl From<StoreError> for StartError {
     fn from(failure: StoreError) -> Self {
         match failure {
+            StoreError::Unavailable { cause: Cause::Misconfigured, message } => {
+                Self::Fatal(anyhow!(message))
+            }
             StoreError::Unavailable { .. } => Self::Retry(failure),
             failure => Self::Fatal(failure.into()),
         }

@@ -8,8 +8,8 @@ use crate::{
     database::{Database, cluster_dir, installation, store},
     fixture::Fixture,
     harness::{refusal, request},
-    program::refuses,
-    server::{Process, ServerBuilder, run_as_owner, write_deployment},
+    program::{refuses, run},
+    server::{Process, ServerBuilder, program, run_as_owner, write_deployment},
     watch,
 };
 
@@ -102,5 +102,24 @@ async fn server_needs_only_one_connection_besides_its_pool() {
         let server =
             builder.settings(&[("DATABASE__POOL_SIZE", &pool_size.to_string())]).spawn().await;
         server.caller("backend").await.require("w1", "delete_workspace").await;
+    }
+}
+
+#[tokio::test]
+async fn database_with_another_encoding_than_utf8_is_refused() {
+    for encoding in ["LATIN1", "SQL_ASCII"] {
+        let database = Database::with_encoding(encoding).await;
+        let dir = tempfile::tempdir().unwrap();
+        write_deployment(dir.path(), &database.owner_url, "");
+
+        for arguments in [&["migrate"][..], &["migrate", "--status"], &["serve"]] {
+            let mut command = program();
+            command.current_dir(dir.path()).args(arguments);
+            let refused = run(command).await;
+            assert_eq!(refused.code, Some(1), "{refused:?}");
+            assert!(refused.err.contains(&format!("encoding is {encoding}")), "{refused:?}");
+            assert!(refused.err.contains("CREATE DATABASE approvals ENCODING"), "{refused:?}");
+        }
+        assert_eq!(database.count("SELECT count(*) FROM pg_stat_user_tables").await, 0);
     }
 }
