@@ -164,6 +164,8 @@ pub struct Store {
     /// Whether new events get leaves.
     writes_leaves: bool,
     losses: Arc<log::loss::LossDetector>,
+    /// Set if the latest check found row-level security on one of our tables.
+    row_security_error: Arc<Mutex<Option<StoreError>>>,
 }
 
 /// Waits for a permit among the users of the pool with the same purpose.
@@ -225,6 +227,7 @@ impl Store {
             writes_new_history: false,
             writes_leaves: false,
             losses: Arc::default(),
+            row_security_error: Arc::default(),
         })
     }
 

@@ -121,6 +121,7 @@ pub(super) async fn receipt(arguments: ReceiptArgs, config: &Path) -> Result<()>
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let _database = start_existing(&config).await?;
     let store = open_store(&config)?;
+    store.check_row_security().await?;
 
     let trees = store.trees(Some(&namespace)).await?;
     let tree = trees
@@ -169,6 +170,7 @@ async fn audit_all(arguments: AuditArgs, config: &Path) -> Result<AuditOutcome> 
 
     let _database = start_existing(&config).await?;
     let store = open_store(&config)?;
+    store.check_row_security().await?;
     let trees = store.trees(namespace.as_ref()).await?;
     let auditor = Auditor::new(&store);
 

@@ -262,8 +262,10 @@ where
 /// would keep waiting for its lock, and each retry would add another. Transactions set their own
 /// (`transaction::BEGIN`).
 ///
+/// For `row_security`, see [`schema::row_security`].
+///
 /// A pooler drops these settings, so behind one they must be set on the login ([`super::pooler`]).
-pub(super) const SETTINGS: [(&str, &str); 7] = [
+pub(super) const SETTINGS: [(&str, &str); 8] = [
     ("plan_cache_mode", "force_generic_plan"),
     ("jit", "off"),
     ("statement_timeout", "5000"),
@@ -271,6 +273,7 @@ pub(super) const SETTINGS: [(&str, &str); 7] = [
     ("enable_hashjoin", "off"),
     ("enable_mergejoin", "off"),
     ("enable_seqscan", "off"),
+    ("row_security", "off"),
 ];
 
 /// Creates the pool's connections. deadpool-postgres drops notices, and only a notice shows that

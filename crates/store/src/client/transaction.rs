@@ -24,6 +24,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(9);
 /// COMMIT does not count as idle, however slow the disk is.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; \
     SET LOCAL client_min_messages = warning; \
+    SET LOCAL row_security = off; \
     SET LOCAL statement_timeout = '5s'; \
     SET LOCAL lock_timeout = '3s'; \
     SET LOCAL idle_in_transaction_session_timeout = '2s'";
@@ -38,6 +39,7 @@ SELECT /* confirm() */
 
 /// For reads that have to see one snapshot.
 const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; \
+    SET LOCAL row_security = off; \
     SET LOCAL statement_timeout = '5s'; \
     SET LOCAL idle_in_transaction_session_timeout = '15s'";
 
@@ -65,6 +67,8 @@ impl Store {
         if self.needs_new_history() && !self.writes_new_history {
             return Err(StoreError::NeedsNewHistory);
         }
+        self.last_row_security_check()?;
+
         let lease = self.connection().await?;
         lease.check_standby().await?;
         Ok(lease)

@@ -11,6 +11,7 @@ pub mod forgeries;
 mod migrations;
 pub mod new_history;
 pub mod role;
+pub(crate) mod row_security;
 
 /// Without a suffix such as `-rc1`: a release candidate can use the schema of its release.
 const OWN_VERSION: &str = concat!(
@@ -122,6 +123,8 @@ fn refuse(why: String) -> Result<(), StoreError> {
 impl Store {
     /// Whether this server can use the schema.
     pub async fn schema_status(&self) -> Result<SchemaStatus, StoreError> {
+        self.check_row_security().await?;
+
         let needed = own_migrations().last().map_or(0, |last| last.version());
         let lease = self.connection().await?;
         // These statements are not cached, because they run only at startup.

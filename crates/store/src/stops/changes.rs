@@ -12,6 +12,7 @@ use crate::{
         confirmed::{ExpectedEvents, missing_event},
         loss::{HistoryStatus, history_status},
     },
+    schema::row_security::secured_tables,
 };
 
 /// The stops that changed after a version, or all that have an effect if the version is unknown.
@@ -25,6 +26,8 @@ SELECT /* read_stop_changes() */ v.number, v.tag, k.is_known,
     history_status!(),
     ", ",
     missing_event!(),
+    ", ",
+    secured_tables!(),
     "
 FROM (
     SELECT EXISTS (
@@ -78,14 +81,20 @@ impl Store {
     /// The stops that have changed since a version. The result is complete without `since`, or if
     /// the database has pruned that version, or lost it in a failover or a restore.
     ///
-    /// This is a server's poll, so it also fails if the database is read-only, has the marker of a
-    /// new history, or lacks this server's latest commit.
+    /// This is a server's poll, so it also fails if the database is read-only, has row-level
+    /// security or the marker of a new history, or lacks this server's latest commit.
     pub async fn stop_changes(
         &self,
         since: Option<StopsVersion>,
     ) -> Result<StopChanges, StoreError> {
         let expected = self.losses.confirmed.lock().expected(&[]);
-        let (changes, status) = self.read_stop_changes(since, &expected).await?;
+        let read = self.read_stop_changes(since, &expected).await;
+        // PostgreSQL reports row-level security with the same code as a missing privilege.
+        if let Err(StoreError::Denied(_)) = read {
+            self.check_row_security().await?;
+        }
+
+        let (changes, status) = read?;
         let columns = Columns::of(&status);
         self.check_history(HistoryStatus::from_columns(&columns)?, expected.missing(&columns)?)
             .await?;
@@ -114,6 +123,7 @@ impl Store {
             .ok_or_else(|| StoreError::corrupt("stops without a version"))?;
         let columns = Columns::of(&first);
         lease.check_writable(columns.get("read_only")?)?;
+        self.record_row_security(&first)?;
         let version = match columns.get::<Option<i64>>("number")? {
             Some(number) => Some(StopsVersion { number, tag: columns.get("tag")? }),
             None => None,

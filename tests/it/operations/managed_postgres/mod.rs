@@ -3,4 +3,5 @@
 mod clock;
 mod guide;
 mod publications;
+mod row_security;
 mod setup;

@@ -130,8 +130,8 @@ impl Stops {
     ///
     /// # Errors
     ///
-    /// Fails with [`Error::StoreUnavailable`] if the cache is too stale, and with
-    /// [`Error::NeedsNewHistory`] if the database may have lost a stop.
+    /// Fails with [`Error::StoreUnavailable`] if the cache is too stale or the database hides rows,
+    /// and with [`Error::NeedsNewHistory`] if the database may have lost a stop.
     pub async fn active(&self) -> Result<Arc<StopsByNamespace>, Error> {
         if !self.is_fresh() {
             self.wait_for_read().await;
@@ -139,6 +139,8 @@ impl Stops {
         if self.store.needs_new_history() {
             return Err(Error::NeedsNewHistory);
         }
+        self.store.last_row_security_check()?;
+
         let cache = self.cache.borrow();
         match age(cache.read) {
             Some(age) if age <= self.max_staleness => Ok(cache.active.clone()),

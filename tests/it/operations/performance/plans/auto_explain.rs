@@ -15,6 +15,8 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "migration_lock",
     "record_migration",
     "check_standby",
+    "check_encoding",
+    "check_row_security",
     "abandoned_backlogs",
     "check_server",
     "verify_event",
