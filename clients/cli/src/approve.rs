@@ -173,7 +173,7 @@ impl Verdict {
                 let approved = self.authority.find(target, &[ApprovalState::Approved]).await;
                 Err(approved.map_or(unknown, |approval| self.too_late(&approval)))
             }
-            found => found,
+            found => found.map_err(|read| read.for_write("approver")),
         }
     }
 

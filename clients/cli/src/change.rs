@@ -162,9 +162,10 @@ impl ApprovalChange {
         for_each_approval(approvals, async |_, target| {
             let authority = authority.for_target(target);
             let found = match self {
-                Self::Revoke => find_to_revoke(&authority, target).await?,
-                _ => authority.find(target, before).await?,
-            };
+                Self::Revoke => find_to_revoke(&authority, target).await,
+                _ => authority.find(target, before).await,
+            }
+            .map_err(|read| read.for_write(self.role()))?;
 
             let reason = reason.or_ask(&format!("{}\n{question} ", describe::operation(&found)))?;
             let approval = self.call(&authority, found.id.clone(), reason).await?;
@@ -176,6 +177,16 @@ impl ApprovalChange {
             Ok(common.output.print(&GetApprovalResponse { approval: Some(approval) }, || text)?)
         })
         .await
+    }
+
+    /// The role that the change needs. A requester may not list approvals, so it cannot use a
+    /// short id or a workspace.
+    fn role(self) -> &'static str {
+        match self {
+            Self::Revoke | Self::LiftDenial => "approver",
+            Self::Withdraw => "requester, which must use the full id",
+            Self::Report(_) => "approver, or requester with the full id",
+        }
     }
 
     async fn call(

@@ -156,6 +156,19 @@ impl CommandFailure {
         Self { message: format!("{}: {}; {advice}", Visible(server), self.message), ..self }
     }
 
+    /// For a read that only prepares a write. If the caller lacks a role, the server names the
+    /// roles that may read, so this replaces them with the `role` that the write needs.
+    pub(super) fn for_write(self, role: &str) -> Self {
+        if self.reason != Some(ErrorReason::RoleMissing) {
+            return self;
+        }
+        let message = format!(
+            "this command needs the role {role}; check --namespace, and your roles in \
+             `approvalctl status`"
+        );
+        Self { message, ..self }
+    }
+
     /// Adds what to do about it.
     pub(super) fn with_advice(self, advice: &str) -> Self {
         Self { message: format!("{}; {advice}", self.message), ..self }

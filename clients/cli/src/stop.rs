@@ -115,7 +115,7 @@ impl Resume {
         let authority = connection.open().await?;
 
         let id = self.stop.unwrap_or_default();
-        let stop = authority.stop(&id).await?;
+        let stop = authority.stop(&id).await.map_err(|read| read.for_write("approver or admin"))?;
         let (stop_id, what) = match &stop {
             Some(stop) => (stop.id.clone(), authority.describe_stop(stop).await),
             // An earlier run may have resumed it, which only the authority knows.

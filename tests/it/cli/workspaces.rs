@@ -168,3 +168,27 @@ async fn put_says_when_a_revived_workspace_becomes_a_root() {
     fails(&admin, "put w2 --parent w1", 5, "--parent").await;
     assert_eq!(succeeds(&admin, "put w1").await, "added: w1 as a root\n");
 }
+
+#[tokio::test]
+async fn command_that_reads_first_names_the_role_of_its_write() {
+    let Fixture { server, .. } = Fixture::new().await;
+    let backend = Person::of("backend", server.address);
+    let held = server.caller("backend").await.require("w1", "delete_workspace").await;
+    let hash = held.approval.unwrap().request_hash;
+
+    for (command, role) in [
+        ("workspace put w1", "admin;"),
+        ("workspace delete w1", "admin;"),
+        (&format!("approve w1 --request-hash {hash}"), "approver;"),
+        (&format!("deny w1 --reason no --request-hash {hash}"), "approver;"),
+        ("revoke w1 --reason no", "approver;"),
+        ("lift-denial w1 --reason yes", "approver;"),
+        ("resume --reason over", "approver or admin;"),
+        ("withdraw w1", "requester, which must use the full id"),
+        ("report-result w1 --result failed --reason seen", "approver, or requester"),
+    ] {
+        let refused = backend.runs(&command.split(' ').collect::<Vec<_>>()).await;
+        assert_eq!(refused.code, Some(5), "{command}: {refused:?}");
+        assert!(refused.err.contains(&format!("needs the role {role}")), "{command}: {refused:?}");
+    }
+}

@@ -109,7 +109,8 @@ impl Put {
 
         // `PutWorkspace` replaces the parent and the name. An admin can list every workspace that
         // they may change, so one that is missing here is new or deleted, or the call fails.
-        let old = authority.workspaces().await?.into_iter().find(|old| old.id == self.id);
+        let workspaces = authority.workspaces().await.map_err(|read| read.for_write("admin"))?;
+        let old = workspaces.into_iter().find(|old| old.id == self.id);
         let kept = old.clone().unwrap_or_default();
         let parent = if self.no_parent { Some(String::new()) } else { self.parent };
         let tags = if self.no_tags { Some(Vec::new()) } else { self.tags };
@@ -201,7 +202,7 @@ impl Delete {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
 
-        let workspaces = authority.workspaces().await?;
+        let workspaces = authority.workspaces().await.map_err(|read| read.for_write("admin"))?;
         let was_listed = workspaces.iter().any(|old| old.id == self.id);
         let has_children = workspaces.iter().any(|old| old.parent_id == self.id);
         let descendants = if has_children { " and all its descendants" } else { "" };
