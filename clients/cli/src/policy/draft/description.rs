@@ -96,7 +96,12 @@ fn parse(text: &str) -> Result<Value> {
         _ => {}
     }
     let options = serde_saphyr::options! {
-        budget: serde_saphyr::budget! { max_nodes: MAX_YAML_NODES, max_events: 2 * MAX_YAML_NODES },
+        budget: serde_saphyr::budget! {
+            max_nodes: MAX_YAML_NODES,
+            max_events: 2 * MAX_YAML_NODES,
+            // All operations of an API may share one anchor, such as their error response.
+            enforce_alias_anchor_ratio: false,
+        },
         strict_booleans: true,
         with_snippet: false,
     };
@@ -104,4 +109,19 @@ fn parse(text: &str) -> Result<Value> {
     serde_saphyr::from_str_with_options(text, options).map_err(|error| {
         anyhow!("the description is invalid YAML: {}", Sentence(&error.to_string()))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// By default, serde-saphyr 3 refuses 100 aliases of one anchor.
+    #[test]
+    fn many_operations_can_share_one_anchor() {
+        let mut text = "error: &error {description: failed}\n".to_owned();
+        for number in 0..500 {
+            text += &format!("operation{number}: *error\n");
+        }
+        assert_eq!(parse(&text).unwrap()["operation499"]["description"], "failed");
+    }
 }
