@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     env,
     ffi::{OsStr, OsString},
-    fs,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -111,6 +111,15 @@ pub struct TokensConfig {
     pub file: PathBuf,
 }
 
+fn why_unreadable(error: &io::Error) -> String {
+    if error.kind() != io::ErrorKind::NotFound {
+        return format!("cannot be read: {error}");
+    }
+    "does not exist; pass another file with --config, create one with `approval-authority init`, \
+     or try the service with `approval-authority dev`"
+        .to_owned()
+}
+
 impl Config {
     /// Reads the file. Environment variables override its keys: `APPROVAL_AUTHORITY_DATABASE__URL`
     /// sets `database.url`.
@@ -141,7 +150,7 @@ impl Config {
     }
 
     fn read_and_check(file: &Path, overrides: Vec<(String, String)>) -> Result<Self, String> {
-        let text = fs::read_to_string(file).map_err(|error| format!("cannot be read: {error}"))?;
+        let text = fs::read_to_string(file).map_err(|error| why_unreadable(&error))?;
         let mut table = document::parse(&text).map_err(|error| error.to_string())?;
         database::remove_overridden(&mut table, &overrides);
         for (key, value) in overrides {

@@ -59,3 +59,12 @@ async fn commands_that_write_their_own_configuration_refuse_config() {
         assert!(ran.code == Some(2) && ran.err.contains("do not take --config"), "{ran:?}");
     }
 }
+
+#[tokio::test]
+async fn serve_without_a_configuration_names_init_and_dev() {
+    let dir = tempfile::tempdir().unwrap();
+    let message = crate::program::refuses(dir.path()).await;
+    for command in ["`approval-authority init`", "`approval-authority dev`"] {
+        assert!(message.contains(command), "{message}");
+    }
+}

@@ -148,7 +148,8 @@ title = "Use {{tool}} on {{workspace}}"
 fields = {{ tool = "string" }}
 self_approval = true
 
-# Approvers decide on the page, with a passkey. Don't add a token here: an agent can read token files.
+# Approvers decide on the page, with a passkey. In production, no token should have this role, because
+# an agent can read token files.
 [[bindings]]
 role = "approver"
 principals = {principals}
