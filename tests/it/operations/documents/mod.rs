@@ -8,6 +8,7 @@ use crate::documents::{read, root, section, texts};
 mod auditing;
 mod pipeline;
 mod production;
+mod replace_your_gate;
 mod tutorials;
 
 #[test]
