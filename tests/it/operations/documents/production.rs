@@ -96,6 +96,7 @@ async fn two_server_deployment_guide_works() {
     terminal.types("y\n");
     let (_, screen) = terminal.ends().await;
     for words in [
+        "added: w1",
         "held: ",
         "allowed: ",
         "approval_authority_ready 1",

@@ -6,6 +6,8 @@ use tokio::process::Command;
 
 use crate::{
     documents::read,
+    edit::Edit,
+    harness::id,
     program::{Dev, Terminal},
     tool::tool,
 };
@@ -73,32 +75,57 @@ async fn confirm(terminal: &mut Terminal, output: &[&str]) {
     }
 }
 
+/// The README's first code block that starts with `start`, such as its language.
+fn readme_block(start: &str) -> String {
+    let page = read("README.md");
+    let block = page.split("```").find(|block| block.starts_with(start)).expect(start);
+    block.split_once('\n').expect("a language").1.to_owned()
+}
+
+async fn dev_with_readme_policy() -> Dev {
+    let dir = Dev::new_dir();
+    std::fs::write(dir.join("policy.toml"), readme_block("toml\n")).unwrap();
+    Dev::start_in(&dir).await
+}
+
 #[tokio::test]
 async fn quick_start_works_with_only_approvalctl() {
+    follow_quick_start(&Dev::start_fresh().await).await;
+}
+
+#[tokio::test]
+async fn quick_start_works_with_the_policy_of_the_readme() {
+    follow_quick_start(&dev_with_readme_policy().await).await;
+}
+
+#[tokio::test]
+#[ignore = "needs grpcurl"]
+async fn grpcurl_command_of_the_readme_approves() {
+    let dev = dev_with_readme_policy().await;
+    let held = dev.caller("workspace-server").await.require("w1", "delete_workspace").await;
+    let command = readme_block("sh\ngrpcurl").must_replace("ID", &id(&held));
+    let (_, screen) = shell(&dev, &command).ends().await;
+    assert!(screen.contains("APPROVAL_STATE_APPROVED"), "{screen}");
+}
+
+async fn follow_quick_start(dev: &Dev) {
     let page = read("README.md");
     let (script, output) = transcript(&page);
     let is_plain = |line: &str| line.starts_with("approvalctl ") && !line.contains(['|', '(']);
     assert!(script.lines().all(is_plain), "{script}");
-    let dev = Dev::start_fresh().await;
+
     // The last command runs until it is interrupted. With `exec`, dropping the terminal kills it.
     let (steps, watch) = script.trim_end().rsplit_once('\n').expect("several commands");
-    let mut terminal = shell(&dev, &format!("export NO_COLOR=1\n{steps}\nexec {watch}"));
+    let mut terminal = shell(dev, &format!("export NO_COLOR=1\n{steps}\nexec {watch}"));
     confirm(&mut terminal, &output).await;
     terminal.shows("w1  to team").await;
     assert_shown_in_order(&terminal.screen, &output);
 }
 
 #[test]
-fn readme_shows_a_valid_policy_and_the_tested_handler() {
-    let page = read("README.md");
-    let block = |language: &str| {
-        let mut blocks = page.split("```").filter_map(|block| block.strip_prefix(language));
-        blocks.next().expect(language)
-    };
-    let policy = approval_policy::file::parse(block("toml\n")).expect("a valid policy");
-    assert_eq!(policy.actions().len(), 4);
+fn readme_shows_the_tested_handler() {
     let tested = read("examples/gin/client_test.go").replace('\t', "");
-    assert!(tested.contains(&block("go\n").replace('\t', "")));
+    assert!(tested.contains(&readme_block("go\n").replace('\t', "")));
 }
 
 #[tokio::test]
@@ -133,7 +160,7 @@ async fn grpc_tutorial_works() {
     let (script, output) = transcript(&page);
     let mut terminal = shell(&dev, &script);
     // The subscriber runs until the reader interrupts it.
-    terminal.shows(&output[output.len() - 2..].join("\r\n")).await;
+    terminal.shows(output.last().expect("an event")).await;
     assert_shown_in_order(&terminal.screen, &output);
 }
 
