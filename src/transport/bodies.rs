@@ -47,20 +47,14 @@ pub(super) fn counted(bytes: Bytes, slot: &Arc<CallSlot>) -> Result<Bytes, Error
 
 /// Receives a complete request.
 pub(crate) async fn receive(body: Body, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
-    match timeout(RECEIVE_TIMEOUT, collect(body, slot)).await {
-        Ok(bytes) => bytes,
-        Err(_) => {
-            let why = format!("was not received completely within {} s", RECEIVE_TIMEOUT.as_secs());
-            Err(Error::invalid("request", why))
-        }
-    }
+    timeout(RECEIVE_TIMEOUT, collect(body, slot)).await.unwrap_or(Err(Error::RequestIncomplete))
 }
 
 async fn collect(mut body: Body, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
     let mut bytes = Vec::new();
     let mut reserved = slot.reserve(0)?;
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|_| Error::invalid("request", "was not received completely"))?;
+        let frame = frame.map_err(|_| Error::RequestIncomplete)?;
         let Ok(data) = frame.into_data() else { continue };
         if bytes.len() + data.len() > MAX_REQUEST_BYTES + PREFIX_BYTES {
             let why = format!("is longer than {MAX_REQUEST_BYTES} bytes");

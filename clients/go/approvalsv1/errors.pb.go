@@ -143,6 +143,8 @@ const (
 	ErrorReason_ERROR_REASON_ISSUER_KEYS_UNAVAILABLE ErrorReason = 48
 	// Only the requester can report an operation's first result.
 	ErrorReason_ERROR_REASON_NOT_THE_REQUESTER ErrorReason = 49
+	// The request timed out or was cut off. Nothing was changed; retry.
+	ErrorReason_ERROR_REASON_REQUEST_INCOMPLETE ErrorReason = 50
 )
 
 // Enum value maps for ErrorReason.
@@ -198,6 +200,7 @@ var (
 		47: "ERROR_REASON_CERTIFICATE_EXPIRED",
 		48: "ERROR_REASON_ISSUER_KEYS_UNAVAILABLE",
 		49: "ERROR_REASON_NOT_THE_REQUESTER",
+		50: "ERROR_REASON_REQUEST_INCOMPLETE",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":             0,
@@ -250,6 +253,7 @@ var (
 		"ERROR_REASON_CERTIFICATE_EXPIRED":     47,
 		"ERROR_REASON_ISSUER_KEYS_UNAVAILABLE": 48,
 		"ERROR_REASON_NOT_THE_REQUESTER":       49,
+		"ERROR_REASON_REQUEST_INCOMPLETE":      50,
 	}
 )
 
@@ -284,7 +288,7 @@ var File_approvals_v1_errors_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x19approvals/v1/errors.proto\x12\fapprovals.v1*\x96\r\n" +
+	"\x19approvals/v1/errors.proto\x12\fapprovals.v1*\xbb\r\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_FIELD_INVALID\x10\x01\x12 \n" +
@@ -336,7 +340,8 @@ const file_approvals_v1_errors_proto_rawDesc = "" +
 	"\x1bERROR_REASON_GROUP_REQUIRED\x10.\x12$\n" +
 	" ERROR_REASON_CERTIFICATE_EXPIRED\x10/\x12(\n" +
 	"$ERROR_REASON_ISSUER_KEYS_UNAVAILABLE\x100\x12\"\n" +
-	"\x1eERROR_REASON_NOT_THE_REQUESTER\x101B%\n" +
+	"\x1eERROR_REASON_NOT_THE_REQUESTER\x101\x12#\n" +
+	"\x1fERROR_REASON_REQUEST_INCOMPLETE\x102B%\n" +
 	"\x14approvalauthority.v1B\vErrorsProtoP\x01b\x06proto3"
 
 var (

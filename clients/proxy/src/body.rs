@@ -111,9 +111,8 @@ impl RequestBody {
             remaining.saturating_sub(DEADLINE_MARGIN).max(remaining / 2).min(READ_TIMEOUT)
         });
         let read = read_prefix(body, self.is_http2);
-        let (buffer, rest) = timeout(limit, read).await.map_err(|_| {
-            Rejection::invalid(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time")
-        })??;
+        let (buffer, rest) =
+            timeout(limit, read).await.map_err(|_| Rejection::body_timed_out())??;
         (self.buffered, self.rest) = (Bytes::from_owner(buffer), rest);
         Ok(())
     }

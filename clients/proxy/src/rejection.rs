@@ -54,6 +54,12 @@ impl Rejection {
         Self::not_executed(StatusCode::GATEWAY_TIMEOUT, ABANDONED, "its deadline has passed")
     }
 
+    /// The request may be valid, because a busy proxy or a slow network also causes this.
+    pub(super) fn body_timed_out() -> Self {
+        let reason = "the body did not arrive in time";
+        Self::not_executed(StatusCode::REQUEST_TIMEOUT, "unavailable", reason)
+    }
+
     pub(super) fn unavailable(reason: &str) -> Self {
         let mut rejection =
             Self::not_executed(StatusCode::SERVICE_UNAVAILABLE, "unavailable", reason);
@@ -95,8 +101,10 @@ impl Rejection {
             StatusCode::BAD_GATEWAY if is_approved && self.label() == BACKEND_FAILED => {
                 Code::Unknown
             }
-            StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE => Code::Unavailable,
-            StatusCode::BAD_REQUEST | StatusCode::REQUEST_TIMEOUT => Code::InvalidArgument,
+            StatusCode::BAD_GATEWAY
+            | StatusCode::SERVICE_UNAVAILABLE
+            | StatusCode::REQUEST_TIMEOUT => Code::Unavailable,
+            StatusCode::BAD_REQUEST => Code::InvalidArgument,
             StatusCode::CONFLICT => Code::Unknown,
             StatusCode::GATEWAY_TIMEOUT => Code::DeadlineExceeded,
             StatusCode::UNAUTHORIZED => Code::Unauthenticated,

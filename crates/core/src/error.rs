@@ -252,6 +252,10 @@ errors! {
     /// One principal, or one connection without a credential, has too many calls in progress.
     #[error("you have too many calls or streams in progress; wait for some to finish")]
     TooManyCalls => ResourceExhausted, "TOO_MANY_CALLS";
+    /// The request's body timed out or was cut off. The request may be valid, because a busy server
+    /// or the network can cause both.
+    #[error("the complete request did not arrive in time, so this attempt changed nothing; try again")]
+    RequestIncomplete => Unavailable, "REQUEST_INCOMPLETE";
     /// The server is shutting down.
     #[error("the server is shutting down; try another server")]
     Draining => Unavailable, "DRAINING";

@@ -81,6 +81,7 @@ examples! {
     OutcomeUnknown,
     Overloaded,
     TooManyCalls,
+    RequestIncomplete,
     Draining,
     SubscriberTooSlow,
     CertificateExpired,

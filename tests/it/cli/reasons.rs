@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The reasons that this test does not cause, and why.
-const OTHER_REASONS: [(ErrorReason, &str); 23] = [
+const OTHER_REASONS: [(ErrorReason, &str); 24] = [
     (ErrorReason::Unspecified, "no server gives it"),
     (ErrorReason::TermsOutdated, "guarantees::stricter_policy causes it"),
     (ErrorReason::AlreadyCounted, "guarantees::duplicate_requests causes it"),
@@ -33,6 +33,7 @@ const OTHER_REASONS: [(ErrorReason, &str); 23] = [
     (ErrorReason::LogLocked, "it takes a call's complete timeout"),
     (ErrorReason::PolicyReloaded, "it needs a reload during the call"),
     (ErrorReason::Overloaded, "it needs the calls of many principals"),
+    (ErrorReason::RequestIncomplete, "api::abuse::calls causes it"),
     (ErrorReason::ApprovalStale, "the tests of series have it"),
     (ErrorReason::OperationMismatch, "the tests of paused agents have it"),
     (ErrorReason::RefusedAfterUse, "the tests of refusals have it"),

@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use approval_client::proto::{ListApprovalsRequest, Outcome, RequireApprovalRequest};
 use approval_service::transport::limits::Limits;
+use futures_util::stream;
+use http::uri::PathAndQuery;
 use tokio::task::JoinSet;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status, client::Grpc, transport::Endpoint};
+use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 
 use super::{
@@ -165,6 +168,25 @@ async fn call_whose_request_never_arrives_releases_its_slot() {
     ask(&backend).await.expect_err("its place is in use");
     peer.read_to(HEADERS).await.expect("an answer, in the end");
     eventually("its place is free", async || ask(&backend).await.is_ok()).await;
+}
+
+/// A busy server also reads valid requests late, and callers never retry `INVALID_ARGUMENT`.
+#[tokio::test]
+#[ignore = "slow"]
+async fn request_that_arrives_too_late_may_be_retried() {
+    let server = server(LIMITS).await;
+    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
+    let mut client = Grpc::new(endpoint.connect().await.unwrap());
+    client.ready().await.unwrap();
+
+    let mut call = Request::new(stream::pending::<()>());
+    call.metadata_mut().insert("authorization", "Bearer backend-token-for-tests".parse().unwrap());
+    let path = PathAndQuery::from_static("/approvals.v1.ApprovalService/RequireApproval");
+    let codec = ProstCodec::<(), ()>::default();
+    let status = client.client_streaming(call, path, codec).await.unwrap_err();
+
+    assert_eq!(refusal(&status), (Code::Unavailable, "REQUEST_INCOMPLETE".to_owned()));
+    assert!(status.get_details_retry_info().is_some(), "{status:?}");
 }
 
 #[tokio::test]

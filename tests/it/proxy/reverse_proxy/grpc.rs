@@ -277,7 +277,7 @@ async fn wait_ends_before_the_deadline_and_the_backend_gets_the_rest() {
     let mut endless = Request::new(stream::pending::<String>());
     endless.set_timeout(Duration::from_secs(3));
     let (held, endless) = tokio::join!(client.start(WAIT, within(3)), client.start(WAIT, endless));
-    assert_eq!(endless.expect_err("no message").code(), Code::InvalidArgument);
+    assert_eq!(endless.expect_err("no message").code(), Code::Unavailable);
     let held = held.expect_err("held");
     assert!(held.message().contains("needs an approval"), "{held:?}");
     let id = held.get_details_error_info().expect("details").metadata["approval_id"].clone();
