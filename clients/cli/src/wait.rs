@@ -1,8 +1,18 @@
-//! The values of `--wait`.
+//! `--wait`: its values, and waiting for a decision without consuming the approval.
 
 use std::time::Duration;
 
+use approval_client::{
+    proto::{Approval, ApprovalState},
+    subscribe::{Subscription, WatchApprovalsRequest},
+};
 use approval_core::duration;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::{authority::Authority, exit::Exit};
+
+/// The stream is only a hint. If a proxy or a limit breaks it, we poll at this interval.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Commands repeat their call while they wait, because the API limits one call to 60 s. 24 h is
 /// the longest timeout that we have tried with coding agents, and the default request lifetime.
@@ -10,4 +20,48 @@ pub(crate) fn up_to_a_day(text: &str) -> Result<Duration, String> {
     let wait = duration::parse(text).map_err(|_| "must be a duration, such as 30s")?;
     let wait = Duration::try_from(wait).ok().filter(|wait| *wait <= Duration::from_hours(24));
     wait.ok_or_else(|| "must be between 0s and 24h".to_owned())
+}
+
+/// Waits until the approval is no longer pending, and consumes nothing. It survives a restart of
+/// the authority. After a permanent error it returns `true`, so that the next call reports it.
+pub(crate) async fn is_decided_by(deadline: Instant, authority: &Authority, id: &str) -> bool {
+    let mut changes = Changes::new(authority, deadline);
+    while changes.next().await {
+        match authority.get(id).await.as_ref().map(Approval::state) {
+            Ok(ApprovalState::Pending) => {}
+            Err(failure) if failure.exit == Exit::TryAgain => {}
+            _ => return true,
+        }
+    }
+    false
+}
+
+/// The events of the caller's own requests, until a deadline.
+pub(crate) struct Changes {
+    subscription: Subscription,
+    deadline: Instant,
+}
+
+impl Changes {
+    pub(crate) fn new(authority: &Authority, deadline: Instant) -> Self {
+        let request =
+            WatchApprovalsRequest { namespace: authority.namespace.clone(), ..Default::default() };
+        Self { subscription: authority.gate.subscribe(request), deadline }
+    }
+
+    /// Waits until an approval may have changed. Returns `false` if the deadline had already
+    /// passed.
+    ///
+    /// The first call returns when the stream is open, so a read after it misses no change.
+    pub(crate) async fn next(&mut self) -> bool {
+        let now = Instant::now();
+        if now >= self.deadline {
+            return false;
+        }
+        let next_poll = self.deadline.min(now + POLL_INTERVAL);
+        if let Ok(Err(_ended)) = timeout_at(next_poll, self.subscription.next()).await {
+            sleep_until(next_poll).await;
+        }
+        true
+    }
 }

@@ -24,12 +24,7 @@ use serde_json::json;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{
-    Hook,
-    agent::Agent,
-    gate::{GateArgs, is_decided_by},
-    install,
-};
+use super::{Hook, agent::Agent, gate::GateArgs, install};
 use crate::{
     ask::{ask, ask_secret, is_interactive},
     authority::Authority,
@@ -37,6 +32,7 @@ use crate::{
     exit::{CommandFailure, Exit},
     output::{plain, print_stderr},
     runtime::on_this_thread,
+    wait::is_decided_by,
 };
 
 /// The command in the test request. Nobody runs it.

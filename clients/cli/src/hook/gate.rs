@@ -17,7 +17,6 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    changes::Changes,
     git, message,
     payload::{self, ToolCall, ToolEvent},
     reason, secrets,
@@ -29,6 +28,7 @@ use crate::{
     environment::{state_dir, system_user},
     exit::{CommandFailure, Exit},
     runtime::on_this_thread,
+    wait::is_decided_by,
 };
 
 /// The agents' names for the event before a tool. After it, a request would waste an approval.
@@ -199,20 +199,6 @@ fn tool_pattern(pattern: &str) -> Result<Regex, CommandFailure> {
     RegexBuilder::new(pattern).dot_matches_new_line(true).build().map_err(|error| {
         CommandFailure::new(Exit::Usage, format!("--tool is not a valid pattern: {error}"))
     })
-}
-
-/// Waits until the approval is no longer pending, and consumes nothing. It survives a restart of
-/// the authority. After a permanent error it returns `true`, so that the next call reports it.
-pub(super) async fn is_decided_by(deadline: Instant, authority: &Authority, id: &str) -> bool {
-    let mut changes = Changes::new(authority, deadline);
-    while changes.next().await {
-        match authority.get(id).await.as_ref().map(Approval::state) {
-            Ok(ApprovalState::Pending) => {}
-            Err(failure) if failure.exit == Exit::TryAgain => {}
-            _ => return true,
-        }
-    }
-    false
 }
 
 /// Adds the approvals that arrived while the call waited. Best effort: only a message needs them.

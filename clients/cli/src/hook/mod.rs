@@ -21,7 +21,6 @@ use super::{
 };
 
 pub(crate) mod agent;
-mod changes;
 pub(crate) mod connect;
 mod gate;
 mod git;

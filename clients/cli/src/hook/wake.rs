@@ -10,14 +10,13 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{
-    BLOCKING_EXIT, agent::Agent, changes::Changes, ignore, message, payload, session::Session,
-};
+use super::{BLOCKING_EXIT, agent::Agent, ignore, message, payload, session::Session};
 use crate::{
     authority::{Authority, ConnectionArgs},
     exit::{CommandFailure, Exit},
     output::{plain, print_stderr},
     runtime::on_this_thread,
+    wait::Changes,
 };
 
 #[derive(Args)]
