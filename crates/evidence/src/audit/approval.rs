@@ -114,15 +114,19 @@ pub(super) fn has_enough_verdicts(events: &[StoredEvent<'_>], approved: &Private
     approvers.len() >= terms.approvals_required as usize
 }
 
-/// Whether an approval's next escalation time is correct: the first step after the last one that
-/// has an event.
+/// Whether an approval's next escalation time is correct: the first step after all its
+/// escalations. The last one need not have the latest time, because the clock can step back.
 pub(super) fn escalates_in_time(approval: &Approval, events: &[StoredEvent<'_>]) -> bool {
     if approval.state() != State::Pending {
         return approval.status.escalate_time.is_none();
     }
     let Some(terms) = &events[0].leaf.request else { return true };
-    let escalated = events.iter().rfind(|event| event.leaf.r#type == EventKind::Escalated);
-    let last = escalated.map_or(terms.create_time, |event| event.leaf.event_time);
+    let last = events
+        .iter()
+        .filter(|event| event.leaf.r#type == EventKind::Escalated)
+        .map(|event| event.leaf.event_time)
+        .fold(terms.create_time, i64::max);
+
     let steps = terms.escalate_after_ms.iter();
     let mut steps =
         steps.map(|after| terms.create_time.saturating_add(after.saturating_mul(1_000)));

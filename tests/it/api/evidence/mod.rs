@@ -2,6 +2,7 @@
 
 mod alterations;
 mod budget_uses;
+mod clock;
 mod erased_namespace;
 mod large_approvals;
 mod leftovers;

@@ -19,7 +19,6 @@ pub fn apply(approval: &Approval, path: &[WorkspaceId], now: Timestamp) -> Vec<E
     }
     let mut events: Vec<Event> = Vec::new();
     let mut applied = approval.clone();
-    applied.status.escalate_time = next_step(approval, now);
     for _ in 0..steps_passed(approval, now) {
         let next = next_workspace(&applied, path).clone();
         if events.last().is_some_and(|event| event.workspace_id == next) {
@@ -34,9 +33,15 @@ pub fn apply(approval: &Approval, path: &[WorkspaceId], now: Timestamp) -> Vec<E
 
 /// Escalates a pending approval to an ancestor, or reminds its own workspace's approvers. This
 /// changes neither its deadline nor its approvers.
+///
+/// Every escalation completes the steps that are due, even one that a new parent causes. Events
+/// don't record the cause, so an audit could not otherwise replay the schedule.
 pub(super) fn escalate(approval: &Approval, to: &WorkspaceId, now: Timestamp) -> Event {
     let mut escalated = change(approval, EventKind::Escalated, None, now, |status| {
         status.escalated_to = Some(to.clone());
+        if status.escalate_time.is_some_and(|due| due <= now) {
+            status.escalate_time = step_after(&approval.request, now);
+        }
     });
     escalated.workspace_id = to.clone();
     escalated
@@ -52,10 +57,6 @@ pub fn is_reminder(event: &Event) -> bool {
 /// The time of a new request's first escalation.
 pub(super) fn first_step(request: &Request) -> Option<Timestamp> {
     step_after(request, request.create_time)
-}
-
-fn next_step(approval: &Approval, now: Timestamp) -> Option<Timestamp> {
-    (approval.state() == State::Pending).then(|| step_after(&approval.request, now)).flatten()
 }
 
 fn step_after(request: &Request, now: Timestamp) -> Option<Timestamp> {

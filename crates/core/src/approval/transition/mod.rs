@@ -196,6 +196,8 @@ fn lift_denial(
         checked => checked?,
     }
     match (approval.state(), approval.status.cooldown_end) {
+        // A request for a change has no cooldown, even if the clock has stepped back before it.
+        (State::Denied, _) if approval.is_change_requested() => Ok(None),
         // A denial whose personal data was erased is not lifted, because the event would store a
         // name again. During a cooldown, that only happens if the entire namespace was erased.
         (State::Denied, Some(end)) if now < end && approval.erase_time.is_none() => {
