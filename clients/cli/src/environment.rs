@@ -12,6 +12,9 @@ use nix::{sys::signal::Signal, unistd};
 /// The command that opens a URL in the user's browser.
 pub(crate) const URL_OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
 
+/// Whether [`is_ignored`] works on this system.
+pub(crate) const DETECTS_IGNORED_SIGNALS: bool = cfg!(target_os = "linux");
+
 const TOKEN_VARIABLE: &str = "APPROVAL_AUTHORITY_TOKEN";
 
 /// The variables with our credential. A gated program must not inherit them, or it could request

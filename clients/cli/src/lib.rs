@@ -34,6 +34,7 @@ mod mcp;
 mod namespace_option;
 mod observed;
 mod output;
+mod parent;
 mod policy;
 mod proxy;
 mod require;

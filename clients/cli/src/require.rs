@@ -26,10 +26,15 @@ use super::{
         describe::{after, operation_for_requester},
         print_stderr, times,
     },
+    parent::{Abandoned, Parent},
+    wait::is_decided_by,
 };
 
 /// A server that is shutting down answers at once, so calls need a minimum interval.
 const MIN_CALL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A new policy can refuse a pending operation without any event, so we ask again this often.
+const MAX_CALL_INTERVAL: Duration = Duration::from_mins(1);
 
 /// CI systems end a step that prints nothing, CircleCI after ten minutes.
 const PROGRESS_INTERVAL: Duration = Duration::from_mins(1);
@@ -76,7 +81,8 @@ pub(super) struct RequestArgs {
     /// The person or agent that you are acting for. They cannot approve.
     #[arg(long, value_name = "NAME")]
     on_behalf_of: Option<String>,
-    /// How long to wait for a decision, such as 30m; at most 24h.
+    /// How long to wait for a decision, such as 30m; at most 24h. A closed stderr ends the wait,
+    /// and so does the exit of the parent process on Linux, so start a detached job with nohup.
     #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "0s", hide_default_value = true)]
     pub(super) wait: Duration,
 }
@@ -121,6 +127,7 @@ fn context(text: &str) -> Result<Value, String> {
 
 impl Require {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
+        let parent = Parent::current();
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let wait = self.request.wait;
@@ -132,9 +139,12 @@ impl Require {
         let repeat =
             format!("an approval may have been used, so retry with --idempotency-key {key}");
 
-        let response = match require(&authority, &mut validated, &key, wait).await {
+        let response = match require(&authority, &mut validated, &key, wait, parent).await {
             Ok(response) => response,
-            Err(error) => {
+            Err(RequireError::Abandoned(why)) => {
+                return Err(CommandFailure::new(Exit::Failure, why).about("not allowed"));
+            }
+            Err(RequireError::Call(error)) => {
                 let failure = describe_error(&authority, error).await;
                 return Err(match failure.exit {
                     // An earlier call with this key may have been permitted. Only the same key can
@@ -159,6 +169,14 @@ impl Require {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequireError {
+    #[error(transparent)]
+    Abandoned(#[from] Abandoned),
+    #[error(transparent)]
+    Call(#[from] Error),
+}
+
 /// Requests permission, and waits up to `wait` for a decision. Prints a line each minute, also
 /// during an outage.
 pub(super) async fn require(
@@ -166,9 +184,10 @@ pub(super) async fn require(
     operation: &mut ValidOperation,
     key: &str,
     wait: Duration,
-) -> Result<RequireApprovalResponse, Error> {
+    parent: Parent,
+) -> Result<RequireApprovalResponse, RequireError> {
     let started = Instant::now();
-    let mut decision = pin!(call_until_decided(authority, operation, key, wait));
+    let mut decision = pin!(call_until_decided(authority, operation, key, wait, parent));
     loop {
         if let Ok(response) = timeout(PROGRESS_INTERVAL, &mut decision).await {
             return response;
@@ -182,16 +201,19 @@ pub(super) async fn require(
 /// After the first response, no call can create a request. Otherwise one that was withdrawn, or
 /// that another job used, would return to the approvers. All calls share the key, so a lost
 /// permission is replayed.
+///
+/// No call waits on the server, where it would consume the approval even for a cancelled job.
 async fn call_until_decided(
     authority: &Authority,
     operation: &mut ValidOperation,
     key: &str,
     wait: Duration,
-) -> Result<RequireApprovalResponse, Error> {
+    parent: Parent,
+) -> Result<RequireApprovalResponse, RequireError> {
     let gate = &authority.gate;
     let end = Instant::now() + wait;
 
-    let first = call_until_reachable(authority, operation, key, end).await?;
+    let first = call_until_reachable(authority, operation, key, end, parent).await?;
 
     let approval = match answer::validate(operation, first.clone())? {
         Answer::Pending(approval) if !wait.is_zero() => approval,
@@ -202,14 +224,20 @@ async fn call_until_decided(
 
     loop {
         let started = Instant::now();
-        let left = end.saturating_duration_since(started);
-        let response = gate.require_approval_with_key(operation, &approval.id, key, left).await;
+        tokio::select! {
+            _ = is_decided_by(end.min(started + MAX_CALL_INTERVAL), authority, &approval.id) => {}
+            () = parent.until_gone() => {}
+        }
+        parent.check()?;
+
+        let response =
+            gate.require_approval_with_key(operation, &approval.id, key, Duration::ZERO).await;
         let is_undecided = match &response {
             Ok(response) => response.outcome() == Outcome::Pending,
             Err(error) => matches!(error, Error::Unavailable(_)),
         };
         if !is_undecided || Instant::now() >= end {
-            return response;
+            return Ok(response?);
         }
         sleep_until(end.min(started + MIN_CALL_INTERVAL)).await;
     }
@@ -221,10 +249,12 @@ async fn call_until_reachable(
     operation: &ValidOperation,
     key: &str,
     end: Instant,
-) -> Result<RequireApprovalResponse, Error> {
+    parent: Parent,
+) -> Result<RequireApprovalResponse, RequireError> {
     let mut is_outage_reported = false;
     loop {
         let started = Instant::now();
+        parent.check()?;
         match authority.gate.require_with_key(operation, key).await {
             Err(error @ Error::Unavailable(_)) if Instant::now() < end => {
                 // The cause may be a wrong option, which the user should not have to wait for.
@@ -234,7 +264,7 @@ async fn call_until_reachable(
                 }
                 sleep_until(end.min(started + MIN_CALL_INTERVAL)).await;
             }
-            response => return response,
+            response => return Ok(response?),
         }
     }
 }

@@ -2,7 +2,10 @@
 
 use std::process::Stdio;
 
-use approval_client::proto::{ApprovalState, Outcome};
+use approval_client::proto::{
+    ApprovalState, Bookmark, Outcome, WatchApprovalsRequest, WatchApprovalsResponse,
+    watch_approvals_response::Message,
+};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tonic::Status;
 
@@ -16,6 +19,12 @@ use crate::{
 };
 
 const ASK: [&str; 5] = ["require", "w1", "delete_workspace", "--wait", "30m"];
+
+/// A stream that wakes its subscriber at once.
+fn one_bookmark(_: &WatchApprovalsRequest) -> (Vec<WatchApprovalsResponse>, Status) {
+    let message = Some(Message::Bookmark(Bookmark::default()));
+    (vec![WatchApprovalsResponse { message, cursor: "c1".to_owned() }], Status::ok(""))
+}
 
 #[tokio::test]
 async fn long_wait_ends_with_its_own_request() {
@@ -79,24 +88,27 @@ async fn long_wait_survives_outages_before_and_after_its_request() {
 #[tokio::test]
 async fn long_wait_spans_calls_with_one_key_and_one_approval() {
     let mut calls = 0;
-    let fake = Fake::new(move |asked| {
-        calls += 1;
-        let mut response = approved_response(asked);
-        let approval = response.approval.as_mut().expect("an approval");
-        let wait_seconds = asked.wait.map_or(0, |wait| wait.seconds);
-        if calls > 1 && (asked.approval_id != approval.id || !(1..=60).contains(&wait_seconds)) {
-            return Err(Status::invalid_argument("it must wait for its own approval"));
-        }
-        match calls {
-            1 | 2 => {
-                approval.set_state(ApprovalState::Pending);
-                response.set_outcome(Outcome::Pending);
-                Ok(response)
+    let fake = Fake::with_streams(
+        move |asked| {
+            calls += 1;
+            let mut response = approved_response(asked);
+            let approval = response.approval.as_mut().expect("an approval");
+            let wait_seconds = asked.wait.map_or(0, |wait| wait.seconds);
+            if calls > 1 && (asked.approval_id != approval.id || wait_seconds > 0) {
+                return Err(Status::invalid_argument("it must name its approval, and not wait"));
             }
-            3 => Err(Status::internal("an outage")),
-            _ => Ok(response),
-        }
-    });
+            match calls {
+                1 | 2 => {
+                    approval.set_state(ApprovalState::Pending);
+                    response.set_outcome(Outcome::Pending);
+                    Ok(response)
+                }
+                3 => Err(Status::internal("an outage")),
+                _ => Ok(response),
+            }
+        },
+        one_bookmark,
+    );
     let fake = fake.await;
     let ran = Person::of("backend", fake.address).runs(&ASK).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
@@ -104,13 +116,16 @@ async fn long_wait_spans_calls_with_one_key_and_one_approval() {
 }
 
 #[tokio::test]
-async fn long_wait_pauses_when_the_server_ignores_it() {
-    let fake = Fake::new(|asked| {
-        let mut response = approved_response(asked);
-        response.approval.as_mut().expect("an approval").set_state(ApprovalState::Pending);
-        response.set_outcome(Outcome::Pending);
-        Ok(response)
-    });
+async fn long_wait_pauses_between_calls_if_it_cannot_read_the_approval() {
+    let fake = Fake::with_streams(
+        |asked| {
+            let mut response = approved_response(asked);
+            response.approval.as_mut().expect("an approval").set_state(ApprovalState::Pending);
+            response.set_outcome(Outcome::Pending);
+            Ok(response)
+        },
+        one_bookmark,
+    );
     let fake = fake.await;
     let backend = Person::of("backend", fake.address);
     let ran = backend.runs(&["require", "w1", "delete_workspace", "--wait", "2s"]).await;

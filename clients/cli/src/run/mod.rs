@@ -18,7 +18,8 @@ use crate::{
     authority::{Authority, ConnectionArgs},
     exit::{CommandFailure, Exit},
     output::{describe, print_stderr},
-    require::{RequestArgs, describe_error, describe_outcome, notes, require},
+    parent::Parent,
+    require::{RequestArgs, RequireError, describe_error, describe_outcome, notes, require},
 };
 
 mod context;
@@ -67,6 +68,7 @@ pub(super) struct Run {
 
 impl Run {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
+        let parent = Parent::current();
         let Self { mut request, stdin, command: argv, connection } = self;
         let command = process::prepare(&argv)?;
         input::refuse_process_substitution(&argv)?;
@@ -77,7 +79,7 @@ impl Run {
         let authority = connection.open().await?;
         let mut signals = Signals::listen()?;
         let Err(failure) =
-            run_if_allowed(&authority, request, command, &cwd, input, &mut signals).await
+            run_if_allowed(&authority, request, command, &cwd, input, parent, &mut signals).await
         else {
             return Ok(());
         };
@@ -93,19 +95,25 @@ async fn run_if_allowed(
     command: Command,
     cwd: &str,
     input: Input,
+    parent: Parent,
     signals: &mut Signals,
 ) -> Result<(), CommandFailure> {
     let approval = tokio::select! {
         // If both are ready, the approval is consumed and needs a result.
         biased;
-        permitted = ask(authority, request) => permitted?,
+        permitted = ask(authority, request, parent) => permitted?,
         signal = signals.recv() => return Ending::interrupted(signal).into_exit(),
     };
-    let ending = if context::working_directory().is_ok_and(|current| current == cwd) {
+
+    // The last call can take seconds, so the job may have been cancelled since it began.
+    let ending = if let Err(why) = parent.check() {
+        Ending::NotStarted(format!("the command did not run: {why}"))
+    } else if context::working_directory().is_ok_and(|current| current == cwd) {
         process::run(command, input, signals).await
     } else {
         Ending::NotStarted("the command did not run: its directory was moved or deleted".to_owned())
     };
+
     if let Some(approval) = approval {
         report(authority, &approval, &ending).await;
     }
@@ -117,19 +125,23 @@ async fn run_if_allowed(
 async fn ask(
     authority: &Authority,
     request: RequestArgs,
+    parent: Parent,
 ) -> Result<Option<Box<Approval>>, CommandFailure> {
     let wait = request.wait;
     let mut operation = request.into_operation(&authority.namespace)?;
     let key = Uuid::new_v4().to_string();
 
-    let response = match require(authority, &mut operation, &key, wait).await {
+    let response = match require(authority, &mut operation, &key, wait, parent).await {
         Ok(response) => response,
+        Err(RequireError::Abandoned(why)) => {
+            return Err(CommandFailure::new(Exit::Failure, why).about("the command did not run"));
+        }
         // Even a refused connection can follow an attempt that consumed the approval.
-        Err(error @ Error::Unavailable(_)) => {
+        Err(RequireError::Call(error @ Error::Unavailable(_))) => {
             let server = Visible(&authority.server).to_string();
             return Err(CommandFailure::from(error).about(&server).with_advice(NO_ANSWER_ADVICE));
         }
-        Err(error) => return Err(describe_error(authority, error).await),
+        Err(RequireError::Call(error)) => return Err(describe_error(authority, error).await),
     };
 
     let blocked_reason = response.blocked_reason.clone();

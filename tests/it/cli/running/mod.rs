@@ -22,6 +22,7 @@ use crate::{
     server::policy_text,
 };
 
+mod abandoned;
 mod directory;
 mod input;
 
@@ -39,10 +40,14 @@ fn job(server: SocketAddr, options: &[&str], argv: &[&str]) -> Command {
     job_under(&["setsid"], server, options, argv)
 }
 
-/// The launcher separates the job from the developer's terminal. The process id stays the same.
 fn job_under(launcher: &[&str], server: SocketAddr, options: &[&str], argv: &[&str]) -> Command {
+    launch(launcher, server, &[&["run"], options, &["--"], argv].concat())
+}
+
+/// The launcher separates the job from the developer's terminal. The process id stays the same.
+fn launch(launcher: &[&str], server: SocketAddr, arguments: &[&str]) -> Command {
     let mut command = isolated(Command::new("env"), &["--default-signal"]);
-    command.args(launcher).arg(program::ctl()).arg("run").args(options).arg("--").args(argv);
+    command.args(launcher).arg(program::ctl()).args(arguments);
     command.env("APPROVAL_AUTHORITY_SERVER", server.to_string());
     command.env("APPROVAL_AUTHORITY_TOKEN", "backend-token-for-tests").kill_on_drop(true);
     command.current_dir("/");

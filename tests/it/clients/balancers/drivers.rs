@@ -96,9 +96,9 @@ impl Client {
         ]
     }
 
-    /// The hook and the wrapper consume in a separate call, if their agent is still waiting.
+    /// The commands of `approvalctl` consume in a separate call, if their caller is still waiting.
     pub fn consumes_while_waiting(&self) -> bool {
-        !matches!(self.kind, Kind::Hook | Kind::McpWrapper)
+        !matches!(self.kind, Kind::Approvalctl | Kind::Hook | Kind::McpWrapper)
     }
 
     /// Returns "permitted", "pending", or the message of another error.
