@@ -38,6 +38,11 @@ pub(crate) fn has_display() -> bool {
     cfg!(target_os = "macos") || is_set("DISPLAY") || is_set("WAYLAND_DISPLAY")
 }
 
+/// Whether this is a CI job. Some runners give it a terminal, but nobody types there.
+pub(crate) fn is_ci() -> bool {
+    is_set("CI")
+}
+
 fn is_set(name: &str) -> bool {
     env::var_os(name).is_some_and(|value| !value.is_empty())
 }

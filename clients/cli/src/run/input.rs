@@ -19,7 +19,10 @@ use approval_api::{digest::CONTEXT_BYTES, escape::quoted};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rustix::io::ioctl_fionread;
 
-use crate::exit::{CommandFailure, Exit};
+use crate::{
+    environment::is_ci,
+    exit::{CommandFailure, Exit},
+};
 
 const UNSEEN_INPUT_ADVICE: &str = "pass --stdin to include it in the request, or add </dev/null \
     if it is not for the command. With --stdin it is stored and shown, so pipe a secret inside \
@@ -149,6 +152,10 @@ impl State {
 
 /// Unlike `io::stdin`, this has no buffer, and doesn't treat an unreadable stream as an empty one.
 fn standard_input() -> io::Result<File> {
+    // In CI, the command runs in the background, where reading the terminal would stop it.
+    if is_ci() && io::stdin().is_terminal() {
+        return File::open("/dev/null");
+    }
     Ok(io::stdin().as_fd().try_clone_to_owned()?.into())
 }
 

@@ -39,8 +39,8 @@ put the commit, or a hash of the files that matter, in --context.
 The command runs without a shell, and your own shell handles >, | and ; without any approval. To \
 gate a whole line, run bash -o pipefail -c '...'.
 
-Without --stdin, the command can read only from a terminal, and other input is an error. It gets \
-stdout, stderr, signals and the environment, except \
+Without --stdin, the command can read only from a terminal, and only if CI is unset or empty. \
+Other input is an error. The command gets stdout, stderr, signals and the environment, except \
 APPROVAL_AUTHORITY_TOKEN and APPROVAL_AUTHORITY_TOKEN_FILE. approvalctl prints only to stderr.
 
 The exit code is 0 if the command succeeded, and 8 if it failed with any code. It is 9 if a \

@@ -4,6 +4,7 @@
 //! Terminals and many CI runners signal a whole process group, so a command in our group would get
 //! both the original and our copy. It therefore gets its own group, unless there is a terminal,
 //! which only the foreground group can read. In that case, we don't forward the keyboard's signals.
+//! In CI, we ignore the terminal, because runners such as Buildkite still signal the whole group.
 
 use std::{
     collections::BTreeSet,
@@ -31,7 +32,7 @@ use tokio::{
 
 use super::input::Input;
 use crate::{
-    environment::{CREDENTIAL_VARIABLES, is_ignored, search_path},
+    environment::{CREDENTIAL_VARIABLES, is_ci, is_ignored, search_path},
     exit::{CommandFailure, Exit},
 };
 
@@ -172,7 +173,7 @@ fn is_executable(path: &Path) -> bool {
 
 /// Runs the command until it exits, unless a signal or unseen input has already arrived.
 pub(super) async fn run(mut command: Command, input: Input, signals: &mut Signals) -> Ending {
-    let terminal = File::open("/dev/tty").ok();
+    let terminal = if is_ci() { None } else { File::open("/dev/tty").ok() };
     if terminal.is_none() {
         command.process_group(0);
     }
@@ -212,6 +213,10 @@ fn forward(signal: Signal, child: &Child, terminal: Option<&File>) {
     let _ = match terminal {
         Some(terminal) if is_keyboard_signal && tcgetpgrp(terminal) == Ok(getpgrp()) => Ok(()),
         Some(_) => kill(id, signal),
+        // A background group is stopped when it reads `/dev/tty`, and must continue to exit.
+        None if CANCELLING_SIGNALS.contains(&signal) => {
+            killpg(id, signal).and_then(|()| killpg(id, Signal::SIGCONT))
+        }
         None => killpg(id, signal),
     };
 }

@@ -23,6 +23,7 @@ use crate::{
 };
 
 mod abandoned;
+mod ci_terminal;
 mod directory;
 mod input;
 
