@@ -13,20 +13,28 @@ use std::{
         unix::fs::{FileExt, FileTypeExt},
     },
     process::Stdio,
+    time::Duration,
 };
 
 use approval_api::{digest::CONTEXT_BYTES, escape::quoted};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::{
+    fcntl::{FcntlArg, OFlag, fcntl},
+    poll::{PollFd, PollFlags, PollTimeout, poll},
+};
 use rustix::io::ioctl_fionread;
+use tokio::time::sleep;
 
 use crate::{
     environment::is_ci,
     exit::{CommandFailure, Exit},
 };
 
-const UNSEEN_INPUT_ADVICE: &str = "pass --stdin to include it in the request, or add </dev/null \
-    if it is not for the command. With --stdin it is stored and shown, so pipe a secret inside \
-    the command: sh -c 'printenv PW | ...'";
+pub(super) const UNSEEN_INPUT_ADVICE: &str = "add </dev/null if it is not for the command, such as \
+    the rest of a script or a loop. Otherwise pass --stdin, which reads all of it into the \
+    request. It is then stored and shown, so pipe a secret inside the command: \
+    bash -eo pipefail -c 'printenv PW | ...'";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) enum Input {
     /// With `--stdin`: the text for the context, and a copy for the command. The copy is an unnamed
@@ -60,7 +68,9 @@ impl Input {
     pub(super) fn expect_none() -> Result<Self, CommandFailure> {
         let input = standard_input()?;
         match State::of(&input)? {
-            State::Terminal | State::Ended | State::Silent => Ok(Self::Unread(input)),
+            State::Terminal | State::Ended | State::Silent | State::Unreadable => {
+                Ok(Self::Unread(input))
+            }
             State::Waiting => {
                 let failure = usage_error("has data that approvers would not see");
                 Err(failure.with_advice(UNSEEN_INPUT_ADVICE))
@@ -83,8 +93,21 @@ impl Input {
         }
     }
 
-    /// The stream for a command that starts now. Fails if bytes have arrived during the wait,
-    /// because `sh` and some other programs exit with 0 even after a failed read.
+    /// Waits while the input is open and silent. Returns whether it then ended without any data.
+    pub(super) async fn ends_empty(&self) -> bool {
+        let Self::Unread(input) = self else { return true };
+        loop {
+            match State::of(input) {
+                Ok(State::Silent) => sleep(POLL_INTERVAL).await,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Ok(State::Ended) => return true,
+                Ok(State::Waiting | State::Terminal | State::Unreadable) | Err(_) => return false,
+            }
+        }
+    }
+
+    /// The stream for a command that starts now. If it is a pipe, close it when
+    /// [`Self::ends_empty`] returns, so that a reader waits as long as it would without `run`.
     pub(super) fn to_stdio(&self) -> io::Result<Stdio> {
         match self {
             Self::Captured { copy, .. } => Ok(copy.try_clone()?.into()),
@@ -92,10 +115,8 @@ impl Input {
                 State::Terminal => Ok(Stdio::inherit()),
                 State::Ended => Ok(Stdio::null()),
                 // As under `nohup`, a read fails and doesn't look like empty input.
-                State::Silent => Ok(File::options().write(true).open("/dev/null")?.into()),
-                State::Waiting => Err(io::Error::other(format!(
-                    "data arrived on standard input after the request; {UNSEEN_INPUT_ADVICE}"
-                ))),
+                State::Unreadable => Ok(File::options().write(true).open("/dev/null")?.into()),
+                State::Silent | State::Waiting => Ok(Stdio::piped()),
             },
         }
     }
@@ -124,8 +145,10 @@ enum State {
     /// A read would return bytes.
     Waiting,
     Ended,
-    /// A read would block or fail.
+    /// An open pipe or socket without data.
     Silent,
+    /// A read would fail, or block on a device.
+    Unreadable,
 }
 
 impl State {
@@ -133,19 +156,25 @@ impl State {
         if input.is_terminal() {
             return Ok(Self::Terminal);
         }
+        if OFlag::from_bits_retain(fcntl(input, FcntlArg::F_GETFL)?).contains(OFlag::O_WRONLY) {
+            return Ok(Self::Unreadable);
+        }
+
+        let file_type = input.metadata()?.file_type();
+        let is_stream = file_type.is_fifo() || file_type.is_socket();
         // Poll before counting, or bytes that arrive in between would look like the end.
         if poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO)? == 0 {
-            return Ok(Self::Silent);
+            return Ok(if is_stream { Self::Silent } else { Self::Unreadable });
         }
-        let file_type = input.metadata()?.file_type();
-        if file_type.is_fifo() || file_type.is_socket() {
+        if is_stream {
             return Ok(if ioctl_fionread(input)? == 0 { Self::Ended } else { Self::Waiting });
         }
+
         // Devices and the files in /proc have no size. `read_at` leaves the position unchanged.
         Ok(match input.stream_position().and_then(|position| input.read_at(&mut [0], position)) {
             Ok(0) => Self::Ended,
             Ok(_) => Self::Waiting,
-            Err(_) => Self::Silent,
+            Err(_) => Self::Unreadable,
         })
     }
 }

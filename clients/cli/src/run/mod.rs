@@ -4,7 +4,7 @@ use approval_api::escape::Visible;
 use approval_client::{
     Error,
     answer::{self, Answer},
-    proto::{Approval, OperationResult, ReportResultRequest},
+    proto::{Approval, ReportResultRequest},
 };
 use clap::Args;
 use tokio::process::Command;
@@ -169,11 +169,7 @@ async fn ask(
 
 /// A failed report is only a warning: another exit code could make a script repeat the command.
 async fn report(authority: &Authority, approval: &Approval, ending: &Ending) {
-    let (result, detail) = match ending {
-        Ending::Succeeded => (OperationResult::Succeeded, String::new()),
-        Ending::NotStarted(why) | Ending::Failed(why) => (OperationResult::Failed, why.clone()),
-        Ending::Unknown(why) => (OperationResult::Unknown, why.clone()),
-    };
+    let (result, detail) = ending.to_result();
     let request = ReportResultRequest {
         namespace: authority.namespace.clone(),
         approval_id: approval.id.clone(),

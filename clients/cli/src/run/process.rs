@@ -18,6 +18,7 @@ use std::{
 };
 
 use approval_api::escape::quoted;
+use approval_client::proto::OperationResult;
 use nix::{
     sys::signal::{Signal, kill, killpg},
     unistd::{AccessFlags, Pid, access, getpgrp, tcgetpgrp},
@@ -30,7 +31,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::input::Input;
+use super::input::{Input, UNSEEN_INPUT_ADVICE};
 use crate::{
     environment::{CREDENTIAL_VARIABLES, is_ci, is_ignored, search_path},
     exit::{CommandFailure, Exit},
@@ -49,11 +50,16 @@ const FORWARDED_SIGNALS: [Signal; 6] = [
 const CANCELLING_SIGNALS: [Signal; 4] =
     [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM];
 
+const LATE_INPUT: &str = "the command did not run: data arrived on standard input during the wait";
+
 /// How the command ended. The messages go to the authority, and never contain its output.
 pub(super) enum Ending {
     NotStarted(String),
+    /// It did not start, because data had arrived on standard input.
+    LateInput,
     Succeeded,
-    Failed(String),
+    /// With the exit code.
+    Failed(i32),
     Unknown(String),
 }
 
@@ -73,7 +79,7 @@ impl Ending {
             None if Signal::try_from(code - 128).is_ok() => Self::Unknown(format!(
                 "the command exited with code {code}, as after a signal, so its result is unknown"
             )),
-            None => Self::Failed(format!("the command failed with exit code {code}")),
+            None => Self::Failed(code),
         }
     }
 
@@ -81,12 +87,29 @@ impl Ending {
         Self::NotStarted(format!("the command did not run: received {signal}"))
     }
 
+    /// The result to report, with its evidence.
+    pub(super) fn to_result(&self) -> (OperationResult, String) {
+        match self {
+            Self::NotStarted(why) => (OperationResult::Failed, why.clone()),
+            Self::LateInput => (OperationResult::Failed, LATE_INPUT.to_owned()),
+            Self::Succeeded => (OperationResult::Succeeded, "exit code 0".to_owned()),
+            Self::Failed(code) => (OperationResult::Failed, format!("exit code {code}")),
+            Self::Unknown(why) => (OperationResult::Unknown, why.clone()),
+        }
+    }
+
     /// The command's own code is never passed on, because it could imitate "held" or "try again".
     pub(super) fn into_exit(self) -> Result<(), CommandFailure> {
         match self {
             Self::NotStarted(why) => Err(CommandFailure::new(Exit::Failure, why)),
+            Self::LateInput => {
+                Err(CommandFailure::new(Exit::Failure, LATE_INPUT).with_advice(UNSEEN_INPUT_ADVICE))
+            }
             Self::Succeeded => Ok(()),
-            Self::Failed(why) => Err(CommandFailure::new(Exit::CommandFailed, why)),
+            Self::Failed(code) => {
+                let why = format!("the command failed with exit code {code}");
+                Err(CommandFailure::new(Exit::CommandFailed, why))
+            }
             Self::Unknown(why) => Err(CommandFailure::new(Exit::ResultUnknown, why)),
         }
     }
@@ -181,21 +204,31 @@ pub(super) async fn run(mut command: Command, input: Input, signals: &mut Signal
     if let Some(&signal) = signals.received().await.first() {
         return Ending::interrupted(signal);
     }
+    if input.has_unread_data() {
+        return Ending::LateInput;
+    }
     let mut child = match input.to_stdio().and_then(|stdin| command.stdin(stdin).spawn()) {
         Ok(child) => child,
         Err(error) => return Ending::NotStarted(format!("the command did not run: {error}")),
     };
 
+    let mut empty_pipe = child.stdin.take();
+    // Another reader could take the data before the command exits.
+    let mut missed_input = false;
     let status = loop {
         tokio::select! {
             status = child.wait() => break status,
             signal = signals.recv() => forward(signal, &child, terminal.as_ref()),
+            is_empty = input.ends_empty(), if empty_pipe.is_some() => {
+                missed_input = !is_empty;
+                empty_pipe = None;
+            }
         }
     };
 
     match status {
         Ok(status) => match Ending::of(status, signals.received().await) {
-            Ending::Succeeded if input.has_unread_data() => {
+            Ending::Succeeded if missed_input || input.has_unread_data() => {
                 let why = "data arrived on standard input, and the command did not get it";
                 Ending::Unknown(why.to_owned())
             }

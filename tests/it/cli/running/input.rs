@@ -11,6 +11,7 @@ use std::{
 };
 
 use approval_client::proto::OperationResult;
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::{GATED, UNGATED, WAITING, job, job_under, sent_context};
 use crate::{
@@ -65,6 +66,7 @@ async fn waiting_bytes_are_refused_and_stay_unread() {
         for advice in ["--stdin", "</dev/null", "stored and shown", "printenv"] {
             assert!(ran.err.contains(advice), "{ran:?}");
         }
+        assert!(ran.err.find("</dev/null") < ran.err.find("--stdin"), "{ran:?}");
     }
     assert!(fake.keys().is_empty());
     drop(writer);
@@ -116,11 +118,62 @@ async fn ended_input_becomes_dev_null() {
 }
 
 #[tokio::test]
-async fn silent_input_fails_only_a_command_that_reads_it() {
+async fn silent_input_delays_only_a_command_that_reads_it() {
     let Fixture { server, .. } = Fixture::new().await;
-    let (pipe, _writer) = pipe("");
-    let (socket, _peer) = socket("");
-    for input in [pipe, socket, unreadable()] {
+    for (input, _writer) in [pipe(""), socket("")] {
+        let command = job(server.address, UNGATED, &["true"]);
+        assert_eq!(run_with(command, input.try_clone().unwrap()).await.code, Some(0));
+
+        let ran = run_with(job(server.address, UNGATED, &["timeout", "0.3", "cat"]), input).await;
+        assert!(ran.err.ends_with("exit code 124\n"), "{ran:?}");
+    }
+}
+
+#[tokio::test]
+async fn reader_of_a_slow_producer_succeeds_only_if_it_missed_nothing() {
+    let Fixture { server, alice, .. } = Fixture::new().await;
+    let argv = ["sh", "-c", "echo started; exec timeout 50 sh"];
+    for ((reader, writer), sends_data, code, result) in [
+        (pipe(""), true, 9, OperationResult::Unknown),
+        (socket(""), true, 9, OperationResult::Unknown),
+        (pipe(""), false, 0, OperationResult::Succeeded),
+        (socket(""), false, 0, OperationResult::Succeeded),
+    ] {
+        let mut command = job(server.address, GATED, &argv);
+        command.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null());
+        assert_eq!(command.status().await.unwrap().code(), Some(3));
+        alice.approve(&alice.newest().await.id).await;
+        let mut child = command.spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        assert_eq!(lines.next_line().await.unwrap().as_deref(), Some("started"));
+
+        let mut producer = File::from(writer);
+        if sends_data {
+            producer.write_all(b"echo unseen\n").unwrap();
+        } else {
+            drop(producer);
+        }
+
+        assert_eq!(lines.next_line().await.unwrap(), None);
+        assert_eq!(child.wait().await.unwrap().code(), Some(code));
+        assert_eq!(alice.newest().await.result(), result);
+    }
+}
+
+#[tokio::test]
+async fn data_that_another_reader_takes_still_makes_the_result_unknown() {
+    let Fixture { server, .. } = Fixture::new().await;
+    let (reader, _writer) = pipe("");
+    let script = "echo late >/proc/$PPID/fd/0; timeout 50 cat; read line </proc/$PPID/fd/0";
+    let ran = run_with(job(server.address, UNGATED, &["sh", "-c", script]), reader).await;
+    assert_eq!((ran.code, ran.out.as_str()), (Some(9), ""), "{ran:?}");
+}
+
+#[tokio::test]
+async fn unreadable_input_fails_only_a_command_that_reads_it() {
+    let Fixture { server, .. } = Fixture::new().await;
+    let (_reader, writer) = pipe("");
+    for input in [unreadable(), File::from(writer)] {
         for (program, code) in [("true", 0), ("cat", 8)] {
             let command = job(server.address, UNGATED, &["timeout", "30", program]);
             let ran = run_with(command, input.try_clone().unwrap()).await;

@@ -101,6 +101,7 @@ async fn exit_code_and_result_say_how_the_command_ended() {
     fs::write(&broken, "#!/no/such/interpreter\n").unwrap();
     fs::set_permissions(&broken, Permissions::from_mode(0o755)).unwrap();
     for (argv, expected, result, message) in [
+        (vec!["true"], 0, OperationResult::Succeeded, "exit code 0"),
         (vec!["sh", "-c", "exit 3"], 8, OperationResult::Failed, "exit code 3"),
         (vec!["sh", "-c", "kill -KILL $$"], 9, OperationResult::Unknown, "SIGKILL"),
         (vec!["sh", "-c", "exit 137"], 9, OperationResult::Unknown, "as after a signal"),
@@ -111,7 +112,11 @@ async fn exit_code_and_result_say_how_the_command_ended() {
         alice.approve(&alice.newest().await.id).await;
         let (code, screen) = job.ends().await;
         assert_eq!((code, alice.newest().await.result()), (Some(expected), result), "{screen}");
-        assert!(screen.contains(message), "{screen}");
+        assert_eq!(screen.contains(message), expected != 0, "{screen}");
+
+        let approval = alice.get(&alice.newest().await.id).await.unwrap();
+        let detail = approval.follow_up.unwrap().note;
+        assert!(detail.contains(message), "{detail}");
     }
 }
 
