@@ -4,10 +4,8 @@ use std::env;
 
 use serde_json::{Value, json};
 
-use crate::{
-    environment::git_root,
-    exit::{CommandFailure, Exit},
-};
+use super::checkout;
+use crate::exit::{CommandFailure, Exit};
 
 /// `stdin` is reserved even without `--stdin`, or approvers could see input that the command
 /// never gets.
@@ -40,7 +38,10 @@ pub(super) fn with_command(
 pub(super) fn working_directory() -> Result<String, CommandFailure> {
     let absolute = env::current_dir()
         .map_err(|error| CommandFailure::from(error).about("cannot find the working directory"))?;
-    let relative = git_root(&absolute).and_then(|root| absolute.strip_prefix(root).ok());
+    let root = checkout::root(&absolute)
+        .map_err(|error| CommandFailure::from(error).about("cannot read .gitmodules"))?;
+
+    let relative = root.and_then(|root| absolute.strip_prefix(root).ok());
     match relative.unwrap_or(&absolute).to_str() {
         Some("") => Ok(".".to_owned()),
         Some(path) => Ok(path.to_owned()),

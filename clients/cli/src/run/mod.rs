@@ -22,6 +22,7 @@ use crate::{
     require::{RequestArgs, RequireError, describe_error, describe_outcome, notes, require},
 };
 
+mod checkout;
 mod context;
 mod input;
 mod process;

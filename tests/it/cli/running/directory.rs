@@ -52,6 +52,34 @@ async fn approval_covers_one_directory_in_any_checkout() {
 
 #[tokio::test]
 #[ignore = "needs Git"]
+async fn submodules_keep_their_paths_but_clones_and_worktrees_are_roots() {
+    let fixture = Fixture::new().await;
+    let dir = checkouts().await;
+    let root = dir.path().join("runner-1");
+    let url = root.to_str().unwrap();
+    for (repository, path) in
+        [(".", "infra/staging"), (".", "infra/production"), ("infra/staging", "zone #1")]
+    {
+        let add = ["-c", "protocol.file.allow=always", "submodule", "add", url, path];
+        git(&root.join(repository), &add).await;
+    }
+    git(&root, &["clone", url, "infra/clone"]).await;
+    git(&root, &["worktree", "add", "infra/worktree"]).await;
+
+    for (directory, expected) in [
+        ("infra/staging", "infra/staging"),
+        ("infra/production", "infra/production"),
+        ("infra/staging/zone #1", "infra/staging/zone #1"),
+        ("infra/clone", "."),
+        ("infra/worktree", "."),
+    ] {
+        assert_eq!(exit_code_in(&fixture, &root.join(directory)).await, Some(3));
+        assert_eq!(sent_context(&fixture.alice.newest().await)["cwd"], expected);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Git"]
 async fn approvers_see_the_real_path() {
     let fixture = Fixture::new().await;
     let dir = checkouts().await;
