@@ -38,7 +38,7 @@ environment. The approval covers neither the environment nor any files, includin
 put the commit, or a hash of the files that matter, in --context.
 
 The command runs without a shell, and your own shell handles >, | and ; without any approval. To \
-gate a whole line, run bash -o pipefail -c '...'.
+gate a whole line, run bash -eo pipefail -c '...'.
 
 Without --stdin, the command can read only from a terminal, and only if CI is unset or empty. \
 Other input is an error. The command gets stdout, stderr, signals and the environment, except \
@@ -52,12 +52,14 @@ approvalctl ends by that signal instead (130 in a shell).
 Examples:
   approvalctl run --wait 30m --context '{\"commit\": \"4f8a21c\"}' prod deploy \\
     -- ./deploy prod
-  approvalctl run --stdin db migrate -- psql shop <migration.sql")]
+  approvalctl run --stdin db migrate \\
+    -- psql -v ON_ERROR_STOP=1 shop <migration.sql")]
 pub(super) struct Run {
     #[command(flatten)]
     request: RequestArgs,
     /// Include standard input in the request, and give the command exactly those bytes. They are
-    /// stored and shown, so pipe a secret inside the command: sh -c 'printenv PW | ...'
+    /// stored and shown, so pipe a secret inside the command:
+    /// bash -eo pipefail -c 'printenv PW | ...'
     #[arg(long)]
     stdin: bool,
     /// The program and its arguments, in UTF-8.

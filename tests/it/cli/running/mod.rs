@@ -345,6 +345,7 @@ async fn help_states_the_limits_of_the_approval() {
         "pass secrets in the environment",
         "neither the environment nor any files",
         "stored and shown",
+        "psql -v ON_ERROR_STOP=1",
     ] {
         assert!(help.contains(warning), "{help}");
     }
