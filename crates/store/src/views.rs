@@ -29,7 +29,7 @@
 //! [`passkeys`]: crate::passkeys
 //! [`sessions`]: crate::sessions
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use approval_api::{
     names::{Namespace, WorkspaceId},
@@ -39,6 +39,7 @@ use approval_core::{
     approval::{Request, history::Ending},
     error::Error,
 };
+use uuid::Uuid;
 
 use crate::{
     Store, StoreError,
@@ -131,21 +132,30 @@ impl Deliveries {
         self.store.display_names(namespace, ids).await
     }
 
-    /// A workspace and its ancestors, nearest first. Empty if the workspace is not registered.
-    pub async fn registered_path(
+    /// Each workspace and its ancestors, nearest first. Empty if the workspace is not registered.
+    pub async fn registered_paths(
         &self,
         namespace: &Namespace,
-        id: &WorkspaceId,
-    ) -> Result<Vec<WorkspaceId>, StoreError> {
-        let mut placements = self.store.placements(namespace, std::slice::from_ref(id)).await?;
-        Ok(placements.remove(id).unwrap_or_default().path)
+        ids: &[WorkspaceId],
+    ) -> Result<HashMap<WorkspaceId, Vec<WorkspaceId>>, StoreError> {
+        if ids.is_empty() {
+            return Ok(HashMap::new());
+        }
+        let placements = self.store.placements(namespace, ids).await?;
+        Ok(placements.into_iter().map(|(id, placement)| (id, placement.path)).collect())
     }
 
     /// See [`Store::history`]. The endings neither name nor quote their requests, because the
     /// readers of a message need no role.
-    pub async fn history(&self, request: &Request) -> Result<Vec<Ending>, StoreError> {
-        let history = self.store.history(&request.namespace, &[request], 1).await?;
-        let endings = history.into_values().flatten();
-        Ok(endings.map(|ending| Ending { request: None, ..ending }).collect())
+    pub async fn history(
+        &self,
+        namespace: &Namespace,
+        requests: &[&Request],
+    ) -> Result<HashMap<Uuid, Vec<Ending>>, StoreError> {
+        let mut history = self.store.history(namespace, requests, 1).await?;
+        for ending in history.values_mut().flatten() {
+            ending.request = None;
+        }
+        Ok(history)
     }
 }

@@ -7,6 +7,9 @@ use std::time::Duration;
 pub struct Delays {
     /// How often the logs, or another server's lease, are polled.
     pub poll_interval: Duration,
+    /// How long a digest reads events before it looks for other logs and sends what is due. A
+    /// requester can keep its log from ever ending.
+    pub max_read_duration: Duration,
     /// How long a digest waits for more events after the first one.
     pub batch_window: Duration,
     /// The usual interval between two digests, because people mute a phone that rings more often.
@@ -19,6 +22,7 @@ impl Default for Delays {
     fn default() -> Self {
         Self {
             poll_interval: Duration::from_secs(1),
+            max_read_duration: Duration::from_secs(1),
             batch_window: Duration::from_secs(2),
             message_interval: Duration::from_secs(30),
             first_retry: Duration::from_secs(1),

@@ -20,6 +20,7 @@ pub const KEYS: [&str; 2] =
 /// it.
 pub const SHORT_DELAYS: Delays = Delays {
     poll_interval: Duration::from_millis(50),
+    max_read_duration: Duration::from_secs(1),
     batch_window: Duration::from_millis(100),
     message_interval: Duration::from_hours(1),
     first_retry: Duration::from_millis(200),

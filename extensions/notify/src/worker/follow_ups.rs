@@ -4,10 +4,10 @@
 //! A follow-up never comes after the message about a later request, or a chat's last word could be
 //! "Approved" for an operation that is waiting again.
 
-use std::{mem, slice, time::Duration};
+use std::{mem, time::Duration};
 
-use approval_core::{approval::Event, error::Error};
-use approval_service::extension::{deliveries::LoggedEvent, log_retry};
+use approval_core::error::Error;
+use approval_service::extension::log_retry;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -107,16 +107,6 @@ impl EndpointWorker {
         }
     }
 
-    pub(super) async fn decision_section(&self, event: &Event, logged: &LoggedEvent) -> Section {
-        let request = &event.approval.request;
-        let workspace = slice::from_ref(&request.operation.workspace_id);
-        // If this fails, the title has the whole id instead.
-        let names =
-            self.store.display_names(&request.namespace, workspace).await.unwrap_or_default();
-        let name = names.first().map_or("", String::as_str);
-        Section::of_decision(event, &logged.annotations, name, &self.policy.get())
-    }
-
     async fn send_decisions(&self, channel: &Channel, decisions: Decisions) {
         let sections = self.without_erased_data(decisions).await;
         if !sections.is_empty() {
@@ -135,7 +125,7 @@ impl EndpointWorker {
             for (section, logged) in sections.iter_mut().zip(events) {
                 let Some(logged) = logged else { continue };
                 let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
-                *section = self.decision_section(event, &logged).await;
+                *section = self.decision_sections(&[(event, &logged)]).await.remove(0);
             }
             Ok(sections)
         };

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `webhook_worker`, `schedule` | send every event to a webhook; namespaces take turns |
 //! | `digest` | batches events into digests for people |
+//! | `sections` | reads what a message says about each event |
 //! | `announced`, `follow_ups` | tell a chat what became of a request, and clear ntfy notifications |
 //! | `stop_queue` | the order in which people are notified of stops |
 //! | `new_passkeys` | announces each new passkey |
@@ -48,6 +49,7 @@ mod digest;
 mod follow_ups;
 mod new_passkeys;
 mod schedule;
+mod sections;
 mod source;
 mod stop_queue;
 mod webhook_worker;

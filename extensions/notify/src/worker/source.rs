@@ -14,6 +14,10 @@ pub(super) struct Source {
 }
 
 impl Source {
+    pub(super) fn new(namespace: &Namespace, logged: &LoggedEvent, erasures: i64) -> Self {
+        Self { namespace: namespace.clone(), after: logged.previous(), erasures }
+    }
+
     pub(super) async fn read(&self, store: &Deliveries) -> Result<LoggedEvent, Error> {
         let mut events = store.events_after(&self.namespace, self.after, 1).await?;
         events.pop().ok_or(Error::HistoryChanged)

@@ -2,6 +2,7 @@
 
 use crate::receiver::{Received, Receiver};
 
+mod backlogs;
 mod bursts;
 mod chats;
 mod commands;

@@ -2,7 +2,7 @@
 //! already decided are omitted.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet, VecDeque},
     mem,
     time::Duration,
 };
@@ -12,10 +12,7 @@ use approval_core::{
     approval::{CancelCause, Entry, Event, EventKind, State},
     error::Error,
 };
-use approval_service::{
-    extension::deliveries::{EndpointLease, LoggedEvent, Position},
-    proto::notices::Background,
-};
+use approval_service::extension::deliveries::{EndpointLease, Position};
 use jiff::Timestamp;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -48,6 +45,8 @@ const MAX_PARAMETER_BYTES_PER_MESSAGE: usize = 2 * 1024 * 1024;
 struct Digest {
     /// How far each log was read.
     positions: HashMap<Namespace, Position>,
+    /// The logs that the last read did not finish, in the order of their next turns.
+    unread: VecDeque<(Namespace, Position)>,
     /// One section for each approval. The ids are in the order of the requests.
     sections: BTreeMap<Uuid, Section>,
     sources: HashMap<Uuid, Source>,
@@ -101,12 +100,25 @@ impl Digest {
     }
 
     fn is_due(&self, last_message: Option<Instant>, delays: Delays) -> bool {
-        let interval_start = if self.skips_interval() { None } else { last_message };
         // A full digest must not wait: further events would not be read, and one may be a stop.
-        self.sections.len() >= MAX_SECTIONS_PER_MESSAGE
-            || self
-                .since
-                .is_some_and(|(_, since)| Instant::now() >= due(since, interval_start, delays))
+        if self.sections.len() >= MAX_SECTIONS_PER_MESSAGE {
+            return true;
+        }
+
+        let Some((_, since)) = self.since else { return false };
+        if self.is_catching_up() && since.elapsed() < delays.message_interval {
+            return false;
+        }
+
+        let interval_start = if self.skips_interval() { None } else { last_message };
+        Instant::now() >= due(since, interval_start, delays)
+    }
+
+    /// Whether every section comes from a log with unread events, which may close its request. One
+    /// section from another log is enough to send, so a backlog delays only its own namespace.
+    fn is_catching_up(&self) -> bool {
+        let unread: HashSet<&Namespace> = self.unread.iter().map(|(log, _)| log).collect();
+        self.sources.values().all(|source| unread.contains(&source.namespace))
     }
 
     /// Removes the positions of the logs that have no unsent stop or resume.
@@ -180,7 +192,7 @@ impl EndpointWorker {
             }
 
             self.report_oldest_event(&digest);
-            if digest.stops.is_empty() {
+            if digest.stops.is_empty() && digest.unread.is_empty() {
                 self.sleep_unless_draining(self.delays.poll_interval).await;
             }
         }
@@ -254,7 +266,9 @@ impl EndpointWorker {
         let events = reread_erased(&self.store, digest.sources.values_mut().collect()).await?;
         for logged in events.into_iter().flatten() {
             let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
-            digest.insert(event.approval.id(), self.section(event, &logged).await?);
+            for section in self.sections(&[(event, &logged)]).await? {
+                digest.insert(event.approval.id(), section);
+            }
         }
         Ok(())
     }
@@ -297,38 +311,6 @@ impl EndpointWorker {
         let stops = digest.stops.oldest_event_time().into_iter();
         let oldest = stops.chain(digest.since.map(|(time, _)| time)).min();
         self.metrics.waiting_since.set(oldest.map_or(0, Timestamp::as_second));
-    }
-
-    async fn section(&self, event: &Event, logged: &LoggedEvent) -> Result<Section, Error> {
-        let approval = &event.approval;
-        let mut breadcrumbs =
-            self.store.display_names(&approval.request.namespace, &logged.origin).await?;
-        breadcrumbs.reverse();
-        let history = match approval.state() {
-            State::Pending => self.store.history(&approval.request).await?,
-            _ => Vec::new(),
-        };
-
-        let policy = self.policy.get();
-        // The event's path does not say whether the workspace is registered. That matters only for
-        // a request that cannot be approved, so other requests are spared this read.
-        let mut path = logged.origin.to_vec();
-        if policy.blocked_reason(approval, &path).is_some() {
-            let request = &approval.request;
-            path = self
-                .store
-                .registered_path(&request.namespace, &request.operation.workspace_id)
-                .await?;
-        }
-
-        Ok(Section::new(
-            event,
-            &logged.annotations,
-            &Background { path: &path, history: &history, compared: None },
-            &breadcrumbs,
-            &policy,
-            self.public_url.as_ref(),
-        ))
     }
 }
 

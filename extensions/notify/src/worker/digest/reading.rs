@@ -1,10 +1,10 @@
 //! Reads the logs' new events into a digest.
 
-use std::collections::VecDeque;
+use std::collections::HashSet;
 
 use approval_api::names::Namespace;
 use approval_core::{
-    approval::{Entry, EventKind},
+    approval::{Entry, EventKind, State},
     error::Error,
 };
 use approval_service::extension::{
@@ -12,30 +12,57 @@ use approval_service::extension::{
     log_retry,
 };
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::{Digest, MAX_SECTIONS_PER_MESSAGE};
-use crate::worker::{EndpointWorker, MAX_READ_SIZE, follow_ups::FollowUps, source::Source};
+use crate::worker::{
+    EndpointWorker, MAX_READ_SIZE, follow_ups::FollowUps, sections::ApprovalEvent, source::Source,
+};
+
+/// The events of one page that people will read about.
+#[derive(Default)]
+struct Selection<'a> {
+    /// For the digest, with at most one event for each approval.
+    announcements: Vec<ApprovalEvent<'a>>,
+    /// For follow-ups.
+    decisions: Vec<ApprovalEvent<'a>>,
+}
+
+impl Selection<'_> {
+    fn announces(&self, id: Uuid) -> bool {
+        self.announcements.iter().any(|(event, _)| event.approval.id() == id)
+    }
+
+    /// Drops an approval's announcement if that asks for a decision.
+    fn remove_request(&mut self, id: Uuid) {
+        self.announcements.retain(|(event, _)| {
+            event.approval.id() != id || event.approval.state() != State::Pending
+        });
+    }
+}
 
 impl EndpointWorker {
-    /// Reads the logs to their ends, or until the message is full. They take turns, so that one
-    /// namespace cannot keep the others out of a message.
+    /// Reads the logs until they end, the message is full, or the time is up. They take turns, so
+    /// that one namespace cannot keep the others out of a message.
     pub(super) async fn read_new_events(
         &self,
         lease: &EndpointLease,
         digest: &mut Digest,
         follow_ups: &mut FollowUps,
     ) -> Result<(), Error> {
-        let mut unread = VecDeque::from(self.undelivered_logs(lease).await?);
-        for (namespace, cursor) in &mut unread {
-            *cursor = digest.positions.get(&*namespace).copied().unwrap_or(*cursor);
-        }
+        self.queue_changed_logs(lease, digest).await?;
 
-        while !unread.is_empty()
+        let deadline = Instant::now() + self.delays.max_read_duration;
+        // Each log gets one turn despite the deadline, so that a restore's stops share a message.
+        let mut first_turns = digest.unread.len();
+        while !digest.unread.is_empty()
+            && (first_turns > 0 || Instant::now() < deadline)
             && digest.sections.len() < MAX_SECTIONS_PER_MESSAGE
             && !self.draining.is_cancelled()
         {
-            let count = unread.len().min(usize::from(MAX_READ_SIZE));
-            let batch: Vec<(Namespace, Position)> = unread.drain(..count).collect();
+            let count = digest.unread.len().min(usize::from(MAX_READ_SIZE));
+            first_turns = first_turns.saturating_sub(count);
+            let batch: Vec<(Namespace, Position)> = digest.unread.drain(..count).collect();
             let logs: Vec<_> = batch.iter().map(|(log, after)| (log, Some(*after))).collect();
             let tails = self.store.read_tails(&logs, MAX_READ_SIZE.into()).await?;
 
@@ -50,16 +77,15 @@ impl EndpointWorker {
                     }
                 };
 
-                for logged in &page.events {
-                    self.add_event(digest, &namespace, erasures, logged, follow_ups).await?;
-                }
+                self.add_page(digest, &namespace, erasures, &page.events, follow_ups).await?;
                 let end = page.events.last().map_or(page.start, LoggedEvent::position);
                 digest.positions.insert(namespace.clone(), end);
-                unread.extend(page.has_more.then_some((namespace, end)));
+                if page.has_more {
+                    digest.unread.push_back((namespace, end));
+                }
             }
         }
 
-        unread.iter().for_each(|(log, _)| self.changed.insert(log));
         if digest.sections.is_empty() {
             digest.since = None;
         }
@@ -67,28 +93,73 @@ impl EndpointWorker {
         Ok(())
     }
 
-    async fn add_event(
+    async fn queue_changed_logs(
+        &self,
+        lease: &EndpointLease,
+        digest: &mut Digest,
+    ) -> Result<(), Error> {
+        let mut changed = self.undelivered_logs(lease).await?;
+        let queued: HashSet<&Namespace> = digest.unread.iter().map(|(log, _)| log).collect();
+        changed.retain(|(log, _)| !queued.contains(log));
+
+        for (namespace, cursor) in changed {
+            let position = digest.positions.get(&namespace).copied().unwrap_or(cursor);
+            digest.unread.push_back((namespace, position));
+        }
+        Ok(())
+    }
+
+    async fn add_page(
         &self,
         digest: &mut Digest,
         namespace: &Namespace,
         erasures: i64,
-        logged: &LoggedEvent,
+        events: &[LoggedEvent],
         follow_ups: &mut FollowUps,
     ) -> Result<(), Error> {
-        let source = Source { namespace: namespace.clone(), after: logged.previous(), erasures };
-        let event = match &logged.entry {
-            Entry::Approval(event) => event,
-            Entry::Stop(event) => {
-                if self.endpoint.subscribes_to_stop(logged) {
-                    digest.stops.push(source, event);
+        let mut selection = Selection::default();
+        for logged in events {
+            match &logged.entry {
+                Entry::Approval(event) => {
+                    self.select((event, logged), &mut selection, digest, follow_ups);
                 }
-                return Ok(());
+                Entry::Stop(event) => {
+                    if self.endpoint.subscribes_to_stop(logged) {
+                        digest.stops.push(Source::new(namespace, logged, erasures), event);
+                    }
+                }
+                Entry::Workspace(_) | Entry::BudgetUsed(_) => {}
             }
-            Entry::Workspace(_) | Entry::BudgetUsed(_) => return Ok(()),
-        };
+        }
 
+        let sections = self.sections(&selection.announcements).await?;
+        for ((event, logged), section) in selection.announcements.into_iter().zip(sections) {
+            digest.insert(event.approval.id(), section);
+            digest.sources.insert(event.approval.id(), Source::new(namespace, logged, erasures));
+            digest.since.get_or_insert((event.time, Instant::now()));
+        }
+
+        let sections = self.decision_sections(&selection.decisions).await;
+        for ((_, logged), section) in selection.decisions.into_iter().zip(sections) {
+            follow_ups.add(section, Source::new(namespace, logged, erasures));
+        }
+        Ok(())
+    }
+
+    /// Selects an event if people must read about it, and drops what the event makes outdated.
+    fn select<'a>(
+        &self,
+        (event, logged): ApprovalEvent<'a>,
+        selection: &mut Selection<'a>,
+        digest: &mut Digest,
+        follow_ups: &FollowUps,
+    ) {
         let approval = &event.approval;
         digest.remove_if_settled(event);
+        if approval.state() != State::Pending {
+            selection.remove_request(approval.id());
+        }
+
         let needs_follow_up = digest.announced.update_chat(approval.id(), approval.state());
         for sequence_id in digest.announced.update_notifications(approval.id(), approval.state()) {
             follow_ups.clear_notification(sequence_id);
@@ -100,22 +171,20 @@ impl EndpointWorker {
             event.kind,
             EventKind::MarkedStale | EventKind::Reviewed | EventKind::VerdictVoided
         );
-        let is_outdated = changes_section && digest.sections.contains_key(&approval.id());
+        let is_unsent =
+            digest.sections.contains_key(&approval.id()) || selection.announces(approval.id());
+        let is_outdated = changes_section && is_unsent;
         let recipient = self.endpoint.recipient.as_ref();
         let is_wanted = self.endpoint.subscribes_to(event, logged)
             && recipient.is_none_or(|person| {
                 person.gets(event, &logged.origin, &self.team.borrow(), &policy)
             });
-        if !is_wanted && !is_outdated {
-            if needs_follow_up {
-                follow_ups.add(self.decision_section(event, logged).await, source);
-            }
-            return Ok(());
-        }
 
-        digest.insert(approval.id(), self.section(event, logged).await?);
-        digest.sources.insert(approval.id(), source);
-        digest.since.get_or_insert((event.time, Instant::now()));
-        Ok(())
+        if is_wanted || is_outdated {
+            selection.announcements.retain(|(earlier, _)| earlier.approval.id() != approval.id());
+            selection.announcements.push((event, logged));
+        } else if needs_follow_up {
+            selection.decisions.push((event, logged));
+        }
     }
 }

@@ -1,0 +1,105 @@
+//! Turns events into the sections of a message. A page of events shares its reads, because
+//! requesters write in batches, and a notifier that read for each event would fall behind them.
+
+use std::collections::{HashMap, HashSet};
+
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::{
+    approval::{Event, State},
+    error::Error,
+};
+use approval_service::{extension::deliveries::LoggedEvent, proto::notices::Background};
+
+use super::EndpointWorker;
+use crate::formats::message::Section;
+
+/// An event, and the log entry that contains it.
+pub(super) type ApprovalEvent<'a> = (&'a Event, &'a LoggedEvent);
+
+#[derive(Default)]
+struct DisplayNames(HashMap<WorkspaceId, String>);
+
+impl DisplayNames {
+    fn of(&self, id: &WorkspaceId) -> &str {
+        self.0.get(id).map_or("", String::as_str)
+    }
+}
+
+impl EndpointWorker {
+    /// A section for each event, in the same order. The events must belong to one namespace.
+    pub(super) async fn sections(
+        &self,
+        events: &[ApprovalEvent<'_>],
+    ) -> Result<Vec<Section>, Error> {
+        let Some((first, _)) = events.first() else { return Ok(Vec::new()) };
+        let namespace = &first.approval.request.namespace;
+        let policy = self.policy.get();
+
+        let mut pending = Vec::new();
+        let mut blocked = Vec::new();
+        for (event, logged) in events {
+            let approval = &event.approval;
+            if approval.state() == State::Pending {
+                pending.push(&*approval.request);
+            }
+            // The event's path does not say whether the workspace is registered. That matters only
+            // for a request that cannot be approved, so other requests are spared that read.
+            if policy.blocked_reason(approval, &logged.origin).is_some() {
+                blocked.push(approval.request.operation.workspace_id.clone());
+            }
+        }
+
+        let names = self.display_names(namespace, events).await?;
+        let histories = self.store.history(namespace, &pending).await?;
+        let paths = self.store.registered_paths(namespace, &blocked).await?;
+
+        let mut sections = Vec::new();
+        for (event, logged) in events {
+            let request = &event.approval.request;
+            let path = paths
+                .get(&request.operation.workspace_id)
+                .map_or(&logged.origin[..], Vec::as_slice);
+            let history = histories.get(&request.id).map(Vec::as_slice).unwrap_or_default();
+            let breadcrumbs: Vec<String> =
+                logged.origin.iter().rev().map(|id| names.of(id).to_owned()).collect();
+            sections.push(Section::new(
+                event,
+                &logged.annotations,
+                &Background { path, history, compared: None },
+                &breadcrumbs,
+                &policy,
+                self.public_url.as_ref(),
+            ));
+        }
+        Ok(sections)
+    }
+
+    /// Like [`Self::sections`], for follow-ups.
+    pub(super) async fn decision_sections(&self, events: &[ApprovalEvent<'_>]) -> Vec<Section> {
+        let Some((first, _)) = events.first() else { return Vec::new() };
+        let namespace = &first.approval.request.namespace;
+        // If this fails, the titles have the whole ids instead.
+        let names = self.display_names(namespace, events).await.unwrap_or_default();
+
+        let policy = self.policy.get();
+        let mut sections = Vec::new();
+        for (event, logged) in events {
+            let name = names.of(&event.approval.request.operation.workspace_id);
+            sections.push(Section::of_decision(event, &logged.annotations, name, &policy));
+        }
+        sections
+    }
+
+    /// The names of the events' workspaces and their ancestors.
+    async fn display_names(
+        &self,
+        namespace: &Namespace,
+        events: &[ApprovalEvent<'_>],
+    ) -> Result<DisplayNames, Error> {
+        let distinct: HashSet<&WorkspaceId> =
+            events.iter().flat_map(|(_, logged)| logged.origin.iter()).collect();
+        let ids: Vec<WorkspaceId> = distinct.into_iter().cloned().collect();
+        let names = self.store.display_names(namespace, &ids).await?;
+        Ok(DisplayNames(ids.into_iter().zip(names).collect()))
+    }
+}

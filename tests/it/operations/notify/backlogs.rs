@@ -1,0 +1,102 @@
+//! A requester that keeps asking and withdrawing cannot silence a chat.
+
+use std::time::Duration;
+
+use approval_notify::Delays;
+use futures_util::future::{join_all, try_join_all};
+
+use super::Receiver;
+use crate::{
+    fixture::Fixture,
+    harness::id,
+    notify::{Endpoint, SHORT_DELAYS, until_followed},
+    relay::Relay,
+    server::{ServerBuilder, TestServer},
+};
+
+/// The time is up after each page, as if the backlog were much longer.
+const DELAYS: Delays =
+    Delays { max_read_duration: Duration::ZERO, batch_window: Duration::ZERO, ..SHORT_DELAYS };
+
+/// The backlog's 201 events take this many reads.
+const PAGES: usize = 4;
+
+/// A chat whose notifier is down. The namespace `noisy` has 100 withdrawn requests, and then a stop
+/// for `last-agent`.
+struct Backlog {
+    fixture: Fixture,
+    chat: Receiver,
+    endpoint: Endpoint,
+    relay: Relay,
+}
+
+impl Backlog {
+    async fn new() -> Self {
+        let fixture = Fixture::new().await;
+        let chat = Receiver::new().await;
+        let url = format!("http://{}/x", chat.address);
+        let endpoint = Endpoint::new("chat", "slack", &url, "namespaces = ['*']");
+        let notifier = endpoint.quick_server(&fixture.database.url).await;
+        until_followed(&fixture.database, "chat").await;
+        notifier.drain().await;
+
+        let noisy = fixture.backend.in_namespace("noisy");
+        let workspaces: Vec<String> = (0..50).map(|number| format!("w{number}")).collect();
+        for _ in 0..2 {
+            let calls = workspaces.iter().map(|name| noisy.require(name, "delete_workspace"));
+            let ids: Vec<String> = join_all(calls).await.iter().map(id).collect();
+            try_join_all(ids.iter().map(|id| noisy.withdraw(id))).await.unwrap();
+        }
+        fixture.alice.in_namespace("noisy").stop("", "last-agent").await.unwrap();
+
+        let relay = Relay::to_database(&fixture.database.url).await;
+        Self { fixture, chat, endpoint, relay }
+    }
+
+    async fn start_notifier(&self, delays: Delays) -> TestServer {
+        ServerBuilder::new(&self.relay.url).notify(&self.endpoint.config, delays).start().await
+    }
+
+    async fn assert_next_message_has(&mut self, expected: &str) {
+        let body = self.chat.next().await.json().to_string();
+        assert!(body.contains(expected), "{expected} is not in {body}");
+    }
+}
+
+#[tokio::test]
+async fn stops_overtake_a_backlog_whose_pages_share_their_reads() {
+    let mut backlog = Backlog::new().await;
+    for agent in ["first-agent", "second-agent"] {
+        backlog.fixture.alice.in_namespace("other").stop("", agent).await.unwrap();
+    }
+
+    // No message about withdrawn requests comes in between.
+    let _notifier = backlog.start_notifier(DELAYS).await;
+    for agent in ["first-agent", "second-agent", "last-agent"] {
+        backlog.assert_next_message_has(agent).await;
+    }
+
+    let statements = backlog.relay.statements().concat();
+    for label in ["history", "registered_names"] {
+        let reads = statements.iter().filter(|statement| *statement == label).count();
+        assert!((1..=PAGES).contains(&reads), "{label} ran {reads} times");
+    }
+}
+
+#[tokio::test]
+async fn request_overtakes_the_backlog_of_another_namespace() {
+    let mut backlog = Backlog::new().await;
+    backlog.fixture.backend.in_namespace("other").require("unrelated", "delete_workspace").await;
+
+    let _notifier = backlog.start_notifier(DELAYS).await;
+    backlog.assert_next_message_has("unrelated").await;
+}
+
+#[tokio::test]
+async fn backlog_delays_its_own_requests_only_for_the_message_interval() {
+    let mut backlog = Backlog::new().await;
+
+    let delays = Delays { message_interval: Duration::ZERO, ..DELAYS };
+    let _notifier = backlog.start_notifier(delays).await;
+    backlog.assert_next_message_has("requests are waiting").await;
+}
