@@ -17,6 +17,9 @@ podAnnotations:
   prometheus.io/port: "9464"
   prometheus.io/path: /metrics
 
+admin:
+  allowFrom: []                       # the NetworkPolicy peers that may reach the admin port, such as Prometheus; by default, only probes can
+
 # Additional environment variables of the servers, such as `- {name: RUST_LOG, value: debug}`.
 env: []
 

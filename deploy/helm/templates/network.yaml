@@ -15,8 +15,8 @@ spec:
       targetPort: grpc
       appProtocol: grpc
 ---
-# Callers use gRPC. Probes and Prometheus use the admin port, which shows no secret. Outgoing connections (the database, DNS, issuers of JWTs)
-# differ between clusters and are not limited here.
+# The admin port asks for no credential, so only `admin.allowFrom` may reach it. Probes come from the pod's node, which Kubernetes always allows.
+# Outgoing connections (the database, DNS, issuers of JWTs) differ between clusters and are not limited here.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -32,12 +32,17 @@ spec:
     - ports:
         - port: grpc
           protocol: TCP
-        - port: admin
-          protocol: TCP
         {{- if .Values.inbox.host }}
         - port: inbox
           protocol: TCP
         {{- end }}
+    {{- /* An empty `from` would allow every source. */}}
+    {{- with .Values.admin.allowFrom }}
+    - from: {{- toYaml . | nindent 8 }}
+      ports:
+        - port: admin
+          protocol: TCP
+    {{- end }}
 {{- with .Values.inbox }}
 {{- if .host }}
 ---

@@ -15,6 +15,7 @@ use tokio::{io::AsyncWriteExt, process::Command};
 use crate::{
     certificates::Authority,
     database::Database,
+    documents::section,
     issuer::{Key, published},
     metrics::get,
     poll::eventually,
@@ -311,4 +312,27 @@ async fn chart_keeps_its_image_and_has_its_own_names_as_a_dependency() {
             assert!(!all.contains(foreign), "{foreign}: {all}");
         }
     }
+}
+
+/// The `from` of each rule that opens the admin port. Null or an empty list allows every source.
+async fn admin_port_sources(values: &Value) -> Vec<Value> {
+    let objects = rendered(&tool("helm"), values).await;
+    list(&find(&objects, "NetworkPolicy")["spec"]["ingress"])
+        .iter()
+        .filter(|rule| list(&rule["ports"]).iter().any(|port| port["port"] == "admin"))
+        .map(|rule| rule["from"].clone())
+        .collect()
+}
+
+#[tokio::test]
+#[ignore = "needs Helm"]
+async fn admin_port_is_closed_until_the_guide_opens_it_for_prometheus() {
+    let mut values = json!({"image": {"repository": "registry.test/a"}, "policy": "unused"});
+    assert!(admin_port_sources(&values).await.is_empty());
+
+    let guide = section("Deploy");
+    let block = guide.split("```").find(|block| block.starts_with("yaml\nadmin:")).unwrap();
+    let example: Value = serde_saphyr::from_str(block.trim_start_matches("yaml")).unwrap();
+    values["admin"] = example["admin"].clone();
+    assert_eq!(json!(admin_port_sources(&values).await), json!([example["admin"]["allowFrom"]]));
 }
