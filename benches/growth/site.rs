@@ -20,8 +20,8 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::{
     ROUNDS, Work,
-    bench::{Bench, Caller},
-    calls::{check, require},
+    bench::{Bench, Caller, envoy::check},
+    calls::require,
     deployments::{deployment, jwt},
 };
 

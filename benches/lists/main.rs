@@ -42,10 +42,14 @@ use tonic_prost::ProstCodec;
 
 #[path = "../bench/mod.rs"]
 mod bench;
-mod contexts;
 
-use bench::{Bench, Caller, Deployment, inbox::Inbox, is_selected, resources::counter};
-use contexts::Generator;
+use bench::{
+    Bench, Caller, Deployment,
+    contexts::{self, Generator},
+    inbox::Inbox,
+    is_selected,
+    resources::counter,
+};
 
 const POLICY: &str = r#"
 [actions.plain]
