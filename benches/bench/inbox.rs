@@ -1,6 +1,6 @@
 //! The inbox page of a server, with one signed-in person.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 
 use super::{Bench, Deployment};
 
@@ -13,16 +13,18 @@ workspaces = ["*"]
 actions = ["*"]
 "#;
 
-/// Signs Carol in, as if with a passkey.
+/// Signs a person in, as if with a passkey. The name is also the key of the session.
 const INSERT_SESSION: &str = "WITH passkey AS (
         INSERT INTO approval_authority.passkeys (id, principal, user_handle, invitation_hash, invite_time, expire_time, credential_id,
             credential, register_time)
-        VALUES (gen_random_uuid(), 'passkeys:carol', gen_random_uuid(), sha256(''), now(), now(), 'bench', '{}', now())
+        VALUES (gen_random_uuid(), 'passkeys:' || $1::text, gen_random_uuid(), sha256(''), now(), now(), $2::bytea, '{}', now())
         RETURNING id, principal)
     INSERT INTO approval_authority.sessions (key_hash, principal, groups, may_approve, passkey, use_time)
-    SELECT sha256('bench'), p.principal, '[]', true, p.id, now() FROM passkey AS p";
+    SELECT sha256($2::bytea), p.principal, '[]', true, p.id, now() FROM passkey AS p";
 
 pub struct Inbox {
+    pub address: SocketAddr,
+    person: &'static str,
     url: String,
     browser: reqwest::Client,
 }
@@ -36,20 +38,40 @@ impl Inbox {
         deployment.policy += BINDING;
         deployment.config +=
             &format!("[inbox]\nlisten = '{address}'\npublic_url = '{url}'\nlogin = 'passkeys'\n");
-        Self { url, browser: reqwest::Client::builder().no_proxy().build().expect("a client") }
+        Self { address, person: "carol", url, browser: browser() }
+    }
+
+    /// The same page in another person's browser. The policy must give that person a role.
+    pub fn for_person(&self, person: &'static str) -> Self {
+        Self { address: self.address, person, url: self.url.clone(), browser: browser() }
     }
 
     pub async fn sign_in(&self, bench: &Bench) {
-        bench.connect().await.batch_execute(INSERT_SESSION).await.expect("a session");
+        let database = bench.connect().await;
+        database
+            .execute(INSERT_SESSION, &[&self.person, &self.person.as_bytes()])
+            .await
+            .expect("a session");
+    }
+
+    pub fn cookie(&self) -> String {
+        format!("session={}", self.person)
+    }
+
+    pub fn request(&self, path: &str) -> reqwest::RequestBuilder {
+        self.browser.get(format!("{}{path}", self.url)).header("cookie", self.cookie())
     }
 
     pub async fn get(&self, path: &str) -> reqwest::Response {
-        let request = self.browser.get(format!("{}{path}", self.url));
-        request.header("cookie", "session=bench").send().await.expect("a response")
+        self.request(path).send().await.expect("a response")
     }
 
     pub async fn text(&self, path: &str) -> String {
         let response = self.get(path).await.error_for_status().expect("a success");
         response.text().await.expect("a page")
     }
+}
+
+fn browser() -> reqwest::Client {
+    reqwest::Client::builder().no_proxy().build().expect("a client")
 }
