@@ -8,11 +8,15 @@ use approval_api::{
     selector::Selector,
 };
 use approval_core::approval::{
-    Entry, EntryKind, Event, EventKind,
-    deadlines::is_reminder,
-    stop::{StopEvent, is_everywhere},
+    Entry, EntryKind, Event, EventKind, deadlines::is_reminder, stop_visibility::StopFilter,
 };
-use approval_service::{extension::deliveries::LoggedEvent, proto};
+use approval_service::{
+    extension::{
+        StoreError,
+        deliveries::{Deliveries, LoggedEvent},
+    },
+    proto,
+};
 use reqwest::header::HeaderMap;
 
 use super::{
@@ -122,10 +126,10 @@ impl Endpoint {
     }
 
     /// Whether a webhook gets an entry of the log.
-    pub(super) fn subscribes_to_entry(&self, logged: &LoggedEvent) -> bool {
+    pub(super) fn subscribes_to_entry(&self, logged: &LoggedEvent, stops: &StopFilter) -> bool {
         let is_addressed = match &logged.entry {
             Entry::Approval(event) => return self.subscribes_to(event, logged),
-            Entry::Stop(_) => self.subscribes_to_stop(logged),
+            Entry::Stop(_) => self.subscribes_to_stop(logged, stops),
             Entry::BudgetUsed(_) | Entry::Workspace(_) => {
                 logged.paths().any(|path| self.covers(path))
             }
@@ -138,23 +142,40 @@ impl Endpoint {
         path.iter().any(|workspace| self.workspaces.selects(workspace))
     }
 
-    /// A stop event as the endpoint may see it.
-    pub(super) fn visible_stop(&self, event: &StopEvent) -> StopEvent {
-        match self.workspaces {
-            Selector::All => event.clone(),
-            Selector::Some(_) => event.redacted(),
+    /// The roots of the endpoint's subtrees. `None` for all workspaces.
+    pub(super) fn roots(&self) -> Option<&[WorkspaceId]> {
+        match &self.workspaces {
+            Selector::All => None,
+            Selector::Some(roots) => Some(roots),
         }
     }
 
-    /// Whether a stop is in the endpoint's workspaces.
-    pub(super) fn subscribes_to_stop(&self, logged: &LoggedEvent) -> bool {
-        match &self.workspaces {
-            Selector::All => true,
-            Selector::Some(named) => {
-                is_everywhere(logged.entry.workspace_id())
-                    || logged.path.iter().any(|workspace| named.contains(workspace))
-            }
+    /// The filter for the stops among `events`. It reads the tree only if one of them may be an
+    /// ancestor's stop.
+    pub(super) async fn stop_filter(
+        &self,
+        store: &Deliveries,
+        namespace: &Namespace,
+        events: &[LoggedEvent],
+    ) -> Result<StopFilter, StoreError> {
+        let needs_ancestors = events.iter().any(|logged| {
+            matches!(logged.entry, Entry::Stop(_))
+                && !StopFilter::always_matches(
+                    logged.entry.workspace_id(),
+                    self.covers(&logged.path),
+                )
+        });
+        if !needs_ancestors {
+            return Ok(StopFilter::default());
         }
+
+        let paths = store.registered_paths(namespace, self.roots().unwrap_or_default()).await?;
+        Ok(StopFilter::new(paths.values().map(Vec::as_slice)))
+    }
+
+    /// Whether a stop affects the endpoint's workspaces. `stops` is from [`Self::stop_filter`].
+    pub(super) fn subscribes_to_stop(&self, logged: &LoggedEvent, stops: &StopFilter) -> bool {
+        stops.matches(logged.entry.workspace_id(), self.covers(&logged.path))
     }
 
     /// Sends a test message.

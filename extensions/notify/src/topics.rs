@@ -194,7 +194,9 @@ mod tests {
             origin,
         };
         let endpoints = endpoints();
-        assert_eq!(endpoints.iter().filter(|one| one.subscribes_to_stop(&logged)).count(), 2);
+        let notified =
+            endpoints.iter().filter(|one| one.subscribes_to_stop(&logged, &Default::default()));
+        assert_eq!(notified.count(), 2);
     }
 
     #[test]

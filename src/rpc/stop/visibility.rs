@@ -6,9 +6,12 @@ use approval_api::{
     names::{Namespace, WorkspaceId},
     proto,
 };
-use approval_core::{approval::stop::Stop, error::Error};
+use approval_core::{
+    approval::{stop::Stop, stop_visibility::StopFilter},
+    error::Error,
+};
 use approval_engine::auth::{Caller, Scope};
-use approval_store::Store;
+use approval_store::{Store, workspaces::Paths};
 
 use crate::proto::convert;
 
@@ -17,10 +20,9 @@ use crate::proto::convert;
 pub(crate) struct StopVisibility {
     /// `None` if the caller has no role.
     scope: Option<Scope>,
-    /// The stopped workspaces in the scope.
-    within: BTreeSet<WorkspaceId>,
-    /// The ancestors of the scope's workspaces.
-    above: BTreeSet<WorkspaceId>,
+    /// The paths of the scope's roots, and of the stopped workspaces in the scope.
+    within: Paths,
+    filter: StopFilter,
 }
 
 impl StopVisibility {
@@ -45,33 +47,34 @@ impl StopVisibility {
         }
         workspaces.extend(roots.iter().cloned());
         let store = store.for_reader(caller.principal());
-        for (workspace, path) in store.paths(namespace, &Vec::from_iter(workspaces)).await? {
-            if scope.covers(&path) {
-                visibility.above.extend(path.iter().skip(1).cloned());
-                visibility.within.insert(workspace);
-            }
-        }
+        let mut within = store.paths(namespace, &Vec::from_iter(workspaces)).await?;
+        within.retain(|_, path| scope.covers(path));
+        visibility.filter = StopFilter::new(within.values().map(|path| &path[..]));
+        visibility.within = within;
         Ok(visibility)
     }
 
     /// Whether a stop covers any workspace in the scope.
     pub(crate) fn overlaps(&self, stop: &Stop) -> bool {
-        let is_above = stop.is_everywhere() || self.above.contains(&stop.workspace_id);
-        self.scope.is_some() && (is_above || self.contains(stop))
+        let Some(scope) = &self.scope else { return false };
+        self.filter.matches(&stop.workspace_id, scope.covers(self.path(stop)))
     }
 
-    fn contains(&self, stop: &Stop) -> bool {
-        self.scope == Some(Scope::All) || self.within.contains(&stop.workspace_id)
-    }
-
-    /// A stop as the caller sees it. The reason for a stop above the scope can be about other
-    /// workspaces, so it is hidden unless the whole namespace is stopped for everybody.
-    pub(crate) fn view(&self, stop: &Stop) -> Option<proto::Stop> {
-        let mut view = self.overlaps(stop).then(|| convert::stop(stop))?;
-        let stops_everything = stop.is_everywhere() && stop.requester.is_none();
-        if !stops_everything && !self.contains(stop) {
-            view.reason.clear();
+    /// Empty unless the stopped workspace is in one of the scope's subtrees.
+    fn path(&self, stop: &Stop) -> &[WorkspaceId] {
+        match self.within.get(&stop.workspace_id) {
+            Some(path) => path,
+            None => &[],
         }
-        Some(view)
+    }
+
+    /// A stop as the caller sees it.
+    pub(crate) fn view(&self, stop: &Stop) -> Option<proto::Stop> {
+        if !self.overlaps(stop) {
+            return None;
+        }
+
+        let event = stop.event().redacted(self.path(stop), self.scope.as_ref()?.roots());
+        Some(proto::Stop { reason: event.reason.to_string(), ..convert::stop(stop) })
     }
 }

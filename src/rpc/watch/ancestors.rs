@@ -1,9 +1,7 @@
 //! The ancestors of a subscriber's workspaces. Their stops apply to it too.
 
-use std::collections::BTreeSet;
-
-use approval_api::names::{Namespace, WorkspaceId};
-use approval_core::error::Error;
+use approval_api::names::Namespace;
+use approval_core::{approval::stop_visibility::StopFilter, error::Error};
 use approval_store::{Store, StoreError, log::events::LoggedEvent};
 
 use super::filter::EventFilter;
@@ -11,7 +9,7 @@ use super::filter::EventFilter;
 /// A subscriber does not see its ancestors move, so it reads them again after a new stop.
 #[derive(Default)]
 pub(super) struct Ancestors {
-    workspaces: BTreeSet<WorkspaceId>,
+    stops: StopFilter,
     /// The end of the log before they were read.
     revision: i64,
 }
@@ -38,9 +36,8 @@ impl Ancestors {
             });
             let (revision, paths) = read.await.map_err(Error::internal)??;
             let watched = paths.values().filter(|path| filter.watches(path));
-            let workspaces = watched.flat_map(|path| path.iter().cloned()).collect();
-            *self = Self { workspaces, revision };
+            *self = Self { stops: StopFilter::new(watched.map(|path| &path[..])), revision };
         }
-        Ok(self.workspaces.contains(logged.entry.workspace_id()))
+        Ok(self.stops.matches(logged.entry.workspace_id(), filter.watches(&logged.path)))
     }
 }

@@ -2,14 +2,8 @@
 
 use std::sync::Arc;
 
-use approval_api::{
-    names::{Text, WorkspaceId},
-    proto::EventType,
-};
-use approval_core::approval::{
-    Entry,
-    stop::{StopEvent, is_everywhere},
-};
+use approval_api::{names::WorkspaceId, proto::EventType};
+use approval_core::approval::{Entry, stop_visibility::StopFilter};
 use approval_engine::{
     auth::{ReadScope, Scope},
     feed::Topic,
@@ -47,17 +41,13 @@ impl EventFilter {
     }
 
     pub(super) fn matches(&self, logged: &LoggedEvent) -> bool {
-        let applies_to_all = match &logged.entry {
-            Entry::Stop(event) => is_everywhere(&event.workspace_id),
-            Entry::Approval(_) | Entry::Workspace(_) | Entry::BudgetUsed(_) => false,
-        };
-        let has_type = self.has_type(logged);
-        if applies_to_all {
-            return has_type && self.read_scope.scope != Scope::Subtrees(Vec::new());
+        if let Entry::Stop(event) = &logged.entry {
+            return self.matches_above(logged)
+                && StopFilter::always_matches(&event.workspace_id, self.watches(&logged.path));
         }
 
         // Both must hold on the same side of a move, or a filter could reveal the other side.
-        has_type
+        self.has_type(logged)
             && logged.paths().any(|path| {
                 self.selects(path) && (self.is_own(logged) || self.is_in_scope(logged, path))
             })
@@ -92,18 +82,12 @@ impl EventFilter {
             || path.iter().take(levels).any(|id| self.workspaces.contains(id))
     }
 
-    /// An event as the subscriber sees it. The reason for a namespace-wide stop of a requester is
-    /// shown only to subscribers who can see the whole namespace, and that for a workspace only to
-    /// those who can see the workspace.
+    /// An event as the subscriber sees it.
     pub(super) fn redact(&self, logged: Arc<LoggedEvent>) -> Arc<LoggedEvent> {
         let scope = &self.read_scope.scope;
         let entry = match &logged.entry {
             _ if *scope == Scope::All => return logged,
-            Entry::Stop(event) if is_everywhere(&event.workspace_id) => {
-                Entry::Stop(event.redacted())
-            }
-            Entry::Stop(_) if scope.covers(&logged.path) => return logged,
-            Entry::Stop(event) => Entry::Stop(StopEvent { reason: Text::empty(), ..event.clone() }),
+            Entry::Stop(event) => Entry::Stop(event.redacted(&logged.path, scope.roots())),
             Entry::Workspace(event) => Entry::Workspace(event.redacted(|path| scope.covers(path))),
             Entry::Approval(_) | Entry::BudgetUsed(_) => return logged,
         };

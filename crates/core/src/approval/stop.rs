@@ -305,14 +305,19 @@ mod tests {
     }
 
     #[test]
-    fn only_the_reason_for_stopping_one_requester_everywhere_is_redacted() {
+    fn reason_that_can_be_about_other_workspaces_is_redacted() {
+        let roots = [workspace("prod")];
         for (stop, expected) in [
             (stop_of("sam"), ""),
             (stop_of(""), "leak"),
             (Stop { workspace_id: workspace("prod"), ..stop_of("sam") }, "leak"),
+            (Stop { workspace_id: workspace("org"), ..stop_of("") }, ""),
         ] {
             let stop = Stop { reason: Text::parse("leak").unwrap(), ..stop };
-            assert_eq!(stop.event().redacted().reason.as_str(), expected, "{stop:?}");
+            let path = [stop.workspace_id.clone()];
+            let redacted = stop.event().redacted(&path, Some(&roots));
+            assert_eq!(redacted.reason.as_str(), expected, "{stop:?}");
+            assert_eq!(stop.event().redacted(&path, None), stop.event());
         }
     }
 

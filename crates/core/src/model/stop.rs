@@ -111,17 +111,6 @@ impl StopEvent {
     const STOPPED: &str = "STOPPED";
     const RESUMED: &str = "RESUMED";
 
-    /// The event for a reader who sees only some workspaces. The reason for stopping one requester
-    /// everywhere can be about other workspaces, so it is removed.
-    #[must_use]
-    pub fn redacted(&self) -> Self {
-        if is_everywhere(&self.workspace_id) && self.requester.is_some() {
-            Self { reason: Text::empty(), ..self.clone() }
-        } else {
-            self.clone()
-        }
-    }
-
     /// The name of its type in the database and in its leaf.
     pub fn type_name(&self) -> &'static str {
         if self.resumes { Self::RESUMED } else { Self::STOPPED }

@@ -4,7 +4,10 @@
 use std::{collections::HashMap, mem, time::Duration};
 
 use approval_api::names::Namespace;
-use approval_core::{approval::Entry, error::Error};
+use approval_core::{
+    approval::{Entry, stop_visibility::StopFilter},
+    error::Error,
+};
 use approval_policy::Policy;
 use approval_service::{
     extension::deliveries::{
@@ -97,7 +100,12 @@ impl EndpointWorker {
 
             while let Some(backlog) = progress.schedule.start_turn(Instant::now()) {
                 let tail = progress.take_events(&self.store, &backlog).await?;
-                turns.push(self.run_turn(webhook, backlog, tail));
+                // A turn must not read the database. It is not polled while this loop waits for a
+                // connection, so it would never release its own.
+                let events = tail.events.as_deref().unwrap_or_default();
+                let stops =
+                    self.endpoint.stop_filter(&self.store, &backlog.namespace, events).await?;
+                turns.push(self.run_turn(webhook, backlog, tail, stops));
             }
 
             tokio::select! {
@@ -142,10 +150,17 @@ impl EndpointWorker {
         Ok(())
     }
 
-    async fn run_turn(&self, webhook: &Webhook, backlog: Backlog, tail: TailPage) -> Turn {
+    async fn run_turn(
+        &self,
+        webhook: &Webhook,
+        backlog: Backlog,
+        tail: TailPage,
+        stops: StopFilter,
+    ) -> Turn {
         let mut turn =
             Turn { backlog, has_delivered: false, event_time: None, end: TurnEnd::HasMore };
-        turn.end = self.send_page(webhook, &mut turn, tail).await.unwrap_or_else(TurnEnd::Failed);
+        turn.end =
+            self.send_page(webhook, &mut turn, tail, &stops).await.unwrap_or_else(TurnEnd::Failed);
         turn
     }
 
@@ -155,13 +170,14 @@ impl EndpointWorker {
         webhook: &Webhook,
         turn: &mut Turn,
         tail: TailPage,
+        stops: &StopFilter,
     ) -> Result<TurnEnd, SendError> {
         let deadline = Instant::now() + MAX_TURN_DURATION;
         let namespace = &turn.backlog.namespace;
         let page = self.page(namespace, turn.backlog.cursor, tail).map_err(SendError::retryable)?;
         turn.backlog.cursor = page.start;
         for logged in page.events {
-            if self.endpoint.subscribes_to_entry(&logged) {
+            if self.endpoint.subscribes_to_entry(&logged, stops) {
                 if self.draining.is_cancelled() || Instant::now() >= deadline {
                     return Ok(TurnEnd::HasMore);
                 }
@@ -227,7 +243,7 @@ fn body(
     endpoint: &Endpoint,
 ) -> Result<String, Error> {
     let visible = match &logged.entry {
-        Entry::Stop(event) => &Entry::Stop(endpoint.visible_stop(event)),
+        Entry::Stop(event) => &Entry::Stop(event.redacted(&logged.path, endpoint.roots())),
         Entry::Workspace(event) => &Entry::Workspace(event.redacted(|path| endpoint.covers(path))),
         Entry::Approval(_) | Entry::BudgetUsed(_) => &logged.entry,
     };

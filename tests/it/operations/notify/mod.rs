@@ -13,6 +13,7 @@ mod ntfy;
 mod people;
 mod postfix;
 mod programs;
+mod subtrees;
 mod teams;
 mod tenants;
 

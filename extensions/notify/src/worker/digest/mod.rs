@@ -214,7 +214,7 @@ impl EndpointWorker {
             return Err(Error::HistoryChanged);
         };
 
-        let event = self.endpoint.visible_stop(event);
+        let event = event.redacted(&logged.path, self.endpoint.roots());
         let message = Message::of_stop(
             &event,
             &namespaces,

@@ -117,6 +117,7 @@ impl EndpointWorker {
         events: &[LoggedEvent],
         follow_ups: &mut FollowUps,
     ) -> Result<(), Error> {
+        let stops = self.endpoint.stop_filter(&self.store, namespace, events).await?;
         let mut selection = Selection::default();
         for logged in events {
             match &logged.entry {
@@ -124,7 +125,7 @@ impl EndpointWorker {
                     self.select((event, logged), &mut selection, digest, follow_ups);
                 }
                 Entry::Stop(event) => {
-                    if self.endpoint.subscribes_to_stop(logged) {
+                    if self.endpoint.subscribes_to_stop(logged, &stops) {
                         digest.stops.push(Source::new(namespace, logged, erasures), event);
                     }
                 }

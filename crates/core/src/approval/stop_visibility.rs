@@ -1,0 +1,69 @@
+//! Who learns of a stop, and who gets its reason. Lists, streams, webhooks and chats share these
+//! rules.
+//!
+//! A *path* is a workspace followed by its ancestors.
+
+use std::collections::BTreeSet;
+
+use approval_api::names::{Text, WorkspaceId};
+
+use super::stop::{StopEvent, is_everywhere};
+
+/// Selects the stops that affect the workspaces that a reader follows.
+#[derive(Debug, Default)]
+pub struct StopFilter {
+    ancestors: BTreeSet<WorkspaceId>,
+}
+
+impl StopFilter {
+    /// Takes the paths of the followed workspaces. For a subtree, the path of its root is enough.
+    pub fn new<'a>(paths: impl IntoIterator<Item = &'a [WorkspaceId]>) -> Self {
+        let ancestors = paths.into_iter().flat_map(|path| path.iter().skip(1));
+        Self { ancestors: ancestors.cloned().collect() }
+    }
+
+    /// `is_followed`: whether the reader follows the stopped workspace itself.
+    pub fn matches(&self, stopped: &WorkspaceId, is_followed: bool) -> bool {
+        Self::always_matches(stopped, is_followed) || self.ancestors.contains(stopped)
+    }
+
+    /// Whether a stop matches whatever the ancestors are, so that they need not be read.
+    pub fn always_matches(stopped: &WorkspaceId, is_followed: bool) -> bool {
+        is_followed || is_everywhere(stopped)
+    }
+}
+
+impl StopEvent {
+    /// The event for a reader who may read the subtrees of `roots`, or everything if that is
+    /// `None`. `path` is the stopped workspace's path.
+    ///
+    /// The reason for a wider stop can be about other workspaces, so it is removed, unless the
+    /// whole namespace is stopped for everybody.
+    #[must_use]
+    pub fn redacted(&self, path: &[WorkspaceId], roots: Option<&[WorkspaceId]>) -> Self {
+        let shows_reason = match roots {
+            None => true,
+            Some(_) if is_everywhere(&self.workspace_id) => self.requester.is_none(),
+            Some(roots) => path.iter().any(|workspace| roots.contains(workspace)),
+        };
+        if shows_reason { self.clone() } else { Self { reason: Text::empty(), ..self.clone() } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stop_matches_if_it_covers_a_followed_workspace() {
+        let path = ["team", "org"].map(|id| WorkspaceId::parse(id).unwrap());
+        let filter = StopFilter::new([&path[..]]);
+        for (stopped, is_followed, expected) in
+            [("team", true, true), ("org", false, true), ("other", false, false)]
+        {
+            let stopped = WorkspaceId::parse(stopped).unwrap();
+            assert_eq!(filter.matches(&stopped, is_followed), expected, "{stopped}");
+        }
+        assert!(filter.matches(&WorkspaceId::wildcard(), false));
+    }
+}
