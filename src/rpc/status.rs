@@ -61,7 +61,8 @@ impl ApprovalService {
         let _turn = store.page_turn(caller.principal()).await?;
         let stops = store.active_stops_in(namespace).await?;
         let as_reader = StopVisibility::read(&store, &reader, namespace, &stops).await?;
-        let as_requester = StopVisibility::read(&store, &requester, namespace, &stops).await?;
+        let as_requester =
+            StopVisibility::read_overlaps(&store, &requester, namespace, &stops).await?;
 
         let actor = caller.actor();
         let mut views = Vec::new();
@@ -70,11 +71,11 @@ impl ApprovalService {
             if as_requester.overlaps(stop)
                 && stop.applies_to(&actor, None, caller.policy().people())
             {
-                let mut view = convert::stop(stop);
-                if !as_reader.overlaps(stop) {
-                    view.stopped_by_alias.clear();
-                }
-                views.push(view);
+                let view = as_reader.view(stop).unwrap_or_else(|| proto::Stop {
+                    stopped_by_alias: String::new(),
+                    ..convert::stop(stop)
+                });
+                views.push(proto::Stop { reason: stop.reason.to_string(), ..view });
             } else {
                 views.extend(as_reader.view(stop));
             }

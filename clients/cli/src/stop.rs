@@ -100,9 +100,22 @@ impl Stop {
         };
         let stopped = authority.begin_stop(request).await?;
 
-        // Reading the name must not delay the stop.
-        let what = authority.describe_stop(&target).await;
-        output.print(&stopped, || format!("stopped: {what}\n"))?;
+        // Names are read afterwards, so that they can neither delay nor prevent a stop.
+        let stop = stopped.stop.as_ref().unwrap_or(&target);
+        let names = WorkspaceNames::read(&authority, [&stop.workspace_id]).await;
+        if let Some(problem) = names.missed_workspace(stop) {
+            output.print(&stopped, String::new)?;
+            if stopped.cancelled_count != Some(0) {
+                print_stderr(&display::stop_impact(stopped.cancelled_count, ""));
+            }
+            let resume = authority.suggest(&format!("resume {}", short_id(&stop.id)));
+            let why = format!(
+                "{problem}\nThe stop covers only the id as you typed it. To end it, run:\n{resume}"
+            );
+            return Err(CommandFailure::new(Exit::Failure, why));
+        }
+
+        output.print(&stopped, || format!("stopped: {}\n", names.stop_scope(stop)))?;
         print_stderr(&display::stop_impact(stopped.cancelled_count, &stopped.warning));
         Ok(())
     }

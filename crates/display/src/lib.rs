@@ -19,7 +19,7 @@ pub use self::{
         StatusLine, approvals, approvers, follow_up, is_approved_by, lifting, outcome_word, state,
         state_alone, state_with_expiry, state_word,
     },
-    stops::{MAX_COUNTED_APPROVALS, StopScope, stop_impact},
+    stops::{MAX_COUNTED_APPROVALS, StopScope, UNREGISTERED_NOTE, stop_impact},
     time::{deadline, format_duration, time_left},
 };
 

@@ -9,6 +9,9 @@ use crate::workspace_names::id_with_name;
 /// Maximum number of open approvals that are counted for a stop.
 pub const MAX_COUNTED_APPROVALS: u32 = 1_000;
 
+/// Follows the workspace of a stop that may have missed its target.
+pub const UNREGISTERED_NOTE: &str = "(not a registered id)";
+
 /// Displays as `everything in w1 for sam in the namespace acme`. Its fields are not escaped.
 #[derive(Clone, Copy, Debug)]
 pub struct StopScope<'a> {
@@ -19,6 +22,7 @@ pub struct StopScope<'a> {
     pub workspace_id: &'a str,
     /// Empty if it is unknown.
     pub workspace_name: &'a str,
+    pub workspace_unregistered: bool,
     /// Empty for everybody.
     pub requester: &'a str,
 }
@@ -29,6 +33,7 @@ impl<'a> StopScope<'a> {
             namespace: Some(&stop.namespace),
             workspace_id: &stop.workspace_id,
             workspace_name: "",
+            workspace_unregistered: stop.workspace_unregistered,
             requester: &stop.requester,
         }
     }
@@ -39,6 +44,9 @@ impl fmt::Display for StopScope<'_> {
         f.write_str("everything")?;
         if !self.workspace_id.is_empty() {
             write!(f, " in {}", id_with_name(self.workspace_id, self.workspace_name))?;
+        }
+        if self.workspace_unregistered {
+            write!(f, " {UNREGISTERED_NOTE}")?;
         }
         if !self.requester.is_empty() {
             write!(f, " for {}", quoted(self.requester))?;

@@ -15,6 +15,8 @@ pub const MAX_SEARCHED_WORKSPACES: usize = 10_000;
 /// How many matches a sentence lists.
 const MAX_LISTED_MATCHES: usize = 10;
 
+const UUID_CHARS: usize = 36;
+
 /// A workspace that somebody may have meant. Its fields are not escaped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NameMatch {
@@ -33,17 +35,25 @@ pub fn find_by_name(workspaces: &[Workspace], text: &str) -> Vec<NameMatch> {
         return Vec::new();
     }
     let text = text.to_lowercase();
-    let digits = text.trim_start_matches('#');
     workspaces
         .iter()
-        .filter(|one| !one.display_name.is_empty())
-        .filter(|one| one.display_name.to_lowercase() == text || short_id(&one.id) == digits)
+        .filter(|one| is_shown_as(one, &text))
         .map(|one| NameMatch {
             id: one.id.clone(),
             name: one.display_name.clone(),
             parent_name: names.get(one.parent_id.as_str()).copied().unwrap_or_default().to_owned(),
         })
         .collect()
+}
+
+/// `text` is in lower case.
+fn is_shown_as(workspace: &Workspace, text: &str) -> bool {
+    let is_short_id = short_id(&workspace.id).eq_ignore_ascii_case(text.trim_start_matches('#'));
+    match workspace.display_name.as_str() {
+        // The page shortens the UUID of an ancestor even if it has no name.
+        "" => is_short_id && workspace.id.len() == UUID_CHARS,
+        name => is_short_id || name.to_lowercase() == text,
+    }
 }
 
 /// `prod is not a registered id; did you mean w1 (prod, in Payments)?` It only asks, because an
@@ -56,6 +66,7 @@ pub fn suggest_ids(text: &str, matches: &[NameMatch]) -> Option<String> {
     for NameMatch { id, name, parent_name } in matches.iter().take(MAX_LISTED_MATCHES) {
         offers.push(match parent_name.as_str() {
             "" => id_with_name(id, name),
+            parent if name.is_empty() => format!("{} (in {})", quoted(id), quoted(parent)),
             parent => format!("{} ({}, in {})", quoted(id), quoted(name), quoted(parent)),
         });
     }
@@ -87,6 +98,12 @@ mod tests {
         for (text, count) in [("pROD", 1), ("#bb13c5af", 1), ("pro", 0), ("w1", 0), ("", 0)] {
             assert_eq!(find_by_name(&all, text).len(), count, "{text}");
         }
+    }
+
+    #[test]
+    fn short_uuid_matches_in_any_case_and_without_a_name() {
+        let all = [workspace("C5A80F31-92DE-47B6-8A04-1E7FBB13C5AF", "")];
+        assert_eq!(find_by_name(&all, "#BB13C5AF").len(), 1);
     }
 
     #[test]

@@ -132,6 +132,15 @@ impl Deliveries {
         self.store.display_names(namespace, ids).await
     }
 
+    /// See [`Store::unregistered_ids`].
+    pub async fn is_unregistered(
+        &self,
+        namespace: &Namespace,
+        id: &WorkspaceId,
+    ) -> Result<bool, StoreError> {
+        Ok(self.store.unregistered_ids(namespace, std::slice::from_ref(id)).await?.contains(id))
+    }
+
     /// Each workspace and its ancestors, nearest first. Empty if the workspace is not registered.
     pub async fn registered_paths(
         &self,

@@ -1,10 +1,14 @@
 //! Reads the trees of workspaces. Only the lists omit deleted ones.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::approval::{
     ApprovalKey,
+    stop::is_everywhere,
     workspace::{MAX_DEPTH, Placement, Tags},
 };
 use tokio_postgres::{Row, types::ToSql};
@@ -138,6 +142,26 @@ impl Store {
                 Ok((columns.parse("id", WorkspaceId::parse)?, columns.get("display_name")?))
             })
             .collect()
+    }
+
+    /// The ids that are missing from the tree, apart from the wildcard. Empty if the namespace has
+    /// no tree, because an unregistered id is then no sign of a mistake.
+    pub async fn unregistered_ids(
+        &self,
+        namespace: &Namespace,
+        ids: &[WorkspaceId],
+    ) -> Result<HashSet<WorkspaceId>, StoreError> {
+        let mut missing: HashSet<_> = ids.iter().filter(|id| !is_everywhere(id)).cloned().collect();
+        if missing.is_empty() {
+            return Ok(missing);
+        }
+
+        let registered = self.registered_names(namespace, ids).await?;
+        missing.retain(|id| !registered.contains_key(id));
+        if registered.is_empty() && self.workspaces(namespace, "", None, 1).await?.is_empty() {
+            missing.clear();
+        }
+        Ok(missing)
     }
 
     /// Returns some workspaces with their ancestors, itself first. An unknown workspace has no

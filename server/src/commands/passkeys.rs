@@ -234,6 +234,7 @@ async fn describe_effect(
                 namespace: None,
                 workspace_id: workspace,
                 workspace_name: "",
+                workspace_unregistered: false,
                 requester: requester.as_ref().map_or("", OnBehalfOf::as_str),
             };
             scope.to_string()

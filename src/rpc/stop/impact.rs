@@ -68,6 +68,14 @@ impl ApprovalService {
         suggest_ids(workspace, &matches.await.ok()?.ok()?)
     }
 
+    /// False if the tree cannot be read in time.
+    pub(super) async fn is_workspace_unregistered(&self, stop: &Stop) -> bool {
+        let store = self.store.for_reader(&stop.stopped_by);
+        let ids = std::slice::from_ref(&stop.workspace_id);
+        let found = timeout(COUNT_TIMEOUT, store.unregistered_ids(&stop.namespace, ids)).await;
+        matches!(found, Ok(Ok(unregistered)) if !unregistered.is_empty())
+    }
+
     async fn count(&self, mut stop: Stop, people: &People) -> Result<Impact, StoreError> {
         let store = self.store.for_reader(&stop.stopped_by);
         if let Some(name) = &stop.requester {

@@ -46,8 +46,9 @@ impl ApprovalService {
         let impact = self.impact(stop.clone(), caller.policy().people()).await;
         let suggestion =
             self.suggest_workspace_ids(&caller, &stop.namespace, &request.workspace_id).await;
+        let workspace_unregistered = self.is_workspace_unregistered(&stop).await;
         Ok(proto::StopResponse {
-            stop: Some(convert::stop(&stop)),
+            stop: Some(proto::Stop { workspace_unregistered, ..convert::stop(&stop) }),
             cancelled_count: impact.cancelled,
             warning: suggestion.unwrap_or_else(|| impact.warning.to_owned()),
         })

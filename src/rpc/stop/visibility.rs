@@ -1,6 +1,9 @@
 //! Which stops a caller sees, and whether it sees their reasons.
 
-use std::{borrow::Borrow, collections::BTreeSet};
+use std::{
+    borrow::Borrow,
+    collections::{BTreeSet, HashSet},
+};
 
 use approval_api::{
     names::{Namespace, WorkspaceId},
@@ -23,11 +26,34 @@ pub(crate) struct StopVisibility {
     /// The paths of the scope's roots, and of the stopped workspaces in the scope.
     within: Paths,
     filter: StopFilter,
+    /// Only of the stops that the caller sees.
+    unregistered: HashSet<WorkspaceId>,
 }
 
 impl StopVisibility {
-    /// Reads the tree at most once, however many stops there are.
+    /// The number of statements does not depend on the number of stops.
     pub(crate) async fn read<S: Borrow<Stop>>(
+        store: &Store,
+        caller: &Caller,
+        namespace: &Namespace,
+        stops: &[S],
+    ) -> Result<Self, Error> {
+        let visibility = Self::read_overlaps(store, caller, namespace, stops).await?;
+
+        let ids: Vec<_> = stops
+            .iter()
+            .map(<S as Borrow<Stop>>::borrow)
+            .filter(|stop| visibility.overlaps(stop))
+            .map(|stop| stop.workspace_id.clone())
+            .collect();
+        let store = store.for_reader(caller.principal());
+        // A failure must not hide the stops themselves.
+        let unregistered = store.unregistered_ids(namespace, &ids).await.unwrap_or_default();
+        Ok(Self { unregistered, ..visibility })
+    }
+
+    /// Reads only what [`Self::overlaps`] needs.
+    pub(crate) async fn read_overlaps<S: Borrow<Stop>>(
         store: &Store,
         caller: &Caller,
         namespace: &Namespace,
@@ -75,6 +101,10 @@ impl StopVisibility {
         }
 
         let event = stop.event().redacted(self.path(stop), self.scope.as_ref()?.roots());
-        Some(proto::Stop { reason: event.reason.to_string(), ..convert::stop(stop) })
+        Some(proto::Stop {
+            reason: event.reason.to_string(),
+            workspace_unregistered: self.unregistered.contains(&stop.workspace_id),
+            ..convert::stop(stop)
+        })
     }
 }

@@ -94,4 +94,7 @@ async fn filter_offers_every_workspace_with_the_name() {
     phone.open(&platform.tenant_url("/stop/check?workspace=vision-prod")).await;
     phone.press("button", "as an id").await;
     phone.see("Stop everything in vision-prod?").await;
+    platform.caller(User::Owner).await.stop("vision-prod", "").await.unwrap();
+    phone.open(&platform.tenant_url("/")).await;
+    phone.see("Stopped: everything in vision-prod (not a registered id)").await;
 }

@@ -75,3 +75,17 @@ async fn chat_of_several_namespaces_names_even_the_default_one() {
     let message = chat.next().await.json().to_string();
     assert_text(&message, &["Stopped: everything in the namespace default"], &[]);
 }
+
+#[tokio::test]
+async fn chat_says_that_a_stopped_id_is_not_registered() {
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}", chat.address), "");
+    let Fixture { alice, admin, .. } = endpoint.start().await;
+    admin.put_named(LIDAR, "", "lidar").await;
+
+    for (workspace, has_note) in [("lidar", true), (LIDAR, false), ("", false)] {
+        alice.stop(workspace, "").await.unwrap();
+        let message = chat.next().await.json().to_string();
+        assert_eq!(message.contains("not a registered id"), has_note, "{message}");
+    }
+}

@@ -7,6 +7,7 @@ use approval_client::proto::ApprovalState;
 use super::fixture::{
     LIDAR, PERCEPTION, Platform, RESEARCH_VISION, TENANT, User, VISION, assert_text,
 };
+use crate::harness::refusal;
 
 /// Both output streams of a command in the tenant's namespace.
 async fn output(platform: &Platform, user: User, command: &str) -> String {
@@ -101,5 +102,32 @@ async fn table_that_does_not_fit_becomes_records() {
         let (_, screen) = owner.types_within(60, &[command, "--namespace", TENANT]).ends().await;
         assert_text(&screen, &[&format!("\n{}  ", heading.to_lowercase())], &[heading]);
         assert_text(&output(&platform, User::Owner, command).await, &[heading], &[]);
+    }
+}
+
+#[tokio::test]
+async fn stop_of_a_name_or_a_short_id_fails_but_blocks_that_id() {
+    let platform = Platform::new().await;
+    let owner = platform.terminal(User::Owner);
+    for typed in ["vision-prod", "#3d8e61b7"] {
+        let ran =
+            owner.runs(&["stop", "-r", "help", "--namespace", TENANT, "--workspace", typed]).await;
+        assert_eq!((ran.code, ran.out.as_str()), (Some(1), ""), "{ran:?}");
+        assert_text(&ran.err, &["is NOT stopped", VISION, "approvalctl resume"], &[]);
+        let refused = platform.backend.ask(User::Member.deletes(typed)).await.unwrap_err();
+        assert_eq!(refusal(&refused).1, "STOPPED");
+    }
+
+    // A name that equals another workspace's id must not make that workspace's stop fail.
+    platform.backend.put_named(VISION, PERCEPTION, LIDAR).await;
+    for id in [LIDAR, "brand-new"] {
+        let ran =
+            owner.runs(&["stop", "-r", "help", "--namespace", TENANT, "--workspace", id]).await;
+        assert_eq!(ran.code, Some(0), "{ran:?}");
+    }
+
+    for command in ["stops", "status"] {
+        let text = output(&platform, User::Owner, command).await;
+        assert_text(&text, &["vision-prod (not a registered id)", "(lidar-training) in"], &[]);
     }
 }

@@ -1,5 +1,6 @@
 //! Display names beside ids, and ids for somebody who has typed a display name.
 
+use approval_api::escape::quoted;
 use approval_client::proto::{Stop, Workspace};
 use approval_display::{
     StopScope,
@@ -39,7 +40,38 @@ impl WorkspaceNames {
         suggest_ids(text, &find_by_name(&self.0, text))
     }
 
+    /// Describes the problem if a stop has, or may have, a name or a short id in place of an id.
+    pub(crate) fn missed_workspace(&self, stop: &Stop) -> Option<String> {
+        let typed = quoted(&stop.workspace_id);
+        if let Some(advice) = self.suggest_ids(&stop.workspace_id) {
+            return Some(format!("the workspace shown as {typed} is NOT stopped: {advice}"));
+        }
+
+        let has_all_names = (1..MAX_SEARCHED_WORKSPACES).contains(&self.0.len());
+        if stop.workspace_unregistered && !has_all_names {
+            return Some(format!(
+                "{typed} is not a registered id; if it is a name, that workspace is NOT stopped"
+            ));
+        }
+        None
+    }
+
     fn name(&self, id: &str) -> &str {
         self.0.iter().find(|one| one.id == id).map_or("", |one| &one.display_name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unregistered_id_may_be_a_name_unless_all_names_were_read() {
+        let stop =
+            Stop { workspace_id: "prod".into(), workspace_unregistered: true, ..Stop::default() };
+        for (count, is_missed) in [(0, true), (1, false), (MAX_SEARCHED_WORKSPACES, true)] {
+            let names = WorkspaceNames(vec![Workspace::default(); count]);
+            assert_eq!(names.missed_workspace(&stop).is_some(), is_missed, "{count}");
+        }
     }
 }

@@ -253,6 +253,9 @@ async fn visible_stops(
         let may_be_ancestor = !id.is_empty()
             && roots.is_some_and(|roots| roots.iter().all(|root| root.as_str() != id.as_str()));
         let workspace = match &names {
+            _ if stop.workspace_unregistered => {
+                format!("{} {}", text::name(id), approval_display::UNREGISTERED_NOTE)
+            }
             Ok(names) if names.contains(id) => text::workspace(id, names.get(id)),
             // The person may not know the name of an ancestor.
             Ok(_) if may_be_ancestor => {

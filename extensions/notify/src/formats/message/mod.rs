@@ -227,6 +227,7 @@ impl Message {
     /// namespaces of the endpoint.
     pub(crate) fn of_stop(
         event: &StopEvent,
+        workspace_unregistered: bool,
         namespaces: &[Namespace],
         followed: &Selector<Namespace>,
         public_url: Option<&PublicUrl>,
@@ -236,7 +237,12 @@ impl Message {
             [only] if followed.selects_other_than(only) => Some(only.as_str()),
             _ => None,
         };
-        let what = display::StopScope { namespace, ..display::StopScope::of(&stop) }.to_string();
+        let what = display::StopScope {
+            namespace,
+            workspace_unregistered,
+            ..display::StopScope::of(&stop)
+        }
+        .to_string();
 
         let (word, fixed_subject) = if event.resumes {
             // Another stop may still cover the same operations.

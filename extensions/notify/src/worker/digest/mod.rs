@@ -215,8 +215,11 @@ impl EndpointWorker {
         };
 
         let event = event.redacted(&logged.path, self.endpoint.roots());
+        let is_unregistered =
+            self.store.is_unregistered(&source.namespace, &event.workspace_id).await?;
         let message = Message::of_stop(
             &event,
+            is_unregistered,
             &namespaces,
             &self.endpoint.namespaces,
             self.public_url.as_ref(),
