@@ -132,7 +132,7 @@ async fn decide(
         let approval = verdict.send(&found, hash, reason).await?;
 
         let state = approval.state();
-        let mut text = verdict_message(decision, &approval, approval.version == found.version);
+        let mut text = verdict_message(decision, &found, &approval);
         if let Some(notice) = display::notices::no_longer_gated(&found) {
             text.push_str(&notice.message);
             text.push('\n');
@@ -300,8 +300,9 @@ fn is_void(decision: Decision, state: ApprovalState) -> bool {
     }
 }
 
-/// Reports a verdict. `is_repeated`: the same person had given it before.
-fn verdict_message(decision: Decision, approval: &Approval, is_repeated: bool) -> String {
+/// Reports a verdict. `before` is the request as it was read, with the workspace's name.
+fn verdict_message(decision: Decision, before: &Approval, approval: &Approval) -> String {
+    let is_repeated = approval.version == before.version;
     let StatusLine { word, note, .. } = display::state(approval, Timestamp::now());
     let word = match (decision, approval.state()) {
         (Decision::Approve, ApprovalState::Pending) if is_repeated => "already approved by you",
@@ -309,5 +310,5 @@ fn verdict_message(decision: Decision, approval: &Approval, is_repeated: bool) -
         (_, ApprovalState::Pending) => "recorded",
         _ => word,
     };
-    format!("{word}: {}{}\n", describe::operation(approval), describe::after("; ", &note))
+    format!("{word}: {}{}\n", describe::operation(before), describe::after("; ", &note))
 }

@@ -172,7 +172,8 @@ impl ApprovalChange {
 
             let was_done = matches!(found.state(), Revoked | Withdrawn);
             let already = if was_done { " already" } else { "" };
-            let text = format!("{done}{already}: {}\n", describe::operation(&approval));
+            // Only the title of a read has the workspace's name.
+            let text = format!("{done}{already}: {}\n", describe::operation(&found));
             // The responses of all four calls have the same JSON.
             Ok(common.output.print(&GetApprovalResponse { approval: Some(approval) }, || text)?)
         })

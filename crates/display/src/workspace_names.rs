@@ -5,7 +5,10 @@
 
 use std::collections::HashMap;
 
-use approval_api::{escape::quoted, proto::Workspace};
+use approval_api::{
+    escape::quoted,
+    proto::{self, Approval, Workspace},
+};
 
 use crate::{quorum::any_of, short_id};
 
@@ -84,8 +87,33 @@ pub fn id_with_name(id: &str, name: &str) -> String {
     format!("{} ({})", quoted(id), quoted(name))
 }
 
+/// The title with the workspace's escaped `label`, for an approval from an event or a command,
+/// whose title has only the id. If the id could be a parameter's value, the label is appended
+/// instead, so that no value is rewritten.
+pub fn title_with_label(approval: &Approval, label: &str) -> String {
+    let title = &approval.title;
+    let id = quoted(&approval.workspace_id);
+    if label == id || !title.contains(&id) {
+        return title.clone();
+    }
+
+    let is_single_word =
+        title.matches(&id).count() == 1 && title.split([' ', ',', ':']).any(|word| word == id);
+    let may_be_value = match approval.context.as_ref().map(proto::context::context) {
+        Some(Ok(context)) => context.as_str().contains(&approval.workspace_id),
+        Some(Err(_)) | None => true,
+    };
+    if is_single_word && !may_be_value {
+        title.replace(&id, label)
+    } else {
+        format!("{title}, in {label}")
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use approval_api::digest::Context;
+
     use super::*;
 
     fn workspace(id: &str, name: &str) -> Workspace {
@@ -104,6 +132,25 @@ mod tests {
     fn short_uuid_matches_in_any_case_and_without_a_name() {
         let all = [workspace("C5A80F31-92DE-47B6-8A04-1E7FBB13C5AF", "")];
         assert_eq!(find_by_name(&all, "#BB13C5AF").len(), 1);
+    }
+
+    #[test]
+    fn label_replaces_only_the_workspace_in_a_title() {
+        for (title, context, expected) in [
+            ("Delete prod", "{}", "Delete prod (Shop)"),
+            ("Rotate keys", "{}", "Rotate keys"),
+            ("Drop products", "{}", "Drop products, in prod (Shop)"),
+            ("Drop prod", r#"{"table":"prod"}"#, "Drop prod, in prod (Shop)"),
+        ] {
+            let approval = Approval {
+                title: title.to_owned(),
+                workspace_id: "prod".to_owned(),
+                context: proto::context::object(&Context::from_canonical(context)).ok(),
+                ..Approval::default()
+            };
+            assert_eq!(title_with_label(&approval, "prod (Shop)"), expected);
+            assert_eq!(title_with_label(&approval, "prod"), title);
+        }
     }
 
     #[test]

@@ -98,3 +98,17 @@ async fn filter_offers_every_workspace_with_the_name() {
     phone.open(&platform.tenant_url("/")).await;
     phone.see("Stopped: everything in vision-prod (not a registered id)").await;
 }
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn results_of_several_decisions_name_their_workspaces() {
+    let platform = Platform::new().await;
+    let first = platform.hold(User::Member.deletes(VISION)).await;
+    let second = platform.hold(User::Member.deletes(LIDAR)).await;
+    let review = platform.tenant_url(&format!("/review?approval={first}&approval={second}"));
+    let mut phone = platform.phone(User::Lead, &review).await;
+    phone.start_denial("not these").await;
+    phone.press("button", "Deny all 2").await;
+    phone.see("2 of 2 decisions recorded").await;
+    assert_text(&phone.text().await, &["#3d8e61b7 (vision-prod)"], &[VISION, LIDAR]);
+}

@@ -5,7 +5,7 @@ use std::{io::ErrorKind, net::TcpListener};
 use approval_client::proto::ApprovalState;
 
 use super::fixture::{
-    LIDAR, PERCEPTION, Platform, RESEARCH_VISION, TENANT, User, VISION, assert_text,
+    LIDAR, PERCEPTION, Platform, RESEARCH_VISION, ROOT, TENANT, User, VISION, assert_text,
 };
 use crate::harness::refusal;
 
@@ -130,4 +130,30 @@ async fn stop_of_a_name_or_a_short_id_fails_but_blocks_that_id() {
         let text = output(&platform, User::Owner, command).await;
         assert_text(&text, &["vision-prod (not a registered id)", "(lidar-training) in"], &[]);
     }
+}
+
+#[tokio::test]
+async fn decisions_and_events_have_the_names_that_the_caller_may_see() {
+    let platform = Platform::new().await;
+    let first = platform.hold(User::Member.deletes(VISION)).await;
+    let second = platform.hold(User::Owner.deletes(VISION)).await;
+    let hash = platform.backend.get(&first).await.unwrap().request_hash;
+    let title = "Delete workspace #3d8e61b7 (vision-prod)";
+    for command in [
+        format!("approve {first} --request-hash {hash}"),
+        format!("revoke {first} -r mistake"),
+        format!("deny {second} -r no --request-hash {hash}"),
+        format!("lift-denial {second} -r mistake"),
+    ] {
+        assert_text(&output(&platform, User::Lead, &command).await, &[title], &[VISION]);
+    }
+
+    for workspace in [ROOT, LIDAR] {
+        platform.caller(User::Owner).await.stop(workspace, "").await.unwrap();
+    }
+    let lead = platform.terminal(User::Lead);
+    let mut watch = lead.types(&["watch", "--from", "oldest", "--namespace", TENANT]);
+    watch.shows(&format!("everything in {LIDAR} (lidar-training)")).await;
+    let parent = format!("below {PERCEPTION} (Perception)");
+    assert_text(&watch.screen, &[title, &parent, ROOT], &["Northwind"]);
 }

@@ -25,6 +25,7 @@ use crate::{
         json, print_stderr, times,
         wrap::wrapped,
     },
+    workspace::names::{NameCache, WorkspaceNames},
 };
 
 #[derive(Args)]
@@ -82,6 +83,7 @@ impl Watch {
             event_types: Vec::new(),
         });
 
+        let mut cache = NameCache::default();
         let mut was_connected = false;
         let mut is_interrupted = false;
         loop {
@@ -91,7 +93,13 @@ impl Watch {
                         print_stderr(if was_connected { "reconnected" } else { "connected" });
                     }
                     (was_connected, is_interrupted) = (true, false);
-                    print(output, message, cursor)?;
+                    match output {
+                        Output::Json => print_json(message, cursor)?,
+                        Output::Text => {
+                            let names = cache.get(&authority, workspace_id(&message)).await;
+                            print_text(message, names)?;
+                        }
+                    }
                 }
                 Err(status) => {
                     let failure = authority.failure(status);
@@ -122,22 +130,41 @@ impl From<SubscriptionError> for CommandFailure {
     }
 }
 
-fn print(output: Output, message: Message, cursor: String) -> Result<(), CommandFailure> {
-    let line = match (output, &message) {
-        (Output::Json, _) => {
-            let message = WatchApprovalsResponse { message: Some(message), cursor };
-            return Ok(output::plain(&(json::line(&message)? + "\n"))?);
-        }
-        (Output::Text, Message::Event(event)) => match &event.subject {
-            Some(Subject::Approval(approval)) => approval_line(event, approval),
-            Some(Subject::BudgetUse(used)) => allowed_line(event, used),
-            Some(Subject::Stop(stop)) => stop_line(event, stop),
-            Some(Subject::Workspace(workspace)) => workspace_line(event, workspace),
+/// Empty if the message is not about one workspace.
+fn workspace_id(message: &Message) -> &str {
+    match message {
+        Message::Event(event) => &event.workspace_id,
+        Message::PendingApproval(approval) => &approval.workspace_id,
+        Message::Bookmark(_) => "",
+    }
+}
+
+fn print_json(message: Message, cursor: String) -> Result<(), CommandFailure> {
+    let message = WatchApprovalsResponse { message: Some(message), cursor };
+    Ok(output::plain(&(json::line(&message)? + "\n"))?)
+}
+
+fn print_text(message: Message, names: &WorkspaceNames) -> Result<(), CommandFailure> {
+    let line = match message {
+        Message::Event(mut event) => match event.subject.take() {
+            Some(Subject::Approval(mut approval)) => {
+                approval.title = names.title(&approval);
+                approval_line(&event, &approval, names)
+            }
+            Some(Subject::BudgetUse(used)) => allowed_line(&event, &used, names),
+            Some(Subject::Stop(stop)) => stop_line(&event, &stop, names),
+            Some(Subject::Workspace(mut workspace)) => {
+                workspace.display_name = names.name(&workspace.id).to_owned();
+                workspace_line(&event, &workspace, names)
+            }
             // Streams have no passkeys, but a newer server may have other subjects.
             Some(Subject::Passkey(_)) | None => return Ok(()),
         },
-        (Output::Text, Message::PendingApproval(approval)) => pending_line(approval),
-        (Output::Text, Message::Bookmark(_)) => return Ok(()),
+        Message::PendingApproval(mut approval) => {
+            approval.title = names.title(&approval);
+            pending_line(&approval)
+        }
+        Message::Bookmark(_) => return Ok(()),
     };
     Ok(output::plain(&wrapped(&line, io::stdout()))?)
 }
@@ -148,7 +175,7 @@ fn pending_line(approval: &Approval) -> String {
     line(approval.create_time, display::state_word(approval.state()), approval, &details)
 }
 
-fn workspace_line(event: &Event, workspace: &Workspace) -> String {
+fn workspace_line(event: &Event, workspace: &Workspace, names: &WorkspaceNames) -> String {
     let kind = match event.r#type() {
         EventType::WorkspaceCreated => "created",
         EventType::WorkspaceMoved => "moved",
@@ -159,7 +186,7 @@ fn workspace_line(event: &Event, workspace: &Workspace) -> String {
     let to = match workspace.parent_id.as_str() {
         // It is a root or deleted, or the caller may not see its parent.
         "" => String::new(),
-        parent => format!("below {}, ", quoted(parent)),
+        parent => format!("below {}, ", names.label(parent)),
     };
     let time = times::date(event.time);
     let workspace = crate::workspace::tree::label(workspace);
@@ -167,18 +194,20 @@ fn workspace_line(event: &Event, workspace: &Workspace) -> String {
     format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  workspace {workspace}  {to}{by}\n")
 }
 
-fn stop_line(event: &Event, stop: &Stop) -> String {
+fn stop_line(event: &Event, stop: &Stop, names: &WorkspaceNames) -> String {
     let kind = if event.r#type() == EventType::Resumed { "resumed" } else { "stopped" };
     let actor = Actor::new(&event.actor, &event.actor_alias);
     let details = with_note(after("by ", actor.name()), &event.note);
     let time = times::date(event.time);
-    let what = display::StopScope::of(stop);
+    let what = names.stop_scope(stop);
     format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  {what}  {details}\n")
 }
 
-fn allowed_line(event: &Event, used: &BudgetUse) -> String {
-    let [action, workspace, amount, budget] =
-        [&used.action, &used.workspace_id, &used.amount, &used.budget].map(|name| quoted(name));
+fn allowed_line(event: &Event, used: &BudgetUse, names: &WorkspaceNames) -> String {
+    let action = quoted(&used.action);
+    let workspace = names.label(&used.workspace_id);
+    let amount = quoted(&used.amount);
+    let budget = quoted(&used.budget);
     let time = times::date(event.time);
     let kind = "allowed";
     let by = by(&event.actor);
@@ -187,11 +216,11 @@ fn allowed_line(event: &Event, used: &BudgetUse) -> String {
     )
 }
 
-fn approval_line(event: &Event, approval: &Approval) -> String {
+fn approval_line(event: &Event, approval: &Approval, names: &WorkspaceNames) -> String {
     let by = after("by ", Actor::of(approval, &event.actor, &event.actor_alias).name());
     let details = match event.r#type() {
         EventType::Requested => requested(approval),
-        EventType::Escalated => format!("to {}", quoted(&event.workspace_id)),
+        EventType::Escalated => format!("to {}", names.label(&event.workspace_id)),
         EventType::Cancelled => with_note(by, display::why_cancelled(approval)),
         EventType::ResultReported => {
             let result = display::result(approval, approval.result());

@@ -1,13 +1,28 @@
 //! Display names beside ids, and ids for somebody who has typed a display name.
 
+use std::time::{Duration, Instant};
+
 use approval_api::escape::quoted;
-use approval_client::proto::{Stop, Workspace};
+use approval_client::proto::{Approval, Stop, Workspace};
 use approval_display::{
     StopScope,
-    workspace_names::{MAX_SEARCHED_WORKSPACES, find_by_name, id_with_name, suggest_ids},
+    workspace_names::{
+        MAX_SEARCHED_WORKSPACES, find_by_name, id_with_name, suggest_ids, title_with_label,
+    },
 };
+use approval_policy::title::workspace_label;
+use tokio::time::timeout;
 
 use crate::authority::Authority;
+
+/// A rename causes no event, so a stream reads the names again after this long.
+const MAX_CACHE_AGE: Duration = Duration::from_secs(60);
+
+/// An unknown workspace may be new, but it may also never be registered.
+const MIN_CACHE_AGE: Duration = Duration::from_secs(2);
+
+/// How long an event waits for the names.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The workspaces that the caller may list.
 #[derive(Default)]
@@ -29,6 +44,12 @@ impl WorkspaceNames {
     /// `w1 (Payments)`.
     pub(crate) fn label(&self, id: &str) -> String {
         id_with_name(id, self.name(id))
+    }
+
+    /// The title of an approval in a stream, with the workspace's name.
+    pub(crate) fn title(&self, approval: &Approval) -> String {
+        let id = &approval.workspace_id;
+        title_with_label(approval, &workspace_label(id, self.name(id), quoted))
     }
 
     pub(crate) fn stop_scope<'a>(&'a self, stop: &'a Stop) -> StopScope<'a> {
@@ -56,8 +77,35 @@ impl WorkspaceNames {
         None
     }
 
-    fn name(&self, id: &str) -> &str {
+    /// Empty if it is unknown. Not escaped.
+    pub(crate) fn name(&self, id: &str) -> &str {
         self.0.iter().find(|one| one.id == id).map_or("", |one| &one.display_name)
+    }
+}
+
+/// The names for a command that keeps running.
+#[derive(Default)]
+pub(crate) struct NameCache {
+    names: WorkspaceNames,
+    read_time: Option<Instant>,
+}
+
+impl NameCache {
+    /// The names for a message about the workspace `id`. If a read fails, the old names stay.
+    pub(crate) async fn get(&mut self, authority: &Authority, id: &str) -> &WorkspaceNames {
+        // The list is empty if there is no tree, or the caller may not list it.
+        let listed = &self.names.0;
+        let may_be_new = !listed.is_empty() && listed.iter().all(|one| one.id != id);
+        let max_age = if may_be_new { MIN_CACHE_AGE } else { MAX_CACHE_AGE };
+
+        if !id.is_empty() && self.read_time.is_none_or(|time| time.elapsed() > max_age) {
+            let read = authority.first_workspaces(MAX_SEARCHED_WORKSPACES);
+            if let Ok(Ok(workspaces)) = timeout(REFRESH_TIMEOUT, read).await {
+                self.names = WorkspaceNames(workspaces);
+            }
+            self.read_time = Some(Instant::now());
+        }
+        &self.names
     }
 }
 

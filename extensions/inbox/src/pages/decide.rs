@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use approval_api::{names::Namespace, proto};
+use approval_api::{escape::quoted, names::Namespace, proto};
 use approval_core::{
     approval::{State as ApprovalState, signature::Signature},
     error::Error,
 };
-use approval_display as display;
+use approval_display::{self as display, workspace_names::title_with_label};
+use approval_policy::title::workspace_label;
 use approval_service::{
     extension::auth::Caller,
     proto::{
@@ -273,10 +274,20 @@ async fn outcomes(
 ) -> Response {
     let namespace = &user.namespace;
     let caller = &user.caller;
+    let workspaces: Vec<&str> =
+        results.iter().flatten().map(|approval| approval.workspace_id.as_str()).collect();
+    let names =
+        inbox.service.workspace_names(caller, namespace, &workspaces).await.unwrap_or_default();
+
     let mut outcomes = Vec::new();
     for (id, result) in ids.iter().zip(results) {
         let (approval, refusal) = match result {
-            Ok(approval) => (Some(approval), String::new()),
+            Ok(mut approval) => {
+                let workspace = &approval.workspace_id;
+                let label = workspace_label(workspace, names.get(workspace), quoted);
+                approval.title = title_with_label(&approval, &label);
+                (Some(approval), String::new())
+            }
             Err(error) => {
                 let approval = inbox.service.visible(caller, namespace, *id).await.ok();
                 (
