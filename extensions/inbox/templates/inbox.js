@@ -31,10 +31,59 @@ function regroup(table) {
   for (const old of days) old.remove();
 }
 
+// Revoking, lifting and reporting share a field, so the form's button tells them apart.
+function purposeOf(area) {
+  return area.dataset.purpose ?? area.form.querySelector("[name=change]")?.value ?? area.id;
+}
+
+// Keeps a text whose form is gone, so that it can be copied, and further keys don't act as shortcuts.
+function addUnsentField(main, purpose) {
+  const area = document.createElement("textarea");
+  area.dataset.purpose = purpose;
+  const label = Object.assign(document.createElement("label"), { className: "card decide" });
+  label.append("The page has changed, and the form is gone. Your text:", area);
+  (main.querySelector(".operation") ?? main.lastElementChild).after(label);
+  return area;
+}
+
+// An objection that a colleague's approval has overtaken becomes the reason for revoking that approval.
+function findField(main, purpose) {
+  const areas = [...main.querySelectorAll("textarea")];
+  const same = areas.find((area) => purposeOf(area) === purpose);
+  if (same || !["reason", "question"].includes(purpose)) return same;
+  return areas.find((area) => purposeOf(area) === "revoke");
+}
+
+// Saves texts and the caret. Their forms are still replaced, because a form repeats the warnings, and its buttons
+// may no longer apply.
+function keepDrafts(main) {
+  const focused = document.activeElement;
+  const drafts = [...main.querySelectorAll("textarea")].filter((area) => area.value || area === focused);
+  // If two texts compete for a field, the one that is being typed gets it.
+  drafts.sort((a, b) => (b === focused) - (a === focused));
+
+  return (next) => {
+    const filled = new Set();
+    for (const draft of drafts) {
+      const purpose = purposeOf(draft);
+      let area = findField(next, purpose);
+      if (!area || filled.has(area)) area = addUnsentField(next, purpose);
+      filled.add(area);
+      area.value = draft.value;
+
+      const hasMoved = area.id !== draft.id;
+      if (hasMoved || draft === focused) area.closest("details")?.setAttribute("open", "");
+      if (draft !== focused) continue;
+      area.focus({ preventScroll: !hasMoved });
+      area.setSelectionRange(draft.selectionStart, draft.selectionEnd, draft.selectionDirection);
+    }
+  };
+}
+
 // Saves what the user has selected and typed, so that it survives a refresh.
 function keep(main) {
   const checked = new Set([...main.querySelectorAll("input:checked")].map((input) => input.value));
-  const typed = new Map([...main.querySelectorAll("textarea")].map((area) => [area.id, area.value]));
+  const restoreDrafts = keepDrafts(main);
   // By label, because a new verdict's note would shift the positions, and could swap Deny for Approve.
   const open = new Set([...main.querySelectorAll("[open] > summary")].map((summary) => summary.textContent));
 
@@ -50,10 +99,10 @@ function keep(main) {
   return (next) => {
     for (const input of next.querySelectorAll(decided)) input.value = seen.get(id(input)) ?? input.value;
     for (const input of next.querySelectorAll("input[type=checkbox]")) input.checked = checked.has(input.value);
-    for (const area of next.querySelectorAll("textarea")) area.value = typed.get(area.id) || area.value;
     for (const summary of next.querySelectorAll("summary")) summary.parentNode.open = open.has(summary.textContent);
+    restoreDrafts(next);
 
-    if (!focused) return;
+    if (!focused || focused.matches("textarea")) return;
     const all = [...next.querySelectorAll("a, button, input, textarea, summary")];
     const same = all.find((one) => (one.id || one.value || one.getAttribute("href")) === key);
     (same ?? all[place] ?? all[0])?.focus({ preventScroll: true });

@@ -4,6 +4,7 @@ mod assets;
 mod attacks;
 mod commands;
 mod deciding;
+mod drafts;
 mod earlier;
 mod groups;
 mod history;
