@@ -140,12 +140,13 @@ let source,
   after = changes,
   count = 0;
 
-// Shows the number of changes above the list.
-function announce(text) {
+// Shows the number of changes above the list. Without an open stream, nobody knows whether there are any.
+function announce({ hasFailed = false } = {}) {
   const link = document.querySelector(".news a");
   if (!link) return;
-  link.textContent = text ?? (count === 0 ? "Up to date" : `Show ${count} ${count === 1 ? "update" : "updates"}`);
-  link.classList.toggle("has-news", count > 0 || text !== undefined);
+  if (count > 0) link.textContent = `Show ${count} ${count === 1 ? "update" : "updates"}`;
+  else link.textContent = source?.readyState === EventSource.OPEN ? "Up to date" : "Refresh";
+  link.classList.toggle("has-news", count > 0 || hasFailed);
 }
 
 async function load(event) {
@@ -154,7 +155,6 @@ async function load(event) {
   await refresh();
   after = document.querySelector("main").dataset.changes ?? after;
   count = 0;
-  announce();
   listen();
 }
 
@@ -162,6 +162,7 @@ async function load(event) {
 function listen() {
   source?.close();
   source = null;
+  announce();
   if (document.hidden) return;
 
   source = new EventSource(after);
@@ -181,10 +182,10 @@ function listen() {
   // The browser reconnects after a lost connection, but not after an error response from the server
   // or a proxy.
   source.onerror = ({ target }) => {
+    announce({ hasFailed: true });
     if (target.readyState !== EventSource.CLOSED) return;
-    if (isList) announce("Refresh");
     // If the session has ended, the new page says so.
-    else refresh();
+    if (!isList) refresh();
     setTimeout(listen, 5_000);
   };
 }
@@ -272,7 +273,6 @@ if (changes && !document.querySelector("[role=alert]")) {
   listen();
   document.addEventListener("visibilitychange", listen);
   if (isList) {
-    announce();
     document.addEventListener("click", load);
   } else {
     // Keeps the remaining time up to date.

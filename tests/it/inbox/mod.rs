@@ -12,6 +12,7 @@ mod http_requests;
 mod insights;
 mod large_contexts;
 mod long_requests;
+mod nginx;
 mod night;
 mod notices;
 mod one_screen;

@@ -8,12 +8,13 @@ use approval_core::error::Error;
 use approval_display::{export, record::HistoryRecord};
 use approval_service::{
     extension::auth::Caller,
+    proto::links::link,
     rpc::read::{ApprovalQuery, list_response},
 };
 use axum::{
     body::Body,
     extract::State,
-    http::{HeaderMap, StatusCode, header},
+    http::{HeaderMap, StatusCode, Version, header},
     response::{IntoResponse, Response},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -47,9 +48,22 @@ struct Export {
 pub(crate) async fn download(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
+    version: Version,
     headers: HeaderMap,
     Query { query, .. }: Query<ListQuery>,
 ) -> Result<Response, Problem> {
+    // Without chunks, an aborted response looks like a complete one (RFC 9112, section 6.3).
+    if version < Version::HTTP_11 {
+        let text = "Over HTTP/1.0, an incomplete export would go unnoticed. Ask your operator to \
+                    configure the proxy. In nginx, the setting is proxy_http_version 1.1.";
+        return Err(Problem {
+            layout: Box::new(user.layout("The export needs HTTP/1.1", "")),
+            status: StatusCode::HTTP_VERSION_NOT_SUPPORTED,
+            text: text.to_owned(),
+            next: ("Back to history", link("/history", &user.namespace, &[])),
+        });
+    }
+
     // Unlike the page, the export also has the pending requests.
     let (search, before) = query.search_by_state(&[]).map_err(|error| user.problem(&error))?;
 

@@ -69,7 +69,9 @@ pub(crate) async fn stream(
         Some((Ok::<_, Infallible>(message), (inbox, headers, watch, draining, permit)))
     });
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];
-    (kind, Body::from_stream(messages)).into_response()
+    // Otherwise nginx holds the messages back until its buffer is full.
+    let unbuffered = [("x-accel-buffering", "no")];
+    (kind, unbuffered, Body::from_stream(messages)).into_response()
 }
 
 /// The next message. None if the subscription has ended, for example because the person has no role
