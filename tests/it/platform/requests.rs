@@ -96,7 +96,7 @@ async fn long_retry_links_to_its_changed_line() {
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
-async fn history_row_has_the_outcome_first_and_the_people_on_one_line() {
+async fn history_row_has_the_outcome_first_and_everybody_in_full() {
     let platform = Platform::new().await;
     platform.caller(User::Owner).await.deny(&platform.hold(User::Lead.deletes(VISION)).await).await;
     platform.run(User::Member.deletes(LIDAR), &[User::Lead, User::Owner]).await;
@@ -105,6 +105,8 @@ async fn history_row_has_the_outcome_first_and_the_people_on_one_line() {
     phone.check().await;
     let script = "const [outcome, title, requester, approvers] = await Promise.all(
             ['.state', '.line', '.requester', 'p.quiet'].map((part) => page.locator(`.history ${part}`).first().boundingBox()));
-        return [outcome.y < title.y, requester.y === approvers.y, Math.max(requester.height, approvers.height) < 25]";
+        const isWhole = await page.locator('.history :is(.requester, .approved-by)').evaluateAll((lines) =>
+            lines.every((line) => line.scrollWidth <= line.clientWidth));
+        return [outcome.y < title.y, requester.y < approvers.y, isWhole]";
     assert_eq!(phone.run(script).await, json!([true, true, true]));
 }
