@@ -111,7 +111,8 @@ async fn on_call_stops_two_tenants_and_resumes_one() {
     fs::write(olga.directory.path().join("tenants.txt"), format!("{GLOBEX}\n{INITECH}")).unwrap();
     let guide = section("Stop all tenants");
     let script = guide.split("```").nth(1).unwrap().trim_start_matches("sh");
-    olga.expect(&format!("REASON=injected{script}"), 0, "in the namespace initech").await;
+    olga.expect(&format!("REASON=injected{script}"), 0, "will be cancelled").await;
+    olga.expect("cat stops.json", 0, INITECH).await;
     agent.in_namespace(GLOBEX).until_state(&held, ApprovalState::Cancelled).await;
 
     // One tenant's calls exceed the log's limit, but don't hide the other tenant's call.

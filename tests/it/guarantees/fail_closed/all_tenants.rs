@@ -4,14 +4,18 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
 use approval_client::proto::{ApprovalState, ListApprovalsRequest, OperationResult, Outcome};
 use futures_util::future::join_all;
+use tokio::process::Command;
 
 use crate::{
+    documents::section,
     edit::Edit,
     fixture::Fixture,
     harness::{Caller, id, is_stopped, refusal, request},
     poll::eventually,
+    program,
     requests::in_namespace,
     server::{ServerBuilder, policy_text, tokens_text},
+    tool::tool,
 };
 
 const ACTION: &str = "delete_workspace";
@@ -116,4 +120,37 @@ async fn recipe_has_the_limits_that_the_guide_states() {
     server.reload(&policy_text(), &tokens_text()).await;
     let response = backend.in_namespace("missed").require("w1", ACTION).await;
     assert_eq!(response.outcome(), Outcome::Approved);
+}
+
+#[tokio::test]
+#[ignore = "needs jq"]
+async fn guides_commands_resume_only_the_staffs_stops() {
+    tool("jq");
+    let Fixture { server, bob, .. } = Fixture::new().await;
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("tenants.txt"), "acme\nglobex\n").unwrap();
+    let path = format!("{}:{}", program::directory().display(), std::env::var("PATH").unwrap());
+    let guide = section("Stop all tenants");
+    let run_block = async |number: usize| {
+        let script = guide.split("```sh").nth(number).unwrap().split("```").next().unwrap();
+        let mut shell = program::isolated(Command::new("sh"), &["-c", script]);
+        shell.current_dir(dir.path()).env("PATH", &path).env("REASON", "an emergency");
+        shell.env("APPROVAL_AUTHORITY_SERVER", server.address.to_string());
+        shell.env("APPROVAL_AUTHORITY_TOKEN", "alice-token-for-tests");
+        let ran = program::run(shell).await;
+        assert!(ran.code == Some(0) && !ran.out.contains("NOT "), "{ran:?}");
+    };
+    let acme = bob.in_namespace("acme");
+    let globex = bob.in_namespace("globex");
+    acme.stop("", "").await.unwrap();
+    let own_stops = acme.stops().await;
+
+    run_block(1).await;
+    assert_eq!(globex.stops().await.len(), 1);
+    // The owner ends the staff's stop, so a `resume` without an id would find only their own.
+    acme.resume(&acme.stops().await[1].id).await.unwrap();
+    run_block(2).await;
+
+    assert_eq!(acme.stops().await, own_stops);
+    assert_eq!(globex.stops().await, []);
 }
