@@ -303,34 +303,28 @@ async fn waiting_call_consumes_nothing_after_its_agent_has_gone() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn result_is_reported_only_if_the_agent_states_one() {
-    use proto::OperationResult::{Failed, Succeeded, Unknown, Unspecified};
+async fn result_is_reported_only_if_the_agent_saw_the_operation_end() {
+    use proto::OperationResult::{Succeeded, Unknown, Unspecified};
 
     let session = Session::start().await;
     let success = "PostToolUse";
     let failure = "PostToolUseFailure";
-    let background = || event("Bash", json!({ "command": "one", "run_in_background": true }));
+    let background = || event("Agent", json!({ "prompt": "one", "run_in_background": true }));
     let write = || event("Write", json!({ "file_path": "a" }));
     let response = |fields: Value| json!({ "tool_response": fields });
     for (agent, call, name, fields, expected) in [
-        ("claude", shell("one"), success, json!({ "cwd": "/elsewhere" }), Succeeded),
-        ("qwen", shell("one"), failure, json!({}), Failed),
+        ("claude", shell("git push --force | tail -5"), success, json!({}), Unspecified),
+        ("qwen", shell("git push --force && false"), failure, json!({}), Unspecified),
+        ("claude", write(), success, json!({ "cwd": "/elsewhere" }), Succeeded),
         ("claude", shell("one"), failure, json!({ "is_interrupt": true }), Unknown),
         ("claude", background(), success, json!({}), Unspecified),
-        (
-            "claude",
-            shell("one"),
-            success,
-            response(json!({ "backgroundTaskId": "b" })),
-            Unspecified,
-        ),
         ("codex", shell("one"), success, response("output".into()), Unspecified),
         ("kimi", shell("one"), success, json!({}), Unspecified),
         ("codex", write(), success, json!({}), Succeeded),
         ("codex", write(), success, response(json!({ "isError": true })), Unknown),
         ("gemini", shell("one"), "AfterTool", json!({}), Unspecified),
         ("gemini", write(), "AfterTool", response(json!({ "error": {} })), Unknown),
-        ("claude", shell("one"), success, json!({ "tool_use_id": "c2" }), Unspecified),
+        ("claude", write(), success, json!({ "tool_use_id": "c2" }), Unspecified),
     ] {
         let id = session.hold(&call).await;
         session.alice.approve(&id).await;
@@ -341,12 +335,16 @@ async fn result_is_reported_only_if_the_agent_states_one() {
         let ran = hook(session.command(&["report", agent]), &after.to_string()).await;
         assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
         assert_eq!(ran.out.contains("> as discussed"), matches!(agent, "gemini" | "qwen"));
-        assert_eq!(session.alice.get(&id).await.expect("found").result(), expected, "{after}");
+
+        let approval = session.alice.get(&id).await.expect("found");
+        assert_eq!(approval.result(), expected, "{after}");
+        let detail = approval.follow_up.unwrap_or_default().note;
+        assert_eq!(detail.is_empty(), expected == Unspecified, "{after}");
     }
 
     // Kimi Code reports a refused call as failed. That is not the result of the earlier call.
     let earlier = session.approvals().await.remove(0).id;
-    let mut refused = shell("one");
+    let mut refused = write();
     session.hold(&refused).await;
     refused["hook_event_name"] = failure.into();
     hook(session.command(&["report", "kimi"]), &refused.to_string()).await;
@@ -389,10 +387,11 @@ async fn secrets_stay_on_the_laptop_and_each_needs_its_own_approval() {
     }
     let mut call = apply("hunter-22");
     assert_eq!(session.gate(&call, "0s").await.code, Some(0));
-    call["hook_event_name"] = "PostToolUse".into();
+    call["hook_event_name"] = "PostToolUseFailure".into();
+    call["is_interrupt"] = true.into();
     hook(session.command(&["report", "claude"]), &call.to_string()).await;
     let result = session.alice.get(&id).await.expect("found").result();
-    assert_eq!(result, proto::OperationResult::Succeeded);
+    assert_eq!(result, proto::OperationResult::Unknown);
 }
 
 #[tokio::test]

@@ -131,7 +131,7 @@ impl ToolCall {
         paths.filter(|path| self.command.is_some() && !path.is_empty())
     }
 
-    /// Whether the tool returns before the command has finished.
+    /// Whether the tool returns before its work has finished.
     pub(super) fn runs_in_background(&self) -> bool {
         MONITOR_TOOLS.contains(&self.tool.as_str())
             || self.is_set("run_in_background")

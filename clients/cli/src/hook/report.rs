@@ -1,6 +1,6 @@
 //! After a tool: reports the result of an approved call.
 
-use approval_client::proto::{self, ReportResultRequest};
+use approval_client::proto::{OperationResult, ReportResultRequest};
 use clap::Args;
 
 use super::{
@@ -31,22 +31,22 @@ impl Report {
         if matches!(self.agent, Agent::Gemini | Agent::Qwen) {
             message::print_permission(&event.name, &running.comments, false);
         }
-        let Some(result) = stated_result(self.agent, &event, &call) else { return Ok(()) };
-        on_this_thread(self.send(running.approval_id, result))
+        let Some((result, detail)) = stated_result(&event, &call) else { return Ok(()) };
+        on_this_thread(self.send(running.approval_id, result, detail))
     }
 
     async fn send(
         self,
         approval_id: String,
-        result: proto::OperationResult,
+        result: OperationResult,
+        detail: &str,
     ) -> Result<(), CommandFailure> {
         let authority = self.connection.open().await?;
         let request = ReportResultRequest {
             namespace: authority.namespace.clone(),
             approval_id,
             result: result.into(),
-            // The output could hold secrets.
-            detail: String::new(),
+            detail: detail.to_owned(),
         };
         authority
             .call(request, async |mut approvals, request| approvals.report_result(request).await)
@@ -55,39 +55,34 @@ impl Report {
     }
 }
 
-/// The result, if the agent states one in the event's name or in a field. The tool's output is
-/// never parsed, because the command controls it.
-fn stated_result(
-    agent: Agent,
-    event: &ToolEvent,
-    call: &ToolCall,
-) -> Option<proto::OperationResult> {
-    let has_failed = match event.name.as_str() {
+/// The result and its detail, if the agent states a result in the event's name or in a field. The
+/// tool's output is never parsed or reported, because the tool controls it and it can hold secrets.
+fn stated_result(event: &ToolEvent, call: &ToolCall) -> Option<(OperationResult, &'static str)> {
+    let has_error = match event.name.as_str() {
         "PostToolUseFailure" => true,
         "PostToolUse" => event.tool_response["isError"] == true,
         "AfterTool" => !event.tool_response["error"].is_null(),
         _ => return None,
     };
 
-    // An MCP tool reports any exception as an error, even one after its work was done. Not every
-    // agent's names tell such tools from its own.
-    if event.is_interrupt == Some(true) || has_failed && call.command.is_none() {
-        return Some(proto::OperationResult::Unknown);
-    }
-    if has_failed {
-        return Some(proto::OperationResult::Failed);
+    if event.is_interrupt == Some(true) {
+        return Some((OperationResult::Unknown, "the call was interrupted"));
     }
 
-    let has_succeeded = call.command.is_none()
-        || match agent {
-            // Claude Code also moves a command to the background when it takes too long.
-            Agent::Claude | Agent::Qwen => {
-                !call.runs_in_background() && event.tool_response["backgroundTaskId"].is_null()
-            }
-            // These send the same event for any exit code.
-            Agent::Codex | Agent::Gemini | Agent::Copilot => false,
-            // Kimi Code 2.1.0 sends the same event when it moves a slow command to the background.
-            Agent::Kimi => false,
-        };
-    has_succeeded.then_some(proto::OperationResult::Succeeded)
+    // A shell exits with the code of its last step, which need not be the dangerous one:
+    // `git push --force | tail` succeeds even if the remote refuses the push.
+    if call.command.is_some() {
+        return None;
+    }
+
+    // An MCP tool reports any exception as an error, even one after its work was done. Not every
+    // agent's names tell such tools from its own.
+    if has_error {
+        return Some((OperationResult::Unknown, "the tool returned an error"));
+    }
+
+    if call.runs_in_background() {
+        return None;
+    }
+    Some((OperationResult::Succeeded, "the tool returned no error"))
 }

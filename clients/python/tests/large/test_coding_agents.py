@@ -97,9 +97,7 @@ def test_command_runs_only_with_an_approval_and_once(kind, tmp_path):
     machine.approver.decide_newest(machine.workspace)
     assert (QUOTATION in machine.run(destroy)) == (kind is not Kimi)
     assert machine.executed() == ["destroy"]
-    assert machine.results() == [
-        proto.OPERATION_RESULT_SUCCEEDED if kind in (Claude, Qwen) else proto.OPERATION_RESULT_UNSPECIFIED
-    ]
+    assert machine.results() == [proto.OPERATION_RESULT_UNSPECIFIED]
     assert HELD in machine.run(destroy)
 
     machine.run(machine.agent.shell(f"{SCRIPT} plan"))
@@ -117,9 +115,7 @@ def test_waiting_command_runs_when_it_is_approved(kind, tmp_path):
     machine.install("--rules", rules, "--wait", "570s" if kind is Kimi else "24h")
     machine.run(machine.agent.shell(f"{SCRIPT} apply '$HOME'"), proto.DECISION_APPROVE)
     assert machine.executed() == ["apply"] and machine.agent.model.calls == 1
-    assert machine.results() == [
-        proto.OPERATION_RESULT_FAILED if kind in (Claude, Qwen, Kimi) else proto.OPERATION_RESULT_UNSPECIFIED
-    ]
+    assert machine.results() == [proto.OPERATION_RESULT_UNSPECIFIED]
 
 
 @pytest.mark.parametrize("kind", AGENTS)

@@ -202,6 +202,7 @@ async fn installed_hook_still_holds_resumes_and_reports() {
             let input = json!({
                 "hook_event_name": event, "session_id": "s1", "tool_use_id": "c1", "cwd": "/srv",
                 "tool_name": "Bash", "tool_input": {"command": command},
+                "is_interrupt": event == "PostToolUseFailure",
             });
             let mut shell = Command::new("/bin/sh");
             shell.args(["-c", line]).env_clear().env("PATH", program::directory());
@@ -223,8 +224,9 @@ async fn installed_hook_still_holds_resumes_and_reports() {
         let woken = hook("Stop", "").await;
         assert_eq!(woken.code, Some(2), "the agent resumes: {woken:?}");
         assert_success(&hook("PreToolUse", "make release").await);
-        assert_success(&hook("PostToolUse", "make release").await);
-        assert_eq!(newest().await["result"], "OPERATION_RESULT_SUCCEEDED");
+        assert_success(&hook("PostToolUse", "ls").await);
+        assert_success(&hook("PostToolUseFailure", "make release").await);
+        assert_eq!(newest().await["result"], "OPERATION_RESULT_UNKNOWN");
     }
 }
 
