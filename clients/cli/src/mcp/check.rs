@@ -6,7 +6,7 @@ use approval_api::{
     escape::Sentence,
     names::{OnBehalfOf, Text},
     proto::{
-        self, NAMESPACE_KEY, ReportResultRequest,
+        NAMESPACE_KEY, OperationResult, ReportResultRequest,
         v1alpha::{CheckToolCallRequest, CheckToolCallResponse, ToolCallOutcome},
     },
 };
@@ -30,6 +30,27 @@ pub(super) struct Checker {
 pub(super) struct ConsumedApproval {
     pub(super) namespace: String,
     pub(super) id: Uuid,
+}
+
+/// The result of an approved call.
+pub(super) struct Report {
+    pub(super) result: OperationResult,
+    /// The evidence. It never quotes the server's text, which can hold secrets.
+    detail: String,
+}
+
+impl Report {
+    pub(super) fn succeeded(detail: impl Into<String>) -> Self {
+        Self { result: OperationResult::Succeeded, detail: detail.into() }
+    }
+
+    pub(super) fn failed(detail: impl Into<String>) -> Self {
+        Self { result: OperationResult::Failed, detail: detail.into() }
+    }
+
+    pub(super) fn unknown(detail: impl Into<String>) -> Self {
+        Self { result: OperationResult::Unknown, detail: detail.into() }
+    }
 }
 
 /// The authority's decision about a line. Each `message` tells a model why its call did not run.
@@ -139,17 +160,12 @@ impl Checker {
     }
 
     /// Reports the result of an approved call. A failure is only logged.
-    pub(super) async fn report(
-        &self,
-        approval: ConsumedApproval,
-        result: proto::OperationResult,
-        detail: &str,
-    ) {
+    pub(super) async fn report(&self, approval: ConsumedApproval, report: Report) {
         let request = ReportResultRequest {
             namespace: approval.namespace,
             approval_id: approval.id.to_string(),
-            result: result.into(),
-            detail: detail.to_owned(),
+            result: report.result.into(),
+            detail: report.detail,
         };
         if let Err(error) = self.authority.gate.report_result(request).await {
             let id = approval.id;

@@ -8,26 +8,25 @@ use std::{
     io::{self, BufRead, BufReader, Read, Write},
 };
 
-use approval_api::{json, proto};
+use approval_api::json;
 use serde::{
     Deserializer,
     de::{DeserializeOwned, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor},
 };
 use serde_json::{Value, value::RawValue};
 
-use super::schemas::Tool;
-
-/// The errors of JSON-RPC 2.0 (section 5.1) with which a server refuses a request before it runs.
-const REFUSAL_CODES: [i64; 3] = [-32600, -32601, -32602];
+use super::{check::Report, schemas::Tool};
 
 /// The fields of a result or an error that are read. All others are skipped as they pass.
 const KEPT_FIELDS: [&str; 5] = ["code", "isError", "resultType", "task", "tools"];
+
+const INVALID_RESPONSE: &str = "the server's response is invalid";
 
 /// The relevant parts of a server response.
 pub(super) struct Response {
     pub(super) id: Value,
     /// The result of the operation, if the request was a tool call.
-    pub(super) result: proto::OperationResult,
+    pub(super) report: Report,
     /// The tools, if the request was `tools/list`.
     pub(super) tools: Vec<Tool>,
 }
@@ -46,35 +45,45 @@ struct Message {
 impl Message {
     /// `None` for a request of the server, whose id may equal one of the client's.
     fn response(self) -> Option<Response> {
-        let result = match (&self.result, &self.error) {
+        let report = match (&self.result, &self.error) {
             (None, None) => return None,
-            _ if !self.is_complete => proto::OperationResult::Unknown,
-            (_, Some(Fields::Object(error))) => match field(error, "code") {
-                Some(Ok(code)) if REFUSAL_CODES.contains(&code) => proto::OperationResult::Failed,
-                _ => proto::OperationResult::Unknown,
-            },
-            (Some(Fields::Object(result)), None | Some(Fields::Null)) => tool_result(result),
-            _ => proto::OperationResult::Unknown,
+            _ if !self.is_complete => Report::unknown(INVALID_RESPONSE),
+            (_, Some(Fields::Object(error))) => report_for_error(error),
+            (Some(Fields::Object(result)), None | Some(Fields::Null)) => report_for_result(result),
+            _ => Report::unknown(INVALID_RESPONSE),
         };
+
         let tools = match &self.result {
             Some(Fields::Object(result)) => result.get("tools").and_then(|all| json::items(all)),
             _ => None,
         };
         let tools = tools.into_iter().flatten();
         let tools = tools.filter_map(|tool| serde_json::from_str(tool.get()).ok()).collect();
-        Some(Response { id: self.id?, result, tools })
+        Some(Response { id: self.id?, report, tools })
     }
 }
 
-fn tool_result(result: &Object) -> proto::OperationResult {
+/// No error code proves that the tool did not run. For example, the TypeScript SDK sends "invalid
+/// params" (-32602) if the result of a finished tool is invalid.
+fn report_for_error(error: &Object) -> Report {
+    match field::<i64>(error, "code") {
+        Some(Ok(code)) => Report::unknown(format!("JSON-RPC error {code}")),
+        Some(Err(_)) | None => Report::unknown(INVALID_RESPONSE),
+    }
+}
+
+fn report_for_result(result: &Object) -> Report {
     // A task continues in the background (MCP 2025-11-25). With the type `input_required`, the tool
     // has not finished (MCP 2026-07-28).
     let is_final = !result.contains_key("task")
         && field::<String>(result, "resultType").is_none_or(|r| r.is_ok_and(|r| r == "complete"));
-    // SDKs turn any exception into `isError`, so such a tool may have done its work first.
+
     match field(result, "isError") {
-        Some(Ok(false)) | None if is_final => proto::OperationResult::Succeeded,
-        _ => proto::OperationResult::Unknown,
+        Some(Ok(false)) | None if is_final => Report::succeeded("the tool returned no error"),
+        Some(Ok(false)) | None => Report::unknown("the tool has not finished"),
+        // SDKs turn any exception into `isError`, so such a tool may have done its work first.
+        Some(Ok(true)) => Report::unknown("the tool returned an error"),
+        Some(Err(_)) => Report::unknown(INVALID_RESPONSE),
     }
 }
 
@@ -210,7 +219,7 @@ impl<R: BufRead, W: Write> Read for CopiedLine<R, W> {
 mod tests {
     use std::io::Seek;
 
-    use proto::OperationResult::{Failed, Succeeded, Unknown};
+    use approval_api::proto::OperationResult::{Succeeded, Unknown};
 
     use super::*;
 
@@ -227,7 +236,7 @@ mod tests {
             (r#"{"id":1,"result":{"resultType":"complete"}}"#, Some(Succeeded)),
             (r#"{"id":1,"result":{"resultType":"input_required"}}"#, Some(Unknown)),
             (r#"{"id":1,"result":{"task":{"status":"working"}}}"#, Some(Unknown)),
-            (r#"{"id":1,"error":{"code":-32602}}"#, Some(Failed)),
+            (r#"{"id":1,"error":{"code":-32602}}"#, Some(Unknown)),
             (r#"{"id":1,"error":{"code":-32603}}"#, Some(Unknown)),
             (r#"{"result":{"tools":3,"content":[]},"id":1}"#, Some(Succeeded)),
             (r#"{"result":{"tools":[{"name":1}],"task":null},"id":1}"#, Some(Succeeded)),
@@ -243,7 +252,8 @@ mod tests {
         let output: String = lines.iter().map(|(line, _)| format!("{line}\n")).collect();
         let mut client = tempfile::tempfile().expect("a file");
         let mut results = Vec::new();
-        copy(output.as_bytes(), || &client, |seen| results.push(seen.result)).expect("copied");
+        copy(output.as_bytes(), || &client, |seen| results.push(seen.report.result))
+            .expect("copied");
         assert_eq!(results, lines.iter().filter_map(|(_, result)| *result).collect::<Vec<_>>());
         client.rewind().expect("a file");
         assert!(io::read_to_string(client).expect("text") == output);

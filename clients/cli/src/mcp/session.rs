@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use approval_api::{ext_authz::tool_error, names::Text, proto};
+use approval_api::{ext_authz::tool_error, names::Text};
 use approval_core::approval::gate::Consumes;
 use parking_lot::Mutex;
 use serde_json::{Value, json, value::RawValue};
@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::{
     backlog::Backlog,
-    check::{Checked, Checker, ConsumedApproval},
+    check::{Checked, Checker, ConsumedApproval, Report},
     schemas::Schemas,
     server_output::Response,
 };
@@ -70,7 +70,7 @@ struct State {
 struct OpenCall {
     cancelled: CancellationToken,
     /// Set once an approved call is forwarded.
-    result: Option<oneshot::Sender<proto::OperationResult>>,
+    result: Option<oneshot::Sender<Report>>,
 }
 
 struct Call {
@@ -138,14 +138,14 @@ impl Session {
     }
 
     /// Records a server response before the client has received all of it.
-    pub(super) fn observe(&self, Response { id, result, tools }: Response) {
+    pub(super) fn observe(&self, Response { id, report, tools }: Response) {
         let mut state = self.state.lock();
         let key = key(&id);
         state.schemas.extend(tools);
         if state.calls.get(&key).is_some_and(|call| call.result.is_some())
             && let Some(OpenCall { result: Some(sender), .. }) = state.calls.remove(&key)
         {
-            let _ = sender.send(result);
+            let _ = sender.send(report);
         }
     }
 
@@ -204,9 +204,9 @@ impl Session {
     async fn serve(&self, call: &Call, checked: Checked, to_server: ToServer) {
         match self.permit(call, checked).await {
             Ok(Permit { approval: Some(approval), turn }) => {
-                let (result, detail) = self.execute(call, to_server).await;
+                let report = self.execute(call, to_server).await;
                 drop(turn);
-                self.checker.report(approval, result, detail).await;
+                self.checker.report(approval, report).await;
             }
             permit => {
                 self.state.lock().calls.remove(&key(&call.id));
@@ -280,13 +280,8 @@ impl Session {
         }
     }
 
-    /// Forwards a call whose approval is consumed. Returns its result, and the detail for the
-    /// report.
-    async fn execute(
-        &self,
-        call: &Call,
-        to_server: ToServer,
-    ) -> (proto::OperationResult, &'static str) {
+    /// Forwards a call whose approval is consumed.
+    async fn execute(&self, call: &Call, to_server: ToServer) -> Report {
         let (sender, result) = oneshot::channel();
         if let Some(open) = self.state.lock().calls.get_mut(&key(&call.id)) {
             open.result = Some(sender);
@@ -304,14 +299,14 @@ impl Session {
         let unanswered = if is_forwarded {
             tokio::select! {
                 biased;
-                Ok(result) = result => return (result, ""),
+                Ok(report) = result => return report,
                 () = self.server_gone.cancelled() => {
-                    (proto::OperationResult::Unknown, "the server exited without a response")
+                    Report::unknown("the server exited without a response")
                 }
-                () = cancelled => (proto::OperationResult::Unknown, "the client cancelled the running call"),
+                () = cancelled => Report::unknown("the client cancelled the running call"),
             }
         } else {
-            (proto::OperationResult::Failed, "the call was cancelled before it reached the server")
+            Report::failed("the call was cancelled before it reached the server")
         };
 
         self.state.lock().calls.remove(&key(&call.id));

@@ -167,6 +167,23 @@ async fn budget_counts_each_call_once() {
 }
 
 #[tokio::test]
+async fn json_rpc_error_is_unknown_and_only_its_code_is_reported() {
+    let tools = GatedTools::new().await;
+    let mut client = tools.around_cat(&[]);
+    client.send(write(1, "a.txt")).await;
+    let id = tools.pending("a.txt").await.id;
+    tools.alice.approve(&id).await;
+    assert_eq!(client.receive().await, write(1, "a.txt"));
+
+    let error = json!({ "code": -32602, "message": "Invalid tools/call result: hunter2" });
+    client.passes(&json!({ "jsonrpc": "2.0", "id": 1, "error": error })).await;
+
+    assert_eq!(tools.alice.until_reported(&id).await, proto::OperationResult::Unknown);
+    let report = tools.alice.get(&id).await.unwrap().follow_up.unwrap();
+    assert_eq!(report.note, "JSON-RPC error -32602");
+}
+
+#[tokio::test]
 async fn result_is_reported_in_the_namespace_of_the_tool() {
     let tools =
         GatedTools::with_policy(&policy().add_key("backends.files.tools.5.namespace", "acme"))
