@@ -127,7 +127,7 @@ async fn failure_is_red_and_its_long_error_can_be_expanded() {
     let lead = format!("{} (leads)", LEILA.address());
     assert_has(
         &phone.text_on_screen().await,
-        &["Failed", "Reported by ops-agent", "lock timeout", &lead],
+        &["Failed", "may have had effects", "Reported by ops-agent", "lock timeout", &lead],
     );
     assert_eq!(count(&mut phone, ".status.no").await, 1);
     phone.picture("status-Failed").await;

@@ -267,7 +267,9 @@ impl Lines {
         let word = state.word;
         let rest = status_text(approval, &state, &time);
         self.add("state", &format!("{style}{word} {rest}{style:#}"));
-        for line in display::approvals(approval).chain(display::follow_up(approval)) {
+
+        // A result's evidence belongs directly below the result.
+        for line in display::follow_up(approval).into_iter().chain(display::approvals(approval)) {
             self.add(line.word, &status_text(approval, &line, &times::moment(line.time)));
         }
     }

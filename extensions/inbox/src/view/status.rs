@@ -47,7 +47,8 @@ impl Status {
                 status.heading = display::result_heading(summary);
                 status.time = None;
                 status.explanation = result_advice(summary.result()).to_owned();
-                status.events.insert(0, StatusLine { word: "approval used", ..card.state.clone() });
+                // After the report, so that the evidence stays next to the result.
+                status.events.push(StatusLine { word: "approval used", ..card.state.clone() });
             }
             ApprovalState::Denied
             | ApprovalState::Expired
@@ -74,7 +75,7 @@ impl Status {
 fn result_advice(result: OperationResult) -> &'static str {
     match result {
         OperationResult::Succeeded => "",
-        OperationResult::Failed => "To retry, the requester must ask again",
+        OperationResult::Failed => "It may have had effects. A retry needs a new approval",
         OperationResult::Unknown => "It may have taken effect, so somebody should check",
         OperationResult::Unspecified => {
             "It was allowed to run. The requester has not said how it ended"
