@@ -26,8 +26,8 @@ use support::{
         backend, browser, collector, envoy, fake, gitea, issuer, pooler, provider, receiver, relay,
         reverse_proxy,
     },
-    poll, port, processes, program, raw_http, replication, requests, rng, samples, server, service,
-    snapshot, stream_check, tool, watch,
+    poll, port, processes, program, raw_http, replication, requests, result_cases, rng, samples,
+    server, service, snapshot, stream_check, tool, watch,
 };
 
 #[allow(dead_code)] // its main()

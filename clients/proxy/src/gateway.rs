@@ -28,7 +28,7 @@ use super::{
     rejection::Rejection,
     request::{Prepared, Rules},
     response::{ResponseBody, Watcher},
-    result::BackendOutcome,
+    result::{BackendOutcome, Report},
     upstream::{Failure, Upstream},
 };
 
@@ -304,9 +304,13 @@ impl Gateway {
         outcome: BackendOutcome,
         is_exclusive: bool,
     ) {
-        let Some((result, detail)) = outcome.report(is_exclusive) else {
-            METRICS.approvals_in_doubt.inc();
-            return;
+        let (result, detail) = match outcome.report(is_exclusive) {
+            Report::Send(result, detail) => (result, detail),
+            Report::Queued => return,
+            Report::InDoubt => {
+                METRICS.approvals_in_doubt.inc();
+                return;
+            }
         };
 
         let report = ReportResultRequest {

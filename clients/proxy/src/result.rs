@@ -20,14 +20,27 @@ pub(super) enum BackendOutcome {
     Failure(Failure),
 }
 
+/// What the proxy tells the authority about an approved request.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Report {
+    /// A result, and its evidence.
+    Send(OperationResult, String),
+    /// Nothing, because the backend has only queued a job, which can report its own result.
+    Queued,
+    /// Nothing, because this request was not sent, but another one with the same key may have run,
+    /// or still can.
+    InDoubt,
+}
+
 impl BackendOutcome {
-    /// The result and its detail. `is_exclusive`: no other request can pass on the approval.
-    pub(super) fn report(self, is_exclusive: bool) -> Option<(OperationResult, String)> {
+    /// `is_exclusive`: no other request can pass on the approval.
+    pub(super) fn report(self, is_exclusive: bool) -> Report {
         // A backend refuses a request while another one with its key runs, whose success can
         // replace only an unknown result.
         let refused = if is_exclusive { OperationResult::Failed } else { OperationResult::Unknown };
 
-        Some(match self {
+        let (result, detail) = match self {
+            Self::Http(StatusCode::ACCEPTED) => return Report::Queued,
             Self::Tool(status) if status.is_success() => (
                 OperationResult::Unknown,
                 format!("{}, the tool's result was not read", describe(status)),
@@ -37,12 +50,14 @@ impl BackendOutcome {
                 format!("{}, the stream's result was not read", describe(status)),
             ),
             Self::Http(status) | Self::Tool(status) => {
-                let result = match status.as_u16() {
-                    200..300 => OperationResult::Succeeded,
-                    // 499 is a cancelled call, which may have run.
-                    400..499 => refused,
-                    // A backend can fail or redirect after it has done the work.
-                    _ => OperationResult::Unknown,
+                let result = if is_completed(status) {
+                    OperationResult::Succeeded
+                } else if is_refusal(status) {
+                    refused
+                } else {
+                    // A backend can fail after it has done the work, and a redirect can lead to
+                    // the result or to a login page.
+                    OperationResult::Unknown
                 };
                 (result, describe(status))
             }
@@ -58,16 +73,18 @@ impl BackendOutcome {
                 (OperationResult::Unknown, format!("{}, no gRPC status", describe(status)))
             }
             Self::Graphql(status, answer) => {
-                let (result, what) = match (status.as_u16(), answer) {
-                    (200..300, Answer::Data) => (OperationResult::Succeeded, ""),
-                    (400..499, Answer::Errors { has_data: false } | Answer::Unreadable) => {
+                let (result, what) = match answer {
+                    Answer::Data if is_completed(status) => (OperationResult::Succeeded, ""),
+                    Answer::Errors { has_data: false } | Answer::Unreadable
+                        if is_refusal(status) =>
+                    {
                         (refused, "")
                     }
-                    (_, Answer::Errors { .. }) => (OperationResult::Unknown, ", GraphQL errors"),
-                    (_, Answer::Incomplete | Answer::Unreadable) => {
+                    Answer::Errors { .. } => (OperationResult::Unknown, ", GraphQL errors"),
+                    Answer::Incomplete | Answer::Unreadable => {
                         (OperationResult::Unknown, ", no GraphQL result")
                     }
-                    (_, Answer::Data) => (OperationResult::Unknown, ""),
+                    Answer::Data => (OperationResult::Unknown, ""),
                 };
                 (result, format!("{}{what}", describe(status)))
             }
@@ -77,10 +94,20 @@ impl BackendOutcome {
             Self::Failure(Failure::NotSent(why)) if is_exclusive => {
                 (OperationResult::Failed, format!("not sent: {why}"))
             }
-            // Another request with the same key may have run, or still can.
-            Self::Failure(Failure::NotSent(_)) => return None,
-        })
+            Self::Failure(Failure::NotSent(_)) => return Report::InDoubt,
+        };
+        Report::Send(result, detail)
     }
+}
+
+/// 202 has only accepted the work, and 207 can list failures in its body.
+fn is_completed(status: StatusCode) -> bool {
+    status.is_success() && !matches!(status.as_u16(), 202 | 207)
+}
+
+/// A call that timed out (408) or was cancelled (499) may have run.
+fn is_refusal(status: StatusCode) -> bool {
+    status.is_client_error() && !matches!(status.as_u16(), 408 | 499)
 }
 
 /// Such as "HTTP 404 Not Found", or "HTTP 499" for a status without a standard name.
@@ -118,7 +145,12 @@ mod tests {
     use super::*;
 
     fn result(status: StatusCode, ending: Ending, is_exclusive: bool) -> OperationResult {
-        BackendOutcome::Grpc(status, ending).report(is_exclusive).expect("a result").0
+        sent_result(BackendOutcome::Grpc(status, ending).report(is_exclusive))
+    }
+
+    fn sent_result(report: Report) -> OperationResult {
+        let Report::Send(result, _) = report else { panic!("{report:?}") };
+        result
     }
 
     #[test]
@@ -131,6 +163,8 @@ mod tests {
             (200, r#"{"errors":[{}]}"#, Unknown),
             (200, r#"{"data":null}"#, Unknown),
             (200, r#"{"data":{"a":true}"#, Unknown),
+            (202, r#"{"data":{"a":true}}"#, Unknown),
+            (207, r#"{"data":{"a":true}}"#, Unknown),
             (400, r#"{"errors":[{}]}"#, Failed),
             (401, "Unauthorized", Failed),
             (403, r#"{"data":null,"errors":[{}]}"#, Unknown),
@@ -139,14 +173,17 @@ mod tests {
         ] {
             let status = StatusCode::from_u16(status).expect("a status");
             let report = BackendOutcome::Graphql(status, Answer::of(body.as_bytes())).report(true);
-            assert_eq!(report.expect("a result").0, expected, "{status} {body}");
+            assert_eq!(sent_result(report), expected, "{status} {body}");
         }
     }
 
     #[test]
     fn status_without_a_name_is_only_a_number() {
         let outcome = BackendOutcome::Http(StatusCode::from_u16(499).unwrap());
-        assert_eq!(outcome.report(true).unwrap().1, "HTTP 499");
+        assert_eq!(
+            outcome.report(true),
+            Report::Send(OperationResult::Unknown, "HTTP 499".to_owned())
+        );
     }
 
     #[test]
@@ -155,7 +192,7 @@ mod tests {
         for outcome in
             [BackendOutcome::Http(status), BackendOutcome::Graphql(status, Answer::Unreadable)]
         {
-            assert_eq!(outcome.report(true).unwrap().0, OperationResult::Unknown);
+            assert_eq!(sent_result(outcome.report(true)), OperationResult::Unknown);
         }
     }
 

@@ -20,9 +20,9 @@
 //!
 //! The layer adds a [`RequestPermit`] to the extensions of a permitted request. Take the operation
 //! from it, so that the handler executes what was approved, once, and never runs without the layer.
-//! The handler finishes even if the client disconnects. Its status becomes the reported result: 2xx
-//! and 303 mean succeeded, and 4xx except 499 means failed. Anything else is unknown, as are a
-//! panic, a gRPC call and a Connect stream. [`Gate::close`] waits for these reports.
+//! The handler finishes even if the client disconnects. Its status becomes the reported result,
+//! and [`Gate::close`] waits for these reports. After a 202, the layer reports nothing, so that the
+//! job that you have queued can call [`Gate::report_result`].
 
 use std::{
     future, mem,
@@ -150,16 +150,15 @@ where
             parts.extensions.insert(RequestPermit(Arc::new(Mutex::new(Some(permitted)))));
             let mut guard = ReportGuard {
                 permit: Some(permit),
-                result: OperationResult::Unknown,
+                report: Some((OperationResult::Unknown, "the handler did not respond".to_owned())),
                 under_way: gate.servers.reports.token(),
             };
 
             let is_rpc = has_result_in_trailers(&parts);
             let result = inner.call(Request::from_parts(parts, body)).await;
-            guard.result = match &result {
-                Ok(response) if !is_rpc => result_for(response.status()),
-                Ok(_) | Err(_) => OperationResult::Unknown,
-            };
+            if let Ok(response) = &result {
+                guard.report = report_for(response.status().as_u16(), is_rpc);
+            }
             result
         };
 
@@ -187,33 +186,42 @@ fn has_result_in_trailers(request: &Parts) -> bool {
     })
 }
 
-/// The result of an operation, from its handler's response.
-fn result_for(status: StatusCode) -> OperationResult {
-    match status {
-        StatusCode::SEE_OTHER => OperationResult::Succeeded,
-        status if status.is_success() => OperationResult::Succeeded,
-        // A cancelled call may have run.
-        status if status == 499 => OperationResult::Unknown,
-        status if status.is_client_error() => OperationResult::Failed,
-        _ => OperationResult::Unknown,
+/// The result and its detail for a handler's response. `None` if the operation has not ended.
+fn report_for(status: u16, is_rpc: bool) -> Option<(OperationResult, String)> {
+    if is_rpc {
+        let detail = format!("HTTP {status}, the RPC's result was not read");
+        return Some((OperationResult::Unknown, detail));
     }
+
+    let result = match status {
+        // The handler has queued a job, which can report its own result.
+        202 => return None,
+        // 207 can list failures in its body. A call that timed out or was cancelled may have run.
+        207 | 408 | 499 => OperationResult::Unknown,
+        200..300 | 303 => OperationResult::Succeeded,
+        400..500 => OperationResult::Failed,
+        _ => OperationResult::Unknown,
+    };
+    Some((result, format!("HTTP {status}")))
 }
 
 /// Reports the result when dropped, so that a panic is reported too.
 struct ReportGuard {
     permit: Option<Permit>,
-    result: OperationResult,
+    report: Option<(OperationResult, String)>,
     /// Held while the handler runs, because a server does not wait for it once its client has gone.
     under_way: TaskTrackerToken,
 }
 
 impl Drop for ReportGuard {
     fn drop(&mut self) {
-        let (Some(permit), result) = (self.permit.take(), self.result) else { return };
+        let Some(permit) = self.permit.take() else { return };
+        let Some((result, detail)) = self.report.take() else { return };
+
         // The response does not wait for the report.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let report = async move {
-                if let Err(error) = permit.report(result).await {
+                if let Err(error) = permit.report_with_detail(result, detail).await {
                     tracing::warn!(%error, ?result, "cannot report the result of an operation");
                 }
             };

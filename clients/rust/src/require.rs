@@ -45,7 +45,7 @@ pub struct Permit {
 pub enum OperationResult {
     /// The operation was executed and took effect.
     Succeeded,
-    /// The operation is known to have failed. The approval stays consumed.
+    /// The operation is known to have failed, but may have had effects. The approval stays used.
     Failed,
     /// The operation may or may not have taken effect, for example after a timeout.
     Unknown,
@@ -238,6 +238,14 @@ impl Permit {
     /// If the authority refuses the report, or no server responds before the deadline. The approval
     /// stays consumed.
     pub async fn report(self, result: OperationResult) -> Result<(), Error> {
+        self.report_with_detail(result, String::new()).await
+    }
+
+    pub(crate) async fn report_with_detail(
+        self,
+        result: OperationResult,
+        detail: String,
+    ) -> Result<(), Error> {
         let Some(approval) = self.approval else { return Ok(()) };
         let result = match result {
             OperationResult::Succeeded => proto::OperationResult::Succeeded,
@@ -248,7 +256,7 @@ impl Permit {
             namespace: approval.namespace,
             approval_id: approval.id,
             result: result.into(),
-            ..Default::default()
+            detail,
         };
         self.gate.report_result(request).await.map(drop)
     }

@@ -21,6 +21,7 @@ pub mod program;
 pub mod raw_http;
 pub mod replication;
 pub mod requests;
+pub mod result_cases;
 pub mod rng;
 pub mod samples;
 pub mod server;

@@ -28,6 +28,7 @@ use crate::{
     fake::{Fake, approved_response},
     fixture::Fixture,
     harness::Caller,
+    result_cases::{self, assert_result},
     watch, workspace_server,
 };
 
@@ -252,43 +253,36 @@ async fn authority_is_not_asked_after_an_outer_layer_has_responded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_result_is_reported() {
-    let Fixture { server, backend, alice, .. } = Fixture::new().await;
-    let by_body = async move |body: String| match body.as_str() {
-        "fail" => StatusCode::CONFLICT,
-        "break" => StatusCode::BAD_GATEWAY,
-        "see what came of it" => StatusCode::SEE_OTHER,
-        "ask somebody else" => StatusCode::TEMPORARY_REDIRECT,
-        "panic" => panic!("as a test wants it"),
-        _ => StatusCode::NO_CONTENT,
-    };
-    let layer = GateLayer::new(gate(server.address).await, write_secret);
-    let url = serve(Router::new().route("/", post(by_body)).layer(layer)).await;
-    for (body, expected) in [
-        ("go", proto::OperationResult::Succeeded),
-        ("see what came of it", proto::OperationResult::Succeeded),
-        ("fail", proto::OperationResult::Failed),
-        ("break", proto::OperationResult::Unknown),
-        ("ask somebody else", proto::OperationResult::Unknown),
-        ("panic", proto::OperationResult::Unknown),
-    ] {
-        let id = crate::harness::id(&backend.require("w1", "secret_write").await);
-        alice.approve(&id).await;
-        // A panic closes the connection without a response.
-        let _ = Client::new().post(&url).body(body).send().await;
-        assert_eq!(reported(&alice, &id).await, expected, "{body}");
+async fn panic_is_reported_as_unknown_without_its_message() {
+    async fn handler() -> StatusCode {
+        panic!("as a test wants it")
     }
+    let Fixture { server, backend, alice, .. } = Fixture::new().await;
+    let layer = GateLayer::new(gate(server.address).await, write_secret);
+    let url = serve(Router::new().route("/", post(handler)).layer(layer)).await;
+    let id = crate::harness::id(&backend.require("w1", "secret_write").await);
+    alice.approve(&id).await;
+
+    // A panic closes the connection without a response.
+    let _ = Client::new().post(&url).send().await;
+
+    assert_eq!(reported(&alice, &id).await, proto::OperationResult::Unknown);
+    let report = alice.get(&id).await.unwrap().follow_up.unwrap();
+    assert_eq!(report.note, "the handler did not respond");
 }
 
 #[tokio::test]
-async fn rpc_results_are_unknown_and_close_waits_for_the_report() {
+async fn layer_reports_each_status_as_the_conformance_cases_say() {
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
-    for (content_type, status, expected) in [
-        ("application/json", 200_u16, proto::OperationResult::Succeeded),
-        ("application/json", 499, proto::OperationResult::Unknown),
-        ("application/grpc", 200, proto::OperationResult::Unknown),
-        ("application/connect+json", 200, proto::OperationResult::Unknown),
-    ] {
+    let mut cases = vec![
+        ("application/grpc", 200, "UNKNOWN".to_owned()),
+        ("application/connect+json", 200, "UNKNOWN".to_owned()),
+    ];
+    for case in result_cases::all() {
+        cases.push(("application/json", case.status, case.middleware));
+    }
+
+    for (content_type, status, expected) in cases {
         let id = crate::harness::id(&backend.require("w1", "secret_write").await);
         alice.approve(&id).await;
         let gate = gate(server.address).await;
@@ -297,7 +291,9 @@ async fn rpc_results_are_unknown_and_close_waits_for_the_report() {
         });
         let request = Request::post("/").header("content-type", content_type).body(()).unwrap();
         GateLayer::new(gate.clone(), write_secret).layer(handler).call(request).await.unwrap();
+
+        // The response does not wait for the report, but this does.
         gate.close().await;
-        assert_eq!(reported(&alice, &id).await, expected, "{content_type}, {status}");
+        assert_result(alice.get(&id).await.unwrap(), status, &expected);
     }
 }

@@ -15,8 +15,9 @@ use crate::{
     poll::eventually,
     port::unused_address,
     program::Person,
-    proxy::http_backend::Backend,
+    proxy::{envoy::HELD, http_backend::Backend},
     relay::{CommitAction, Relay},
+    result_cases::{self, assert_result},
     reverse_proxy::ReverseProxy,
     server::{ServerBuilder, admin_of, policy_text, until},
 };
@@ -205,12 +206,13 @@ async fn success_reads_as_the_backends_answer_and_a_location_around_the_proxy_is
     let _client = proxy.open(&super::request(DELETE)).await;
     let (mut running, _) = backend.accept("\r\n\r\n").await;
     let location = format!("location: http://{}/jobs/1", backend.address());
-    let response = format!("HTTP/1.1 202 Accepted\r\n{location}\r\ncontent-length: 0\r\n\r\n");
+    let response = format!("HTTP/1.1 201 Created\r\n{location}\r\ncontent-length: 0\r\n\r\n");
     running.write_all(response.as_bytes()).await.unwrap();
     until(&mut proxy.log, "leads clients around the proxy").await;
     assert_eq!(api.alice.until_reported(&id).await, proto::OperationResult::Succeeded);
     let shown = Person::of("alice", api.server.address).runs(&["show", &id]).await;
-    assert!(shown.out.contains("result: the backend answered OK"), "{shown:?}");
+    let (_, below) = shown.out.split_once("result: the backend answered OK\n").expect("a result");
+    assert!(below.lines().next().unwrap().ends_with(": HTTP 201 Created"), "{shown:?}");
 }
 
 #[tokio::test]
@@ -287,4 +289,68 @@ async fn connect_stream_and_cancelled_call_have_an_unknown_result() {
         assert_eq!(proxy.send(&line, &headers, "\0\0\0\0\0").await.status, status);
         assert_eq!(api.alice.until_reported(&id).await, expected, "{content_type} {status}");
     }
+}
+
+#[tokio::test]
+async fn proxy_reports_each_status_as_the_conformance_cases_say() {
+    let api = ReverseProxyApi::new().await;
+    let mut proxy = api.proxy().await;
+    let mut sent = Vec::new();
+    for case in result_cases::all() {
+        for (route, result) in
+            [("workspaces", case.proxy), ("idempotent", case.proxy_not_exclusive)]
+        {
+            let line = format!("DELETE /{route}/{}", case.status);
+            let id = api.approve(&proxy, &line).await;
+            let answer = proxy.send(&line, &[("idempotency-key", id.as_str())], "").await;
+            assert_eq!(answer.status, case.status);
+            sent.push((id, case.status, result));
+        }
+    }
+
+    // It makes all its reports before it exits.
+    proxy.signal(Signal::SIGTERM);
+    proxy.child.wait().await.expect("an exit");
+
+    for (id, status, result) in sent {
+        assert_result(api.alice.get(&id).await.unwrap(), status, &result);
+    }
+}
+
+#[tokio::test]
+async fn queued_job_is_not_in_doubt_and_its_idempotent_retry_passes_until_it_reports() {
+    let api = ReverseProxyApi::new().await;
+    let arguments = ["--user", "agent", "--admin-listen", "127.0.0.1:0"];
+    let mut proxy = api.proxy_to(api.backend.address, &arguments).await;
+    let admin = admin_of(&mut proxy.log).await;
+    let line = "DELETE /idempotent/202";
+    let id = api.approve(&proxy, line).await;
+    for _ in 0..2 {
+        assert_eq!(proxy.send(line, &[KEY], "").await.status, 202);
+    }
+
+    let job = api.server.caller("backend").await;
+    job.report(&id, proto::OperationResult::Failed, "exit code 1").await.expect("reported");
+
+    assert_eq!(proxy.send(line, &[KEY], "").await.outcome(), "409 repeated");
+    assert_eq!(api.backend.count(), 2);
+    assert_eq!(numbers(admin).await["approval_proxy_approvals_in_doubt_total"], 0.0);
+}
+
+#[tokio::test]
+async fn no_other_retry_of_a_queued_job_passes() {
+    let api = ReverseProxyApi::new().await;
+    let proxy = api.proxy().await;
+    let request_id = ("x-request-id", "r1");
+    for (line, first, retry, expected) in [
+        ("DELETE /workspaces/202", request_id, request_id, HELD),
+        ("DELETE /workspaces/202", KEY, KEY, "409 repeated"),
+        ("DELETE /idempotent/202", request_id, request_id, HELD),
+        ("DELETE /idempotent/202", ("idempotency-key", "k2"), ("idempotency-key", "k3"), HELD),
+    ] {
+        api.approve(&proxy, line).await;
+        assert_eq!(proxy.send(line, &[first], "").await.status, 202);
+        assert_eq!(proxy.send(line, &[retry], "").await.outcome(), expected, "{line} {retry:?}");
+    }
+    assert_eq!(api.backend.count(), 4);
 }

@@ -1,0 +1,29 @@
+//! The conformance cases that map an HTTP status to a result.
+
+use approval_client::proto::Approval;
+use serde::Deserialize;
+
+use crate::documents::read;
+
+#[derive(Deserialize)]
+pub struct ResultCase {
+    pub status: u16,
+    pub middleware: String,
+    pub proxy: String,
+    pub proxy_not_exclusive: String,
+}
+
+pub fn all() -> Vec<ResultCase> {
+    serde_json::from_str(&read("clients/conformance/results.json")).expect("valid cases")
+}
+
+/// Asserts an approval's result, and that any report gives the status as its evidence.
+pub fn assert_result(approval: Approval, status: u16, expected: &str) {
+    let result = approval.result().as_str_name();
+    assert_eq!(result, format!("OPERATION_RESULT_{expected}"), "HTTP {status}");
+
+    if expected != "UNSPECIFIED" {
+        let detail = approval.follow_up.expect("a report").note;
+        assert!(detail.starts_with(&format!("HTTP {status}")), "{detail}");
+    }
+}
