@@ -35,13 +35,21 @@ func (a approver) decide(id string, decision pb.Decision) {
 	}
 }
 
-func (a approver) result(id string) pb.OperationResult {
+func (a approver) get(id string) *pb.Approval {
 	a.Helper()
 	answer := &pb.GetApprovalResponse{}
 	if err := a.Call(ctx, &pb.GetApprovalRequest{ApprovalId: id}, answer); err != nil {
 		a.Fatal(err)
 	}
-	return answer.GetApproval().GetResult()
+	return answer.GetApproval()
+}
+
+func (a approver) result(id string) pb.OperationResult {
+	return a.get(id).GetResult()
+}
+
+func (a approver) detail(id string) string {
+	return a.get(id).GetFollowUp().GetNote()
 }
 
 func TestErrorReportsUnknownUnlessAResultWasReported(t *testing.T) {

@@ -179,15 +179,22 @@ type OperationResult pb.OperationResult
 const (
 	// Succeeded means that the operation succeeded.
 	Succeeded = OperationResult(pb.OperationResult_OPERATION_RESULT_SUCCEEDED)
-	// Failed means that the operation failed.
+	// Failed means that the operation failed. It may still have had effects.
 	Failed = OperationResult(pb.OperationResult_OPERATION_RESULT_FAILED)
 	// Unknown means that the result is unknown.
 	Unknown = OperationResult(pb.OperationResult_OPERATION_RESULT_UNKNOWN)
 )
 
+// report is a result with its evidence. The detail never quotes an error, which can hold secrets.
+type report struct {
+	result OperationResult
+	detail string
+}
+
 // Run executes the operation and reports that it succeeded. It returns the error of execute. After
 // an error such as a timeout the operation may have taken effect, so the result is then Unknown. If
-// you know that it failed, call Report in execute.
+// you know that it failed, call Report in execute. If you only queue a job or start a goroutine,
+// let that call Report instead of using Run.
 //
 // Any report invalidates the idempotency key. So a worker that retries with WithIdempotencyKey must
 // not use Run: it commits its change, and then calls Report.
@@ -198,21 +205,26 @@ func (p *Permit) Run(ctx context.Context, execute func() error) error {
 	if p.started.Swap(true) || p.reported.Load() {
 		return &Refused{"NOT_APPROVED", "CONSUMED", "this permit was already used"}
 	}
-	return p.executeAndReport(ctx, execute)
+
+	var err error
+	p.executeAndReport(ctx, func() report {
+		if err = execute(); err != nil {
+			return report{Unknown, "the function returned an error"}
+		}
+		return report{Succeeded, "the function returned no error"}
+	})
+	return err
 }
 
-func (p *Permit) executeAndReport(ctx context.Context, execute func() error) error {
+func (p *Permit) executeAndReport(ctx context.Context, execute func() report) {
 	if p.needsReport() {
 		p.gate.servers.reports.add(1)
 		defer p.gate.servers.reports.add(-1)
 	}
-	result := Unknown
-	defer func() { p.tryReport(ctx, result) }()
-	err := execute()
-	if err == nil {
-		result = Succeeded
-	}
-	return err
+
+	outcome := report{Unknown, "the function panicked"}
+	defer func() { p.tryReport(ctx, outcome) }()
+	outcome = execute()
 }
 
 func (p *Permit) needsReport() bool {
@@ -222,23 +234,28 @@ func (p *Permit) needsReport() bool {
 
 // Report reports the operation's result. The operation has already run, so just log any error.
 func (p *Permit) Report(ctx context.Context, result OperationResult) error {
+	return p.send(ctx, report{result: result})
+}
+
+func (p *Permit) send(ctx context.Context, outcome report) error {
 	p.reported.Store(true)
 	if !p.needsReport() {
 		return nil
 	}
-	report := &pb.ReportResultRequest{
-		Namespace: p.Approval.GetNamespace(), ApprovalId: p.Approval.GetId(), Result: pb.OperationResult(result),
+	request := &pb.ReportResultRequest{
+		Namespace: p.Approval.GetNamespace(), ApprovalId: p.Approval.GetId(),
+		Result: pb.OperationResult(outcome.result), Detail: outcome.detail,
 	}
-	return p.gate.Call(ctx, report, &pb.ReportResultResponse{})
+	return p.gate.Call(ctx, request, &pb.ReportResultResponse{})
 }
 
 // tryReport reports a result unless the operation already has. It does so even if the context is
 // done, and logs any error.
-func (p *Permit) tryReport(ctx context.Context, result OperationResult) {
+func (p *Permit) tryReport(ctx context.Context, outcome report) {
 	if p.reported.Load() {
 		return
 	}
-	if err := p.Report(context.WithoutCancel(ctx), result); err != nil {
+	if err := p.send(context.WithoutCancel(ctx), outcome); err != nil {
 		slog.WarnContext(ctx, "cannot report the result of an operation", "error", err)
 	}
 }

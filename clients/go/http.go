@@ -38,7 +38,7 @@ func PermitFrom(ctx context.Context) *Permit {
 // Authenticate and authorise before it: otherwise a request that you refuse anyway uses up an
 // approval. The handler finishes even if the client disconnects. The status of its response becomes
 // the reported result. The result is Unknown if the handler writes nothing, and for gRPC and
-// Connect streams.
+// Connect streams. After a 202, it reports nothing, so that the job that you have queued can report.
 //
 // If an earlier middleware has already responded, it asks nobody and skips the handler. net/http
 // does not reveal that, so this needs a ResponseWriter with a Written or BytesWritten method, or a
@@ -74,21 +74,21 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 
 			ctx := context.WithValue(context.WithoutCancel(r.Context()), permitKey{}, permit)
 			recorder := &recorder{ResponseWriter: w}
-			result := Unknown // after a panic
+			outcome := &report{Unknown, "the handler panicked"}
 			// Close waits from here on, because Shutdown doesn't wait for a handler that has timed out.
 			gate.servers.reports.add(1)
 			defer func() {
 				go func() {
 					defer gate.servers.reports.add(-1)
-					permit.tryReport(ctx, result)
+					if outcome != nil {
+						permit.tryReport(ctx, *outcome)
+					}
 				}()
 			}()
 
 			isRPC := hasResultInTrailers(r) // before the handler can change the headers
 			next.ServeHTTP(recorder, r.WithContext(ctx))
-			if !isRPC {
-				result = recorder.result()
-			}
+			outcome = recorder.outcome(isRPC)
 		})
 	}
 }
@@ -177,19 +177,29 @@ func (r *recorder) Unwrap() http.ResponseWriter {
 	return r.ResponseWriter
 }
 
-func (r *recorder) result() OperationResult {
+// outcome returns the report for the response, or nil if the operation has not ended.
+func (r *recorder) outcome(isRPC bool) *report {
+	detail := "HTTP " + strconv.Itoa(r.status)
 	switch {
-	case r.isHijacked || r.status == statusClientClosedRequest:
-		return Unknown
+	case r.isHijacked:
+		return &report{Unknown, "the handler hijacked the connection"}
 	case r.status == 0:
 		// echo writes a handler's error only after the middleware has returned.
-		return Unknown
+		return &report{Unknown, "the handler did not respond"}
+	case isRPC:
+		return &report{Unknown, detail + ", the RPC's result was not read"}
+	case r.status == http.StatusAccepted:
+		// The handler has queued a job, which can report its own result.
+		return nil
+	case r.status == http.StatusMultiStatus, r.status == http.StatusRequestTimeout, r.status == statusClientClosedRequest:
+		// 207 can list failures in its body. A call that timed out or was cancelled may have run.
+		return &report{Unknown, detail}
 	case r.status < 300 || r.status == http.StatusSeeOther:
-		return Succeeded
+		return &report{Succeeded, detail}
 	case r.status >= 400 && r.status < 500:
-		return Failed
+		return &report{Failed, detail}
 	}
-	return Unknown
+	return &report{Unknown, detail}
 }
 
 // WriteError writes the JSON response for an error of a Gate: 202 for *Pending, 403 for *Denied and

@@ -3,6 +3,7 @@ package approvals
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -40,26 +41,27 @@ func UnaryServerInterceptor(
 		ctx = context.WithValue(context.WithoutCancel(ctx), permitKey{}, permit)
 		var response any
 		// The permit's one Run is left to the handler.
-		err = permit.executeAndReport(ctx, func() (err error) {
+		permit.executeAndReport(ctx, func() report {
 			response, err = next(ctx, request)
-			if isRefusal(err) {
-				permit.tryReport(ctx, Failed)
-			}
-			return err
+			return reportForCode(status.Code(err))
 		})
 		return response, err
 	}
 }
 
-// isRefusal reports whether a handler's error means that it did not execute the operation, like a
-// 4xx status in HTTP.
-func isRefusal(err error) bool {
-	switch status.Code(err) {
+// reportForCode reports a failure only if the handler refused the call, like a 4xx status in HTTP.
+// OutOfRange and ResourceExhausted are no refusals, because libraries use them for a response that
+// is too large, after the work is done.
+func reportForCode(code codes.Code) report {
+	detail := fmt.Sprintf("gRPC %d %s", code, code)
+	switch code {
+	case codes.OK:
+		return report{Succeeded, detail}
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.PermissionDenied, codes.Unauthenticated,
-		codes.FailedPrecondition, codes.OutOfRange, codes.ResourceExhausted:
-		return true
+		codes.FailedPrecondition, codes.Unimplemented:
+		return report{Failed, detail}
 	}
-	return false
+	return report{Unknown, detail}
 }
 
 func statusOf(err error) error {

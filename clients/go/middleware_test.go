@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -90,24 +91,55 @@ func TestMiddleware(t *testing.T) {
 }
 
 func TestMiddlewareReportsTheResult(t *testing.T) {
+	type resultCase struct {
+		Status     int
+		Middleware string
+	}
+	approver := newApprover(t)
+	for _, c := range cases[[]resultCase]("results.json") {
+		t.Run(fmt.Sprint(c.Status), func(t *testing.T) {
+			gate := backend(t)
+			id := pendingID(t, gate, "go-6")
+			approver.decide(id, pb.Decision_DECISION_APPROVE)
+
+			handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(c.Status) })
+			gated := approvals.Middleware(gate, func(*http.Request) (approvals.Operation, error) { return operation("go-6"), nil })(handler)
+			gated.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("DELETE", "/", nil))
+			// The response does not wait for the report, but this does.
+			gate.Close()
+
+			equal(t, approver.result(id).String(), "OPERATION_RESULT_"+c.Middleware)
+			if c.Middleware != "UNSPECIFIED" {
+				equal(t, approver.detail(id), fmt.Sprint("HTTP ", c.Status))
+			}
+		})
+	}
+}
+
+func TestInterceptorReportsTheCodeWithoutItsMessage(t *testing.T) {
 	gate, approver := backend(t), newApprover(t)
-	for code, expected := range map[int]pb.OperationResult{
-		204: pb.OperationResult_OPERATION_RESULT_SUCCEEDED, 303: pb.OperationResult_OPERATION_RESULT_SUCCEEDED, 409: pb.OperationResult_OPERATION_RESULT_FAILED, 307: pb.OperationResult_OPERATION_RESULT_UNKNOWN,
-		502: pb.OperationResult_OPERATION_RESULT_UNKNOWN,
+	interceptor := approvals.UnaryServerInterceptor(gate, func(context.Context, any, string) (approvals.Operation, error) {
+		return operation("go-codes"), nil
+	})
+	for _, c := range []struct {
+		code   codes.Code
+		result approvals.OperationResult
+		detail string
+	}{
+		{codes.OK, approvals.Succeeded, "gRPC 0 OK"},
+		{codes.NotFound, approvals.Failed, "gRPC 5 NotFound"},
+		{codes.ResourceExhausted, approvals.Unknown, "gRPC 8 ResourceExhausted"},
 	} {
-		id := pendingID(t, gate, "go-6")
+		id := pendingID(t, gate, "go-codes")
 		approver.decide(id, pb.Decision_DECISION_APPROVE)
-		handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) })
-		gated := approvals.Middleware(gate, func(*http.Request) (approvals.Operation, error) { return operation("go-6"), nil })(handler)
-		gated.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("DELETE", "/", nil))
-		// The response does not wait for the report.
-		result := pb.OperationResult_OPERATION_RESULT_UNSPECIFIED
-		for result == pb.OperationResult_OPERATION_RESULT_UNSPECIFIED {
-			result = approver.result(id)
-		}
-		if result != expected {
-			t.Errorf("%d: %v", code, result)
-		}
+
+		_, err := interceptor(ctx, nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) {
+			return nil, status.Error(c.code, "hunter2")
+		})
+
+		equal(t, status.Code(err), c.code)
+		equal(t, approvals.OperationResult(approver.result(id)), c.result)
+		equal(t, approver.detail(id), c.detail)
 	}
 }
 

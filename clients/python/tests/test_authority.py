@@ -85,6 +85,7 @@ def test_exception_reports_unknown_unless_a_result_was_reported(run, approver):
             with pytest.raises(KeyError):
                 attempt(knows)
             assert result(approver, approval_id) == expected
+            assert approver.get_approval(approval_id).follow_up.note == ("" if knows else "an exception was raised")
 
 
 def test_resumed_call_consumes_only_its_approval(run, approver):

@@ -2,6 +2,8 @@
 
 import asyncio
 import threading
+from concurrent.futures import Future
+from contextlib import suppress
 from dataclasses import dataclass
 from uuid import uuid4
 
@@ -10,7 +12,7 @@ from pydantic import BaseModel, SecretStr
 
 import models
 from approval_client import AsyncGate, Gate, Operation, proto, tools
-from approval_client.tool_call import ToolCall, result_of
+from approval_client.tool_call import ToolCall, report_for
 from frameworks import import_framework
 from servers import RUN, Approver
 
@@ -66,8 +68,9 @@ def approve_during_call(run_tool, tool, *, context=None, meanwhile=lambda _: Non
 
     output = run_tool(gate, operation, tool)
     assert len(seen) == 1
-    [result] = approver.results(workspace)
-    return output, result
+    [approval] = approver.approvals(workspace)
+    assert approval.follow_up.note, "every report gives its evidence"
+    return output, approval.result
 
 
 @pytest.mark.parametrize("context", [None, {"summary": "one path"}])
@@ -151,4 +154,26 @@ def test_error_formats_of_frameworks_have_an_unknown_result():
         ({"deleted_job": 7, "status": "error"}, "succeeded"),
         (None, "succeeded"),
     ]:
-        assert result_of(output) == result, output
+        assert report_for("delete", output)[0] == result, output
+
+
+@pytest.mark.parametrize("run_tool", [run_function, run_coroutine, run_pydantic_ai, run_agent_framework])
+def test_generator_never_runs_and_is_not_a_success(run_tool):
+    executed = []
+
+    def delete(options: dict):
+        return (executed.append(path) for path in options.values())
+
+    def run_until_refused(*arguments):
+        # Agent Framework passes the error to the model instead of raising it.
+        with suppress(TypeError):
+            run_tool(*arguments)
+
+    _, result = approve_during_call(run_until_refused, delete)
+    assert executed == []
+    assert result == proto.OPERATION_RESULT_UNKNOWN
+
+
+@pytest.mark.parametrize("output", [map(print, ["a"]), Future(), [Future()]])
+def test_unfinished_work_has_an_unknown_result(output):
+    assert report_for("delete", output) == ("unknown", "the tool returned work that may be unfinished")

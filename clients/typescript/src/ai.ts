@@ -132,12 +132,12 @@ export function gated<Tools extends ToolSet>(
             throw error instanceof ApprovalError ? new Error(messageForModel(error), { cause: error }) : error;
           });
         if (snapshot([input, requested.context]) !== before) {
-          await permit.tryReport("failed");
+          await permit.tryReport("failed", "not started: the arguments changed");
           throw new Error("Not executed: the arguments changed while the call waited for its approval.");
         }
         return permit.run(async () => {
           const output = await last(await execute(input as never, options));
-          if (isMcpError(output)) await permit.tryReport("unknown");
+          if (isMcpError(output)) await permit.tryReport("unknown", "the tool returned an error");
           return output;
         });
       },

@@ -11,8 +11,9 @@ export { permitOf } from "./http.js";
  * A `preHandler` for routes that may run only with an approval. `operation` returns the operation
  * for a request.
  *
- * Authenticate and authorise before it. The status of the response becomes the reported result. If
- * a response has already been sent, it asks nobody and skips the handler.
+ * Authenticate and authorise before it. The status of the response becomes the reported result, but
+ * a 202 leaves the report to the job that you have queued. If a response has already been sent, it
+ * asks nobody and skips the handler.
  */
 export function gated(
   gate: Gate,

@@ -2,6 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
+import { isGeneratorObject } from "node:util/types";
 import type { MessageInitShape as Fields } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import type { CallOptions, Client } from "@connectrpc/connect";
@@ -19,6 +20,7 @@ import {
   type WorkspaceInput,
   workspaceFor,
 } from "./requests.js";
+import { type Report, reportForValue } from "./results.js";
 import { type Attempt, type GateOptions, Servers } from "./servers.js";
 import { Subscription } from "./subscription.js";
 import { checked, fromFile, type Token } from "./token.js";
@@ -79,6 +81,9 @@ export class Permit {
    * throws, for example after a timeout, the operation may have taken effect, so the result is
    * "unknown". If you know that it failed, call `report` there.
    *
+   * `execute` must finish the work. If it returns a generator, this throws `TypeError`. The result
+   * is then "unknown", as it is for another iterator, a stream or an array of promises.
+   *
    * A permit works once: after `run` or `report`, this throws `Closed` and executes nothing.
    */
   async run<Value>(execute: () => Value | Promise<Value>): Promise<Value> {
@@ -88,31 +93,39 @@ export class Permit {
     this.#hasRun = true;
     let allowClose = () => {};
     if (this.approval) this.#gate.delayClose(new Promise((resolve) => (allowClose = resolve)));
-    let result: keyof typeof RESULTS = "unknown";
+
+    let report: Report = ["unknown", "the function threw an exception"];
     try {
       const value = await execute();
-      result = "succeeded";
+      report = reportForValue(value);
+      if (isGeneratorObject(value)) {
+        throw new TypeError("the function returns a generator, which runs after the gate: return the complete result");
+      }
       return value;
     } finally {
-      await this.tryReport(result);
+      await this.tryReport(...report);
       allowClose();
     }
   }
 
   /** @internal Reports a result, unless the operation has reported one. */
-  async tryReport(result: keyof typeof RESULTS): Promise<void> {
+  async tryReport(result: keyof typeof RESULTS, detail: string): Promise<void> {
     if (this.#reported) return;
-    await this.report(result).catch((error: Error) => {
+    await this.#send(result, detail).catch((error: Error) => {
       process.emitWarning(`cannot report the result of an operation: ${error.message}`);
     });
   }
 
   /** Reports the operation's result. The operation has already run, so just log any error. */
   async report(result: keyof typeof RESULTS): Promise<void> {
+    await this.#send(result, "");
+  }
+
+  async #send(result: keyof typeof RESULTS, detail: string): Promise<void> {
     this.#reported = true;
     if (!this.approval) return;
     const { namespace, id: approvalId } = this.approval;
-    await this.#gate.reportResult({ namespace, approvalId, result: RESULTS[result] });
+    await this.#gate.reportResult({ namespace, approvalId, result: RESULTS[result], detail });
   }
 }
 

@@ -5,6 +5,7 @@ import type { ServerResponse } from "node:http";
 import { ApprovalError, Denied, InvalidOperation, Pending, Refused } from "./errors.js";
 import type { Gate, Permit } from "./gate.js";
 import type { Operation } from "./operation.js";
+import { reportForStatus } from "./results.js";
 
 /** gRPC and Connect streams answer a failure with status 200. */
 const RPC_CONTENT_TYPE = /^application\/(grpc|connect\+)/i;
@@ -39,7 +40,7 @@ export async function authorize(
     if (response.headersSent) return undefined;
     const permit = await gate.require(resolved, { signal: sent.signal });
     if (response.headersSent) {
-      void permit.tryReport("failed");
+      void permit.tryReport("failed", "not started: another middleware had responded");
       return undefined;
     }
     // A server does not wait for a handler whose client has gone, so the gate must.
@@ -62,16 +63,11 @@ function attachPermit(request: object, response: ServerResponse, permit: Permit)
   return new Promise((resolve) => {
     response.end = function (this: ServerResponse, ...content: unknown[]) {
       response.end = end;
-      resolve(permit.tryReport(hasResultInTrailers ? "unknown" : resultFor(response.statusCode)));
+      const report = reportForStatus(response.statusCode, hasResultInTrailers);
+      resolve(report && permit.tryReport(...report));
       return Reflect.apply(end, this, content);
     } as typeof end;
   });
-}
-
-function resultFor(status: number): "succeeded" | "failed" | "unknown" {
-  if ((status >= 200 && status < 300) || status === 303) return "succeeded";
-  // 499 is a cancelled call, which may have run.
-  return status >= 400 && status < 499 ? "failed" : "unknown";
 }
 
 /** The response to a request whose operation is held. */

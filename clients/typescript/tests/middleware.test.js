@@ -56,6 +56,12 @@ const applications = {
   ),
 };
 
+const resultCases = [
+  ...cases("results.json"),
+  { status: 200, middleware: "UNKNOWN", contentType: "application/grpc-web+proto" },
+  { status: 200, middleware: "UNKNOWN", contentType: "application/connect+json" },
+];
+
 for (const [name, start] of Object.entries(applications)) {
   test(`${name} answers held requests`, async () => {
     const done = [];
@@ -82,14 +88,9 @@ for (const [name, start] of Object.entries(applications)) {
   test(`${name} reports the result`, async () => {
     const approver = new Gate(run.authority, run.tokens.approver);
     const operation = () => ({ workspaceId: name, action: "delete_workspace", onBehalfOf: NOBODY });
-    for (const [status, result, contentType = "text/plain"] of [
-      [204, OperationResult.SUCCEEDED],
-      [409, OperationResult.FAILED],
-      [304, OperationResult.UNKNOWN],
-      [499, OperationResult.UNKNOWN],
-      [200, OperationResult.UNKNOWN, "application/grpc-web+proto"],
-      [200, OperationResult.UNKNOWN, "application/connect+json"],
-    ]) {
+    // How the gate is mounted does not change the mapping.
+    const selected = name.endsWith("Route") ? resultCases : resultCases.slice(0, 1);
+    for (const { status, middleware, contentType = "text/plain" } of selected) {
       const gate = new Gate(run.authority, run.tokens.backend);
       const held = await gate.require(operation()).catch((held) => held);
       assert.ok(held instanceof Pending, held);
@@ -103,7 +104,9 @@ for (const [name, start] of Object.entries(applications)) {
       app.close();
       // The response does not wait for the report, but this does.
       await gate.close();
-      assert.equal((await approver.getApproval({ approvalId })).result, result);
+      const { result, followUp } = await approver.getApproval({ approvalId });
+      assert.equal(OperationResult[result], middleware, `HTTP ${status}`);
+      if (result) assert.match(followUp.note, new RegExp(`^HTTP ${status}`));
     }
   });
 }

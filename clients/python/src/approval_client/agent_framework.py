@@ -9,7 +9,7 @@ from agent_framework import Content, FunctionInvocationContext, FunctionMiddlewa
 from .errors import ApprovalError, InvalidOperation, Pending
 from .gate import AsyncGate
 from .operation import Operation
-from .tool_call import ARGUMENTS_CHANGED, ToolCall
+from .tool_call import ARGUMENTS_CHANGED, ARGUMENTS_CHANGED_REPORT, ToolCall, generator_error, report_for
 from .tools import (
     check_async_gate,
     is_gate_pause,
@@ -68,10 +68,21 @@ class Gated(FunctionMiddleware):
                 # Other middleware may have replaced them meanwhile.
                 call.arguments = dict(context.arguments)
                 if call.has_changed():
-                    permit.result_on_exit = "failed"
+                    permit.report_on_exit = ARGUMENTS_CHANGED_REPORT
                     context.result = message_for_model(InvalidOperation(ARGUMENTS_CHANGED))
                     return
                 await call_next()
+                if _was_generator(context.result):
+                    raise generator_error(name)
+                permit.report_on_exit = report_for(name, context.result)
+
+
+def _was_generator(result: object) -> bool:
+    """The framework never starts a generator, and gives middleware only its `repr` as JSON."""
+    match result:
+        case [Content(text=str(text))]:
+            return text.startswith(('"<generator object ', '"<async_generator object '))
+    return False
 
 
 def resume_answers(requests: Iterable[Content]) -> tuple[list[Content], list[Content]]:

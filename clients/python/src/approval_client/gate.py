@@ -162,8 +162,8 @@ class _Permit:
         self._entered = threading.Lock()
         self.is_reported = False
         """Whether the result was reported, or needs no report."""
-        self.result_on_exit: OperationResult = "succeeded"
-        """The result that a `with` block reports if it ends without an exception."""
+        self.report_on_exit: tuple[OperationResult, str] = ("succeeded", "no exception was raised")
+        """The result and detail that a `with` block reports if it ends without an exception."""
         self.operation = operation
         """The operation to execute. Its context is a copy of the JSON that was sent."""
         self.approval = approval
@@ -177,19 +177,23 @@ class _Permit:
         if self.is_reported or not self._entered.acquire(blocking=False):
             raise Closed("this permit was already used: call require for each attempt", "NOT_APPROVED", "CONSUMED")
 
-    def _report(self, result: OperationResult) -> proto.ReportResultRequest | None:
+    def _report(self, result: OperationResult, detail: str = "") -> proto.ReportResultRequest | None:
         """The request that reports a result. None if no approval was used."""
         self.is_reported = True
         if self.approval is None:
             return None
-        namespace, approval_id = self.approval.namespace, self.approval.id
-        return proto.ReportResultRequest(namespace=namespace, approval_id=approval_id, result=result_of(result))
+        return proto.ReportResultRequest(
+            namespace=self.approval.namespace, approval_id=self.approval.id, result=result_of(result), detail=detail
+        )
 
     def _exit_report(self, error: type[BaseException] | None) -> proto.ReportResultRequest | None:
         """The request at the end of a `with` block. None if the block has reported a result itself."""
         if self.is_reported:
             return None
-        return self._report(self.result_on_exit if error is None else "unknown")
+        if error is not None:
+            # The exception's text can hold secrets.
+            return self._report("unknown", "an exception was raised")
+        return self._report(*self.report_on_exit)
 
 
 class Permit(_Permit):

@@ -30,7 +30,7 @@ from pydantic_ai.toolsets import (
 from .errors import ApprovalError, InvalidOperation, Pending
 from .gate import AsyncGate
 from .operation import Operation
-from .tool_call import ARGUMENTS_CHANGED, ToolCall, result_of
+from .tool_call import ARGUMENTS_CHANGED, ARGUMENTS_CHANGED_REPORT, ToolCall, report_for
 from .tools import (
     check_async_gate,
     is_gate_pause,
@@ -132,9 +132,9 @@ class _GatedToolset(WrapperToolset[Any]):
         async with permit:
             if not call.has_changed():
                 output = await super().call_tool(name, tool_args, ctx, tool)
-                permit.result_on_exit = result_of(output)
+                permit.report_on_exit = report_for(name, output)
                 return output
-            permit.result_on_exit = "failed"
+            permit.report_on_exit = ARGUMENTS_CHANGED_REPORT
         raise ToolFailed(message_for_model(InvalidOperation(ARGUMENTS_CHANGED)))
 
 

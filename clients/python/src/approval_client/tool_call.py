@@ -1,6 +1,8 @@
 """One call of a gated tool, from its arguments to the result that is reported."""
 
-from collections.abc import Callable, Mapping, MutableSequence, Set
+import inspect
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterator, Mapping, MutableSequence, Set
+from concurrent.futures import Future
 from dataclasses import fields, is_dataclass, replace
 from typing import Any
 
@@ -10,6 +12,7 @@ from .operation import Operation
 from .requests import OperationResult
 
 ARGUMENTS_CHANGED = "the arguments changed while the call waited for its approval"
+ARGUMENTS_CHANGED_REPORT: tuple[OperationResult, str] = ("failed", "not started: the arguments changed")
 
 
 class ToolCall:
@@ -52,12 +55,19 @@ class ToolCall:
         }
 
 
-def result_of(output: object) -> OperationResult:
-    """The result to report for a tool's output, which can be an error in its framework's format.
+def generator_error(tool_name: str) -> TypeError:
+    """The error for a tool that has only prepared its work."""
+    return TypeError(f"{tool_name} returns a generator, which runs after the gate: return the complete result")
+
+
+def report_for(tool_name: str, output: object) -> tuple[OperationResult, str]:
+    """The result and detail for a tool's output, which can be an error in its framework's format.
 
     Such an error is "unknown", because frameworks turn any exception into one, even a timeout after
-    the tool has had its effect.
+    the tool has had its effect. Raises TypeError for a generator.
     """
+    if inspect.isgenerator(output) or inspect.isasyncgen(output):
+        raise generator_error(tool_name)
 
     def has(name: str, expected: object) -> bool:
         value = field(name)
@@ -68,12 +78,21 @@ def result_of(output: object) -> OperationResult:
 
     # MCP and the Claude Agent SDK.
     if has("isError", True) or has("is_error", True):
-        return "unknown"
+        return "unknown", "the tool returned an error"
     # LangChain's ToolMessage and Strands' ToolResult.
     if has("status", "error") and field("content") is not None:
-        return "unknown"
+        return "unknown", "the tool returned an error"
     # An MCP tool that asks its client a question has not finished.
-    return "unknown" if has("result_type", "input_required") else "succeeded"
+    if has("result_type", "input_required") or _is_unfinished(output):
+        return "unknown", "the tool returned work that may be unfinished"
+    return "succeeded", "the tool returned no error"
+
+
+def _is_unfinished(output: object) -> bool:
+    """Whether the output is an iterator, a stream or futures, whose work can still fail."""
+    if isinstance(output, list | tuple):
+        return any(isinstance(item, Awaitable | Future) for item in output)
+    return isinstance(output, Iterator | AsyncIterable | Awaitable | Future)
 
 
 def _snapshot(value: Any, ancestors: tuple[int, ...] = ()) -> object:

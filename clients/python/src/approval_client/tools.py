@@ -12,7 +12,7 @@ from .arguments import is_declared
 from .errors import ApprovalError, Closed, InvalidOperation, Pending, Refused
 from .gate import AsyncGate, AsyncPermit, Gate
 from .operation import Operation
-from .tool_call import ARGUMENTS_CHANGED, ToolCall, result_of
+from .tool_call import ARGUMENTS_CHANGED, ARGUMENTS_CHANGED_REPORT, ToolCall, report_for
 
 
 def message_for_model(held: ApprovalError) -> str:
@@ -123,11 +123,11 @@ def gated_with(
                     return held_result(held)
                 async with permit:
                     if call.has_changed():
-                        permit.result_on_exit = "failed"
+                        permit.report_on_exit = ARGUMENTS_CHANGED_REPORT
                         return held_result(InvalidOperation(ARGUMENTS_CHANGED))
                     result = tool(*args, **kwargs)
                     output = _complete(name, await result if inspect.isawaitable(result) else result)
-                    permit.result_on_exit = result_of(output)
+                    permit.report_on_exit = report_for(name, output)
                     return output
 
             return _wraps(tool, async_wrapper)
@@ -140,10 +140,10 @@ def gated_with(
                 return held_result(held)
             with permit:
                 if call.has_changed():
-                    permit.result_on_exit = "failed"
+                    permit.report_on_exit = ARGUMENTS_CHANGED_REPORT
                     return held_result(InvalidOperation(ARGUMENTS_CHANGED))
                 output = _complete(name, tool(*args, **kwargs))
-                permit.result_on_exit = result_of(output)
+                permit.report_on_exit = report_for(name, output)
                 return output
 
         return _wraps(tool, sync_wrapper)
@@ -195,11 +195,9 @@ def call_builder(operation: Callable[..., Operation], tool: Callable[..., Any]) 
 
 
 def _complete(name: str, result: object) -> object:
-    """The result of a tool. Raises TypeError if the tool has only prepared its work."""
+    """The result of a tool. Raises TypeError if it still has to be awaited."""
     if inspect.isawaitable(result):
         raise TypeError(f"{name} returns an awaitable: give it an AsyncGate")
-    if inspect.isgenerator(result) or inspect.isasyncgen(result):
-        raise TypeError(f"{name} returns a generator, which runs after the gate: return the complete result")
     return result
 
 
