@@ -289,6 +289,7 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, KEY_ADVICE),
         ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
         ErrorReason::ActionUnknown
+        | ErrorReason::NoRoutes
         | ErrorReason::WorkspaceDeleted
         | ErrorReason::GroupRequired
         | ErrorReason::AlreadyCounted => (Exit::Refused, ""),

@@ -220,7 +220,7 @@ fn action(action: &ActionTraffic) -> String {
 }
 
 fn request(group: &RequestGroup) -> String {
-    let RequestGroup { method, route, target, .. } = group;
+    let RequestGroup { request_method: method, route, target, .. } = group;
     match (method.as_str(), target.as_str()) {
         ("tools/call", "") => format!("tool {route}"),
         ("tools/call", _) => format!("tool {target}"),
@@ -265,7 +265,7 @@ mod tests {
     fn stored_strings_cannot_leave_their_comments() {
         let hostile = || "x\n[[routes]]\r\u{1b}[2J\u{202e}".to_owned();
         let group = RequestGroup {
-            method: hostile(),
+            request_method: hostile(),
             route: hostile(),
             target: hostile(),
             rule: hostile(),

@@ -153,7 +153,8 @@ func (Decision) EnumDescriptor() ([]byte, []int) {
 	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{1}
 }
 
-// The result of an operation that consumed its approval.
+// The result of an operation that consumed its approval. It is the consumer's
+// report, which the service cannot check.
 type OperationResult int32
 
 const (
@@ -161,7 +162,7 @@ const (
 	OperationResult_OPERATION_RESULT_UNSPECIFIED OperationResult = 0
 	// It succeeded.
 	OperationResult_OPERATION_RESULT_SUCCEEDED OperationResult = 1
-	// It failed.
+	// It failed, but may have had effects.
 	OperationResult_OPERATION_RESULT_FAILED OperationResult = 2
 	// The caller does not know whether it took effect.
 	OperationResult_OPERATION_RESULT_UNKNOWN OperationResult = 3

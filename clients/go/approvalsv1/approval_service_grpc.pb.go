@@ -222,6 +222,7 @@ type ApprovalServiceClient interface {
 	// Cancels the cooldown of a mistaken denial, so that the operation can be
 	// requested again. This approves nothing: other denials still apply, and
 	// approvals that the denial revoked stay revoked. Requires the approver role.
+	// After the cooldown has ended, the call succeeds but changes nothing.
 	//
 	// An approver who lifts another principal's denial cannot self-approve that
 	// operation until the cooldown would have ended.
@@ -239,6 +240,10 @@ type ApprovalServiceClient interface {
 	// Records the result of the operation that consumed an approval. The principal
 	// that consumed it calls this. If it reported OPERATION_RESULT_UNKNOWN, it or an
 	// approver can correct that once. The approval stays consumed.
+	//
+	// The service cannot check a report, and success and failure are final. Report
+	// them only if you saw the operation end, or know that it never started. If you
+	// have only queued a job, let the job report as the same principal.
 	//
 	// PERMISSION_DENIED / NOT_THE_REQUESTER: the caller is an approver, and no
 	//
@@ -619,6 +624,7 @@ type ApprovalServiceServer interface {
 	// Cancels the cooldown of a mistaken denial, so that the operation can be
 	// requested again. This approves nothing: other denials still apply, and
 	// approvals that the denial revoked stay revoked. Requires the approver role.
+	// After the cooldown has ended, the call succeeds but changes nothing.
 	//
 	// An approver who lifts another principal's denial cannot self-approve that
 	// operation until the cooldown would have ended.
@@ -636,6 +642,10 @@ type ApprovalServiceServer interface {
 	// Records the result of the operation that consumed an approval. The principal
 	// that consumed it calls this. If it reported OPERATION_RESULT_UNKNOWN, it or an
 	// approver can correct that once. The approval stays consumed.
+	//
+	// The service cannot check a report, and success and failure are final. Report
+	// them only if you saw the operation end, or know that it never started. If you
+	// have only queued a job, let the job report as the same principal.
 	//
 	// PERMISSION_DENIED / NOT_THE_REQUESTER: the caller is an approver, and no
 	//

@@ -145,6 +145,8 @@ const (
 	ErrorReason_ERROR_REASON_NOT_THE_REQUESTER ErrorReason = 49
 	// The request timed out or was cut off. Nothing was changed; retry.
 	ErrorReason_ERROR_REASON_REQUEST_INCOMPLETE ErrorReason = 50
+	// The policy has no routes or tools, so it cannot decide a proxy's request.
+	ErrorReason_ERROR_REASON_NO_ROUTES ErrorReason = 51
 )
 
 // Enum value maps for ErrorReason.
@@ -201,6 +203,7 @@ var (
 		48: "ERROR_REASON_ISSUER_KEYS_UNAVAILABLE",
 		49: "ERROR_REASON_NOT_THE_REQUESTER",
 		50: "ERROR_REASON_REQUEST_INCOMPLETE",
+		51: "ERROR_REASON_NO_ROUTES",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":             0,
@@ -254,6 +257,7 @@ var (
 		"ERROR_REASON_ISSUER_KEYS_UNAVAILABLE": 48,
 		"ERROR_REASON_NOT_THE_REQUESTER":       49,
 		"ERROR_REASON_REQUEST_INCOMPLETE":      50,
+		"ERROR_REASON_NO_ROUTES":               51,
 	}
 )
 
@@ -288,7 +292,7 @@ var File_approvals_v1_errors_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x19approvals/v1/errors.proto\x12\fapprovals.v1*\xbb\r\n" +
+	"\x19approvals/v1/errors.proto\x12\fapprovals.v1*\xd7\r\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_FIELD_INVALID\x10\x01\x12 \n" +
@@ -341,7 +345,8 @@ const file_approvals_v1_errors_proto_rawDesc = "" +
 	" ERROR_REASON_CERTIFICATE_EXPIRED\x10/\x12(\n" +
 	"$ERROR_REASON_ISSUER_KEYS_UNAVAILABLE\x100\x12\"\n" +
 	"\x1eERROR_REASON_NOT_THE_REQUESTER\x101\x12#\n" +
-	"\x1fERROR_REASON_REQUEST_INCOMPLETE\x102B%\n" +
+	"\x1fERROR_REASON_REQUEST_INCOMPLETE\x102\x12\x1a\n" +
+	"\x16ERROR_REASON_NO_ROUTES\x103B%\n" +
 	"\x14approvalauthority.v1B\vErrorsProtoP\x01b\x06proto3"
 
 var (

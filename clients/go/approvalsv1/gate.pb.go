@@ -590,7 +590,8 @@ type ReportResultRequest struct {
 	ApprovalId string `protobuf:"bytes,2,opt,name=approval_id,json=approvalId,proto3" json:"approval_id,omitempty"`
 	// Required.
 	Result OperationResult `protobuf:"varint,3,opt,name=result,proto3,enum=approvals.v1.OperationResult" json:"result,omitempty"`
-	// Details of the result; at most 2,000 characters.
+	// The evidence, such as "exit code 0" or "HTTP 200"; at most 2,000 characters.
+	// Approvers read it, so omit output and error messages, which can hold secrets.
 	Detail        string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -251,7 +251,7 @@ impl Prepared {
         };
         CheckHttpRequestRequest {
             on_behalf_of: self.user.to_string(),
-            method: self.method.as_str().to_owned(),
+            http_method: self.method.as_str().to_owned(),
             host: host.unwrap_or_default().to_owned(),
             target: self.target.as_str().to_owned(),
             headers: headers.collect(),

@@ -204,6 +204,9 @@ errors! {
     /// The policy refuses actions that it does not list.
     #[error("the policy does not list the action \"{0}\", and refuses unlisted actions")]
     ActionUnknown(Action) => FailedPrecondition, "ACTION_UNKNOWN";
+    /// A proxy asks about a request, but the policy describes no backend.
+    #[error("the policy has no routes or tools; add them under [backends]")]
+    NoRoutes => FailedPrecondition, "NO_ROUTES";
     /// The cursor is malformed, or belongs to another namespace.
     #[error("after_cursor is not a valid cursor for this namespace")]
     CursorInvalid => InvalidArgument, "CURSOR_INVALID";

@@ -62,6 +62,7 @@ examples! {
     IdempotencyKeySpent,
     TooManyPending { limit: 100 },
     ActionUnknown(Action::parse("reboot").unwrap()),
+    NoRoutes,
     CursorInvalid,
     CursorExpired,
     HistoryChanged,

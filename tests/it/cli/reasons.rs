@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The reasons that this test does not cause, and why.
-const OTHER_REASONS: [(ErrorReason, &str); 24] = [
+const OTHER_REASONS: [(ErrorReason, &str); 25] = [
     (ErrorReason::Unspecified, "no server gives it"),
     (ErrorReason::TermsOutdated, "guarantees::stricter_policy causes it"),
     (ErrorReason::AlreadyCounted, "guarantees::duplicate_requests causes it"),
@@ -39,6 +39,7 @@ const OTHER_REASONS: [(ErrorReason, &str); 24] = [
     (ErrorReason::RefusedAfterUse, "the tests of refusals have it"),
     (ErrorReason::CertificateExpired, "api::credentials::tls causes it"),
     (ErrorReason::IssuerKeysUnavailable, "api::credentials::jwt causes it"),
+    (ErrorReason::NoRoutes, "only a proxy gets it, as in proxy::gate_answers"),
     (ErrorReason::OwnStop, "the tests of stops have it"),
 ];
 

@@ -1,10 +1,14 @@
 //! Each outcome of the gate, for each kind of check. Only a check that may consume ever passes.
 
 use approval_client::proto::{ApprovalState, Decision};
+use tonic::Code;
 use uuid::Uuid;
 
 use super::observe::{check_with, enforcing, outcome};
-use crate::{fixture::Fixture, harness::Caller};
+use crate::{
+    fixture::Fixture,
+    harness::{Caller, refusal},
+};
 
 const PENDING: &str = "pending_approval";
 
@@ -86,4 +90,11 @@ async fn replay_passes_only_if_the_proxy_repeats_its_own_consuming_check() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn check_fails_with_a_reason_if_the_policy_has_no_routes() {
+    let fixture = Fixture::new().await;
+    let error = fixture.backend.check_http(Default::default()).await.unwrap_err();
+    assert_eq!(refusal(&error), (Code::FailedPrecondition, "NO_ROUTES".to_owned()));
 }

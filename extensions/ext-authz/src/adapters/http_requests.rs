@@ -56,7 +56,7 @@ fn parse(request: CheckHttpRequestRequest) -> Result<(Subject, Extensions), Erro
     FieldParser::run(|fields| {
         let backend = fields.check("backend", required(request.backend));
         let user = fields.check("on_behalf_of", OnBehalfOf::parse(&request.on_behalf_of));
-        let method = fields.check("method", required(request.method));
+        let method = fields.check("http_method", required(request.http_method));
         let target = fields.check("target", required(request.target));
         let headers = fields.check("headers", parse_headers(request.headers));
         let sent = fields.check("body_extent", parse_extent(extent));
@@ -138,7 +138,7 @@ mod tests {
             [
                 "backend",
                 "on_behalf_of",
-                "method",
+                "http_method",
                 "target",
                 "headers",
                 "body_extent",
@@ -153,7 +153,7 @@ mod tests {
         let request = CheckHttpRequestRequest {
             backend: "api".to_owned(),
             on_behalf_of: "sam".to_owned(),
-            method: "GET".to_owned(),
+            http_method: "GET".to_owned(),
             target: "/".to_owned(),
             body_extent: BodyExtent::Complete.into(),
             headers: vec![

@@ -1,8 +1,11 @@
 //! The protocols in which a check arrives. Each adapter only converts its request into a
 //! `ProxyCheck`, calls `AuthorizationService::decide`, and converts the outcome back.
 
-use approval_core::approval::gate::Consumes;
-use approval_service::{extension::auth::Caller, proto::fields::FieldParser};
+use approval_core::{approval::gate::Consumes, error::Error};
+use approval_service::{
+    extension::auth::Caller,
+    proto::{fields::FieldParser, grpc_status::to_status},
+};
 use tonic::Status;
 use uuid::Uuid;
 
@@ -16,7 +19,7 @@ const MAX_REQUEST_ID_BYTES: usize = 128;
 /// A proxy logs this error, whereas it would pass a rejection on to its client.
 fn require_backends(caller: &Caller) -> Result<(), Status> {
     if caller.policy().backends().is_empty() {
-        return Err(Status::unimplemented("the policy has no routes or tools"));
+        return Err(to_status(Error::NoRoutes));
     }
     Ok(())
 }

@@ -122,7 +122,7 @@ fn group((group, count, advice): (Group, Count, Advice)) -> v1alpha::RequestGrou
     v1alpha::RequestGroup {
         outcome: group.outcome.as_str().to_owned(),
         rule: group.rule.map_or("", RefusalRule::as_str).to_owned(),
-        method: group.method,
+        request_method: group.method,
         route: group.route,
         action: group.action,
         target: group.target,

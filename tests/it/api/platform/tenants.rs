@@ -115,7 +115,7 @@ fn attempt(rpc: Rpc, id: &str) -> (Value, &'static str) {
             let check = json!({
                 "backend": "api",
                 "onBehalfOf": "sam",
-                "method": "DELETE",
+                "httpMethod": "DELETE",
                 "target": "/w1",
                 "bodyExtent": "BODY_EXTENT_COMPLETE",
             });

@@ -29,7 +29,7 @@ async fn check(api: &GrpcApi, path: &str, key: &str, extent: BodyExtent) -> Answ
     let request = CheckHttpRequestRequest {
         backend: "etcd".to_owned(),
         on_behalf_of: "agent".to_owned(),
-        method: "POST".to_owned(),
+        http_method: "POST".to_owned(),
         target: path.to_owned(),
         headers: vec![HttpHeader { name: "content-type".into(), value: "application/grpc".into() }],
         body: [&[0, 0, 0, 0, length + 2, 0x0a, length][..], key.as_bytes()].concat().into(),

@@ -95,7 +95,7 @@ pub(in crate::api::permissions) async fn attempt(
             let request = CheckHttpRequestRequest {
                 backend: "api".to_owned(),
                 on_behalf_of: "kim".to_owned(),
-                method: "DELETE".to_owned(),
+                http_method: "DELETE".to_owned(),
                 target: "/here".to_owned(),
                 body_extent: BodyExtent::Complete.into(),
                 ..Default::default()
