@@ -13,6 +13,7 @@ pub use approval_engine::{
     background::stops::{StopSubject, StoppedCall, StopsByNamespace},
     feed::cursor::Cursor,
     retry::log_retry,
+    turns::{Class, TurnQueue},
 };
 pub use approval_store::{
     StoreError,

@@ -17,6 +17,7 @@ use approval_engine::{
     background::{BackgroundJobs, forget_unused_analyses, revoke_distrusted, stops::Stops},
     executor::Executor,
     feed::Feed,
+    turns::Turns,
 };
 use approval_runtime::{
     admin::Readiness,
@@ -42,7 +43,7 @@ use crate::{
         DESCRIPTORS, approval_service_server::ApprovalServiceServer,
         workspace_service_server::WorkspaceServiceServer,
     },
-    rpc::{ApprovalService, workspaces::WorkspaceService},
+    rpc::{ApprovalService, shared_store::SharedStore, workspaces::WorkspaceService},
     transport::{
         auth_layer::AuthLayer,
         bodies::MAX_REQUEST_BYTES,
@@ -129,8 +130,10 @@ impl Server {
             call_limits.unread().clone().close_overdue().boxed(),
         ];
 
+        let turns = Arc::new(Turns::default());
         let approvals = Arc::new(ApprovalService {
-            store: store.clone(),
+            store: SharedStore::new(store.clone()),
+            turns: turns.clone(),
             executor,
             feed,
             access: access.clone(),
@@ -140,7 +143,7 @@ impl Server {
             stops,
         });
         let mut server = Self {
-            auth_layer: AuthLayer { access: access.clone(), call_limits },
+            auth_layer: AuthLayer { access: access.clone(), call_limits, turns },
             settings,
             approvals: approvals.clone(),
             services: RoutesBuilder::default(),

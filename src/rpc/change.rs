@@ -232,7 +232,7 @@ impl ApprovalService {
         namespace: &Namespace,
         id: Uuid,
     ) -> Result<ApprovalView, Error> {
-        let found = self.store.approval_with_path(namespace, id).await?;
+        let found = self.store.of(caller).approval_with_path(namespace, id).await?;
         let (approval, path) = found.ok_or(Error::ApprovalNotFound)?;
         let operation = &approval.request.operation;
         let scope = caller.scope_about(READERS_AND_REQUESTER, namespace, operation);

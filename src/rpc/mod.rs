@@ -7,10 +7,11 @@ use approval_engine::{
     background::stops::Stops,
     executor::Executor,
     feed::Feed,
+    turns::Turns,
 };
-use approval_store::Store;
 use tokio_util::sync::CancellationToken;
 
+use self::shared_store::SharedStore;
 use crate::urls::PublicUrl;
 
 mod approval_service;
@@ -23,6 +24,7 @@ mod receipt;
 mod renewed_caller;
 pub mod require;
 mod scope;
+pub(crate) mod shared_store;
 mod stats;
 mod status;
 pub mod stop;
@@ -59,7 +61,8 @@ pub(crate) mod workspaces;
 /// `docs/reference/errors.md` lists.
 pub struct ApprovalService {
     /// For reads.
-    pub(crate) store: Store,
+    pub(crate) store: SharedStore,
+    pub(crate) turns: Arc<Turns>,
     /// For changes.
     pub(crate) executor: Executor,
     /// For subscriptions and waiting calls.
@@ -79,6 +82,11 @@ impl ApprovalService {
     /// This server's cache of the stops. It cannot create or resume one.
     pub fn stops(&self) -> &Stops {
         &self.stops
+    }
+
+    /// For an extension with its own listener. Calls to the API already have their turn.
+    pub fn turns(&self) -> &Turns {
+        &self.turns
     }
 
     /// A token that is cancelled when the server shuts down. Cancelling it does not affect the

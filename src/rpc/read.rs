@@ -22,7 +22,6 @@ use approval_store::{
 };
 use jiff::Timestamp;
 use prost::Message;
-use tokio::sync::OwnedSemaphorePermit;
 use tonic::Request;
 use uuid::Uuid;
 
@@ -64,16 +63,9 @@ impl ApprovalService {
             let id = fields.approval_id(&request.approval_id);
             Some((namespace?, id?))
         })?;
-        let _turn = self.page_turn(&caller).await?;
         let approval = self.visible(&caller, &namespace, id).await?;
         let reader = self.detailed_reader(&caller, &approval, Timestamp::now()).await?;
         Ok(proto::GetApprovalResponse { approval: Some(reader.message(&approval)?) })
-    }
-
-    /// Waits for the caller's turn to read a page with several statements: see
-    /// [`Store::page_turn`].
-    pub async fn page_turn(&self, caller: &Caller) -> Result<OwnedSemaphorePermit, Error> {
-        Ok(self.store.page_turn(caller.principal()).await?)
     }
 
     /// An approval whose `on_behalf_of` is exactly the caller's name, whatever their roles. A
@@ -84,7 +76,7 @@ impl ApprovalService {
         namespace: &Namespace,
         id: Uuid,
     ) -> Result<Option<ApprovalView>, Error> {
-        let approval = self.store.for_reader(caller.principal()).approval(namespace, id).await?;
+        let approval = self.store.of(caller).approval(namespace, id).await?;
         Ok(approval.filter(|approval| {
             let name = approval.request.operation.on_behalf_of.as_ref();
             caller.is_named(name)
@@ -106,7 +98,7 @@ impl ApprovalService {
             actions: vec![like.action.clone()],
             ..Filter::default()
         };
-        let store = self.store.for_reader(caller.principal());
+        let store = self.store.of(caller);
         let mut open = store.approvals(namespace, &filter, None, size).await?.approvals;
         open.retain(|approval| approval.request.operation.requested_by == *caller.principal());
         Ok(open)
@@ -120,7 +112,7 @@ impl ApprovalService {
         count: usize,
     ) -> Result<Vec<Namespace>, Error> {
         let caller = caller.calling(Rpc::ListApprovals);
-        let store = self.store.for_reader(caller.principal());
+        let store = self.store.of(&caller);
         let mut pending = store.namespaces_with_pending(&caller.namespaces(), count).await?;
         pending.retain(|namespace| caller.scope(namespace).is_some());
         Ok(pending)
@@ -146,7 +138,7 @@ impl ApprovalService {
             budget_uses,
         } = search;
         let scope = caller.scope_for(Rpc::ListApprovals, namespace).ok_or(Error::RoleMissing)?;
-        let store = self.store.for_reader(caller.principal());
+        let store = self.store.of(caller);
         let selected = select(&store, namespace, &scope, &workspaces, include_descendants).await?;
         let filter = Filter {
             workspaces: selected,
@@ -211,7 +203,6 @@ impl ApprovalService {
             Some((namespace?, search, before, size?))
         })?;
 
-        let _turn = self.page_turn(&caller).await?;
         let found = self.find(&caller, &namespace, search, before, size).await?;
         let reader = self.reader(&caller, &namespace, &found.approvals, Timestamp::now()).await?;
 

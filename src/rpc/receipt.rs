@@ -46,7 +46,7 @@ impl ApprovalService {
         Ok(match caller.scope_for(Rpc::ListApprovals, namespace) {
             Some(Scope::All) => true,
             Some(Scope::Subtrees(roots)) => {
-                let store = self.store.for_reader(caller.principal());
+                let store = self.store.of(caller);
                 store.are_all_below(namespace, &named_elsewhere, &roots).await?
             }
             None => false,
@@ -61,7 +61,7 @@ impl ApprovalService {
         namespace: &Namespace,
         id: Uuid,
     ) -> Result<Option<Receipt>, Error> {
-        let store = self.store.for_reader(caller.principal());
+        let store = self.store.of(caller);
         // A use names no workspace but its own.
         if !self.has_visible_use(caller, namespace, id).await? {
             let approval = self.visible(caller, namespace, id).await?;
@@ -95,7 +95,7 @@ impl ApprovalService {
         id: Uuid,
     ) -> Result<bool, Error> {
         let Some(scope) = caller.scope_for(Rpc::ListApprovals, namespace) else { return Ok(false) };
-        let store = self.store.for_reader(caller.principal());
+        let store = self.store.of(caller);
         match store.budget_use(namespace, id).await? {
             Some(used) => is_in_scope(&scope, &store, namespace, &used.workspace_id).await,
             None => Ok(false),

@@ -25,6 +25,7 @@ use approval_engine::{
     attempt::Attempt,
     auth::{Caller, permissions::Rpc},
     background::stops::{StopSubject, StoppedCall},
+    turns::{Class, MAX_SMALL_BYTES},
 };
 use approval_policy::{Requirement, groups_in};
 use approval_runtime::{certificate::Certificate, telemetry::metrics::METRICS};
@@ -271,7 +272,8 @@ impl ApprovalService {
         parsed.check_operation(caller).ok()?;
         let call = parsed.to_require(caller, caller.policy().base_terms(&parsed.operation));
         let job = JobId::unique();
-        let inputs = self.store.look_up(&[(job, &call)].into()).await.ok()?.inputs.remove(&job)?;
+        let store = self.store.of(caller);
+        let inputs = store.look_up(&[(job, &call)].into()).await.ok()?.inputs.remove(&job)?;
         let named =
             inputs.named.filter(|named| named.request.operation.is_same_as(&parsed.operation));
         inputs.consumed_with_key.or(named)
@@ -465,6 +467,15 @@ impl ApprovalService {
         {
             return Err(Error::RoleMissing);
         }
+
+        // The call's turn ended when it waited for the placement, and so did those of all calls
+        // that shared that read.
+        let _turn = if placement.is_some() && operation.context.as_str().len() > MAX_SMALL_BYTES {
+            let queue = self.turns.queue(caller.principal(), Class::Write);
+            Some(Box::pin(queue.turn()).await)
+        } else {
+            None
+        };
 
         let terms = match caller.policy().requirement(
             operation,

@@ -47,11 +47,13 @@ impl ApprovalService {
         period: Period,
     ) -> Result<v1alpha::GetStatsResponse, Error> {
         let scope = caller.scope_for(Rpc::GetStats, namespace).ok_or(Error::RoleMissing)?;
-        let store = self.store.for_reader(caller.principal());
+        let store = self.store.of(caller);
         let period = stats::period(period.since, period.until, store.clock().await?)
             .map_err(|why| Error::invalid("start_time", why.to_string()))?;
         let selection = select(&store, namespace, &scope, workspaces, include_descendants).await?;
-        let counted = store.stats(namespace, &selection, period, COUNT_TIMEOUT).await?;
+        let counted = store
+            .stats(namespace, &selection, period, COUNT_TIMEOUT, || caller.call().next_turn())
+            .await?;
         caller.check_again()?;
         Ok(response(counted))
     }

@@ -23,6 +23,7 @@ impl ApprovalService {
         let namespace = FieldParser::run(|fields| fields.namespace(&request.namespace))?;
         let bindings = caller.bindings().filter(|binding| binding.namespaces.selects(&namespace));
         let roles: Vec<proto::RoleBinding> = bindings.map(role_binding).collect();
+        let store = self.store.of(&caller);
         let mut status = proto::GetStatusResponse {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             inbox_url: self.inbox.as_ref().map(|url| url.join("/")).unwrap_or_default(),
@@ -30,13 +31,12 @@ impl ApprovalService {
             alias: caller.alias().as_ref().map(ToString::to_string).unwrap_or_default(),
             groups: caller.groups().iter().map(ToString::to_string).collect(),
             expire_time: caller.expires().map(convert::timestamp),
-            warnings: [write_warnings(&self.store), warnings(&caller, &namespace)].concat(),
+            warnings: [write_warnings(&store), warnings(&caller, &namespace)].concat(),
             roles,
             ..Default::default()
         };
         let read_scope = caller.calling(Rpc::WatchApprovals).read_scope(&namespace);
         if let Some(ReadScope { scope, requested_by }) = read_scope {
-            let store = self.store.for_reader(caller.principal());
             let workspaces = selection(&scope);
             let visible = (&workspaces, requested_by.as_ref());
             let (pending, _) = store.pending(&namespace, visible, &Selection::All).await?;
@@ -57,8 +57,7 @@ impl ApprovalService {
     ) -> Result<Vec<proto::Stop>, Error> {
         let reader = caller.calling(Rpc::ListStops);
         let requester = caller.calling(Rpc::RequireApproval);
-        let store = self.store.for_reader(caller.principal());
-        let _turn = store.page_turn(caller.principal()).await?;
+        let store = self.store.of(caller);
         let stops = store.active_stops_in(namespace).await?;
         let as_reader = StopVisibility::read(&store, &reader, namespace, &stops).await?;
         let as_requester =

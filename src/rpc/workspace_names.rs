@@ -41,7 +41,7 @@ impl ApprovalService {
             Some(scope) if !ids.is_empty() => scope,
             Some(_) | None => return Ok(WorkspaceNames::default()),
         };
-        let store = self.store.for_reader(caller.principal());
+        let store = self.store.of(caller);
         if let Some(roots) = scope.roots() {
             let paths = store.paths(namespace, &ids).await?;
             ids.retain(|id| is_below(&paths, id, roots));
@@ -65,7 +65,7 @@ impl ApprovalService {
         {
             return Ok(Vec::new());
         }
-        let store = self.store.for_reader(caller.principal());
+        let store = self.store.of(caller);
         let listed =
             store.workspaces(namespace, "", scope.roots(), MAX_SEARCHED_WORKSPACES).await?;
         caller.check_again()?;

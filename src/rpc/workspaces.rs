@@ -100,7 +100,7 @@ impl WorkspaceService {
         let scope = caller.scope(&namespace).ok_or(Error::RoleMissing)?;
         let roots = scope.roots();
         let mut workspaces =
-            self.approvals.store.workspaces(&namespace, after, roots, size + 1).await?;
+            self.approvals.store.of(&caller).workspaces(&namespace, after, roots, size + 1).await?;
         caller.check_again()?;
         let more = workspaces.len() > size;
         workspaces.truncate(size);

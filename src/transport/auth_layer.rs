@@ -1,6 +1,6 @@
 //! Authenticates calls before their requests are read. It also checks that some role allows the
-//! call, and the limits. Health and reflection need no credential. Each handler checks for itself
-//! that the role covers the workspace.
+//! call, and the limits, and then waits for the caller's turn. Health and reflection need no
+//! credential. Each handler checks for itself that the role covers the workspace.
 
 use std::{
     mem,
@@ -17,9 +17,12 @@ use approval_api::{
     proto::{NAMESPACE_KEY, Namespaced},
 };
 use approval_core::error::Error;
-use approval_engine::auth::{
-    Access, Caller, Credentials,
-    permissions::{Rpc, grants_for, refusal},
+use approval_engine::{
+    auth::{
+        Access, Caller, Credentials,
+        permissions::{Rpc, grants_for, refusal},
+    },
+    turns::Turns,
 };
 use approval_runtime::listener::Peer;
 use jiff::Timestamp;
@@ -33,6 +36,7 @@ use tonic::{
 };
 
 use super::{
+    admission::Admission,
     connect::{Protocol, respond_unauthenticated},
     limits::{CallKind, CallLimits, CallSlot},
     timeout_header,
@@ -49,6 +53,7 @@ pub(crate) struct AuthLayer {
     /// Reread for each call.
     pub(crate) access: watch::Receiver<Arc<Access>>,
     pub(crate) call_limits: CallLimits,
+    pub(crate) turns: Arc<Turns>,
 }
 
 /// A call that has passed authentication. An extension receives these:
@@ -95,8 +100,15 @@ impl AuthLayer {
         let slot = authenticated.slot.clone();
         let response = async {
             let body = bodies::receive(body, &slot).await?;
-            self.renew(&mut authenticated.caller)?;
-            respond(authenticated, head.headers, body).await
+            let caller = &mut authenticated.caller;
+            // A `grpc-timeout` here is the client's, not the proxy's.
+            let admission =
+                Admission::wait(&self.turns, caller, Rpc::Check.class(), None, |bytes| {
+                    body.len() > bytes
+                })
+                .await?;
+            self.renew(caller)?;
+            admission.run(respond(authenticated, head.headers, body)).await
         };
         let response = response.await.unwrap_or_else(refuse);
         slot.complete();
@@ -104,7 +116,7 @@ impl AuthLayer {
     }
 
     /// Re-authenticates the caller against the current policy and tokens, because the request may
-    /// have taken seconds to arrive.
+    /// have taken seconds to arrive and to get its turn.
     fn renew(&self, caller: &mut Caller) -> Result<(), Error> {
         let now = Timestamp::now();
         if !caller.is_current(&self.access.borrow(), now) {
@@ -114,19 +126,30 @@ impl AuthLayer {
         Ok(())
     }
 
-    /// Receives the request of an authenticated call.
+    /// Receives the request of an authenticated call, and waits for its turn.
     async fn receive(
         &self,
-        authenticated: &mut AuthenticatedCall,
-        head: &http::request::Parts,
+        AuthenticatedCall { caller, slot }: &mut AuthenticatedCall,
+        head: &mut http::request::Parts,
         body: Body,
         protocol: Protocol,
-    ) -> Result<Body, Error> {
+    ) -> Result<(Body, Admission), Error> {
         timeout_header::check(&head.headers)?;
-        let slot = &authenticated.slot;
-        let body = protocol.request(bodies::receive(body, slot).await?, slot)?;
-        self.renew(&mut authenticated.caller)?;
-        Ok(body)
+        let body = bodies::receive(body, slot).await?;
+
+        let class = Rpc::from_path(head.uri.path()).ok_or(Error::RoleMissing)?.class();
+        let deadline = timeout_header::in_headers(&head.headers);
+        let admission = Admission::wait(&self.turns, caller, class, deadline, |bytes| {
+            protocol.is_larger_than(&body, bytes)
+        })
+        .await?;
+        if let Some(waited) = admission.waited {
+            timeout_header::deduct(&mut head.headers, waited)?;
+        }
+
+        let body = protocol.request(body, slot)?;
+        self.renew(caller)?;
+        Ok((body, admission))
     }
 
     /// Checks the credential.
@@ -256,8 +279,9 @@ where
                 }
             };
 
-            let body = match layer.receive(&mut authenticated, &head, body, protocol).await {
-                Ok(body) => body,
+            let received = layer.receive(&mut authenticated, &mut head, body, protocol).await;
+            let (body, admission) = match received {
+                Ok(received) => received,
                 Err(error) => {
                     return Ok(bodies::hold_slot(
                         protocol.error_response(status(error, None)),
@@ -268,8 +292,10 @@ where
 
             let mut request = http::Request::from_parts(head, body);
             let slot = authenticated.slot.clone();
+            // A read keeps its turn while its response is translated.
+            let _call = authenticated.caller.call().clone();
             request.extensions_mut().insert(authenticated);
-            let response = service.call(request).await?;
+            let response = admission.run(service.call(request)).await?;
 
             let response = map_error(response, |error| status(error, slot.namespace.get()));
             let response = protocol.response(response, &slot).await;

@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status};
 use super::{
     auth_layer::{self, AuthenticatedCall},
     limits::CallSlot,
-    timeout_header,
+    timeout_header::{self, COMMIT_CUTOFF_SHARE},
 };
 use crate::proto::grpc_status::to_status;
 
@@ -35,9 +35,6 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The fraction of the client's deadline that remains for the response after a wait for a decision.
 const RESPONSE_SHARE: f64 = 0.2;
-
-/// The fraction of the client's deadline after which no commit begins.
-const COMMIT_CUTOFF_SHARE: f64 = 0.9;
 
 /// The fraction of the client's deadline that the response needs to arrive.
 const NETWORK_SHARE: f64 = 0.05;

@@ -116,6 +116,18 @@ impl CallLimits {
         Ok(self.slot(kind, Some(principal.clone()), connection, Some(connection.busy()), None))
     }
 
+    /// Returns a slot outside the limits on calls. It counts memory, but does not protect its
+    /// connection from eviction, because such calls could otherwise occupy all connections.
+    pub(super) fn take_unlimited(
+        &self,
+        principal: Option<&Principal>,
+        connection: &Arc<ConnectionHandle>,
+    ) -> Arc<CallSlot> {
+        let slot = self.slot(CallKind::Unary, principal.cloned(), connection, None, None);
+        slot.released.store(true, Ordering::Relaxed);
+        slot
+    }
+
     fn pool(&self, kind: CallKind) -> &Pool {
         match kind {
             CallKind::Unary => &self.calls,

@@ -12,6 +12,7 @@
 //! | 1,000 calls that have not begun (`grpc_server`), and their memory ([`limits`]) | calls faster than the server can refuse them | `memory` |
 //! | 16 health calls and 32 reflection calls on a connection (`unauthenticated`) | floods of anonymous calls | `answers` |
 //! | `limits.calls`, `limits.calls_per_principal` ([`limits`]) | one principal that makes all the calls | `calls` |
+//! | turns for each principal (`admission`) | one principal whose calls delay all others | `tests/it/api/admission/mod.rs` |
 //! | half of those calls may wait (`wait_quota`) | one tenant whose waiting calls take all slots | `tests/it/api/permissions/stuck_tenant.rs` |
 //! | `limits.streams`, `limits.streams_per_principal`, and their connections (`quota`) | subscribers that leave no room for decisions | `streams` |
 //! | `POST`, exact media types and no `Origin` (`connect`) | web pages that use their visitor's certificate | `tests/it/api/plain_http/mod.rs` |
@@ -23,6 +24,7 @@
 //! [`connections`]: approval_runtime::connections
 //! [`listener`]: approval_runtime::listener
 
+mod admission;
 pub mod auth_layer;
 pub mod bodies;
 pub(crate) mod connect;
@@ -33,6 +35,7 @@ pub mod http_checks;
 pub mod limits;
 mod memory;
 pub(crate) mod metrics;
+pub mod page_limits;
 mod quota;
 pub(crate) mod reflection;
 pub mod timeout_header;

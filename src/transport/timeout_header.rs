@@ -8,6 +8,12 @@ use tonic::metadata::MetadataMap;
 /// The shortest deadline in which a call can complete.
 const MIN_TIMEOUT: Duration = Duration::from_millis(5);
 
+/// The fraction of the client's deadline after which no commit begins.
+pub(super) const COMMIT_CUTOFF_SHARE: f64 = 0.9;
+
+/// The header has at most eight digits. This is over a day, and so longer than any call.
+const MAX_MILLISECONDS: u128 = 99_999_999;
+
 /// The client's deadline from the `grpc-timeout` header: at most eight digits and a unit
 /// ("PROTOCOL-HTTP2" of the gRPC specification). An invalid header counts as none, since the
 /// transport refuses it.
@@ -15,7 +21,7 @@ pub fn of(metadata: &MetadataMap) -> Option<Duration> {
     in_headers(metadata.as_ref())
 }
 
-fn in_headers(headers: &http::HeaderMap) -> Option<Duration> {
+pub(super) fn in_headers(headers: &http::HeaderMap) -> Option<Duration> {
     let header = headers.get("grpc-timeout")?.to_str().ok()?;
     let (digits, unit) = header.split_at_checked(header.len().checked_sub(1)?)?;
     if digits.len() > 8 {
@@ -32,6 +38,18 @@ fn in_headers(headers: &http::HeaderMap) -> Option<Duration> {
         "n" => Some(Duration::from_nanos(amount)),
         _ => None,
     }
+}
+
+/// Shortens the deadline of a call that has queued, so that the cutoff for commits stays where it
+/// was. Otherwise the handler could begin a commit when the client is about to give up.
+pub(super) fn deduct(headers: &mut http::HeaderMap, waited: Duration) -> Result<(), Error> {
+    if let Some(deadline) = in_headers(headers) {
+        let spent = waited.div_f64(COMMIT_CUTOFF_SHARE);
+        let rest = deadline.saturating_sub(spent).as_millis().min(MAX_MILLISECONDS);
+        let value = http::HeaderValue::try_from(format!("{rest}m")).map_err(Error::internal)?;
+        headers.insert("grpc-timeout", value);
+    }
+    Ok(())
 }
 
 /// Refuses a call that could not complete in time, before it begins.
@@ -53,6 +71,16 @@ mod tests {
         let mut metadata = MetadataMap::new();
         metadata.insert("grpc-timeout", header.parse().expect("ASCII"));
         of(&metadata)
+    }
+
+    #[test]
+    fn time_in_the_queue_is_deducted() {
+        for (sent, rest) in [("5S", "2777m"), ("1S", "0m"), ("99999999H", "99999999m")] {
+            let mut headers = http::HeaderMap::new();
+            headers.insert("grpc-timeout", sent.parse().unwrap());
+            deduct(&mut headers, Duration::from_secs(2)).unwrap();
+            assert_eq!(headers["grpc-timeout"], rest);
+        }
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! How far a call has got when it times out, so that its error says truthfully what has changed.
+//! The state also holds the call's turn.
 
 use std::{sync::Arc, time::Duration};
 
 use approval_core::error::Error;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+use crate::turns::Turn;
 
 /// How long a commit may stay in doubt before its outcome is reported as unknown. This outlasts a
 /// failover with Patroni's default settings after a machine has died.
@@ -22,6 +25,7 @@ struct State {
     /// Whether an earlier step has created or joined a request.
     has_request: bool,
     is_timed_out: bool,
+    turn: Option<Turn>,
 }
 
 impl State {
@@ -31,6 +35,28 @@ impl State {
 }
 
 impl CallState {
+    /// Keeps a turn until the call's work has ended, even if its client cancels it earlier.
+    pub fn keep_turn(&self, turn: Turn) {
+        self.0.lock().turn = Some(turn);
+    }
+
+    pub fn has_turn(&self) -> bool {
+        self.0.lock().turn.is_some()
+    }
+
+    /// Ends the turn of a call that continues as a stream.
+    pub fn end_turn(&self) {
+        self.0.lock().turn = None;
+    }
+
+    /// Lets the principal's other calls go first. Long reads call this between two chunks.
+    pub async fn next_turn(&self) {
+        let turn = self.0.lock().turn.take();
+        if let Some(turn) = turn {
+            self.keep_turn(turn.requeue().await);
+        }
+    }
+
     /// Records that the commit begins, so that a timeout no longer reports that nothing changed.
     ///
     /// # Errors

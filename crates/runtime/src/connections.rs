@@ -50,8 +50,17 @@ struct OpenConnections {
     idle: BTreeMap<EvictionRank, CancellationToken>,
 }
 
-/// Unauthenticated connections come first, and then the longest idle ones.
-type EvictionRank = (bool, u64);
+/// The least trusted connections come first, and among them the longest idle ones.
+type EvictionRank = (Trust, u64);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Trust {
+    Unknown,
+    /// It has carried a request that needs no credential, such as a login.
+    Anonymous,
+    /// A call on it had a valid credential.
+    Authenticated,
+}
 
 impl Connections {
     pub fn new(limit: usize) -> Arc<Self> {
@@ -67,8 +76,8 @@ impl Connections {
             return None;
         }
         open.count += 1;
-        let rank = open.mark_idle(false, &closing);
-        let usage = Mutex::new(Usage { calls: 0, is_authenticated: false, rank });
+        let rank = open.mark_idle(Trust::Unknown, &closing);
+        let usage = Mutex::new(Usage { calls: 0, trust: Trust::Unknown, rank });
         let connections = self.clone();
         Some(ConnectionSlot(Arc::new(ConnectionHandle {
             connections,
@@ -90,9 +99,9 @@ impl OpenConnections {
         first.inspect(|(_, closing)| closing.cancel()).is_some()
     }
 
-    fn mark_idle(&mut self, is_authenticated: bool, closing: &CancellationToken) -> EvictionRank {
+    fn mark_idle(&mut self, trust: Trust, closing: &CancellationToken) -> EvictionRank {
         self.sequence += 1;
-        let rank = (is_authenticated, self.sequence);
+        let rank = (trust, self.sequence);
         self.idle.insert(rank, closing.clone());
         rank
     }
@@ -132,8 +141,7 @@ pub struct ConnectionHandle {
 #[derive(Debug)]
 struct Usage {
     calls: usize,
-    /// Whether a call on it had a valid credential.
-    is_authenticated: bool,
+    trust: Trust,
     /// Its position among the idle connections.
     rank: EvictionRank,
 }
@@ -149,6 +157,18 @@ impl ConnectionHandle {
         self.closing.cancel();
     }
 
+    /// Marks the connection as recently used. Anyone can send a request, so this does not protect
+    /// the connection from eviction.
+    pub(crate) fn mark_used(&self) {
+        let mut usage = self.usage.lock();
+        usage.trust = usage.trust.max(Trust::Anonymous);
+
+        let mut open = self.connections.open.lock();
+        if open.idle.remove(&usage.rank).is_some() {
+            usage.rank = open.mark_idle(usage.trust, &self.closing);
+        }
+    }
+
     /// Marks the connection as authenticated and busy until the result is dropped.
     pub fn busy(self: &Arc<Self>) -> BusyGuard {
         let mut usage = self.usage.lock();
@@ -156,13 +176,13 @@ impl ConnectionHandle {
             self.connections.open.lock().idle.remove(&usage.rank);
         }
         usage.calls += 1;
-        usage.is_authenticated = true;
+        usage.trust = Trust::Authenticated;
         BusyGuard(self.clone())
     }
 
     /// Whether a call on it had a valid credential.
     pub fn is_authenticated(&self) -> bool {
-        self.usage.lock().is_authenticated
+        self.usage.lock().trust == Trust::Authenticated
     }
 
     /// Counts a call without a credential. `None` if the connection has too many.
@@ -185,8 +205,7 @@ impl Drop for BusyGuard {
         let mut usage = self.0.usage.lock();
         usage.calls -= 1;
         if usage.calls == 0 && !self.0.closing.is_cancelled() {
-            usage.rank =
-                self.0.connections.open.lock().mark_idle(usage.is_authenticated, &self.0.closing);
+            usage.rank = self.0.connections.open.lock().mark_idle(usage.trust, &self.0.closing);
         }
     }
 }
@@ -241,6 +260,23 @@ mod tests {
         let _call_too = last.connection().busy();
         assert!(connections.slot().is_none(), "everybody calls");
         assert!(!is_closed(&calls) && !is_closed(&last));
+    }
+
+    #[test]
+    fn anonymous_requests_do_not_evict_an_authenticated_connection() {
+        let connections = Connections::new(3);
+        let signed_in = connections.slot().unwrap();
+        drop(signed_in.connection().busy());
+        signed_in.connection().mark_used();
+
+        let mut flood = Vec::new();
+        for _ in 0..10 {
+            let slot = connections.slot().unwrap();
+            slot.connection().mark_used();
+            flood.push(slot);
+        }
+        assert!(!is_closed(&signed_in));
+        assert!(flood[..8].iter().all(is_closed));
     }
 
     #[test]

@@ -13,11 +13,13 @@ use crate::listener::{ClientConnection, Listener};
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
     /// The maximum number of connections. At the limit, a new one evicts the least recently used,
-    /// preferring those that have sent no request.
+    /// preferring those that have sent no request, and then the anonymous ones.
     pub connections: usize,
     pub max_connection_age: Duration,
     /// The timeout for a request's headers, measured from the end of the previous response.
     pub header_timeout: Duration,
+    /// How long a client may refuse to accept data.
+    pub write_timeout: Duration,
     /// The largest header, in bytes.
     pub header_bytes: usize,
     /// Whether a connection carries several requests.
@@ -29,8 +31,9 @@ pub struct HttpLimits {
 pub struct LocalClient;
 
 /// Serves requests until it is dropped. A handler is cancelled when its client disconnects.
+/// Each request has its [`Peer`](crate::listener::Peer) as an extension.
 pub async fn serve(socket: TcpListener, app: Router, limits: HttpLimits) {
-    let mut listener = Listener::new(socket, None, limits.connections, limits.max_connection_age);
+    let mut listener = Listener::new(socket, None, limits.connections, limits.write_timeout);
     let mut connections = JoinSet::new();
     loop {
         let client = listener.next().await;
@@ -40,16 +43,15 @@ pub async fn serve(socket: TcpListener, app: Router, limits: HttpLimits) {
 }
 
 async fn serve_connection(client: ClientConnection, app: Router, limits: HttpLimits) {
-    let handle = client.peer().connection.clone();
-    let closing = handle.closing().clone();
+    let peer = client.peer().clone();
+    let closing = peer.connection.closing().clone();
     let is_local = client.is_local;
     let service = service_fn(move |mut request: Request<Incoming>| {
         if is_local {
             request.extensions_mut().insert(LocalClient);
         }
-        // This only marks the connection as used. Anyone can send a request, so one in progress
-        // must not protect its connection from eviction.
-        drop(handle.busy());
+        peer.connection.mark_used();
+        request.extensions_mut().insert(peer.clone());
         app.clone().oneshot(request)
     });
     let connection = http1::Builder::new()
@@ -57,6 +59,8 @@ async fn serve_connection(client: ClientConnection, app: Router, limits: HttpLim
         .header_read_timeout(limits.header_timeout)
         .max_buf_size(limits.header_bytes)
         .keep_alive(limits.keep_alive)
+        // Otherwise it copies responses, and their memory is no longer counted.
+        .writev(true)
         .serve_connection(TokioIo::new(client), service);
     // A client that disconnects or sends nothing is not a server error.
     let _ = timeout(limits.max_connection_age, closing.run_until_cancelled(connection)).await;
@@ -86,6 +90,7 @@ mod tests {
             connections: 8,
             max_connection_age: Duration::from_hours(1),
             header_timeout: Duration::from_hours(1),
+            write_timeout: Duration::from_hours(1),
             header_bytes: 8_192,
             keep_alive: true,
         };

@@ -11,15 +11,11 @@
 //! key satisfies. With `=`, PostgreSQL ignores the order. If its statistics then have only one
 //! event, it may choose another index that starts with `namespace`, and read the whole log.
 
-use std::{
-    collections::{HashMap, HashSet},
-    hash::Hash,
-    path::PathBuf,
-    sync::{Arc, Weak},
-};
+use std::{collections::HashSet, path::PathBuf, sync::Arc};
 
 use approval_api::names::{Namespace, Principal};
 use approval_core::{approval::people::Actor, error::Error};
+use approval_runtime::shares::Shares;
 use deadpool::{
     Runtime, Status,
     managed::{BuildError, Pool, PoolError},
@@ -71,32 +67,6 @@ const RESERVED_CONNECTIONS: usize = 2 * LOOKUP_CONNECTIONS;
 /// The maximum number of connections for the lists and streams of one principal.
 const MAX_CONNECTIONS_PER_READER: usize = 2;
 
-/// The permits of each principal or namespace that currently uses any.
-struct Shares<Owner, const PERMITS: usize>(Mutex<HashMap<Owner, Weak<Semaphore>>>);
-
-type ReaderShares = Shares<Principal, MAX_CONNECTIONS_PER_READER>;
-
-impl<Owner, const PERMITS: usize> Default for Shares<Owner, PERMITS> {
-    fn default() -> Self {
-        Self(Mutex::default())
-    }
-}
-
-impl<Owner: Clone + Eq + Hash, const PERMITS: usize> Shares<Owner, PERMITS> {
-    fn of(&self, owner: &Owner) -> Arc<Semaphore> {
-        let mut shares = self.0.lock();
-        // Only before the map grows, because thousands of principals may have streams.
-        if shares.len() == shares.capacity() {
-            shares.retain(|_, share| share.strong_count() > 0);
-        }
-        shares.get(owner).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let share = Arc::new(Semaphore::new(PERMITS));
-            shares.insert(owner.clone(), Arc::downgrade(&share));
-            share
-        })
-    }
-}
-
 /// The address of the database.
 #[derive(Clone)]
 pub struct StoreConfig {
@@ -145,12 +115,14 @@ pub struct Store {
     /// The connection permits of one principal. `None` for other work.
     share: Option<Arc<Semaphore>>,
     /// The connection permits of each principal that is currently reading.
-    shares: Arc<ReaderShares>,
+    shares: Arc<Shares<Principal>>,
+    /// Like `share`, for lookups by id, which must not wait behind the principal's lists.
+    lookup_share: Option<Arc<Semaphore>>,
+    lookup_shares: Arc<Shares<Principal>>,
     lock_waits: Arc<lock_wait::LockWaits>,
     placement_queue: Arc<placement_queue::PlacementQueue>,
-    page_turns: Arc<ReaderShares>,
-    stop_turns: Arc<Shares<Namespace, 1>>,
-    stream_turns: Arc<Shares<Namespace, 1>>,
+    stop_turns: Arc<Shares<Namespace>>,
+    stream_turns: Arc<Shares<Namespace>>,
     /// The one connection permit that all calls of `GetStats` share.
     stats_share: Arc<Semaphore>,
     announcer: log::wakeup::Announcer,
@@ -172,6 +144,16 @@ pub struct Store {
 async fn acquire_permit(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, StoreError> {
     let permit = permits.clone().acquire_owned().await;
     permit.map_err(|closed| StoreError::unavailable(closed.to_string()))
+}
+
+/// Waits for a permit of a handle's share, if the handle has a share.
+async fn acquire_share(
+    share: Option<&Arc<Semaphore>>,
+) -> Result<Option<OwnedSemaphorePermit>, StoreError> {
+    match share {
+        Some(share) => acquire_permit(share).await.map(Some),
+        None => Ok(None),
+    }
 }
 
 fn new_pool(connector: &Connector, size: usize) -> Result<Pool<Connector>, BuildError> {
@@ -213,12 +195,13 @@ impl Store {
             lookups: Arc::new(Semaphore::new(LOOKUP_CONNECTIONS)),
             for_background: Arc::new(Semaphore::new(LOOKUP_CONNECTIONS)),
             share: None,
-            shares: Arc::default(),
+            shares: Arc::new(Shares::new(MAX_CONNECTIONS_PER_READER)),
+            lookup_share: None,
+            lookup_shares: Arc::new(Shares::new(LOOKUP_CONNECTIONS)),
             lock_waits: Arc::new(lock_wait::LockWaits::new(config.pool_size)),
             placement_queue: Arc::default(),
-            page_turns: Arc::default(),
-            stop_turns: Arc::default(),
-            stream_turns: Arc::default(),
+            stop_turns: Arc::new(Shares::new(1)),
+            stream_turns: Arc::new(Shares::new(1)),
             stats_share: Arc::new(Semaphore::new(1)),
             announcer,
             log_count: Arc::default(),
@@ -270,23 +253,14 @@ impl Store {
         Self { readers: self.for_background.clone(), ..self.clone() }
     }
 
-    /// A handle for the lists and streams of one principal. They use few connections at once, so
-    /// that they do not delay others.
+    /// A handle for the reads of one principal. They use few connections at once, so that they do
+    /// not delay others.
     pub fn for_reader(&self, principal: &Principal) -> Self {
-        Self { share: Some(self.shares.of(principal)), ..self.clone() }
-    }
-
-    /// Waits for a principal's turn to read a page with several statements. Otherwise each of its
-    /// calls would keep a page in memory while it queues for the next connection.
-    ///
-    /// # Errors
-    ///
-    /// If the store has shut down.
-    pub async fn page_turn(
-        &self,
-        principal: &Principal,
-    ) -> Result<OwnedSemaphorePermit, StoreError> {
-        acquire_permit(&self.page_turns.of(principal)).await
+        Self {
+            share: Some(self.shares.of(principal)),
+            lookup_share: Some(self.lookup_shares.of(principal)),
+            ..self.clone()
+        }
     }
 
     /// Waits for a namespace's turn to stop or resume. Otherwise each such call would hold a
@@ -314,16 +288,14 @@ impl Store {
 
     /// A connection for a lookup by key.
     async fn lookup_connection(&self) -> Result<Lease, StoreError> {
+        let own = acquire_share(self.lookup_share.as_ref()).await?;
         let permit = acquire_permit(&self.lookups).await?;
-        self.checkout([Some(permit), None]).await
+        self.checkout([Some(permit), own]).await
     }
 
     /// A connection for a list or a stream. Readers wait here for their turn.
     async fn reading_connection(&self) -> Result<Lease, StoreError> {
-        let own = match &self.share {
-            Some(share) => Some(acquire_permit(share).await?),
-            None => None,
-        };
+        let own = acquire_share(self.share.as_ref()).await?;
         let permit = acquire_permit(&self.readers).await?;
         self.checkout([Some(permit), own]).await
     }

@@ -59,7 +59,8 @@ impl Store {
         let call =
             WaitingCall { namespace: namespace.clone(), workspace: workspace.clone(), reply };
         if self.placement_queue.push(call) {
-            tokio::spawn(self.clone().start_reads());
+            // The task reads for all callers, so it must not wait for this caller's share.
+            tokio::spawn(Self { lookup_share: None, ..self.clone() }.start_reads());
         }
         result.await.unwrap_or_else(|_| {
             Err(StoreError::Internal("a read of the tree ended without a reply".to_owned()))

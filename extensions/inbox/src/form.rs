@@ -8,11 +8,12 @@ use std::{borrow::Cow, ops::Deref};
 
 use approval_api::names::Namespace;
 use axum::{
-    body::{Body, Bytes, to_bytes},
+    body::{Body, Bytes},
     extract::{FromRequest, FromRequestParts, Request},
     http::{StatusCode, request::Parts},
     response::{IntoResponse, Response},
 };
+use futures_util::StreamExt;
 use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::view::layout::Problem;
@@ -68,10 +69,20 @@ impl NamespaceField {
 pub(crate) struct RawFields(Bytes);
 
 impl RawFields {
-    /// Reads a posted form. `None` if it is incomplete or exceeds the limits.
-    pub(crate) async fn read(body: Body) -> Option<Self> {
-        let raw = Self(to_bytes(body, MAX_FORM_BYTES).await.ok()?);
-        if raw.exceeds_limits() { None } else { Some(raw) }
+    /// Reads a posted form. Fails with 408 if it is cut off, and with 413 if it exceeds the limits.
+    pub(crate) async fn read(body: Body) -> Result<Self, StatusCode> {
+        let mut bytes = Vec::new();
+        let mut chunks = body.into_data_stream();
+        while let Some(chunk) = chunks.next().await {
+            let chunk = chunk.map_err(|_| StatusCode::REQUEST_TIMEOUT)?;
+            if bytes.len() + chunk.len() > MAX_FORM_BYTES {
+                return Err(StatusCode::PAYLOAD_TOO_LARGE);
+            }
+            bytes.extend_from_slice(&chunk);
+        }
+
+        let raw = Self(bytes.into());
+        if raw.exceeds_limits() { Err(StatusCode::PAYLOAD_TOO_LARGE) } else { Ok(raw) }
     }
 
     /// Whether a form has too many fields, or would be too large if a browser had encoded it.
@@ -171,6 +182,13 @@ mod tests {
 
     fn parse(text: &str) -> Result<Example, DoubledField> {
         RawFields(text.to_owned().into()).parse()
+    }
+
+    #[tokio::test]
+    async fn form_that_is_cut_off_is_not_called_too_large() {
+        let chunks = [Ok("reason=a"), Err(std::io::Error::other("reset"))];
+        let cut_off = Body::from_stream(futures_util::stream::iter(chunks));
+        assert_eq!(RawFields::read(cut_off).await.err(), Some(StatusCode::REQUEST_TIMEOUT));
     }
 
     #[test]

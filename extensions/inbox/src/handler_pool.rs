@@ -18,11 +18,11 @@ use futures_executor::ThreadPool;
 use futures_util::FutureExt;
 use tokio::{runtime::Handle, sync::oneshot};
 
-use crate::render_limits::MAX_CONCURRENT_PAGES;
+use crate::admission::MAX_CONCURRENT_PAGES;
 
-/// More than the three kinds of pages can occupy with all their permits, so they cannot hold up
+/// More than the two kinds of pages can occupy with all their permits, so they cannot hold up
 /// forms and logins. No thread is reserved: forms and logins can occupy all of them.
-const THREADS: usize = 4 * MAX_CONCURRENT_PAGES;
+const THREADS: usize = 3 * MAX_CONCURRENT_PAGES;
 
 /// The threads that build pages. A handler occupies one only while it computes.
 #[derive(Clone)]

@@ -12,33 +12,28 @@
 //! | `view` | the parts that several pages show |
 //! | `lookup` | reads approvals with the permissions of the current user |
 //! | `search` | matches approvals against search words |
-//! | `render_limits` | how many pages are built at once, and on which threads |
+//! | `routes` | the tables of routes |
+//! | `admission` | the turns and limits of each person |
 //! | `assets` | styles, scripts and icons |
 //! | `form` | parses forms and query strings |
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use approval_runtime::http_server::{self, HttpLimits};
+use approval_runtime::http_server;
 use approval_service::{
     extension::{auth::SignIn, logins::Logins},
     rpc::ApprovalService,
     urls::PublicUrl,
 };
-use axum::{
-    Router,
-    middleware::from_fn_with_state,
-    routing::{get, post},
-};
-use tokio::{net::TcpListener, sync::Semaphore};
+use tokio::net::TcpListener;
 
-pub use self::handler_pool::HandlerPool;
+pub use self::{admission::MAX_CONNECTIONS, handler_pool::HandlerPool, routes::signed_in_paths};
 use self::{
+    admission::{Admission, HTTP_LIMITS},
     auth::{login::LoginMethod, passkeys::Passkeys},
-    handler_pool::run_in_pool,
-    person_limit::PersonLimit,
-    render_limits::{RenderLimits, hold_permit},
 };
 
+mod admission;
 mod assets;
 pub mod auth;
 pub mod config;
@@ -47,24 +42,9 @@ mod handler_pool;
 mod lookup;
 mod pages;
 mod pending;
-mod person_limit;
-mod render_limits;
+mod routes;
 mod search;
 mod view;
-
-pub const MAX_CONNECTIONS: usize = 1_000;
-
-/// Open pages keep a connection each. Behind a proxy, connections stay open between requests.
-const LIMITS: HttpLimits = HttpLimits {
-    connections: MAX_CONNECTIONS,
-    max_connection_age: Duration::from_hours(1),
-    header_timeout: Duration::from_secs(75),
-    header_bytes: 16 * 1024,
-    keep_alive: true,
-};
-
-/// How many lists may be searches that read more than one batch of the history.
-const MAX_LONG_SEARCHES: usize = 2;
 
 /// The settings of the page, and its listener.
 pub struct Settings {
@@ -87,12 +67,7 @@ struct Inbox {
     sign_in: SignIn,
     public_url: PublicUrl,
     login: LoginMethod,
-    render_limits: RenderLimits,
-    long_searches: Semaphore,
-    /// The open pages of each person that listen for changes.
-    refresh_streams: PersonLimit,
-    /// The running downloads of each person.
-    exports: PersonLimit,
+    admission: Admission,
     logins: Logins,
 }
 
@@ -114,67 +89,12 @@ pub async fn serve(
     logins: Logins,
 ) {
     let Settings { listener, public_url, login, handler_pool } = settings;
-    let refresh_streams = PersonLimit::new(pages::refresh::MAX_STREAMS_PER_PERSON);
-    let exports = PersonLimit::new(pages::export::MAX_EXPORTS_PER_PERSON);
-    let inbox = Arc::new(Inbox {
-        service,
-        sign_in,
-        public_url,
-        login,
-        render_limits: RenderLimits::new(),
-        long_searches: Semaphore::new(MAX_LONG_SEARCHES),
-        refresh_streams,
-        exports,
-        logins,
-    });
-    http_server::serve(listener, router(inbox, handler_pool), LIMITS).await;
-}
+    let admission = Admission::new();
+    let inbox = Arc::new(Inbox { service, sign_in, public_url, login, admission, logins });
 
-fn router(inbox: Arc<Inbox>, handler_pool: HandlerPool) -> Router {
-    let limits = &inbox.render_limits;
-    let lists = Router::new()
-        .route("/", get(pages::pending_list::page))
-        .route("/approvals/{id}/receipt", get(pages::receipt_download::download))
-        .route("/history", get(pages::history::page))
-        .route("/history.csv", get(pages::export::download))
-        .route("/insights", get(pages::insights::page))
-        .route("/passkeys", get(pages::passkeys::list))
-        .layer(from_fn_with_state(limits.lists.clone(), hold_permit));
-
-    let requests = Router::new()
-        .route("/approvals/{id}", get(pages::approval::page))
-        .route("/review", get(pages::review::page))
-        .layer(from_fn_with_state(limits.requests.clone(), hold_permit));
-
-    let stops = Router::new()
-        .route("/stop", get(pages::stop::page))
-        .route(pages::stop::CONFIRM_PATH, get(pages::stop::check_link))
-        .layer(from_fn_with_state(limits.stops.clone(), hold_permit));
-
-    // Forms arrive slowly and logins wait for the provider, so these hold no permit.
-    let others = Router::new()
-        .route("/login", get(auth::login::start_login))
-        .route("/callback", get(auth::login::callback))
-        .route("/open", get(auth::login::open_link))
-        .route("/terminal", get(auth::login::start_terminal_login))
-        .route("/login", post(pages::passkeys::sign_in))
-        .route("/invite/{id}", get(pages::passkeys::invitation))
-        .route("/register", post(pages::passkeys::register))
-        .route("/challenge/login", post(pages::passkeys::sign_in_challenge))
-        .route("/challenge/register", post(pages::passkeys::registration_challenge))
-        .route("/challenge/decide", post(pages::decide::challenge))
-        .route("/challenge/{form}", post(pages::passkeys::confirmation_challenge))
-        .route("/decide", post(pages::decide::decide))
-        .route("/change", post(pages::decide::change))
-        .route(pages::stop::CONFIRM_PATH, post(pages::stop::check))
-        .route("/stop", post(pages::stop::stop))
-        .route("/resume", post(pages::stop::resume))
-        .route("/logout", post(auth::login::logout))
-        .route("/token", post(auth::login::issue_terminal_token));
-
-    let app = auth::request_checks::with_limits(lists.merge(requests).merge(stops).merge(others))
-        .layer(from_fn_with_state(handler_pool, run_in_pool))
-        .route("/changes", get(pages::refresh::stream))
-        .route("/static/{hash}/{name}", get(assets::serve));
-    auth::request_checks::with_security_checks(app, &inbox.public_url).with_state(inbox)
+    let app = routes::router(inbox.clone(), handler_pool);
+    tokio::join!(
+        http_server::serve(listener, app, HTTP_LIMITS),
+        inbox.admission.slots.close_overdue()
+    );
 }

@@ -1,4 +1,5 @@
-//! The reads behind the pages, made with the current user's permissions.
+//! The reads behind the pages, made with the current user's permissions. They take a turn if
+//! the request has none, which is the case for the page in the response to a form.
 
 use std::cmp::Reverse;
 
@@ -81,7 +82,7 @@ impl Inbox {
         before: Option<Uuid>,
         size: usize,
     ) -> Result<Page, Error> {
-        let _turn = self.service.page_turn(&user.caller).await?;
+        user.ensure_turn().await;
         self.service.find(&user.caller, &user.namespace, search, before, size).await
     }
 
@@ -154,6 +155,8 @@ impl Inbox {
 
     /// An approval in full, and what the person can do with it.
     pub(super) async fn read(&self, user: &CurrentUser, id: Uuid) -> Result<FullRequest, Error> {
+        user.ensure_turn().await;
+
         let namespace = &user.namespace;
         let caller = user.deciding_on(&[id]);
         let approval = self.service.visible(&caller, namespace, id).await?;

@@ -26,8 +26,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Inbox {
     /// Searches the history below `before` until it has at least `wanted` rows, or
-    /// [`SEARCH_TIMEOUT`] has passed. It reads only one batch if too many other searches are
-    /// running, because they share their permits with all lists.
+    /// [`SEARCH_TIMEOUT`] has passed. Each batch takes a new turn.
     pub(super) async fn search_history(
         &self,
         user: &CurrentUser,
@@ -39,11 +38,11 @@ impl Inbox {
         let started = Instant::now();
         let mut found = self.search_batch(user, query, before, words).await?;
 
-        let Ok(_permit) = self.long_searches.try_acquire() else { return Ok(found) };
         while found.rest.is_some()
             && found.approvals.len() + found.uses.len() < wanted
             && started.elapsed() < SEARCH_TIMEOUT
         {
+            user.caller.call().next_turn().await;
             let older = self.search_batch(user, query, found.rest, words).await?;
             found.approvals.extend(older.approvals);
             found.uses.extend(older.uses);

@@ -67,7 +67,7 @@ impl ApprovalService {
         now: Timestamp,
         max_quote_chars: usize,
     ) -> Result<Reader<'a>, Error> {
-        let store = self.store.for_reader(caller.principal());
+        let store = self.store.of(caller);
         let scope = caller.scope_for(Rpc::ListApprovals, namespace);
 
         let mut history = HashMap::new();
@@ -133,7 +133,7 @@ impl ApprovalService {
         }
         let compared_id = match approval.request.series {
             Some(_) => approval.annotations.last_run.as_ref().and_then(|run| run.approval_id),
-            None => self.store.for_reader(caller.principal()).last_approved(approval).await?,
+            None => self.store.of(caller).last_approved(approval).await?,
         };
         if let Some(id) = compared_id {
             reader.compared = self.if_visible(caller, namespace, id).await?;
@@ -162,7 +162,7 @@ impl ApprovalService {
         reader: &Reader<'_>,
         approval: &Approval,
     ) -> Result<Vec<String>, Error> {
-        let store = self.store.for_reader(reader.caller.principal());
+        let store = self.store.of(reader.caller);
         let path = reader.visible_path(approval);
         let mut names = store.display_names(&approval.request.namespace, path).await?;
         names.reverse();

@@ -60,8 +60,7 @@ impl ApprovalService {
         mut after: Option<Position>,
         count: usize,
     ) -> Result<Vec<(Position, proto::Stop)>, Error> {
-        let _turn = self.page_turn(caller).await?;
-        let store = self.store.for_reader(caller.principal());
+        let store = self.store.of(caller);
         let mut visible = Vec::new();
         loop {
             let stops = store.page_of_stops(namespace, after, STOPS_PER_READ).await?;

@@ -10,10 +10,13 @@ use approval_core::{
     approval::{Approval, CancelCause, people::target::Target, stop::Stop},
     error::Error,
 };
-use approval_engine::auth::{Caller, Scope, permissions::Rpc};
+use approval_engine::{
+    auth::{Caller, Scope, permissions::Rpc},
+    turns::Class,
+};
 use approval_store::Store;
 use jiff::Timestamp;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
 use self::visibility::StopVisibility;
@@ -43,10 +46,18 @@ impl ApprovalService {
             stop.zip(fields.reason(&request.reason))
         })?;
         let stop = self.create_stop(&caller, stop, reason).await?;
-        let impact = self.impact(stop.clone(), caller.policy().people()).await;
+
+        // The stop is already active, so omit its impact instead of waiting long for a turn.
+        let queue = self.turns.queue(caller.principal(), Class::Urgent);
+        let Ok(_turn) = timeout(impact::COUNT_TIMEOUT, queue.turn()).await else {
+            let stop = Some(convert::stop(&stop));
+            return Ok(proto::StopResponse { stop, ..Default::default() });
+        };
+
+        let impact = self.impact(&caller, stop.clone()).await;
         let suggestion =
             self.suggest_workspace_ids(&caller, &stop.namespace, &request.workspace_id).await;
-        let workspace_unregistered = self.is_workspace_unregistered(&stop).await;
+        let workspace_unregistered = self.is_workspace_unregistered(&caller, &stop).await;
         Ok(proto::StopResponse {
             stop: Some(proto::Stop { workspace_unregistered, ..convert::stop(&stop) }),
             cancelled_count: impact.cancelled,
@@ -68,9 +79,10 @@ impl ApprovalService {
             stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
         let stop = Stop { aliases, reason, ..stop };
 
-        let stop = commit(&self.store, &stop.namespace, caller, || async {
+        let store = self.store.of(caller);
+        let stop = commit(&store, &stop.namespace, caller, || async {
             let _commit = caller.commit_permissions().begin_commit()?.or_fail()?;
-            self.store.stop(stop.clone()).await
+            store.stop(stop.clone()).await
         })
         .await?;
 
@@ -86,7 +98,7 @@ impl ApprovalService {
 
     async fn impact_in_scope(&self, caller: &Caller, stop: Stop) -> Result<Impact, Error> {
         self.check_scope(caller, Rpc::Stop, &stop).await?;
-        Ok(self.impact(stop, caller.policy().people()).await)
+        Ok(self.impact(caller, stop).await)
     }
 
     /// The impact of an active stop, if the caller may create it.
@@ -132,8 +144,9 @@ impl ApprovalService {
         // A caller who may not resume any stop must not learn which ones exist.
         let scope = caller.scope_for(Rpc::Resume, namespace).ok_or(Error::RoleMissing)?;
 
-        let stop = &self.store.stop_by_id(namespace, id).await?.ok_or(Error::StopNotFound)?;
-        let stops = self.store.active_stops_in(namespace).await?;
+        let store = self.store.of(caller);
+        let stop = &store.stop_by_id(namespace, id).await?.ok_or(Error::StopNotFound)?;
+        let stops = store.active_stops_in(namespace).await?;
         self.check_scope(caller, Rpc::Resume, stop).await.map_err(|error| match error {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
@@ -155,8 +168,8 @@ impl ApprovalService {
             stop.check_resumer(resumer, active, caller.policy().people())?;
             caller.commit_permissions().begin_commit()?.or_fail()
         };
-        let resumed = commit(&self.store, namespace, caller, || {
-            self.store.resume_if(stop, &actor, caller.passkeys(), reason.clone(), permit)
+        let resumed = commit(&store, namespace, caller, || {
+            store.resume_if(stop, &actor, caller.passkeys(), reason.clone(), permit)
         });
         match resumed.await {
             Ok(()) => tracing::warn!(actor = %caller.principal(), %namespace, "operations resumed"),
@@ -183,7 +196,8 @@ impl ApprovalService {
     ) -> Result<Vec<proto::Stop>, Error> {
         let stops = self.stops.active().await?.of(namespace).to_vec();
         let caller = caller.calling(Rpc::ListStops);
-        let visibility = StopVisibility::read(&self.store, &caller, namespace, &stops).await?;
+        let store = self.store.of(&caller);
+        let visibility = StopVisibility::read(&store, &caller, namespace, &stops).await?;
         Ok(stops.iter().filter_map(|stop| visibility.view(stop)).collect())
     }
 
@@ -195,7 +209,7 @@ impl ApprovalService {
     ) -> Result<Option<proto::Stop>, Error> {
         let Some(CancelCause::Stop(id)) = approval.cancellation() else { return Ok(None) };
         let namespace = &approval.request.namespace;
-        let store = self.store.for_reader(caller.principal());
+        let store = self.store.of(caller);
         let Some(stop) = store.stop_by_id(namespace, id).await? else { return Ok(None) };
         let caller = caller.calling(Rpc::ListStops);
         let visibility = StopVisibility::read(&store, &caller, namespace, &[&stop]).await?;
@@ -209,7 +223,7 @@ impl ApprovalService {
         let is_allowed = if stop.is_everywhere() {
             scope == Scope::All
         } else {
-            is_in_scope(&scope, &self.store, &stop.namespace, &stop.workspace_id).await?
+            is_in_scope(&scope, &self.store.of(caller), &stop.namespace, &stop.workspace_id).await?
         };
         if is_allowed { Ok(()) } else { Err(Error::NotAnApprover) }
     }

@@ -46,7 +46,6 @@ impl StopVisibility {
             .filter(|stop| visibility.overlaps(stop))
             .map(|stop| stop.workspace_id.clone())
             .collect();
-        let store = store.for_reader(caller.principal());
         // A failure must not hide the stops themselves.
         let unregistered = store.unregistered_ids(namespace, &ids).await.unwrap_or_default();
         Ok(Self { unregistered, ..visibility })
@@ -72,7 +71,6 @@ impl StopVisibility {
             return Ok(visibility);
         }
         workspaces.extend(roots.iter().cloned());
-        let store = store.for_reader(caller.principal());
         let mut within = store.paths(namespace, &Vec::from_iter(workspaces)).await?;
         within.retain(|_, path| scope.covers(path));
         visibility.filter = StopFilter::new(within.values().map(|path| &path[..]));

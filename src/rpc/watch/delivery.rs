@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use approval_api::proto::WatchApprovalsResponse;
 use approval_core::error::Error;
+use approval_engine::turns::{MAX_SMALL_BYTES, TurnQueue};
 use futures_util::{Stream, stream};
 use tokio::{
     sync::{
@@ -33,6 +34,7 @@ const CHANNEL_CAPACITY: usize = 16;
 pub(crate) fn stream(
     watch: Watch,
     slot: Arc<CallSlot>,
+    turns: TurnQueue,
     write_timeout: Duration,
     draining: CancellationToken,
 ) -> impl Stream<Item = Result<WatchApprovalsResponse, Error>> {
@@ -42,7 +44,7 @@ pub(crate) fn stream(
     // Boxed, or the task would reserve space for several copies of it.
     let watch = Box::new(watch);
     tokio::spawn(async move {
-        if let Err(error) = deliver(watch, &sender, &slot, write_timeout, &draining).await {
+        if let Err(error) = deliver(watch, &sender, &slot, &turns, write_timeout, &draining).await {
             // The subscriber has disconnected, so there is nobody to notify.
             let _ = end.send(error);
         }
@@ -104,6 +106,7 @@ async fn deliver(
     mut watch: Box<Watch>,
     sender: &mpsc::Sender<QueuedUpdate>,
     slot: &Arc<CallSlot>,
+    turns: &TurnQueue,
     write_timeout: Duration,
     draining: &CancellationToken,
 ) -> Result<(), Error> {
@@ -115,8 +118,21 @@ async fn deliver(
         };
         let update = tokio::select! {
             () = sender.closed() => return Ok(()),
-            update = watch.next(draining) => update?,
+            update = watch.next(draining) => Box::new(update?),
         };
+
+        // One event can wake thousands of a principal's streams, so they pass it on a few at a
+        // time. The turn is taken in this task, because the transport stops polling a stream whose
+        // client does not read. Pending approvals already wait for the principal's connections.
+        if update.is_event() && update.bytes() > MAX_SMALL_BYTES {
+            tokio::select! {
+                () = sender.closed() => return Ok(()),
+                turn = Box::pin(turns.turn()) => drop(turn),
+            }
+            if watch.permissions.are_stale() {
+                watch.renew_permissions()?;
+            }
+        }
 
         if buffered_bytes != watch.buffered_bytes() {
             buffered_bytes = watch.buffered_bytes();
@@ -124,7 +140,7 @@ async fn deliver(
             page = reserve(slot, buffered_bytes)?;
         }
         let held = reserve(slot, update.bytes())?;
-        permit.send((Box::new(update), held));
+        permit.send((update, held));
     }
 }
 

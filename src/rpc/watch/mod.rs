@@ -13,6 +13,7 @@ use approval_core::{approval::ApprovalView, error::Error};
 use approval_engine::{
     auth::{Caller, ReadScope, permissions::Rpc},
     feed::{Feed, Subscription, cursor::Cursor},
+    turns::Class,
 };
 use approval_policy::Policy;
 use approval_store::{
@@ -63,13 +64,14 @@ pub(super) async fn watch_approvals(
     let namespace = slot.namespace.get().cloned();
     let write_timeout = service.write_timeout;
     let draining = service.draining.clone();
+    let turns = service.turns.queue(caller.principal(), Class::Stream);
     let start =
         Box::pin(
             async move { start(&service, caller, WatchQuery::parse(request.into_inner())?).await },
         );
     let on_timeout = OnTimeout::Continue(Error::TimedOut);
     let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), on_timeout, start).await?;
-    let messages = delivery::stream(watch, slot, write_timeout, draining);
+    let messages = delivery::stream(watch, slot, turns, write_timeout, draining);
     Ok(messages.map_err(move |error| to_status_for(error, &summary, namespace.as_ref())))
 }
 
@@ -191,8 +193,8 @@ pub async fn start(
     caller: Caller,
     query: WatchQuery,
 ) -> Result<Watch, Error> {
-    let store = &service.store.for_reader(caller.principal());
-    let feed = &service.feed.for_reader(caller.principal());
+    let store = &service.store.of(&caller);
+    let feed = &service.feed.with_store(store.clone());
     let WatchQuery { namespace, workspaces, include_descendants, types, from, after_cursor } =
         query;
 

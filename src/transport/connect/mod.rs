@@ -11,7 +11,7 @@
 use std::{
     collections::HashMap,
     convert::Infallible,
-    io::Read,
+    io::{self, Read},
     sync::{Arc, LazyLock},
     task::{Context, Poll},
 };
@@ -299,6 +299,21 @@ impl Protocol {
             }
         };
         Ok(Body::new(Full::new(bodies::counted(message.into(), slot)?)))
+    }
+
+    /// Whether a request exceeds a size, before or after decompression.
+    pub(super) fn is_larger_than(self, body: &[u8], bytes: usize) -> bool {
+        if body.len() > bytes {
+            return true;
+        }
+
+        let compressed = match (self.codec, body) {
+            (Codec::Grpc, [1, _, _, _, _, payload @ ..]) if self.is_compressed => payload,
+            (Codec::Proto(_) | Codec::Json(_), payload) if self.is_compressed => payload,
+            _ => return false,
+        };
+        let mut start = GzDecoder::new(compressed).take(bytes as u64 + 1);
+        io::copy(&mut start, &mut io::sink()).is_ok_and(|length| length > bytes as u64)
     }
 
     /// Translates the response of a service.

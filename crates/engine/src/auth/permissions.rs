@@ -1,10 +1,11 @@
 //! The permission table, which is the only source for role checks. A method that is not listed is
-//! denied to everyone.
+//! denied to everyone. The table also gives each method its [`Class`] of turns.
 
 use approval_core::error::Error;
 use approval_policy::Role::{self, Admin, Approver, Requester, Viewer};
 
 use self::GrantedFor::{Actions, AllActions, Own, RoleOnly, Workspaces};
+use crate::turns::Class;
 
 /// The extent of a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub enum GrantedFor {
 pub type Grant = (Role, GrantedFor);
 
 macro_rules! rpcs {
-    ($($service:literal { $($method:ident: $grants:expr,)+ })+) => {
+    ($($service:literal { $($method:ident: $class:ident, $grants:expr,)+ })+) => {
         /// A method of the gRPC API.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Rpc {
@@ -43,6 +44,16 @@ macro_rules! rpcs {
                 }
             }
 
+            pub fn from_path(path: &str) -> Option<Self> {
+                Self::ALL.iter().copied().find(|rpc| rpc.path() == path)
+            }
+
+            pub fn class(self) -> Class {
+                match self {
+                    $($(Self::$method => Class::$class,)+)+
+                }
+            }
+
             /// The roles that may call it. Any one of them is enough.
             pub fn grants(self) -> &'static [Grant] {
                 match self {
@@ -55,40 +66,40 @@ macro_rules! rpcs {
 
 rpcs! {
     "approvals.v1.ApprovalService" {
-        RequireApproval: &[(Requester, Workspaces)],
-        PrepareApproval: &[(Requester, Workspaces)],
-        Decide: &[(Approver, Actions)],
-        WatchApprovals: READERS_AND_REQUESTER,
-        GetApproval: READERS_AND_REQUESTER,
-        ListApprovals: READERS,
-        WithdrawApproval: &[(Requester, Own)],
-        RevokeApproval: &[(Approver, Actions)],
-        LiftDenial: &[(Approver, Actions)],
-        ReportResult: &[(Requester, Own), (Approver, Actions)],
-        Stop: &[(Approver, AllActions)],
-        Resume: &[(Approver, AllActions), (Admin, Workspaces)],
-        ListStops: READERS,
-        GetPolicy: ANYBODY,
-        GetStatus: ANYBODY,
+        RequireApproval: Write, &[(Requester, Workspaces)],
+        PrepareApproval: Write, &[(Requester, Workspaces)],
+        Decide: Urgent, &[(Approver, Actions)],
+        WatchApprovals: Stream, READERS_AND_REQUESTER,
+        GetApproval: Read, READERS_AND_REQUESTER,
+        ListApprovals: Read, READERS,
+        WithdrawApproval: Write, &[(Requester, Own)],
+        RevokeApproval: Urgent, &[(Approver, Actions)],
+        LiftDenial: Write, &[(Approver, Actions)],
+        ReportResult: Write, &[(Requester, Own), (Approver, Actions)],
+        Stop: Urgent, &[(Approver, AllActions)],
+        Resume: Write, &[(Approver, AllActions), (Admin, Workspaces)],
+        ListStops: Read, READERS,
+        GetPolicy: Read, ANYBODY,
+        GetStatus: Read, ANYBODY,
     }
     "approvals.v1.WorkspaceService" {
-        PutWorkspace: &[(Admin, Workspaces)],
-        ListWorkspaces: READERS,
-        DeleteWorkspace: &[(Admin, Workspaces)],
+        PutWorkspace: Write, &[(Admin, Workspaces)],
+        ListWorkspaces: Read, READERS,
+        DeleteWorkspace: Write, &[(Admin, Workspaces)],
     }
     "approvals.v1.HttpCheckService" {
-        CheckHttpRequest: &[(Requester, Workspaces)],
+        CheckHttpRequest: Write, &[(Requester, Workspaces)],
     }
     "approvals.v1alpha.ReportService" {
-        GetStats: READERS,
-        GetTraffic: &[(Viewer, Workspaces), (Admin, Workspaces)],
-        ListObservedBackends: ANYBODY,
+        GetStats: Read, READERS,
+        GetTraffic: Read, &[(Viewer, Workspaces), (Admin, Workspaces)],
+        ListObservedBackends: Read, ANYBODY,
     }
     "approvals.v1alpha.ToolCallService" {
-        CheckToolCall: &[(Requester, Workspaces)],
+        CheckToolCall: Write, &[(Requester, Workspaces)],
     }
     "envoy.service.auth.v3.Authorization" {
-        Check: &[(Requester, Workspaces)],
+        Check: Write, &[(Requester, Workspaces)],
     }
 }
 
@@ -105,7 +116,7 @@ pub const ANYBODY: &[Grant] =
 
 /// The roles that may call a path from the network. Empty for an unknown path.
 pub fn grants_for(path: &str) -> &'static [Grant] {
-    Rpc::ALL.iter().find(|rpc| rpc.path() == path).map_or(&[], |rpc| rpc.grants())
+    Rpc::from_path(path).map_or(&[], Rpc::grants)
 }
 
 /// The error for a caller without a suitable role. The API has a separate error reason for

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use approval_api::names::{Namespace, Principal};
+use approval_api::names::Namespace;
 use approval_core::approval::Operation;
 use approval_runtime::{restart::restart_on_panic, telemetry::metrics::METRICS};
 use approval_store::{Store, log::Position};
@@ -59,9 +59,9 @@ impl Feed {
         Self { store, tails: Arc::default(), tailer: Arc::default() }
     }
 
-    /// The same feed for one principal. Its subscriptions share a small number of connections.
-    pub fn for_reader(&self, principal: &Principal) -> Self {
-        Self { store: self.store.for_reader(principal), ..self.clone() }
+    /// The same feed, whose subscriptions read through one principal's handle.
+    pub fn with_store(&self, store: Store) -> Self {
+        Self { store, tails: self.tails.clone(), tailer: self.tailer.clone() }
     }
 
     /// Runs the feed until it is dropped.

@@ -73,12 +73,13 @@ pub struct Counted {
 impl Store {
     /// Counts from the end of the period backwards, until its start or until `timeout` has passed.
     /// Each request is counted once, in the state that it has when its chunk is read.
-    pub async fn stats(
+    pub async fn stats<Pause: Future<Output = ()>>(
         &self,
         namespace: &Namespace,
         workspaces: &Selection,
         period: Range<Timestamp>,
         timeout: Duration,
+        between_chunks: impl Fn() -> Pause,
     ) -> Result<Counted, StoreError> {
         let store = Self { share: Some(self.stats_share.clone()), ..self.clone() };
         let started = Instant::now();
@@ -91,6 +92,10 @@ impl Store {
         let mut stats = Stats::new(period);
         let mut read = 0;
         let is_truncated = loop {
+            if read > 0 {
+                between_chunks().await;
+            }
+
             let lease = store.reading_connection().await?;
             let rows = lease.rows(CHUNK, &[&name, &first, &before, &limit]).await?;
             let rows = rows.iter().map(CountedRow::read).collect::<Result<Vec<_>, _>>()?;

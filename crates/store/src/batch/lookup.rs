@@ -156,7 +156,8 @@ impl Store {
     ///
     /// [`StoreError::TooLarge`] if there are several calls, and their approvals exceed 8 MiB.
     pub async fn look_up(&self, calls: &Calls<'_>) -> Result<Lookup, StoreError> {
-        let lease = self.connection().await?;
+        let own = crate::acquire_share(self.lookup_share.as_ref()).await?;
+        let lease = self.checkout([None, own]).await?;
         let rows = rows_for(&lease, &LOOKUP, calls, ReadLimit::for_commands(calls.len())).await?;
         let mut inputs = CallInputs::from_rows(calls, &rows)?.inputs;
         let Some(last) = rows.last() else { return Ok(Lookup { inputs, now: None }) };

@@ -13,7 +13,7 @@ use approval_api::{
 use approval_core::error::Error;
 use approval_service::{
     extension::{
-        StoreError,
+        StoreError, TurnQueue,
         auth::{Caller, Identity, Rpc, SignIn},
         logins::{KeyHash, Session},
     },
@@ -44,6 +44,16 @@ use crate::{
     },
 };
 
+/// A session's user. Admission puts this into the extensions of a request.
+#[derive(Clone)]
+pub(crate) struct AdmittedUser {
+    pub(crate) caller: Caller,
+    pub(crate) key: KeyHash,
+    pub(crate) session: Session,
+    pub(crate) now: Timestamp,
+    pub(crate) turns: TurnQueue,
+}
+
 /// A signed-in user, and the namespace that the page shows.
 pub(crate) struct CurrentUser {
     /// The person, with their current permissions.
@@ -55,6 +65,8 @@ pub(crate) struct CurrentUser {
     pub(crate) session_hash: KeyHash,
     /// Whether a script fetches the page to update it.
     pub(crate) is_refresh: bool,
+    /// The turns in which this request's page is built.
+    pub(crate) turns: TurnQueue,
     session: Session,
     sign_in: SignIn,
     /// The namespace's stops that the person may see, each with its workspace for a sentence.
@@ -62,6 +74,15 @@ pub(crate) struct CurrentUser {
 }
 
 impl CurrentUser {
+    /// Waits for a turn, unless the request has one. A form has none until it builds a page, and
+    /// must commit nothing afterwards.
+    pub(crate) async fn ensure_turn(&self) {
+        let call = self.caller.call();
+        if !call.has_turn() {
+            call.keep_turn(self.turns.turn().await);
+        }
+    }
+
     /// The same person, in the namespace of a form.
     pub(crate) async fn in_namespace_of(
         self,
@@ -191,29 +212,17 @@ impl CurrentUser {
         inbox: &Arc<Inbox>,
         needs_role: bool,
     ) -> Result<Self, Response> {
-        let key = inbox.cookie(&parts.headers, SESSION_COOKIE).map(key_hash);
-        // An automatic refresh does not count as user activity.
-        let is_use = is_navigation(parts);
-        let session = match key {
-            Some(key) => inbox.session(&key, is_use).await.map_err(database_response)?,
-            None => None,
+        // Only a route that is listed as anonymous lacks this.
+        let Some(admitted) = parts.extensions.remove::<AdmittedUser>() else {
+            return Err(StatusCode::INTERNAL_SERVER_ERROR.into_response());
         };
-        let (Some(key), Some((session, now))) = (key, session) else {
-            return Err(sign_in_first(parts));
-        };
+        let AdmittedUser { caller, key, session, now, turns } = admitted;
 
-        let sign_in = inbox.sign_in.clone();
-        let caller = match sign_in.caller(identity(&session), session.passkey, now) {
-            Ok(caller) if caller.has_any_role() || !needs_role => caller,
-            caller => {
-                // The session stays deleted even if the permissions are restored.
-                inbox.logins.end_session(&key).await.map_err(database_response)?;
-                return Err(match caller {
-                    Ok(_) => no_role(&session.principal, None).into_response(),
-                    Err(_) => sign_in_first(parts),
-                });
-            }
-        };
+        if needs_role && !caller.has_any_role() {
+            // The session stays deleted even if the permissions are restored.
+            inbox.logins.end_session(&key).await.map_err(database_response)?;
+            return Err(no_role(&session.principal, None).into_response());
+        }
 
         let Query { query, .. } = Query::<NamespaceQuery>::from_request_parts(parts, &()).await?;
         let namespace = query.namespace.parse().map_err(|why| {
@@ -227,9 +236,10 @@ impl CurrentUser {
             namespace,
             now,
             session_hash: key,
-            is_refresh: !is_use,
+            is_refresh: !is_navigation(parts),
+            turns,
             session,
-            sign_in,
+            sign_in: inbox.sign_in.clone(),
             stops,
         })
     }
@@ -280,7 +290,7 @@ fn is_page_of(page: &str, namespace: &Namespace, ids: &[Uuid]) -> bool {
         || page == page_of(namespace, &selected) && ids.iter().all(|id| selected.contains(id))
 }
 
-fn identity(session: &Session) -> Identity {
+pub(crate) fn identity(session: &Session) -> Identity {
     let Session { principal, groups, alias, may_approve, login_time, expire_time, .. } =
         session.clone();
     let expires = Some(expire_time);
@@ -294,7 +304,7 @@ pub(crate) fn database_problem(failure: StoreError) -> Problem {
     Problem { next, ..Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Something went wrong", text) }
 }
 
-fn database_response(failure: StoreError) -> Response {
+pub(crate) fn database_response(failure: StoreError) -> Response {
     database_problem(failure).into_response()
 }
 
@@ -312,12 +322,12 @@ pub(crate) fn no_role(principal: &Principal, missing_groups_reason: Option<&str>
 
 /// Whether a person follows a link or sends a form, according to the browser's Fetch Metadata
 /// headers.
-fn is_navigation(parts: &Parts) -> bool {
+pub(crate) fn is_navigation(parts: &Parts) -> bool {
     parts.headers.get("sec-fetch-mode").is_none_or(|mode| mode == "navigate")
 }
 
 /// Pages redirect to the login and back. Forms that change something, and scripts, get an error.
-fn sign_in_first(parts: &Parts) -> Response {
+pub(crate) fn sign_in_first(parts: &Parts) -> Response {
     // For a form, `resubmit` knows the page.
     let back = match parts.method {
         Method::GET => parts.uri.path_and_query().map(|path| path.as_str()),
@@ -365,9 +375,13 @@ pub(super) fn key_hash(key: &str) -> KeyHash {
 }
 
 impl Inbox {
+    pub(crate) fn session_key(&self, headers: &HeaderMap) -> Option<KeyHash> {
+        self.cookie(headers, SESSION_COOKIE).map(key_hash)
+    }
+
     /// The session of a key, and the database's time. Passkey sessions are valid only if the page
     /// uses passkeys, and other sessions only if it does not.
-    pub(super) async fn session(
+    pub(crate) async fn session(
         &self,
         key: &KeyHash,
         is_use: bool,

@@ -114,7 +114,7 @@ pub(super) async fn render_page(
     let changes = link("/changes", namespace, &[]);
     let queue = if user.is_refresh { Queue::default() } else { inbox.queue(user).await };
 
-    let _permit = inbox.render_limits.layouts.acquire().await;
+    let _permit = inbox.admission.layouts.acquire().await;
     let (card, details) = request.lay_out();
     let page = ApprovalPage {
         has_just_decided,

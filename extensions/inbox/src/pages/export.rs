@@ -7,7 +7,7 @@ use approval_api::{names::Namespace, proto::ListApprovalsResponse};
 use approval_core::error::Error;
 use approval_display::{export, record::HistoryRecord};
 use approval_service::{
-    extension::auth::Caller,
+    extension::{TurnQueue, auth::Caller},
     proto::links::link,
     rpc::read::{ApprovalQuery, list_response},
 };
@@ -24,9 +24,6 @@ use uuid::Uuid;
 use super::list_query::ListQuery;
 use crate::{Inbox, auth::session::CurrentUser, form::Query, view::layout::Problem};
 
-/// Each download holds a few megabytes while the browser does not read.
-pub(crate) const MAX_EXPORTS_PER_PERSON: usize = 2;
-
 /// Rows that are read at once.
 const PAGE_SIZE: usize = 500;
 
@@ -36,6 +33,7 @@ const BYTE_ORDER_MARK: &str = "\u{feff}";
 struct Export {
     inbox: Arc<Inbox>,
     caller: Caller,
+    turns: TurnQueue,
     /// The request's headers, with the session cookie.
     headers: HeaderMap,
     namespace: Namespace,
@@ -67,13 +65,15 @@ pub(crate) async fn download(
     // Unlike the page, the export also has the pending requests.
     let (search, before) = query.search_by_state(&[]).map_err(|error| user.problem(&error))?;
 
-    let _permit = inbox.exports.try_acquire(user.caller.principal()).ok_or_else(|| {
+    let exports = inbox.admission.exports.of(user.caller.principal());
+    let _permit = exports.try_acquire_owned().map_err(|_| {
         let text = "Wait until one of your downloads has finished.";
         Problem::new(StatusCode::TOO_MANY_REQUESTS, "Too many exports at once", text)
     })?;
     let caller = user.caller.clone();
+    let turns = user.turns.clone();
     let namespace = user.namespace.clone();
-    let mut export = Export { inbox, caller, headers, namespace, search, before, _permit };
+    let mut export = Export { inbox, caller, turns, headers, namespace, search, before, _permit };
 
     // Before the response starts, so that a refusal can be shown as an error page.
     let rows = export.page().await.map_err(|error| user.problem(&error))?;
@@ -122,12 +122,11 @@ impl Export {
         if self.before.is_none() {
             return Ok(None);
         }
+
+        let _turn = self.turns.turn().await;
         if !self.inbox.is_signed_in(&self.headers).await.unwrap_or(false) {
             return Err(Error::Unauthenticated);
         }
-
-        let inbox = self.inbox.clone();
-        let _permit = inbox.render_limits.lists.acquire().await;
         Ok(Some((self.page().await?, self)))
     }
 }

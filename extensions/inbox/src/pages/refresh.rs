@@ -20,9 +20,6 @@ use crate::{
     form::{Query, Trimmed},
 };
 
-/// Hidden pages don't hold a stream.
-pub(crate) const MAX_STREAMS_PER_PERSON: usize = 10;
-
 /// The shortest interval between two messages. Changes within it are reported together.
 const MIN_MESSAGE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -47,9 +44,6 @@ pub(crate) async fn stream(
 ) -> Response {
     let service = &inbox.service;
     let caller = user.caller.clone();
-    let Some(permit) = inbox.refresh_streams.try_acquire(caller.principal()) else {
-        return StatusCode::TOO_MANY_REQUESTS.into_response();
-    };
 
     let last = headers.get(LAST_EVENT_ID_HEADER).and_then(|last| last.to_str().ok());
     let cursor = last.unwrap_or(&query.after).to_owned();
@@ -61,12 +55,12 @@ pub(crate) async fn stream(
     };
 
     let draining = service.draining();
-    let state = (inbox.clone(), headers, watch, draining, permit);
-    let messages = stream::unfold(state, async |(inbox, headers, mut watch, draining, permit)| {
+    let state = (inbox.clone(), headers, watch, draining);
+    let messages = stream::unfold(state, async |(inbox, headers, mut watch, draining)| {
         let message = next(&mut watch, &draining).await?;
         // The person may have signed out, or their passkey may have been removed.
         inbox.is_signed_in(&headers).await.ok().filter(|is_signed_in| *is_signed_in)?;
-        Some((Ok::<_, Infallible>(message), (inbox, headers, watch, draining, permit)))
+        Some((Ok::<_, Infallible>(message), (inbox, headers, watch, draining)))
     });
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];
     // Otherwise nginx holds the messages back until its buffer is full.

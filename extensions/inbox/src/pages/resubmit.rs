@@ -1,7 +1,7 @@
 //! Shows a failed form again with everything that the person typed, for example if the database was
 //! down or the session had expired.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use approval_service::proto::links::page_of;
 use askama::Template;
@@ -12,6 +12,7 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::decision_form::{Button, DecisionForm};
@@ -23,6 +24,9 @@ use crate::{
         layout::{Layout, Problem, Retry, render},
     },
 };
+
+/// The maximum time for a form to arrive after its headers.
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Template)]
 #[template(path = "resubmit.html", whitespace = "minimize")]
@@ -48,8 +52,10 @@ pub(crate) async fn preserve_form(request: Request, next: Next) -> Response {
     }
 
     let (mut parts, body) = request.into_parts();
-    let Some(raw) = RawFields::read(body).await else {
-        return StatusCode::PAYLOAD_TOO_LARGE.into_response();
+    let raw = match timeout(RECEIVE_TIMEOUT, RawFields::read(body)).await {
+        Ok(Ok(raw)) => raw,
+        Ok(Err(status)) => return status.into_response(),
+        Err(_) => return StatusCode::REQUEST_TIMEOUT.into_response(),
     };
     parts.extensions.insert(raw.clone());
     let path = parts.uri.path().to_owned();

@@ -105,7 +105,7 @@ pub(super) async fn render_page(
         login: login_again_path(&this),
         ..ReviewPage::default()
     };
-    let _permit = inbox.render_limits.layouts.acquire().await;
+    let _permit = inbox.admission.layouts.acquire().await;
     Ok(render(StatusCode::OK, &page.with_requests(requests)))
 }
 

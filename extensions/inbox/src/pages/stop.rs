@@ -272,6 +272,8 @@ async fn render_form(
     form: &StopForm,
     notice: Option<String>,
 ) -> Response {
+    user.ensure_turn().await;
+
     let layout = user.layout("Stop", "/stop");
     let impact =
         inbox.service.active_stop_impact(&user.caller, &user.namespace, &form.stopped).await;
@@ -327,6 +329,8 @@ async fn render_confirmation(
     form: &StopForm,
     notice: Option<String>,
 ) -> Result<Response, Problem> {
+    user.ensure_turn().await;
+
     let (effect, ending) = match preview(inbox, user, form).await {
         Ok((effect, ending)) => (Ok(effect), ending),
         Err(error) => (Err(preview_refusal(inbox, user, error).await), Vec::new()),

@@ -138,7 +138,7 @@ pub(crate) struct FullRequest {
 
 impl FullRequest {
     /// This is slow for a large context, so call it only with a permit of
-    /// [`RenderLimits::layouts`](crate::render_limits::RenderLimits::layouts).
+    /// [`Admission::layouts`](crate::admission::Admission::layouts).
     pub(crate) fn lay_out(self) -> (Card, OperationDetails) {
         let operation = &self.approval.request.operation;
         let rule = self.policy.display_rule(operation);

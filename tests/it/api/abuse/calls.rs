@@ -127,7 +127,8 @@ async fn disconnect_frees_the_slots_of_a_waiting_call() {
 /// would have no limit.
 #[tokio::test]
 async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
-    const CALLS_PER_PRINCIPAL: u32 = 4;
+    // Further lists would wait for a turn, and be dropped as soon as they are cancelled.
+    const CALLS_PER_PRINCIPAL: u32 = 2;
     let limits = Limits { calls_per_principal: CALLS_PER_PRINCIPAL as usize, ..LIMITS };
     let database = Database::new().await;
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;

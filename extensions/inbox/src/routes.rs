@@ -1,0 +1,78 @@
+//! The tables of routes, and the middleware around them.
+
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    middleware::from_fn_with_state,
+    routing::{MethodRouter, get, post},
+};
+
+use crate::{
+    Inbox,
+    admission::{
+        Entrance::{self, Form, Page, StopForm, StopPage, Stream},
+        admit, count_response,
+    },
+    assets,
+    auth::{login, request_checks},
+    handler_pool::{HandlerPool, run_in_pool},
+    pages::{self, passkeys, stop},
+};
+
+fn signed_in_routes() -> Vec<(Entrance, &'static str, MethodRouter<Arc<Inbox>>)> {
+    vec![
+        (Page, "/", get(pages::pending_list::page)),
+        (Page, "/approvals/{id}", get(pages::approval::page)),
+        (Page, "/approvals/{id}/receipt", get(pages::receipt_download::download)),
+        (Page, "/review", get(pages::review::page)),
+        (Page, "/history", get(pages::history::page)),
+        (Page, "/history.csv", get(pages::export::download)),
+        (Page, "/insights", get(pages::insights::page)),
+        (Page, "/passkeys", get(passkeys::list)),
+        (Stream, "/changes", get(pages::refresh::stream)),
+        (Form, "/decide", post(pages::decide::decide)),
+        (Form, "/change", post(pages::decide::change)),
+        (Form, "/challenge/decide", post(pages::decide::challenge)),
+        (Form, "/challenge/{form}", post(passkeys::confirmation_challenge)),
+        (StopPage, "/stop", get(stop::page)),
+        (StopPage, stop::CONFIRM_PATH, get(stop::check_link)),
+        (StopPage, stop::CONFIRM_PATH, post(stop::check)),
+        (StopForm, "/stop", post(stop::stop)),
+        (StopForm, "/resume", post(stop::resume)),
+    ]
+}
+
+/// These handlers get no user, and so cannot read approvals.
+fn anonymous_routes() -> Router<Arc<Inbox>> {
+    Router::new()
+        .route("/login", get(login::start_login).post(passkeys::sign_in))
+        .route("/callback", get(login::callback))
+        .route("/open", get(login::open_link))
+        .route("/terminal", get(login::start_terminal_login))
+        .route("/token", post(login::issue_terminal_token))
+        .route("/logout", post(login::logout))
+        .route("/invite/{id}", get(passkeys::invitation))
+        .route("/register", post(passkeys::register))
+        .route("/challenge/login", post(passkeys::sign_in_challenge))
+        .route("/challenge/register", post(passkeys::registration_challenge))
+}
+
+/// The path of each route that needs a session, so that tests can check that they cover all.
+pub fn signed_in_paths() -> Vec<&'static str> {
+    signed_in_routes().into_iter().map(|(_, path, _)| path).collect()
+}
+
+pub(crate) fn router(inbox: Arc<Inbox>, handler_pool: HandlerPool) -> Router {
+    let mut app = anonymous_routes();
+    for (entrance, path, handler) in signed_in_routes() {
+        let admission = from_fn_with_state((inbox.clone(), entrance), admit);
+        app = app.route(path, handler.route_layer(admission));
+    }
+
+    let app = request_checks::with_limits(app)
+        .layer(from_fn_with_state(handler_pool, run_in_pool))
+        .layer(from_fn_with_state(inbox.clone(), count_response))
+        .route("/static/{hash}/{name}", get(assets::serve));
+    request_checks::with_security_checks(app, &inbox.public_url).with_state(inbox)
+}

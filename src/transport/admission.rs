@@ -1,0 +1,74 @@
+//! Makes each call wait for [its caller's turn](approval_engine::turns). The auth layer does this
+//! between receiving a request and decoding it, so no handler can forget it.
+
+use std::{future::poll_fn, pin::pin, time::Duration};
+
+use approval_core::error::Error;
+use approval_engine::{
+    auth::Caller,
+    turns::{Class, MAX_SMALL_BYTES, Turn, Turns},
+};
+use tokio::time::{Instant, timeout};
+
+use super::timeout_header::COMMIT_CUTOFF_SHARE;
+
+const TURN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// More than any valid stop, verdict or revocation needs, even if JSON escapes its whole reason.
+const MAX_URGENT_BYTES: usize = 32 * 1024;
+
+/// The permission to start a call's handler.
+#[derive(Default)]
+pub(super) struct Admission {
+    write_turn: Option<Turn>,
+    /// How long the call has queued. `None` if it needed no turn.
+    pub(super) waited: Option<Duration>,
+}
+
+impl Admission {
+    /// Waits for the turn that a request needs, within the client's deadline. `is_larger_than`
+    /// compares the request with a size in bytes.
+    pub(super) async fn wait(
+        turns: &Turns,
+        caller: &Caller,
+        class: Class,
+        deadline: Option<Duration>,
+        is_larger_than: impl Fn(usize) -> bool,
+    ) -> Result<Self, Error> {
+        let class = match class {
+            Class::Read => Class::Read,
+            Class::Write | Class::Stream if is_larger_than(MAX_SMALL_BYTES) => Class::Write,
+            Class::Urgent if is_larger_than(MAX_URGENT_BYTES) => Class::Write,
+            Class::Write | Class::Stream | Class::Urgent => return Ok(Self::default()),
+        };
+
+        let max_wait = match deadline {
+            Some(deadline) => TURN_TIMEOUT.min(deadline.mul_f64(COMMIT_CUTOFF_SHARE)),
+            None => TURN_TIMEOUT,
+        };
+        let start = Instant::now();
+        let queue = turns.queue(caller.principal(), class);
+        // Boxed, so that small writes need no memory for it.
+        let turn = Box::pin(timeout(max_wait, queue.turn()));
+        let turn = turn.await.map_err(|_| Error::TimedOut)?;
+        let waited = Some(start.elapsed());
+
+        if class == Class::Read {
+            caller.call().keep_turn(turn);
+            return Ok(Self { write_turn: None, waited });
+        }
+        Ok(Self { write_turn: Some(turn), waited })
+    }
+
+    /// Runs a handler. A write's turn ends as soon as the handler first waits for anything, so a
+    /// locked log or a slow database never holds up the principal's other writes.
+    pub(super) async fn run<T>(self, handler: impl Future<Output = T>) -> T {
+        let mut turn = self.write_turn;
+        let mut handler = pin!(handler);
+        poll_fn(|cx| {
+            let _turn = turn.take();
+            handler.as_mut().poll(cx)
+        })
+        .await
+    }
+}
