@@ -23,7 +23,7 @@ use futures_util::future::join_all;
 
 use crate::{
     server::ServerBuilder,
-    service::{Service, call, jobs},
+    service::{Service, call, jobs, principal},
 };
 
 /// A call with 65 KB of context and the longest reason.
@@ -39,6 +39,13 @@ fn large_call(number: usize, person: &str) -> Require {
         reason: Text::parse("👍".repeat(Text::MAX_CHARS).as_str()).unwrap(),
         ..call
     }
+}
+
+fn large_call_of_another_requester(number: usize) -> Require {
+    let call = large_call(number, "sam");
+    let Operation { workspace_id, action, context, .. } = call.operation.clone();
+    let requester = principal(&format!("backend-{number}"));
+    Require { operation: Operation::new(workspace_id, action, context, requester, None), ..call }
 }
 
 async fn pending(service: &Service, call: Require) -> Approval {
@@ -95,12 +102,27 @@ async fn calls_that_name_one_approval_share_a_copy_of_it() {
     assert_eq!(named.filter(|named| *named == large).count(), 128);
 }
 
+#[tokio::test]
+async fn other_requester_passes_a_backlog_of_large_calls() {
+    let service = Service::new().await;
+    // This creates the log, so that no batch is repeated for that.
+    service.pending().await;
+    let mut calls: Vec<_> = (0..12).map(|number| large_call(number, "sam")).collect();
+    calls.push(large_call_of_another_requester(12));
+    join_all(calls.into_iter().map(|call| pending(&service, call))).await;
+
+    let in_its_batch = "SELECT count(*) FROM approval_authority.events WHERE batch_id = (
+        SELECT batch_id FROM approval_authority.events WHERE actor = 'tokens:backend-12')";
+    assert_eq!(service.database.count(in_its_batch).await, 9 + 1);
+}
+
 /// On one thread, all calls are queued before the executor takes the first.
 #[tokio::test]
 #[ignore = "slow"]
 async fn lookup_and_batch_that_are_too_large_run_in_halves() {
     let service = Service::new().await;
-    let calls = Vec::from_iter((0..128).map(|number| large_call(number, "sam")));
+    // One requester's large calls would not share a lookup.
+    let calls: Vec<_> = (0..128).map(large_call_of_another_requester).collect();
     let ask_all = || join_all(calls.iter().map(|call| pending(&service, call.clone())));
     let requests = ask_all().await;
     let together = service.store.look_up(&jobs(&calls)).await;

@@ -57,7 +57,7 @@ mod tree;
 
 use job::{Effect, Job, Reply, Task, abandoned};
 use queue::{ExpectedCallers, Lane, Queues};
-use scheduling::Scheduler;
+use scheduling::{LargeCalls, Scheduler};
 use seen_operations::SeenOperations;
 
 /// The maximum number of jobs in one transaction, apart from the denials and revocations that skip
@@ -275,9 +275,12 @@ impl Shared {
             if waiting.is_empty() {
                 continue;
             }
-            let rest = waiting.split_off(MAX_BATCH_SIZE.min(waiting.len()));
-            self.lookups.put_back(&Lane::Shared, rest);
-            run(&mut running, MAX_CONCURRENCY, lookup::run(self.clone(), waiting)).await;
+
+            let mut large_calls = LargeCalls::default();
+            let admitted = waiting.extract_if(.., |job| large_calls.admit(job));
+            let jobs: Vec<Job> = admitted.take(MAX_BATCH_SIZE).collect();
+            self.lookups.put_back(&Lane::Shared, waiting);
+            run(&mut running, MAX_CONCURRENCY, lookup::run(self.clone(), jobs)).await;
         }
         running.detach_all();
     }
@@ -308,6 +311,8 @@ impl Shared {
             }
 
             let (batch, rest) = scheduler.split_batch(waiting);
+            let has_deferred_calls =
+                batch.len() < MAX_BATCH_SIZE && rest.iter().any(|job| job.call().is_some());
             self.commits.put_back(&lane, rest);
             let began = Instant::now();
             let answered = batch.len();
@@ -315,8 +320,10 @@ impl Shared {
 
             // Wait for returning callers only after a large, fast batch in the shared lane. A slow
             // batch may not have answered anybody yet, and a namespace's own lane should end as
-            // soon as it is empty.
-            if is_shared && answered >= MIN_GATHER_SIZE && began.elapsed() < SLOW_BATCH_THRESHOLD {
+            // soon as it is empty. Deferred large calls are enough for a batch already.
+            let was_large_and_fast =
+                answered >= MIN_GATHER_SIZE && began.elapsed() < SLOW_BATCH_THRESHOLD;
+            if is_shared && was_large_and_fast && !has_deferred_calls {
                 expected =
                     Some(ExpectedCallers::after(began, answered, self.commits.waiting(&lane)));
             }

@@ -9,15 +9,50 @@
 //! 2. Within that limit, a requester cannot delay a denial or a revocation with its own calls, and
 //!    both overtake an approving verdict.
 //!
+//! A requester's large calls are spread over several batches, and other jobs pass them meanwhile:
+//! see [`LargeCalls`].
+//!
 //! Batches need not commit in that order. The next one starts beside a slow batch, so that one
 //! stuck connection doesn't hold up the lane, and it may get the log's lock first. Either order is
 //! safe, because each batch decides on what it reads under that lock.
 
-use std::{collections::HashSet, mem};
+use std::{
+    collections::{HashMap, HashSet},
+    mem,
+};
 
+use approval_api::names::Principal;
 use approval_core::approval::ApprovalKey;
 
 use super::job::Job;
+use crate::turns::MAX_SMALL_BYTES;
+
+/// Eight of the largest contexts.
+const MAX_LARGE_BYTES_PER_REQUESTER: usize = 512 * 1024;
+
+/// Limits each requester's large contexts in one batch or lookup, because every other caller waits
+/// for them. A turn cannot do that: held until the commit, it would let one tenant's locked log
+/// block the requester's other tenants.
+#[derive(Default)]
+pub(super) struct LargeCalls {
+    bytes: HashMap<Principal, usize>,
+}
+
+impl LargeCalls {
+    /// Counts a job, and returns whether there is room for it.
+    pub(super) fn admit(&mut self, job: &Job) -> bool {
+        let Some(call) = job.call() else { return true };
+        let size = call.operation.context.as_str().len();
+        if size <= MAX_SMALL_BYTES {
+            return true;
+        }
+
+        let bytes = self.bytes.entry(call.operation.requested_by.clone()).or_default();
+        let has_room = *bytes < MAX_LARGE_BYTES_PER_REQUESTER;
+        *bytes += size;
+        has_room
+    }
+}
 
 pub(super) struct Scheduler {
     /// The limit for ordinary jobs. A batch can also have half this number of promoted jobs.
@@ -42,9 +77,10 @@ impl Scheduler {
         let (mut batch, others) = self.promote(waiting);
         let mut claimed: HashSet<ApprovalKey> = batch.iter().filter_map(Job::target).collect();
         let capacity = batch.len() + self.max_batch_size;
+        let mut large_calls = LargeCalls::default();
         let mut rest = Vec::new();
         for job in others {
-            let has_room = batch.len() < capacity;
+            let has_room = batch.len() < capacity && large_calls.admit(&job);
             if has_room && job.target().is_none_or(|approval| claimed.insert(approval)) {
                 batch.push(job);
             } else {
