@@ -1,6 +1,7 @@
 //! The service as its callers see it: credentials, permissions, the policy, evidence and limits.
 
 mod abuse;
+mod admission;
 mod credentials;
 mod error_messages;
 mod evidence;

@@ -4,7 +4,7 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Stdio,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -20,6 +20,7 @@ use approval_notify::{Delays, EndpointGroup, config::NotifyConfig};
 use approval_policy::file;
 use approval_runtime::admin::Readiness;
 use approval_service::{
+    rpc::ApprovalService,
     server::{Drained, Server, Settings},
     transport::limits::Limits,
     urls::PublicUrl,
@@ -39,6 +40,7 @@ use crate::{
     certificates::{Authority, Certified},
     database::store,
     harness::{BINDINGS, Caller, SUBJECTS},
+    poll::until_some,
     processes::send_signal,
 };
 
@@ -208,6 +210,7 @@ impl ServerBuilder {
     pub async fn start(self) -> TestServer {
         assert!(self.process == ProcessOptions::default(), "an option needs `spawn`");
         let inbox = if self.has_inbox { Some(closed_inbox().await) } else { None };
+        let inbox_address = inbox.as_ref().map(|inbox| inbox.listener.local_addr().unwrap());
         let access = access(&self.policy, &self.tokens, self.issuers.unwrap_or_default());
         let (sender, receiver) = watch::channel(access);
         let limits = self.limits.unwrap_or(LIMITS);
@@ -219,12 +222,16 @@ impl ServerBuilder {
         let stop = CancellationToken::new();
         let stopped = stop.clone().cancelled_owned();
         let kept_sender = sender.clone();
+        let service = Arc::new(OnceLock::new());
+        let started = service.clone();
         let running = tokio::spawn(async move {
             let _kept_sender = kept_sender;
-            wiring::start(settings, extensions).await.run(listener, stopped).await
+            let server = wiring::start(settings, extensions).await;
+            started.get_or_init(|| server.approvals());
+            server.run(listener, stopped).await
         });
         let stop_on_drop = Some(stop.clone().drop_guard());
-        TestServer { address, access: sender, stop, stop_on_drop, running }
+        TestServer { address, inbox_address, service, access: sender, stop, stop_on_drop, running }
     }
 
     /// Runs `serve`, and waits until it listens.
@@ -289,6 +296,8 @@ fn program_with_max_memory(mib: u64) -> Command {
 /// A server in this process, on a port of its own.
 pub struct TestServer {
     pub address: SocketAddr,
+    pub inbox_address: Option<SocketAddr>,
+    service: Arc<OnceLock<Arc<ApprovalService>>>,
     access: watch::Sender<Arc<Access>>,
     stop: CancellationToken,
     stop_on_drop: Option<DropGuard>,
@@ -305,6 +314,11 @@ impl TestServer {
     /// From now on, dropping it does not stop the server.
     pub(super) fn keep_running(&mut self) {
         self.stop_on_drop.take().map(DropGuard::disarm);
+    }
+
+    /// The handle that extensions get.
+    pub async fn service(&self) -> Arc<ApprovalService> {
+        until_some("the server has started", async || self.service.get().cloned()).await
     }
 
     /// Replaces the policy and the tokens, as a SIGHUP does. Configures no issuers.

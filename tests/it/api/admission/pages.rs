@@ -1,0 +1,292 @@
+//! The entrances of the inbox.
+
+use std::{net::SocketAddr, pin::pin};
+
+use approval_client::proto::ApprovalState;
+use approval_engine::{
+    auth::permissions::Rpc,
+    turns::Class::{Read, Urgent},
+};
+use approval_inbox::{MAX_CONNECTIONS, signed_in_paths};
+use approval_store::sessions::Session;
+use futures_util::future::join_all;
+use jiff::Timestamp;
+use reqwest::{Client, Response, StatusCode, redirect::Policy};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpSocket, TcpStream},
+};
+
+use super::{CLASSES, start};
+use crate::{
+    fixture::Fixture,
+    harness::{SUBJECTS, id, request_with},
+    poll::eventually,
+    samples::history::fill,
+    service::principal,
+};
+
+const HOST: &str = "approvals.example.com";
+
+/// The inbox, to which every subject is signed in as an approver.
+struct Site {
+    address: SocketAddr,
+    client: Client,
+}
+
+impl Site {
+    async fn of(fixture: &Fixture) -> Self {
+        let logins = fixture.database.store().logins();
+        for (subject, _) in SUBJECTS {
+            let session = Session {
+                principal: principal(subject),
+                groups: vec![principal("approvers")],
+                alias: None,
+                may_approve: true,
+                login_time: None,
+                login_for: None,
+                passkey: None,
+                expire_time: Timestamp::MAX,
+            };
+            logins.begin_session(&Sha256::digest(subject).into(), &session).await.unwrap();
+        }
+
+        let client = Client::builder().redirect(Policy::none()).no_proxy().build().unwrap();
+        Self { address: fixture.server.inbox_address.unwrap(), client }
+    }
+
+    /// Gets a page, or posts a form.
+    async fn send(&self, subject: &str, path: &str, form: Option<&str>) -> Response {
+        let url = format!("http://{}{path}", self.address);
+        let request = match form {
+            Some(form) => self.client.post(url).body(form.to_owned()),
+            None => self.client.get(url),
+        };
+        let cookie = format!("__Host-session={subject}");
+        request.header("host", HOST).header("cookie", cookie).send().await.unwrap()
+    }
+
+    async fn status(&self, subject: &str, path: &str, form: Option<&str>) -> StatusCode {
+        self.send(subject, path, form).await.status()
+    }
+}
+
+/// Sends only the head of a request, on a connection that buffers little of the response.
+async fn send_head(address: SocketAddr, line: &str, headers: &str) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(64 * 1024).unwrap();
+    let mut connection = socket.connect(address).await.unwrap();
+    let head = format!("{line} HTTP/1.1\r\nhost: {HOST}\r\n{headers}\r\n");
+    connection.write_all(head.as_bytes()).await.unwrap();
+    connection
+}
+
+async fn read_status(connection: &mut TcpStream) -> String {
+    let mut start = [0; "HTTP/1.1 200".len()];
+    connection.read_exact(&mut start).await.unwrap();
+    String::from_utf8_lossy(&start).replace("HTTP/1.1 ", "")
+}
+
+#[tokio::test]
+async fn every_page_waits_only_for_its_persons_turns_of_its_class() {
+    let (fixture, turns) = start().await;
+    let site = Site::of(&fixture).await;
+    let id = id(&fixture.backend.require("w1", "delete_workspace").await);
+
+    // The forms lack their reason, so their responses are pages.
+    let form = format!("approval={id}+hash&decision=deny&change=revoke");
+    let form = Some(form.as_str());
+    let rows = [
+        ("/", None, Some(Read), 200),
+        ("/approvals/{id}", None, Some(Read), 200),
+        ("/approvals/{id}/receipt", None, Some(Read), 404),
+        ("/review", None, Some(Read), 303),
+        ("/history", None, Some(Read), 200),
+        ("/history.csv", None, Some(Read), 200),
+        ("/insights", None, Some(Read), 200),
+        ("/passkeys", None, Some(Read), 404),
+        ("/changes", None, None, 200),
+        ("/decide", form, Some(Read), 409),
+        ("/change", form, Some(Read), 409),
+        ("/challenge/decide", form, None, 400),
+        ("/challenge/{form}", form, None, 404),
+        ("/stop", None, Some(Urgent), 200),
+        ("/stop/check", None, Some(Urgent), 200),
+        ("/stop/check", form, Some(Urgent), 200),
+        ("/stop", form, Some(Urgent), 409),
+        ("/resume", form, Some(Urgent), 409),
+    ];
+    assert_eq!(signed_in_paths(), rows.map(|(path, ..)| path), "every route needs a row");
+
+    for (path, form, class, status) in rows {
+        let path = path.replace("{id}", &id).replace("{form}", "change");
+        turns
+            .check(&path, class, async |subject| {
+                assert_eq!(site.status(subject, &path, form).await.as_u16(), status, "{path}");
+            })
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn person_with_too_many_requests_can_still_deny_revoke_and_stop() {
+    let (fixture, turns) = start().await;
+    let site = Site::of(&fixture).await;
+    let Fixture { backend, bob, .. } = &fixture;
+    let denied = backend.require("w1", "delete_workspace").await.approval.unwrap();
+    let revoked = bob.approve(&id(&backend.require("w2", "delete_workspace").await)).await;
+
+    let held = turns.hold(&[Read]).await;
+    let mut flood = Vec::new();
+    for _ in 0..32 {
+        flood.push(send_head(site.address, "GET /", "cookie: __Host-session=alice\r\n").await);
+    }
+    turns.until_waiting(32).await;
+    assert_eq!(site.status("alice", "/", None).await, StatusCode::TOO_MANY_REQUESTS);
+    assert_eq!(site.status("bob", "/", None).await, StatusCode::OK);
+    assert_eq!(site.status("alice", "/stop/check", None).await, StatusCode::OK);
+
+    let _stop_turns = turns.hold(&[Urgent]).await;
+    for (path, fields) in [
+        ("/decide", format!("decision=deny&approval={}+{}", denied.id, denied.request_hash)),
+        ("/change", format!("change=revoke&approval={}+{}", revoked.id, revoked.request_hash)),
+        ("/stop", "workspace=w3".to_owned()),
+    ] {
+        let form = format!("{fields}&reason=no");
+        assert_eq!(site.status("alice", path, Some(&form)).await, StatusCode::SEE_OTHER, "{path}");
+    }
+    assert_eq!(bob.state(&denied.id).await, ApprovalState::Denied);
+    assert_eq!(bob.state(&revoked.id).await, ApprovalState::Revoked);
+    assert_eq!(bob.stops().await.len(), 1);
+
+    drop(flood);
+    turns.until_waiting(0).await;
+    drop(held);
+    eventually("all her slots are back", async || {
+        let statuses = join_all((0..32).map(|_| site.status("alice", "/review", None))).await;
+        statuses.iter().all(StatusCode::is_redirection)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn more_people_than_the_total_of_pages_are_all_served() {
+    let (fixture, _) = start().await;
+    let site = Site::of(&fixture).await;
+    let requests = SUBJECTS.repeat(3).into_iter().map(|(name, _)| site.status(name, "/", None));
+    assert!(join_all(requests).await.iter().all(StatusCode::is_success));
+}
+
+#[tokio::test]
+async fn person_has_ten_streams() {
+    let (fixture, _) = start().await;
+    let site = Site::of(&fixture).await;
+    let mut streams = join_all((0..10).map(|_| site.send("alice", "/changes", None))).await;
+    assert!(streams.iter().all(|stream| stream.status().is_success()));
+    assert_eq!(site.status("alice", "/changes", None).await, StatusCode::TOO_MANY_REQUESTS);
+    assert_eq!(site.status("bob", "/changes", None).await, StatusCode::OK);
+
+    streams.pop();
+    eventually("a slot is free", async || {
+        site.status("alice", "/changes", None).await.is_success()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn statistics_searches_and_exports_take_a_turn_for_each_chunk() {
+    let (fixture, turns) = start().await;
+    let site = Site::of(&fixture).await;
+    fill(&fixture.database, 600).await;
+
+    for path in ["/insights", "/history?words=nothing", "/history.csv"] {
+        // On a starved machine, the first chunk can use up the page's time.
+        eventually(&format!("{path} takes a second turn"), async || {
+            let mut held = turns.hold(&[Read]).await;
+            let mut page = pin!(async { site.send("alice", path, None).await.bytes().await });
+            turns.assert_waits(path, &mut page).await;
+
+            // The page gets this turn, and the test is next in the queue.
+            held.pop();
+            held.push(turns.queue(Read).turn().await);
+            tokio::select! {
+                _ = page => false,
+                () = turns.until_waiting(1) => true,
+            }
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn body_that_never_ends_holds_no_turn_and_times_out() {
+    let (fixture, turns) = start().await;
+    let site = Site::of(&fixture).await;
+    let headers = "cookie: __Host-session=alice\r\nauthorization: Bearer alice-token-for-tests\r\n\
+                   content-type: application/json\r\ncontent-length: 50000\r\n";
+    let mut form = send_head(site.address, "POST /stop/check", headers).await;
+    let line = format!("POST {}", Rpc::ListApprovals.path());
+    let mut call = send_head(fixture.server.address, &line, headers).await;
+
+    let _held = turns.hold(&CLASSES).await;
+    assert!(form.try_read(&mut [0]).is_err() && call.try_read(&mut [0]).is_err(), "too early");
+    tokio::select! {
+        () = turns.until_waiting(1) => panic!("an incomplete request waits for a turn"),
+        status = read_status(&mut form) => assert_eq!(status, "408"),
+    }
+    assert_eq!(read_status(&mut call).await, "503");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn anonymous_connections_do_not_close_an_open_page() {
+    approval_runtime::process::open_files(0).unwrap();
+    let (fixture, _) = start().await;
+    let site = Site::of(&fixture).await;
+    let mut stream = site.send("alice", "/changes", None).await;
+
+    let mut flood = Vec::new();
+    for _ in 0..MAX_CONNECTIONS + 200 {
+        let mut connection = send_head(site.address, "GET /nothing", "").await;
+        assert_eq!(read_status(&mut connection).await, "404");
+        flood.push(connection);
+    }
+
+    fixture.backend.require("w1", "delete_workspace").await;
+    while !stream.chunk().await.unwrap().expect("still open").ends_with(b"data: 1\n\n") {}
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn unread_pages_hold_no_turn_and_at_most_32_mib() {
+    let (fixture, turns) = start().await;
+    let site = Site::of(&fixture).await;
+    // Each digit gets a deeply indented line, so the page is larger than the sockets' buffers.
+    let mut ids: Value = vec![1; 30_000].into();
+    for _ in 0..25 {
+        ids = json!([ids]);
+    }
+    let request = request_with("w1", "delete_workspace", json!({ "ids": ids }));
+    let path = format!("/approvals/{}", id(&fixture.backend.ask(request).await.unwrap()));
+    let page_bytes = site.send("bob", &path, None).await.bytes().await.unwrap().len();
+    let fitting = 32 * 1024 * 1024 / page_bytes;
+
+    let mut unread = Vec::new();
+    for _ in 0..fitting + 2 {
+        let headers = "cookie: __Host-session=alice\r\nconnection: close\r\n";
+        let mut connection = send_head(site.address, &format!("GET {path}"), headers).await;
+        assert_eq!(read_status(&mut connection).await, "200", "{page_bytes} bytes");
+        unread.push(connection);
+    }
+    turns.hold(&CLASSES).await;
+
+    let mut complete = 0;
+    for mut connection in unread {
+        let read = connection.read_to_end(&mut Vec::new()).await;
+        complete += usize::from(read.is_ok_and(|bytes| bytes >= page_bytes));
+    }
+    assert!((1..=fitting + 1).contains(&complete), "{complete} pages of {page_bytes} bytes");
+}
