@@ -16,16 +16,21 @@ use super::{
 /// How many ordinary requests an abridged group lists.
 const MAX_ORDINARY_LINES: usize = 3;
 
-/// The requests of a group, each with a mark or an empty string. The marked ones come first.
+/// The requests of a group, each with a mark or an empty string. The rarest come first.
 pub(crate) fn marked<'a>(
     group: &[&'a Approval],
     listing: &Listing,
 ) -> Vec<(&'a Approval, &'static str)> {
-    let unusual = groups::unusual(group.iter().map(|one| (*one, listing.summary(one))));
-    let marks = unusual.into_iter().map(|is_unusual| if is_unusual { groups::UNUSUAL } else { "" });
-    let mut marked: Vec<_> = group.iter().copied().zip(marks).collect();
-    marked.sort_by_key(|(_, mark)| mark.is_empty());
-    marked
+    let rarities = groups::unusual(group.iter().map(|one| (*one, listing.summary(one))));
+    let mut ranked: Vec<_> = group.iter().copied().zip(rarities).collect();
+    ranked.sort_by_key(|(_, rarity)| *rarity);
+
+    ranked
+        .into_iter()
+        .map(|(approval, rarity)| {
+            (approval, if rarity.is_unusual() { groups::UNUSUAL } else { "" })
+        })
+        .collect()
 }
 
 /// A heading, and a line for each request. `is_abridged` leaves out most requests that have neither

@@ -106,13 +106,31 @@ enum Trait<'a> {
     Prefix(String),
 }
 
+/// How much a request stands out in its group. The rarest difference sorts first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rarity {
+    Unusual {
+        /// How many requests differ from the majority in the same respect.
+        differing: usize,
+        /// How many of those have a value with the same pattern, or a number at least as large.
+        alike: usize,
+    },
+    Ordinary,
+}
+
+impl Rarity {
+    pub fn is_unusual(self) -> bool {
+        self != Self::Ordinary
+    }
+}
+
 /// Finds the outliers among operations, each given as an approval and a summary. An operation is an
 /// outlier if it lacks a value, pattern or prefix that more than half share, has a field that most
 /// lack, or has a number far above the median. So `payments-prod` stands out among `preview-1001`,
 /// but ids don't. A workspace's id and its name both count, so a name cannot remove a mark.
-pub fn unusual<'a>(operations: impl Iterator<Item = (&'a Approval, &'a Summary)>) -> Vec<bool> {
+pub fn unusual<'a>(operations: impl Iterator<Item = (&'a Approval, &'a Summary)>) -> Vec<Rarity> {
     let all: Vec<Fields> = operations.map(with_workspace).collect();
-    let mut marks = vec![false; all.len()];
+    let mut marks = vec![Rarity::Ordinary; all.len()];
     if all.len() < MIN_GROUP_SIZE {
         return marks;
     }
@@ -120,9 +138,8 @@ pub fn unusual<'a>(operations: impl Iterator<Item = (&'a Approval, &'a Summary)>
     let majority = all.len() / 2 + 1;
     for column in columns(&all).values() {
         if column.len() < majority {
-            for (operation, _) in column {
-                marks[*operation] = true;
-            }
+            let having: Vec<usize> = column.iter().map(|(operation, _)| *operation).collect();
+            mark_differing(&having, column, &mut marks);
         } else {
             mark_missing_traits(column, majority, &mut marks);
             mark_large_numbers(column, &mut marks);
@@ -157,7 +174,7 @@ pub(crate) fn columns(operations: &[Fields]) -> BTreeMap<&str, Column<'_>> {
 }
 
 /// Marks the operations that lack a trait which at least `majority` of them share.
-fn mark_missing_traits(column: &Column<'_>, majority: usize, marks: &mut [bool]) {
+fn mark_missing_traits(column: &Column<'_>, majority: usize, marks: &mut [Rarity]) {
     let mut owners: BTreeMap<Trait<'_>, Vec<usize>> = BTreeMap::new();
     for (operation, value) in column {
         for value_trait in traits(value) {
@@ -166,14 +183,34 @@ fn mark_missing_traits(column: &Column<'_>, majority: usize, marks: &mut [bool])
     }
 
     for sharing in owners.values().filter(|sharing| sharing.len() >= majority) {
-        for (operation, mark) in marks.iter_mut().enumerate() {
-            *mark |= sharing.binary_search(&operation).is_err();
-        }
+        let lacking: Vec<usize> = (0..marks.len())
+            .filter(|operation| sharing.binary_search(operation).is_err())
+            .collect();
+        mark_differing(&lacking, column, marks);
     }
 }
 
+/// Marks some operations that differ from the majority in one column.
+fn mark_differing(operations: &[usize], column: &Column<'_>, marks: &mut [Rarity]) {
+    let patterns: Vec<Option<String>> =
+        operations.iter().map(|operation| pattern_in(column, *operation)).collect();
+    let counts = count(patterns.iter());
+
+    for (&operation, pattern) in operations.iter().zip(&patterns) {
+        let rarity = Rarity::Unusual { differing: operations.len(), alike: counts[&pattern] };
+        marks[operation] = marks[operation].min(rarity);
+    }
+}
+
+/// `None` if the operation's value is missing or long.
+fn pattern_in(column: &Column<'_>, operation: usize) -> Option<String> {
+    let position = column.binary_search_by_key(&operation, |(index, _)| *index).ok()?;
+    let (_, value) = column[position];
+    value.text_as_sent().as_deref().map(pattern)
+}
+
 /// Marks the operations whose number is far above the median. A median of 0 counts as 1.
-fn mark_large_numbers(column: &Column<'_>, marks: &mut [bool]) {
+fn mark_large_numbers(column: &Column<'_>, marks: &mut [Rarity]) {
     let mut numbers: Vec<(usize, f64)> = column
         .iter()
         .filter_map(|(operation, value)| Some((*operation, magnitude(value)?)))
@@ -182,8 +219,12 @@ fn mark_large_numbers(column: &Column<'_>, marks: &mut [bool]) {
 
     let Some(&(_, median)) = numbers.get(numbers.len() / 2) else { return };
     let threshold = OUTLIER_FACTOR * if median > 0.0 { median } else { 1.0 };
-    for (operation, number) in numbers {
-        marks[operation] |= number > threshold;
+    numbers.retain(|(_, number)| *number > threshold);
+
+    for &(operation, number) in &numbers {
+        let smaller = numbers.partition_point(|(_, other)| *other < number);
+        let rarity = Rarity::Unusual { differing: numbers.len(), alike: numbers.len() - smaller };
+        marks[operation] = marks[operation].min(rarity);
     }
 }
 

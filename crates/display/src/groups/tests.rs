@@ -6,7 +6,7 @@ use approval_api::{
 use super::*;
 use crate::summary::MAX_SHORT_VALUE_BYTES;
 
-fn unusual_contexts<'a>(contexts: impl IntoIterator<Item = &'a Context>) -> Vec<bool> {
+fn unusual_contexts<'a>(contexts: impl IntoIterator<Item = &'a Context>) -> Vec<Rarity> {
     let approval = Approval::default();
     let rule = ActionPolicy::default();
     let summaries: Vec<Summary> =
@@ -19,8 +19,8 @@ fn in_workspace(id: &str, name: &str) -> Approval {
     Approval { workspace_id: id.to_owned(), reader_view: Some(view), ..Default::default() }
 }
 
-fn positions(marks: Vec<bool>) -> Vec<usize> {
-    (0..marks.len()).filter(|at| marks[*at]).collect()
+fn positions(marks: Vec<Rarity>) -> Vec<usize> {
+    (0..marks.len()).filter(|at| marks[*at].is_unusual()).collect()
 }
 
 #[test]
@@ -65,6 +65,28 @@ fn parameters_that_differ_from_the_majority_are_unusual() {
         let marks = unusual_contexts(&parsed);
         assert_eq!(positions(marks), expected, "{contexts:?}");
     }
+}
+
+#[test]
+fn rarest_difference_sorts_first() {
+    let mut refunds = vec![(20, "card"); 17];
+    refunds.extend([(20, "paypal"); 10]);
+    refunds.extend([(20, "wire"), (500, "card"), (90_000, "card")]);
+    let contexts: Vec<Context> = refunds
+        .iter()
+        .map(|(amount, method)| format!(r#"{{"amount":{amount},"method":"{method}"}}"#))
+        .map(|json| Context::from_canonical(&json))
+        .collect();
+
+    let mut ranked: Vec<_> = refunds.into_iter().zip(unusual_contexts(&contexts)).collect();
+    ranked.sort_by_key(|(_, rarity)| *rarity);
+    ranked.dedup();
+
+    let order: Vec<_> = ranked.into_iter().map(|(refund, _)| refund).collect();
+    assert_eq!(
+        order,
+        [(90_000, "card"), (500, "card"), (20, "wire"), (20, "paypal"), (20, "card")]
+    );
 }
 
 #[test]

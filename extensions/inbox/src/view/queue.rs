@@ -1,6 +1,8 @@
 //! The pending requests in the order in which a person should read them, with groups as one row.
 
-use approval_display::groups;
+use std::collections::HashMap;
+
+use approval_display::groups::{self, Rarity};
 use askama::filters::HtmlSafeOutput;
 
 use super::{
@@ -34,7 +36,7 @@ pub(crate) struct Group {
 
 impl Group {
     /// `None` if there are no rows.
-    pub(crate) fn new(mut rows: Vec<Row>) -> Option<Self> {
+    pub(crate) fn new(rows: Vec<Row>) -> Option<Self> {
         let first = rows.first()?;
         let heading =
             heading_html(&groups::row_heading(&first.card.summary, rows.len(), text::name));
@@ -43,12 +45,7 @@ impl Group {
         let expiry_warning = first.card.expiry_warning.clone();
         let has_different_reasons = rows.iter().any(|row| row.reason != first.reason);
 
-        let operations = rows.iter().map(|row| (&row.card.summary, &row.parameters));
-        let unusual = groups::unusual(operations);
-        for (row, _) in rows.iter_mut().zip(unusual).filter(|(_, is_unusual)| *is_unusual) {
-            row.flags.push(groups::UNUSUAL.to_owned());
-        }
-        rows.sort_by_key(|row| !row.is_flagged());
+        let rows = flag_and_sort(rows);
 
         Some(Self { heading, link, age, expiry_warning, has_different_reasons, rows })
     }
@@ -100,6 +97,31 @@ impl Group {
             self.previews()
         }
     }
+}
+
+/// Flags the unusual rows, and puts the rarest difference first. A notice's flag counts as a
+/// difference too, so that a flag on most rows cannot bury the one row that stands out.
+fn flag_and_sort(rows: Vec<Row>) -> Vec<Row> {
+    let rarities = groups::unusual(rows.iter().map(|row| (&row.card.summary, &row.parameters)));
+    let mut flag_counts: HashMap<String, usize> = HashMap::new();
+    for flag in rows.iter().flat_map(|row| &row.flags) {
+        *flag_counts.entry(flag.clone()).or_default() += 1;
+    }
+
+    let mut ranked = Vec::new();
+    for (mut row, rarity) in rows.into_iter().zip(rarities) {
+        let rank = match row.flags.iter().map(|flag| flag_counts[flag]).min() {
+            Some(count) => rarity.min(Rarity::Unusual { differing: count, alike: count }),
+            None => rarity,
+        };
+        if rarity.is_unusual() {
+            row.flags.push(groups::UNUSUAL.to_owned());
+        }
+        ranked.push((row, rank));
+    }
+
+    ranked.sort_by_key(|(row, rank)| (!row.card.is_severe(), *rank));
+    ranked.into_iter().map(|(row, _)| row).collect()
 }
 
 /// A group's heading, with its size and its requester on a second line.

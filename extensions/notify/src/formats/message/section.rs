@@ -314,11 +314,14 @@ fn group_titles(sections: &[Section]) -> LabeledFields {
         }
     }
 
-    let marks = groups::unusual(compared.iter().copied());
+    let rarities = groups::unusual(compared.iter().copied());
+    let mut ranked: Vec<_> = compared.into_iter().zip(rarities).collect();
+    ranked.sort_by_key(|(_, rarity)| *rarity);
+
     let mut unusual = Vec::new();
     let mut ordinary = Vec::new();
-    for ((approval, _), is_unusual) in compared.into_iter().zip(marks) {
-        let titles = if is_unusual { &mut unusual } else { &mut ordinary };
+    for ((approval, _), rarity) in ranked {
+        let titles = if rarity.is_unusual() { &mut unusual } else { &mut ordinary };
         titles.push(escape(&approval.title));
     }
 
