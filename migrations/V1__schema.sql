@@ -335,6 +335,11 @@ CREATE INDEX approvals_revoked_idx
     WHERE cancellation IS NULL AND closed_by <> requested_by;
 COMMENT ON INDEX approval_authority.approvals_revoked_idx IS
     'Finds the last approval of an operation that a person revoked';
+CREATE INDEX approvals_action_revoked_idx
+    ON approval_authority.approvals (workspace_id, action, namespace, close_time)
+    WHERE cancellation IS NULL AND closed_by <> requested_by;
+COMMENT ON INDEX approval_authority.approvals_action_revoked_idx IS
+    'Finds the last approval of an action in a workspace that a person revoked';
 CREATE INDEX approvals_stopped_idx
     ON approval_authority.approvals (coalesce(denial_hash, request_hash), namespace, close_time)
     WHERE cancellation ->> 'cause' = 'STOP';

@@ -455,8 +455,67 @@ func (Eligibility) EnumDescriptor() ([]byte, []int) {
 	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{5}
 }
 
+// What a notice is about. Treat unknown values as NOTICE_SCOPE_REQUEST.
+type NoticeScope int32
+
+const (
+	// Never sent.
+	NoticeScope_NOTICE_SCOPE_UNSPECIFIED NoticeScope = 0
+	// This request. Warnings come first.
+	NoticeScope_NOTICE_SCOPE_REQUEST NoticeScope = 1
+	// Earlier requests for this operation, newest first.
+	NoticeScope_NOTICE_SCOPE_OPERATION NoticeScope = 2
+	// Other operations of this action. Many requests can have the same notice, so show
+	// it once for each workspace of a group. "Select all" must still skip a request
+	// with a label, because it may be a rephrased retry.
+	NoticeScope_NOTICE_SCOPE_ACTION NoticeScope = 3
+)
+
+// Enum value maps for NoticeScope.
+var (
+	NoticeScope_name = map[int32]string{
+		0: "NOTICE_SCOPE_UNSPECIFIED",
+		1: "NOTICE_SCOPE_REQUEST",
+		2: "NOTICE_SCOPE_OPERATION",
+		3: "NOTICE_SCOPE_ACTION",
+	}
+	NoticeScope_value = map[string]int32{
+		"NOTICE_SCOPE_UNSPECIFIED": 0,
+		"NOTICE_SCOPE_REQUEST":     1,
+		"NOTICE_SCOPE_OPERATION":   2,
+		"NOTICE_SCOPE_ACTION":      3,
+	}
+)
+
+func (x NoticeScope) Enum() *NoticeScope {
+	p := new(NoticeScope)
+	*p = x
+	return p
+}
+
+func (x NoticeScope) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (NoticeScope) Descriptor() protoreflect.EnumDescriptor {
+	return file_approvals_v1_approval_proto_enumTypes[6].Descriptor()
+}
+
+func (NoticeScope) Type() protoreflect.EnumType {
+	return &file_approvals_v1_approval_proto_enumTypes[6]
+}
+
+func (x NoticeScope) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use NoticeScope.Descriptor instead.
+func (NoticeScope) EnumDescriptor() ([]byte, []int) {
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{6}
+}
+
 // The subject of a notice. A denial, a request for a change, a revocation or a stop of
-// an operation is reported until a run that was approved after it.
+// an operation is reported until exactly this operation is approved again and runs.
 type NoticeKind int32
 
 const (
@@ -510,6 +569,11 @@ const (
 	NoticeKind_NOTICE_KIND_EARLIER_RUN_FAILED NoticeKind = 22
 	// It is open, and some of its verdicts don't count under the current policy.
 	NoticeKind_NOTICE_KIND_UNCOUNTED_VERDICTS NoticeKind = 23
+	// A person revoked a request for the same action in this workspace, since 24 hours
+	// before the request.
+	NoticeKind_NOTICE_KIND_RECENT_REVOCATION NoticeKind = 24
+	// A variant of this proxied request was approved and ran, such as one with another query.
+	NoticeKind_NOTICE_KIND_VARIANT_RAN NoticeKind = 25
 )
 
 // Enum value maps for NoticeKind.
@@ -539,6 +603,8 @@ var (
 		21: "NOTICE_KIND_ACTION_CHANGE_REQUESTED",
 		22: "NOTICE_KIND_EARLIER_RUN_FAILED",
 		23: "NOTICE_KIND_UNCOUNTED_VERDICTS",
+		24: "NOTICE_KIND_RECENT_REVOCATION",
+		25: "NOTICE_KIND_VARIANT_RAN",
 	}
 	NoticeKind_value = map[string]int32{
 		"NOTICE_KIND_UNSPECIFIED":             0,
@@ -565,6 +631,8 @@ var (
 		"NOTICE_KIND_ACTION_CHANGE_REQUESTED": 21,
 		"NOTICE_KIND_EARLIER_RUN_FAILED":      22,
 		"NOTICE_KIND_UNCOUNTED_VERDICTS":      23,
+		"NOTICE_KIND_RECENT_REVOCATION":       24,
+		"NOTICE_KIND_VARIANT_RAN":             25,
 	}
 )
 
@@ -579,11 +647,11 @@ func (x NoticeKind) String() string {
 }
 
 func (NoticeKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_approvals_v1_approval_proto_enumTypes[6].Descriptor()
+	return file_approvals_v1_approval_proto_enumTypes[7].Descriptor()
 }
 
 func (NoticeKind) Type() protoreflect.EnumType {
-	return &file_approvals_v1_approval_proto_enumTypes[6]
+	return &file_approvals_v1_approval_proto_enumTypes[7]
 }
 
 func (x NoticeKind) Number() protoreflect.EnumNumber {
@@ -592,7 +660,7 @@ func (x NoticeKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NoticeKind.Descriptor instead.
 func (NoticeKind) EnumDescriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{6}
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{7}
 }
 
 // How much harm a wrong approval would do.
@@ -632,11 +700,11 @@ func (x Severity) String() string {
 }
 
 func (Severity) Descriptor() protoreflect.EnumDescriptor {
-	return file_approvals_v1_approval_proto_enumTypes[7].Descriptor()
+	return file_approvals_v1_approval_proto_enumTypes[8].Descriptor()
 }
 
 func (Severity) Type() protoreflect.EnumType {
-	return &file_approvals_v1_approval_proto_enumTypes[7]
+	return &file_approvals_v1_approval_proto_enumTypes[8]
 }
 
 func (x Severity) Number() protoreflect.EnumNumber {
@@ -645,7 +713,7 @@ func (x Severity) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Severity.Descriptor instead.
 func (Severity) EnumDescriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{7}
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{8}
 }
 
 // One request for human approval, from its creation to its final state.
@@ -1813,7 +1881,14 @@ type Notice struct {
 	// The reason of the person who ended that request, not escaped. Show it only after
 	// the message, which says if it was about another operation. ListApprovals cuts it
 	// to 200 characters, and omits a stop's reason.
-	Quote         string `protobuf:"bytes,7,opt,name=quote,proto3" json:"quote,omitempty"`
+	Quote string `protobuf:"bytes,7,opt,name=quote,proto3" json:"quote,omitempty"`
+	// What the notice is about. Notices are sorted by their scope.
+	Scope NoticeScope `protobuf:"varint,8,opt,name=scope,proto3,enum=approvals.v1.NoticeScope" json:"scope,omitempty"`
+	// Whether to show it in bold: a person objected to this operation, or its run failed.
+	Emphasized bool `protobuf:"varint,9,opt,name=emphasized,proto3" json:"emphasized,omitempty"`
+	// The message without its time, for showing that time in the reader's zone. Set if
+	// time is.
+	Parts         *NoticeParts `protobuf:"bytes,10,opt,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1897,6 +1972,82 @@ func (x *Notice) GetQuote() string {
 	return ""
 }
 
+func (x *Notice) GetScope() NoticeScope {
+	if x != nil {
+		return x.Scope
+	}
+	return NoticeScope_NOTICE_SCOPE_UNSPECIFIED
+}
+
+func (x *Notice) GetEmphasized() bool {
+	if x != nil {
+		return x.Emphasized
+	}
+	return false
+}
+
+func (x *Notice) GetParts() *NoticeParts {
+	if x != nil {
+		return x.Parts
+	}
+	return nil
+}
+
+// A notice's message, split at the time that it names.
+type NoticeParts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The text before the time, such as "An approver denied this operation at ".
+	BeforeTime string `protobuf:"bytes,1,opt,name=before_time,json=beforeTime,proto3" json:"before_time,omitempty"`
+	// The text after the time.
+	AfterTime     string `protobuf:"bytes,2,opt,name=after_time,json=afterTime,proto3" json:"after_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoticeParts) Reset() {
+	*x = NoticeParts{}
+	mi := &file_approvals_v1_approval_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoticeParts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoticeParts) ProtoMessage() {}
+
+func (x *NoticeParts) ProtoReflect() protoreflect.Message {
+	mi := &file_approvals_v1_approval_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoticeParts.ProtoReflect.Descriptor instead.
+func (*NoticeParts) Descriptor() ([]byte, []int) {
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *NoticeParts) GetBeforeTime() string {
+	if x != nil {
+		return x.BeforeTime
+	}
+	return ""
+}
+
+func (x *NoticeParts) GetAfterTime() string {
+	if x != nil {
+		return x.AfterTime
+	}
+	return ""
+}
+
 // A rule that matches a shell command. The server parses the command.
 type ShellWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1915,7 +2066,7 @@ type ShellWarning struct {
 
 func (x *ShellWarning) Reset() {
 	*x = ShellWarning{}
-	mi := &file_approvals_v1_approval_proto_msgTypes[10]
+	mi := &file_approvals_v1_approval_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1927,7 +2078,7 @@ func (x *ShellWarning) String() string {
 func (*ShellWarning) ProtoMessage() {}
 
 func (x *ShellWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_approvals_v1_approval_proto_msgTypes[10]
+	mi := &file_approvals_v1_approval_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1940,7 +2091,7 @@ func (x *ShellWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShellWarning.ProtoReflect.Descriptor instead.
 func (*ShellWarning) Descriptor() ([]byte, []int) {
-	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{10}
+	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ShellWarning) GetRule() string {
@@ -2088,7 +2239,7 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\anotices\x18\x04 \x03(\v2\x14.approvals.v1.NoticeR\anotices\x12&\n" +
 	"\x04stop\x18\x06 \x01(\v2\x12.approvals.v1.StopR\x04stop\x120\n" +
 	"\x14compared_approval_id\x18\b \x01(\tR\x12comparedApprovalId\x12-\n" +
-	"\x13on_behalf_of_caller\x18\t \x01(\bR\x10onBehalfOfCallerJ\x04\b\x05\x10\x06J\x04\b\a\x10\b\"\xe7\x01\n" +
+	"\x13on_behalf_of_caller\x18\t \x01(\bR\x10onBehalfOfCallerJ\x04\b\x05\x10\x06J\x04\b\a\x10\b\"\xe9\x02\n" +
 	"\x06Notice\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.approvals.v1.NoticeKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x18\n" +
@@ -2097,7 +2248,18 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x05label\x18\x05 \x01(\tR\x05label\x12\x1f\n" +
 	"\vapproval_id\x18\x06 \x01(\tR\n" +
 	"approvalId\x12\x14\n" +
-	"\x05quote\x18\a \x01(\tR\x05quote\"w\n" +
+	"\x05quote\x18\a \x01(\tR\x05quote\x12/\n" +
+	"\x05scope\x18\b \x01(\x0e2\x19.approvals.v1.NoticeScopeR\x05scope\x12\x1e\n" +
+	"\n" +
+	"emphasized\x18\t \x01(\bR\n" +
+	"emphasized\x12/\n" +
+	"\x05parts\x18\n" +
+	" \x01(\v2\x19.approvals.v1.NoticePartsR\x05parts\"M\n" +
+	"\vNoticeParts\x12\x1f\n" +
+	"\vbefore_time\x18\x01 \x01(\tR\n" +
+	"beforeTime\x12\x1d\n" +
+	"\n" +
+	"after_time\x18\x02 \x01(\tR\tafterTime\"w\n" +
 	"\fShellWarning\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x18\n" +
@@ -2155,7 +2317,12 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x1aELIGIBILITY_GROUP_REQUIRED\x10\v\x12\x17\n" +
 	"\x13ELIGIBILITY_REFUSED\x10\f\x12\x1e\n" +
 	"\x1aELIGIBILITY_TERMS_OUTDATED\x10\r\x12 \n" +
-	"\x1cELIGIBILITY_LIFTED_BY_CALLER\x10\x0e*\xf6\x05\n" +
+	"\x1cELIGIBILITY_LIFTED_BY_CALLER\x10\x0e*z\n" +
+	"\vNoticeScope\x12\x1c\n" +
+	"\x18NOTICE_SCOPE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14NOTICE_SCOPE_REQUEST\x10\x01\x12\x1a\n" +
+	"\x16NOTICE_SCOPE_OPERATION\x10\x02\x12\x17\n" +
+	"\x13NOTICE_SCOPE_ACTION\x10\x03*\xb6\x06\n" +
 	"\n" +
 	"NoticeKind\x12\x1b\n" +
 	"\x17NOTICE_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
@@ -2182,7 +2349,9 @@ const file_approvals_v1_approval_proto_rawDesc = "" +
 	"\x19NOTICE_KIND_DENIAL_LIFTED\x10\x14\x12'\n" +
 	"#NOTICE_KIND_ACTION_CHANGE_REQUESTED\x10\x15\x12\"\n" +
 	"\x1eNOTICE_KIND_EARLIER_RUN_FAILED\x10\x16\x12\"\n" +
-	"\x1eNOTICE_KIND_UNCOUNTED_VERDICTS\x10\x17*L\n" +
+	"\x1eNOTICE_KIND_UNCOUNTED_VERDICTS\x10\x17\x12!\n" +
+	"\x1dNOTICE_KIND_RECENT_REVOCATION\x10\x18\x12\x1b\n" +
+	"\x17NOTICE_KIND_VARIANT_RAN\x10\x19*L\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSEVERITY_NORMAL\x10\x01\x12\x11\n" +
@@ -2201,8 +2370,8 @@ func file_approvals_v1_approval_proto_rawDescGZIP() []byte {
 	return file_approvals_v1_approval_proto_rawDescData
 }
 
-var file_approvals_v1_approval_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_approvals_v1_approval_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_approvals_v1_approval_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_approvals_v1_approval_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_approvals_v1_approval_proto_goTypes = []any{
 	(ApprovalState)(0),            // 0: approvals.v1.ApprovalState
 	(Decision)(0),                 // 1: approvals.v1.Decision
@@ -2210,67 +2379,71 @@ var file_approvals_v1_approval_proto_goTypes = []any{
 	(CancellationCause)(0),        // 3: approvals.v1.CancellationCause
 	(PolicyChange)(0),             // 4: approvals.v1.PolicyChange
 	(Eligibility)(0),              // 5: approvals.v1.Eligibility
-	(NoticeKind)(0),               // 6: approvals.v1.NoticeKind
-	(Severity)(0),                 // 7: approvals.v1.Severity
-	(*Approval)(nil),              // 8: approvals.v1.Approval
-	(*Verdict)(nil),               // 9: approvals.v1.Verdict
-	(*Cancellation)(nil),          // 10: approvals.v1.Cancellation
-	(*FollowUp)(nil),              // 11: approvals.v1.FollowUp
-	(*SeriesStatus)(nil),          // 12: approvals.v1.SeriesStatus
-	(*Run)(nil),                   // 13: approvals.v1.Run
-	(*DisplayHints)(nil),          // 14: approvals.v1.DisplayHints
-	(*Highlight)(nil),             // 15: approvals.v1.Highlight
-	(*ReaderView)(nil),            // 16: approvals.v1.ReaderView
-	(*Notice)(nil),                // 17: approvals.v1.Notice
-	(*ShellWarning)(nil),          // 18: approvals.v1.ShellWarning
-	(*structpb.Struct)(nil),       // 19: google.protobuf.Struct
-	(*BudgetExcess)(nil),          // 20: approvals.v1.BudgetExcess
-	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
-	(*Stop)(nil),                  // 22: approvals.v1.Stop
+	(NoticeScope)(0),              // 6: approvals.v1.NoticeScope
+	(NoticeKind)(0),               // 7: approvals.v1.NoticeKind
+	(Severity)(0),                 // 8: approvals.v1.Severity
+	(*Approval)(nil),              // 9: approvals.v1.Approval
+	(*Verdict)(nil),               // 10: approvals.v1.Verdict
+	(*Cancellation)(nil),          // 11: approvals.v1.Cancellation
+	(*FollowUp)(nil),              // 12: approvals.v1.FollowUp
+	(*SeriesStatus)(nil),          // 13: approvals.v1.SeriesStatus
+	(*Run)(nil),                   // 14: approvals.v1.Run
+	(*DisplayHints)(nil),          // 15: approvals.v1.DisplayHints
+	(*Highlight)(nil),             // 16: approvals.v1.Highlight
+	(*ReaderView)(nil),            // 17: approvals.v1.ReaderView
+	(*Notice)(nil),                // 18: approvals.v1.Notice
+	(*NoticeParts)(nil),           // 19: approvals.v1.NoticeParts
+	(*ShellWarning)(nil),          // 20: approvals.v1.ShellWarning
+	(*structpb.Struct)(nil),       // 21: google.protobuf.Struct
+	(*BudgetExcess)(nil),          // 22: approvals.v1.BudgetExcess
+	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
+	(*Stop)(nil),                  // 24: approvals.v1.Stop
 }
 var file_approvals_v1_approval_proto_depIdxs = []int32{
-	19, // 0: approvals.v1.Approval.context:type_name -> google.protobuf.Struct
-	20, // 1: approvals.v1.Approval.budget_excess:type_name -> approvals.v1.BudgetExcess
+	21, // 0: approvals.v1.Approval.context:type_name -> google.protobuf.Struct
+	22, // 1: approvals.v1.Approval.budget_excess:type_name -> approvals.v1.BudgetExcess
 	0,  // 2: approvals.v1.Approval.state:type_name -> approvals.v1.ApprovalState
-	9,  // 3: approvals.v1.Approval.verdicts:type_name -> approvals.v1.Verdict
-	21, // 4: approvals.v1.Approval.create_time:type_name -> google.protobuf.Timestamp
-	21, // 5: approvals.v1.Approval.expire_time:type_name -> google.protobuf.Timestamp
-	21, // 6: approvals.v1.Approval.decide_time:type_name -> google.protobuf.Timestamp
-	21, // 7: approvals.v1.Approval.consume_time:type_name -> google.protobuf.Timestamp
+	10, // 3: approvals.v1.Approval.verdicts:type_name -> approvals.v1.Verdict
+	23, // 4: approvals.v1.Approval.create_time:type_name -> google.protobuf.Timestamp
+	23, // 5: approvals.v1.Approval.expire_time:type_name -> google.protobuf.Timestamp
+	23, // 6: approvals.v1.Approval.decide_time:type_name -> google.protobuf.Timestamp
+	23, // 7: approvals.v1.Approval.consume_time:type_name -> google.protobuf.Timestamp
 	2,  // 8: approvals.v1.Approval.result:type_name -> approvals.v1.OperationResult
-	21, // 9: approvals.v1.Approval.close_time:type_name -> google.protobuf.Timestamp
-	10, // 10: approvals.v1.Approval.cancellation:type_name -> approvals.v1.Cancellation
-	21, // 11: approvals.v1.Approval.cooldown_end_time:type_name -> google.protobuf.Timestamp
-	11, // 12: approvals.v1.Approval.follow_up:type_name -> approvals.v1.FollowUp
-	21, // 13: approvals.v1.Approval.erase_time:type_name -> google.protobuf.Timestamp
-	12, // 14: approvals.v1.Approval.series:type_name -> approvals.v1.SeriesStatus
-	14, // 15: approvals.v1.Approval.display_hints:type_name -> approvals.v1.DisplayHints
-	16, // 16: approvals.v1.Approval.reader_view:type_name -> approvals.v1.ReaderView
+	23, // 9: approvals.v1.Approval.close_time:type_name -> google.protobuf.Timestamp
+	11, // 10: approvals.v1.Approval.cancellation:type_name -> approvals.v1.Cancellation
+	23, // 11: approvals.v1.Approval.cooldown_end_time:type_name -> google.protobuf.Timestamp
+	12, // 12: approvals.v1.Approval.follow_up:type_name -> approvals.v1.FollowUp
+	23, // 13: approvals.v1.Approval.erase_time:type_name -> google.protobuf.Timestamp
+	13, // 14: approvals.v1.Approval.series:type_name -> approvals.v1.SeriesStatus
+	15, // 15: approvals.v1.Approval.display_hints:type_name -> approvals.v1.DisplayHints
+	17, // 16: approvals.v1.Approval.reader_view:type_name -> approvals.v1.ReaderView
 	1,  // 17: approvals.v1.Verdict.decision:type_name -> approvals.v1.Decision
-	21, // 18: approvals.v1.Verdict.time:type_name -> google.protobuf.Timestamp
+	23, // 18: approvals.v1.Verdict.time:type_name -> google.protobuf.Timestamp
 	3,  // 19: approvals.v1.Cancellation.cause:type_name -> approvals.v1.CancellationCause
-	21, // 20: approvals.v1.FollowUp.time:type_name -> google.protobuf.Timestamp
-	21, // 21: approvals.v1.SeriesStatus.first_request_time:type_name -> google.protobuf.Timestamp
-	21, // 22: approvals.v1.SeriesStatus.stale_time:type_name -> google.protobuf.Timestamp
-	13, // 23: approvals.v1.SeriesStatus.last_run:type_name -> approvals.v1.Run
-	21, // 24: approvals.v1.SeriesStatus.restore_time:type_name -> google.protobuf.Timestamp
-	21, // 25: approvals.v1.Run.time:type_name -> google.protobuf.Timestamp
+	23, // 20: approvals.v1.FollowUp.time:type_name -> google.protobuf.Timestamp
+	23, // 21: approvals.v1.SeriesStatus.first_request_time:type_name -> google.protobuf.Timestamp
+	23, // 22: approvals.v1.SeriesStatus.stale_time:type_name -> google.protobuf.Timestamp
+	14, // 23: approvals.v1.SeriesStatus.last_run:type_name -> approvals.v1.Run
+	23, // 24: approvals.v1.SeriesStatus.restore_time:type_name -> google.protobuf.Timestamp
+	23, // 25: approvals.v1.Run.time:type_name -> google.protobuf.Timestamp
 	2,  // 26: approvals.v1.Run.result:type_name -> approvals.v1.OperationResult
-	7,  // 27: approvals.v1.DisplayHints.severity:type_name -> approvals.v1.Severity
-	15, // 28: approvals.v1.DisplayHints.highlights:type_name -> approvals.v1.Highlight
-	18, // 29: approvals.v1.DisplayHints.shell_warnings:type_name -> approvals.v1.ShellWarning
+	8,  // 27: approvals.v1.DisplayHints.severity:type_name -> approvals.v1.Severity
+	16, // 28: approvals.v1.DisplayHints.highlights:type_name -> approvals.v1.Highlight
+	20, // 29: approvals.v1.DisplayHints.shell_warnings:type_name -> approvals.v1.ShellWarning
 	4,  // 30: approvals.v1.DisplayHints.policy_change:type_name -> approvals.v1.PolicyChange
 	5,  // 31: approvals.v1.ReaderView.approve:type_name -> approvals.v1.Eligibility
 	5,  // 32: approvals.v1.ReaderView.deny:type_name -> approvals.v1.Eligibility
-	17, // 33: approvals.v1.ReaderView.notices:type_name -> approvals.v1.Notice
-	22, // 34: approvals.v1.ReaderView.stop:type_name -> approvals.v1.Stop
-	6,  // 35: approvals.v1.Notice.kind:type_name -> approvals.v1.NoticeKind
-	21, // 36: approvals.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	18, // 33: approvals.v1.ReaderView.notices:type_name -> approvals.v1.Notice
+	24, // 34: approvals.v1.ReaderView.stop:type_name -> approvals.v1.Stop
+	7,  // 35: approvals.v1.Notice.kind:type_name -> approvals.v1.NoticeKind
+	23, // 36: approvals.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	6,  // 37: approvals.v1.Notice.scope:type_name -> approvals.v1.NoticeScope
+	19, // 38: approvals.v1.Notice.parts:type_name -> approvals.v1.NoticeParts
+	39, // [39:39] is the sub-list for method output_type
+	39, // [39:39] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_approvals_v1_approval_proto_init() }
@@ -2285,8 +2458,8 @@ func file_approvals_v1_approval_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_approvals_v1_approval_proto_rawDesc), len(file_approvals_v1_approval_proto_rawDesc)),
-			NumEnums:      8,
-			NumMessages:   11,
+			NumEnums:      9,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -11,7 +11,9 @@ function localise(page) {
     const then = new Date(time.dateTime);
     const isToday = day.format(then) === day.format(new Date());
     if (time.closest(".history")) time.textContent = hour.format(then);
-    else time.textContent = isToday ? `${hour.format(then)} today` : `${day.format(then)}, ${hour.format(then)}`;
+    else if (isToday) time.textContent = `${hour.format(then)} today`;
+    else if (time.matches(".in-sentence")) time.textContent = `${hour.format(then)} on ${day.format(then)}`;
+    else time.textContent = `${day.format(then)}, ${hour.format(then)}`;
   }
 }
 
@@ -210,23 +212,30 @@ addEventListener("click", ({ target }) => {
   if (target.matches(".common-reasons button")) target.form.elements.reason.value = target.textContent;
 });
 
-// "Select all" is a link, so that it works without this script. It skips the flagged requests.
-const routine = () => [...document.querySelectorAll(".compact > li:not(.is-flagged) input[type=checkbox]")];
+// "Select all" and "Select anyway" are links, so that they work without this script. Both skip the flagged requests.
+const SELECT_LINKS = ".select-all, .select-anyway";
+
+function checkboxesOf(link) {
+  const rows = link.matches(".select-anyway") ? "li:not(.is-flagged)" : "li.is-routine";
+  return [...document.querySelectorAll(`.compact > ${rows} input[type=checkbox]`)];
+}
 
 function enhance() {
   for (const hint of document.querySelectorAll(".keys")) hint.hidden = false;
-  const link = document.querySelector(".select-all");
-  if (link) link.textContent = routine().every((box) => box.checked) ? "Clear selection" : link.dataset.label;
+  for (const link of document.querySelectorAll(SELECT_LINKS))
+    link.textContent = checkboxesOf(link).every((box) => box.checked) ? "Clear selection" : link.dataset.label;
 }
 
 addEventListener("change", enhance);
 addEventListener("click", (event) => {
   const account = document.querySelector(".account");
   if (account && !account.contains(event.target)) account.open = false;
-  if (!event.target.closest(".select-all")) return;
+  const link = event.target.closest(SELECT_LINKS);
+  if (!link) return;
   event.preventDefault();
-  const selects = !routine().every((box) => box.checked);
-  for (const box of selects ? routine() : document.querySelectorAll(".compact input:checked")) box.checked = selects;
+  const boxes = checkboxesOf(link);
+  const selects = !boxes.every((box) => box.checked);
+  for (const box of selects ? boxes : document.querySelectorAll(".compact input:checked")) box.checked = selects;
   enhance();
 });
 

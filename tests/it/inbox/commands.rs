@@ -93,7 +93,7 @@ async fn question_about_another_command_says_so() {
     assert_eq!(Person::of("bob", site.process.address).runs(&deny).await.code, Some(0));
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = format!("/approvals/{}", id(&site.ask(run("dropdb test")).await));
-    check(&alice.read(&page).await, &["another operation", &denied.id, "back it up"], &[]);
+    check(&alice.read(&page).await, &["a different request", &denied.id, "back it up"], &[]);
 }
 
 #[tokio::test]

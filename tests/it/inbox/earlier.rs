@@ -117,7 +117,7 @@ async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
         let again = id(&site.ask(pay).await);
         let [page, terminal] = views(&site, &again).await;
         for view in [page, terminal, chat.next().await.json()["text"].to_string()] {
-            check(&view, &["This operation already ran at", "result: failed"], &[]);
+            check(&view, &["This operation already ran at", " and failed."], &[]);
             assert_eq!(view.matches("already ran").count(), 1, "{view}");
         }
         for view in views(&site, &approval_id).await {

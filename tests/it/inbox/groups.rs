@@ -278,7 +278,14 @@ async fn select_all_skips_requests_that_need_a_closer_look() {
     assert_eq!(ids, json!(routine), "{page}");
     check(
         &page,
-        &["Stale", "Action denied recently", "Highlighted", "Open to read", "alpha", "Deny all 6"],
+        &[
+            "Stale",
+            "Highlighted",
+            "Open to read",
+            "denied a different request",
+            "alpha",
+            "Deny all 6",
+        ],
         &[],
     );
     assert_eq!(selected("wipe").await.0, json!([]));

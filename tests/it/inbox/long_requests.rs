@@ -156,7 +156,7 @@ async fn migration_of_300_lines_can_be_read_on_a_phone() {
     phone.press("link", "sql, line 170").await;
     check(&phone.text_on_screen().await, &["c169", "DROP TABLE consents;", "c171"], &[]);
     phone.run("await page.locator('button.yes').scrollIntoViewIfNeeded()").await;
-    check(&phone.text_on_screen().await, &["already ran", "25 matches", "Approve once"], &[]);
+    check(&phone.text_on_screen().await, &["25 matches", "already ran", "Approve once"], &[]);
     phone.picture("long-migration").await;
     phone.check().await;
 

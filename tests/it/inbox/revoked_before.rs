@@ -19,7 +19,7 @@ use crate::{
     requests::{for_person, in_namespace},
     samples::series::{execute, held},
     server::ACTIONS,
-    service::{Service, call, call_under, revocation},
+    service::{Service, call, call_under, principal, revocation},
 };
 
 const REASON: &str = "includes patients who opted out";
@@ -82,7 +82,7 @@ async fn warning_is_for_one_operation_of_one_tenant_until_it_is_erased() {
     let kind = NoticeKind::RevokedBefore;
     assert!(!is_warned(&alice, &held(&backend, call(2)).await, kind).await);
     let of_acme = held(&backend, in_namespace("acme", call(1))).await;
-    assert!(!is_warned(&alice.in_namespace("acme"), &of_acme, kind).await);
+    assert_eq!(alice.in_namespace("acme").get(&of_acme).await.unwrap().notices(), []);
 
     let again = held(&backend, call(1)).await;
     assert!(is_warned(&alice, &again, kind).await);
@@ -109,14 +109,14 @@ async fn subtrees_approver_is_warned_of_a_stop_above_without_its_reason() {
         assert!(is_warned(&reader, &again, NoticeKind::StoppedBefore).await);
         let earlier = reader.get(&again).await.unwrap().reader_view.unwrap().notices;
         let reasons: Vec<&str> = earlier.iter().map(|notice| notice.quote.as_str()).collect();
-        assert_eq!(reasons, [REASON, stop_reason]);
+        assert_eq!(reasons, [stop_reason, REASON]);
         let view = reader.get(&stopped).await.unwrap().reader_view.unwrap();
         assert_eq!(view.stop.unwrap().reason, stop_reason);
     }
 }
 
 #[tokio::test]
-async fn variants_of_a_proxied_request_share_the_warning() {
+async fn variants_of_a_proxied_request_share_the_warning_until_exactly_that_request_runs() {
     let service = Service::new().await;
     let denial_hash: RequestHash = call().operation.request_hash;
     let variant = |number: u32| {
@@ -129,10 +129,21 @@ async fn variants_of_a_proxied_request_share_the_warning() {
     let namespace = Namespace::default_namespace();
     let id = service.hold(variant(2)).await;
     let again = service.store.approval(&namespace, id).await.unwrap().unwrap();
-    let history = async || service.store.history(&namespace, &[&again.request], 200).await.unwrap();
-    assert_eq!(history().await[&id][0].kind, EndingKind::Revoked);
+    let assert_endings = async |expected: &[EndingKind]| {
+        let history = service.store.history(&namespace, &[&again.request], 200).await.unwrap();
+        let kinds: Vec<EndingKind> = history[&id].iter().map(|ending| ending.kind).collect();
+        assert_eq!(kinds, expected);
+    };
+    assert_endings(&[EndingKind::Revoked]).await;
 
-    service.decide(service.hold(variant(3)).await, Decision::Approve).await.unwrap();
-    service.require(variant(3)).await.unwrap();
-    assert!(history().await.is_empty());
+    let dry_run = variant(3);
+    service.decide(service.hold(dry_run.clone()).await, Decision::Approve).await.unwrap();
+    service.require(dry_run).await.unwrap();
+    assert_endings(&[EndingKind::Revoked, EndingKind::VariantRan]).await;
+
+    let mut exact = variant(2);
+    exact.operation.requested_by = principal("backend-2");
+    service.decide(service.hold(exact.clone()).await, Decision::Approve).await.unwrap();
+    service.require(exact).await.unwrap();
+    assert_endings(&[EndingKind::Ran, EndingKind::VariantRan, EndingKind::ActionRevoked]).await;
 }

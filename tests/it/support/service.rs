@@ -110,6 +110,13 @@ pub fn jobs<'a>(calls: impl IntoIterator<Item = &'a Require>) -> Calls<'a> {
     calls.into_iter().map(|call| (JobId::unique(), call)).collect()
 }
 
+pub async fn require(executor: &Executor, call: Require) -> Result<GateOutcome, Error> {
+    executor
+        .submit_call(call, CommitPermissions::unchecked(), &CancellationToken::new())
+        .await?
+        .or_fail()
+}
+
 impl Service {
     pub async fn new() -> Self {
         let database = Database::new().await;
@@ -122,10 +129,7 @@ impl Service {
     }
 
     pub async fn require(&self, call: Require) -> Result<GateOutcome, Error> {
-        self.executor
-            .submit_call(call, CommitPermissions::unchecked(), &CancellationToken::new())
-            .await?
-            .or_fail()
+        require(&self.executor, call).await
     }
 
     /// Makes a request that is held.

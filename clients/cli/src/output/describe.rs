@@ -67,11 +67,7 @@ pub(crate) fn full(
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
 
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
-    for notice in approval.notices() {
-        lines.add(if notice.warning { "warning" } else { "note" }, &sentence(notice));
-        let quote = after(": ", &Visible(&notice.quote).to_string());
-        lines.add("earlier", &format!("{}{quote}", Visible(&notice.approval_id)));
-    }
+    lines.add_notices(approval.notices());
     if !is_open {
         lines.add_state(approval);
     }
@@ -256,6 +252,34 @@ fn name_with_groups(approval: &Approval, actor: &display::Actor) -> String {
 pub(crate) struct Lines(pub(crate) String);
 
 impl Lines {
+    /// Adds the notices. Those about earlier requests form a paragraph with headings.
+    fn add_notices(&mut self, notices: &[Notice]) {
+        let mut heading = None;
+        for notice in notices {
+            if display::notices::heading(notice) != heading {
+                heading = display::notices::heading(notice);
+                self.end_paragraph();
+                self.0.extend(heading.map(|text| format!("{LABEL}{text}{LABEL:#}\n")));
+            }
+
+            let label = if notice.warning { "warning" } else { "note" };
+            let style = if notice.emphasized { TITLE } else { anstyle::Style::new() };
+            self.add(label, &format!("{style}{}{style:#}", sentence(notice)));
+            let quote = after(": ", &Visible(&notice.quote).to_string());
+            self.add("see", &format!("{}{quote}", Visible(&notice.approval_id)));
+        }
+
+        if heading.is_some() {
+            self.end_paragraph();
+        }
+    }
+
+    fn end_paragraph(&mut self) {
+        if !self.0.ends_with("\n\n") {
+            self.0.push('\n');
+        }
+    }
+
     /// Adds the state and the approvals.
     fn add_state(&mut self, approval: &Approval) {
         let state = display::state(approval, Timestamp::now());

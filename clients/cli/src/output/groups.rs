@@ -3,12 +3,16 @@
 use approval_api::escape::{Visible, quoted};
 use approval_client::proto::Approval;
 use approval_display as display;
-use approval_display::{RowRequester, groups};
+use approval_display::{
+    RowRequester, groups,
+    notices::{self, is_about_others},
+    workspace_names::id_with_name,
+};
 use jiff::Timestamp;
 
 use super::{
     TITLE,
-    describe::{abbreviate, after, notices, operation, row_note},
+    describe::{abbreviate, after, operation, row_note, sentence},
     listing::Listing,
     wrap::INDENT,
 };
@@ -34,7 +38,7 @@ pub(crate) fn marked<'a>(
 }
 
 /// A heading, and a line for each request. `is_abridged` leaves out most requests that have neither
-/// a mark nor a warning.
+/// a mark nor a flagged notice of their own.
 pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) -> String {
     let Some(first) = group.first() else { return String::new() };
     let heading = groups::row_heading(first, group.len(), quoted);
@@ -51,10 +55,16 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
         text += &format!("{INDENT}{}\n", abbreviate(&first.reason));
     }
 
+    for shared in notices::shared(group.iter().copied()) {
+        let applies_to = shared.applies_to(id_with_name);
+        text += &format!("{INDENT}{} {applies_to}\n", sentence(shared.notice));
+    }
+
     let mut ordinary = 0;
     for (approval, mark) in marked(group, listing) {
-        let has_warning = approval.notices().iter().any(super::is_flagged);
-        if mark.is_empty() && !has_warning {
+        let own_notices = approval.notices().iter().filter(|notice| !is_about_others(notice));
+        let is_flagged = own_notices.clone().any(super::is_flagged);
+        if mark.is_empty() && !is_flagged {
             ordinary += 1;
             if is_abridged && ordinary > MAX_ORDINARY_LINES {
                 continue;
@@ -71,8 +81,8 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
         if !difference.is_empty() {
             text += &format!("{INDENT}{difference}\n");
         }
-        if has_warning {
-            for notice in notices(approval) {
+        if is_flagged {
+            for notice in own_notices.map(sentence) {
                 text += &format!("{INDENT}{notice}\n");
             }
         }

@@ -10,28 +10,31 @@ use super::state::OperationResult;
 /// Runs and denials are counted up to this number.
 pub const MAX_COUNT: u32 = 100;
 
-/// How an earlier request ended, in the order in which approvers should read about it.
+/// How an earlier request ended.
 ///
 /// The `Action` kinds are about any operation with the pending request's action and workspace. The
-/// others are about its own operation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, EnumString)]
+/// others are about its own operation, or a variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString)]
 #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 pub enum EndingKind {
-    /// A run of the action failed, or its result is unknown.
-    ActionFailed,
     Denied,
+    /// It was denied, and the denial was lifted.
+    Lifted,
+    ChangeRequested,
     /// By a principal other than its requester.
     Revoked,
     Stopped,
-    ChangeRequested,
     /// A restore cancelled it, so it may have run after the backup.
     Restored,
-    ActionDenied,
     Ran,
-    ActionChangeRequested,
-    /// It was denied, and the denial was lifted.
-    Lifted,
+    /// A proxied request with the same denial hash, but another request hash, ran.
+    VariantRan,
+    ActionDenied,
     ActionLifted,
+    ActionChangeRequested,
+    ActionRevoked,
+    /// A run of the action failed, or its result is unknown.
+    ActionFailed,
 }
 
 /// The latest ending of one kind.

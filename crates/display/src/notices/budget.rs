@@ -6,7 +6,7 @@ use approval_api::{
     proto::{BudgetExcess, BudgetExcessCause, Notice, NoticeKind},
 };
 
-use super::{NO_LABEL, utc, warning};
+use super::{Message, NO_LABEL, warning};
 
 /// Merely exceeding a budget is routine, so only an earlier refusal has a label.
 pub(super) fn over_budget(excess: &BudgetExcess) -> Option<Notice> {
@@ -34,8 +34,13 @@ pub(super) fn over_budget(excess: &BudgetExcess) -> Option<Notice> {
         // The notice about the series says so already.
         BudgetExcessCause::Stale => return None,
     };
-    let message = format!("Over budget: {cause}{}.", time.map(utc).unwrap_or_default());
-    Some(Notice { time, ..warning(NoticeKind::OverBudget, NO_LABEL, message) })
+
+    let start = format!("Over budget: {cause}");
+    let message = match time {
+        Some(time) => Message::with_time(&start, time, "."),
+        None => Message::from(start + "."),
+    };
+    Some(warning(NoticeKind::OverBudget, NO_LABEL, message))
 }
 
 fn not_applicable(excess: &BudgetExcess, label: &str, cause: &str) -> Notice {

@@ -7,11 +7,12 @@ use approval_core::approval::{
 };
 use prost_types::Timestamp;
 
-use super::{NO_LABEL, note, shell_warnings, utc, warning};
+use super::{Message, NO_LABEL, note, shell_warnings, warning};
+
+const LIFTED: &str = ", but that denial was lifted.";
 
 pub(super) fn notices(approval: &Approval, history: &[Ending]) -> Vec<Notice> {
     let mut endings: Vec<&Ending> = history.iter().collect();
-    endings.sort_by_key(|ending| ending.kind);
     // One notice counts all of the action's denials, and quotes one that stands if there is any.
     if history.iter().any(|ending| ending.kind == EndingKind::ActionDenied) {
         endings.retain(|ending| ending.kind != EndingKind::ActionLifted);
@@ -21,7 +22,7 @@ pub(super) fn notices(approval: &Approval, history: &[Ending]) -> Vec<Notice> {
     for ending in endings {
         let time =
             Timestamp { seconds: ending.time.as_second(), nanos: ending.time.subsec_nanosecond() };
-        let mut notice = Notice { time: Some(time), ..describe(approval, ending, &utc(time)) };
+        let mut notice = describe(approval, ending, time);
         if let Some(request) = &ending.request {
             notice.approval_id = request.id.to_string();
             notice.quote.clone_from(&request.quote);
@@ -32,100 +33,146 @@ pub(super) fn notices(approval: &Approval, history: &[Ending]) -> Vec<Notice> {
 }
 
 /// A quotation follows the sentence, so the sentence must say if that is about another operation.
-fn describe(approval: &Approval, ending: &Ending, time: &str) -> Notice {
+fn describe(approval: &Approval, ending: &Ending, time: Timestamp) -> Notice {
     let (operation, sibling) = if ending.is_other_operation {
-        ("a variant of this operation", "another operation")
+        ("a variant of this operation", "a different request for this action")
     } else {
-        ("this operation", "an earlier request")
+        ("this operation", "an earlier request for this action")
     };
 
     match ending.kind {
-        EndingKind::Denied => warning(
+        EndingKind::Denied => objection(
             NoticeKind::DeniedBefore,
             "Denied before",
-            format!("An approver denied {operation} at {time}."),
+            Message::at(&format!("An approver denied {operation}"), time, "."),
         ),
         EndingKind::Lifted => note(
             NoticeKind::DenialLifted,
             "Denial lifted",
-            format!("An approver denied {operation} at {time}, but that denial was lifted."),
+            Message::at(&format!("An approver denied {operation}"), time, LIFTED),
         ),
-        EndingKind::ChangeRequested => warning(
+        EndingKind::ChangeRequested => objection(
             NoticeKind::ChangeRequested,
             "Change was requested",
-            format!("An approver asked for a change to {operation} at {time}."),
+            Message::at(&format!("An approver asked for a change to {operation}"), time, "."),
         ),
-        EndingKind::Revoked => warning(
+        EndingKind::Revoked => objection(
             NoticeKind::RevokedBefore,
             "Revoked before",
-            format!("An approver revoked an earlier request for {operation} at {time}."),
+            Message::at(&format!("An approver revoked {operation}"), time, "."),
         ),
-        EndingKind::Stopped => warning(
+        EndingKind::Stopped => objection(
             NoticeKind::StoppedBefore,
             "Stopped before",
-            format!("A stop cancelled an earlier request for {operation} at {time}."),
+            Message::at(&format!("A stop cancelled {operation}"), time, "."),
         ),
         EndingKind::Restored => warning(
             NoticeKind::Restored,
             "May have run",
-            format!(
-                "This may already have run: a restore at {time} cancelled an earlier request for \
-                 it. Runs after that backup are not recorded."
+            Message::at(
+                "This may already have run: a backup was restored",
+                time,
+                ", and runs after that backup are not recorded.",
             ),
         ),
         EndingKind::Ran => already_ran(approval, time, result(ending), ending.count),
+        EndingKind::VariantRan => variant_ran(approval, time),
         EndingKind::ActionDenied => warning(
             NoticeKind::RecentDenials,
             "Action denied recently",
-            format!("{} An approver denied {sibling} at {time}.", denial_count(ending)),
+            sibling_denied(sibling, time, ".", ending.count),
         ),
         EndingKind::ActionLifted => note(
             NoticeKind::RecentDenials,
             "Action denied recently",
-            format!("{} The denial of {sibling} at {time} was lifted.", denial_count(ending)),
+            sibling_denied(sibling, time, LIFTED, ending.count),
         ),
         EndingKind::ActionChangeRequested => note(
             NoticeKind::ActionChangeRequested,
             "Earlier change request",
-            format!("An approver asked for a change to {sibling} of this action here at {time}."),
+            Message::at(&format!("An approver asked for a change to {sibling}"), time, "."),
         ),
-        EndingKind::ActionFailed => {
-            let (label, outcome) = if ending.result == Some(OperationResult::Failed) {
-                ("Earlier run failed", "failed")
-            } else {
-                ("Earlier result unknown", "has an unknown result")
-            };
-            let message = format!("An earlier run of this action here, at {time}, {outcome}.");
-            if is_command(approval) {
-                note(NoticeKind::EarlierRunFailed, NO_LABEL, message)
-            } else {
-                warning(NoticeKind::EarlierRunFailed, label, message + " Check what it changed.")
-            }
-        }
+        EndingKind::ActionRevoked => warning(
+            NoticeKind::RecentRevocation,
+            "Action revoked recently",
+            Message::at(&format!("An approver revoked {sibling}"), time, "."),
+        ),
+        EndingKind::ActionFailed => sibling_failed(approval, sibling, time, ending.result),
     }
+}
+
+/// A warning that a person said no to this operation.
+fn objection(kind: NoticeKind, label: &str, message: Message) -> Notice {
+    Notice { emphasized: true, ..warning(kind, label, message) }
 }
 
 /// `recent_count` is the number of the operation's approved runs in the last 24 hours.
 pub(super) fn already_ran(
     approval: &Approval,
-    time: &str,
+    time: Timestamp,
     result: proto::OperationResult,
     recent_count: u32,
 ) -> Notice {
-    let end = match result {
-        proto::OperationResult::Unspecified if is_command(approval) => format!("{time}."),
-        result => format!("{time}; result: {}.", crate::result(approval, result)),
+    use proto::OperationResult::{Failed, Succeeded, Unknown, Unspecified};
+
+    let (label, rest) = match result {
+        Failed => ("Ran before and failed", " and failed.".to_owned()),
+        Unknown => ("Ran before, result unknown", ", and its result is unknown.".to_owned()),
+        Succeeded => ("Ran before", format!(" and {}.", crate::result(approval, result))),
+        Unspecified if is_command(approval) => (NO_LABEL, ".".to_owned()),
+        Unspecified => ("Ran before", ". No result was reported.".to_owned()),
     };
 
-    if !is_command(approval) {
-        let message = format!("This operation already ran at {end}");
-        return warning(NoticeKind::AlreadyRan, "Ran before", message);
-    }
-    let message = match recent_count {
-        ..=1 => format!("This command was last allowed at {end}"),
-        count => format!("Approved {} in the last 24 hours, most recently at {end}", times(count)),
+    let notice = if is_command(approval) {
+        let event = match recent_count {
+            ..=1 => "This command was last allowed".to_owned(),
+            count => {
+                format!("Approved {} times in 24 hours. It was last allowed", capped(count))
+            }
+        };
+        note(NoticeKind::AlreadyRan, NO_LABEL, Message::at(&event, time, &rest))
+    } else {
+        let message = Message::at("This operation already ran", time, &rest);
+        warning(NoticeKind::AlreadyRan, label, message)
     };
-    note(NoticeKind::AlreadyRan, NO_LABEL, message)
+    Notice { emphasized: matches!(result, Failed | Unknown), ..notice }
+}
+
+fn variant_ran(approval: &Approval, time: Timestamp) -> Notice {
+    let message = Message::at("A variant of the same call ran", time, ", so this may be a repeat.");
+    if is_command(approval) {
+        note(NoticeKind::VariantRan, NO_LABEL, message)
+    } else {
+        warning(NoticeKind::VariantRan, "A variant ran", message)
+    }
+}
+
+fn sibling_denied(sibling: &str, time: Timestamp, end: &str, count: u32) -> Message {
+    let rest = match count {
+        ..=1 => end.to_owned(),
+        _ => format!("{end} It is one of {} recent denials here.", capped(count)),
+    };
+    Message::at(&format!("An approver denied {sibling}"), time, &rest)
+}
+
+fn sibling_failed(
+    approval: &Approval,
+    sibling: &str,
+    time: Timestamp,
+    result: Option<OperationResult>,
+) -> Notice {
+    let event = format!("{} ran", crate::capitalised(sibling));
+    let (label, outcome) = if result == Some(OperationResult::Failed) {
+        ("Another run failed", " and failed.")
+    } else {
+        ("Another run may have failed", ", and its result is unknown.")
+    };
+
+    if is_command(approval) {
+        return note(NoticeKind::EarlierRunFailed, NO_LABEL, Message::at(&event, time, outcome));
+    }
+    let message = Message::at(&event, time, &format!("{outcome} Check what it changed."));
+    warning(NoticeKind::EarlierRunFailed, label, message)
 }
 
 /// Repeats and failures are routine for a shell command.
@@ -133,16 +180,8 @@ fn is_command(approval: &Approval) -> bool {
     !shell_warnings(approval).is_empty()
 }
 
-fn denial_count(ending: &Ending) -> String {
-    format!("The same action was denied here {} recently.", times(ending.count))
-}
-
-fn times(count: u32) -> String {
-    match count {
-        1 => "once".to_owned(),
-        MAX_COUNT => format!("{count} or more times"),
-        _ => format!("{count} times"),
-    }
+fn capped(count: u32) -> String {
+    if count == MAX_COUNT { format!("{count} or more") } else { count.to_string() }
 }
 
 fn result(ending: &Ending) -> proto::OperationResult {

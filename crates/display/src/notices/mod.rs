@@ -13,9 +13,11 @@ use approval_api::{
 };
 use approval_core::approval::history::Ending;
 
-use self::time::utc;
+use self::time::Message;
 pub use self::{
     budget::balance,
+    scope::{heading, is_about_others},
+    shared::{SharedNotice, shared},
     time::{local_message, split_at_time},
 };
 use crate::context::{self, has_raw_values};
@@ -23,7 +25,9 @@ use crate::context::{self, has_raw_values};
 mod budget;
 mod highlights;
 mod history;
+mod scope;
 mod series;
+mod shared;
 mod time;
 
 /// Why a record is shown without its action's `title`, `money` and `diff`.
@@ -51,18 +55,23 @@ pub struct Facts<'a> {
     pub unconfirmed_claim: Option<String>,
 }
 
-/// The notices about an approval. Warnings come first.
+/// The notices about an approval, in the order in which to show them.
 pub fn notices(approval: &Approval, facts: &Facts<'_>) -> Vec<Notice> {
+    // What the request would do comes before everything else.
     let mut notices = Vec::new();
+    if approval.state() == ApprovalState::Pending {
+        notices.extend(shell_warnings(approval).iter().map(dangerous_command));
+    }
+    notices.extend(about_context(approval, facts));
+
     match approval.state() {
         ApprovalState::Pending => {
-            notices.extend(shell_warnings(approval).iter().map(dangerous_command));
             notices.extend(blocked_by_policy(approval));
             notices.extend(facts.too_few_approvers.as_deref().map(too_few_approvers));
             notices.extend(series::notices(approval, facts.history));
             notices.extend(history::notices(approval, facts.history));
             notices.extend(approval.budget_excess.as_ref().and_then(budget::over_budget));
-            if let Some(message) = &facts.unconfirmed_claim {
+            if let Some(message) = facts.unconfirmed_claim.as_deref() {
                 notices.push(warning(NoticeKind::UnconfirmedBase, "Unconfirmed diff", message));
             }
             notices.extend(uncounted_verdicts(facts.uncounted_verdicts));
@@ -77,9 +86,8 @@ pub fn notices(approval: &Approval, facts: &Facts<'_>) -> Vec<Notice> {
         | ApprovalState::Unspecified => {}
     }
     notices.extend(no_longer_gated(approval));
-    notices.extend(about_context(approval, facts));
 
-    notices.sort_by_key(|notice| !notice.warning);
+    scope::sort(&mut notices);
     notices
 }
 
@@ -90,11 +98,20 @@ pub fn is_blocked(approval: &Approval) -> bool {
     })
 }
 
-fn note(kind: NoticeKind, label: &str, message: impl Into<String>) -> Notice {
-    Notice { kind: kind.into(), label: label.into(), message: message.into(), ..Notice::default() }
+fn note(kind: NoticeKind, label: &str, message: impl Into<Message>) -> Notice {
+    let Message { text, time, parts } = message.into();
+    Notice {
+        kind: kind.into(),
+        scope: scope::of(kind).into(),
+        label: label.into(),
+        message: text,
+        time,
+        parts,
+        ..Notice::default()
+    }
 }
 
-fn warning(kind: NoticeKind, label: &str, message: impl Into<String>) -> Notice {
+fn warning(kind: NoticeKind, label: &str, message: impl Into<Message>) -> Notice {
     Notice { warning: true, ..note(kind, label, message) }
 }
 
@@ -162,8 +179,8 @@ fn uncounted_verdicts(count: usize) -> Option<Notice> {
 /// These describe the parameters, so they stay after the decision, but only as notes.
 fn about_context(approval: &Approval, facts: &Facts<'_>) -> Vec<Notice> {
     if let Some(time) = approval.erase_time {
-        let message = format!("Its names, reasons and parameters were erased at {}.", utc(time));
-        return vec![Notice { time: Some(time), ..note(NoticeKind::Erased, NO_LABEL, message) }];
+        let message = Message::at("Its names, reasons and parameters were erased", time, ".");
+        return vec![note(NoticeKind::Erased, NO_LABEL, message)];
     }
 
     let mut notices = Vec::new();

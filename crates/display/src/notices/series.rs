@@ -7,7 +7,7 @@ use approval_api::{
 use approval_core::approval::history::{Ending, EndingKind};
 use prost_types::Timestamp;
 
-use super::{NO_LABEL, history::already_ran, note, utc, warning};
+use super::{Message, NO_LABEL, history::already_ran, note, warning};
 
 /// Leaves out what the notices about `history` say more precisely.
 pub(super) fn notices(approval: &Approval, history: &[Ending]) -> Vec<Notice> {
@@ -32,8 +32,7 @@ pub(super) fn notices(approval: &Approval, history: &[Ending]) -> Vec<Notice> {
         && run.same_operation
         && !endings.contains(&EndingKind::Ran)
     {
-        let notice = already_ran(approval, &utc(run.time.unwrap_or_default()), run.result(), 0);
-        notices.push(Notice { time: run.time, ..notice });
+        notices.push(already_ran(approval, run.time.unwrap_or_default(), run.result(), 0));
     }
     notices
 }
@@ -42,9 +41,8 @@ fn stale(series: &SeriesStatus, run: Option<&Run>, since: Timestamp) -> Notice {
     let time = run.and_then(|run| run.time).unwrap_or(since);
     let first = if series.first_request_time.is_some() { "first " } else { "" };
     let result = run.map_or("", result);
-    let message =
-        format!("{} ran at {}, after this was {first}requested.{result}", title(run), utc(time));
-    Notice { time: Some(time), ..warning(NoticeKind::Stale, "Stale", message) }
+    let rest = format!(", after this was {first}requested.{result}");
+    warning(NoticeKind::Stale, "Stale", Message::at(&format!("{} ran", title(run)), time, &rest))
 }
 
 fn last_run(series: &SeriesStatus, run: &Run) -> Notice {
@@ -52,20 +50,19 @@ fn last_run(series: &SeriesStatus, run: &Run) -> Notice {
         [] => "workspace".to_owned(),
         fields => Visible(&fields.join(" and ")).to_string(),
     };
-    let time = utc(run.time.unwrap_or_default());
-    let message =
-        format!("Last run for this {subject}: {}, at {time}.{}", title(Some(run)), result(run));
-    Notice { time: run.time, ..note(NoticeKind::LastRun, NO_LABEL, message) }
+    let event = format!("Last run for this {subject}: {},", title(Some(run)));
+    let message = Message::at(&event, run.time.unwrap_or_default(), &format!(".{}", result(run)));
+    note(NoticeKind::LastRun, NO_LABEL, message)
 }
 
 fn restored(series: &SeriesStatus, time: Timestamp) -> Notice {
     let since = if series.last_run.is_some() { " since the last known run," } else { "" };
-    let message = format!(
-        "A backup was restored{since} at {}. Runs after that backup are not recorded, so check \
-         what really ran last.",
-        utc(time)
+    let message = Message::at(
+        &format!("A backup was restored{since}"),
+        time,
+        ". Runs after that backup are not recorded, so check what really ran last.",
     );
-    Notice { time: Some(time), ..warning(NoticeKind::Restored, "Backup restored", message) }
+    warning(NoticeKind::Restored, "Backup restored", message)
 }
 
 fn title(run: Option<&Run>) -> String {

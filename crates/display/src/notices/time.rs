@@ -1,19 +1,51 @@
 //! Writes the time in a notice, and converts it to the reader's time zone.
-//!
-//! The API sends a finished sentence and the time that it names, but not the time's position. So
-//! the server must write every time with [`utc`], and [`split_at_time`] searches for that string.
-//! If a server of another version uses another format, the sentence stays in UTC.
 
-use approval_api::{escape::Sentence, proto::Notice};
+use approval_api::{
+    escape::Sentence,
+    proto::{Notice, NoticeParts},
+};
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;
 
+/// A notice's sentence, which can name one time.
+pub(super) struct Message {
+    /// The complete sentence, in UTC.
+    pub(super) text: String,
+    pub(super) time: Option<Timestamp>,
+    pub(super) parts: Option<NoticeParts>,
+}
+
+impl Message {
+    /// `{event} at {time}{rest}`.
+    pub(super) fn at(event: &str, time: Timestamp, rest: &str) -> Self {
+        Self::with_time(&format!("{event} at "), time, rest)
+    }
+
+    pub(super) fn with_time(before: &str, time: Timestamp, after: &str) -> Self {
+        Self {
+            text: format!("{before}{}{after}", format_time(time, TimeZone::UTC)),
+            time: Some(time),
+            parts: Some(NoticeParts { before_time: before.into(), after_time: after.into() }),
+        }
+    }
+}
+
+impl From<String> for Message {
+    fn from(text: String) -> Self {
+        Self { text, time: None, parts: None }
+    }
+}
+
+impl From<&str> for Message {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
 /// The words before a notice's time, that time, and the words after it. `None` if it has no time.
 pub fn split_at_time(notice: &Notice) -> Option<(&str, Timestamp, &str)> {
-    let time = notice.time?;
-    // A requester's title can imitate the time, but always comes before it.
-    let (before, after) = notice.message.rsplit_once(&utc(time))?;
-    Some((before, time, after))
+    let parts = notice.parts.as_ref()?;
+    Some((&parts.before_time, notice.time?, &parts.after_time))
 }
 
 /// A notice's message with its time in another zone. Escaped.
@@ -29,8 +61,4 @@ pub fn local_message(notice: &Notice, zone: TimeZone) -> String {
 fn format_time(time: Timestamp, zone: TimeZone) -> String {
     let time = jiff::Timestamp::from_second(time.seconds).unwrap_or_default();
     time.to_zoned_datetime(zone).strftime("%H:%M %Z on %-d %b %Y").to_string()
-}
-
-pub(super) fn utc(time: Timestamp) -> String {
-    format_time(time, TimeZone::UTC)
 }

@@ -21,13 +21,16 @@ use crate::{
 ///
 /// - `refusal`: a person's no covers the same variants as a denial, and lasts until a run that was
 ///   *approved* after it. The time of the run would not do, because a requester can keep an older
-///   approval and use it later.
+///   approval and use it later. Nor would a variant's run, which may have been a dry run.
 /// - `action_run`: likewise, the action's failure or request for a change lasts until a run that
 ///   was approved after it. A failure counts from its report, because no earlier approver can have
 ///   known of it. No index has the result, because reports would no longer be HOT updates, so a
 ///   failure is looked for among the last [`MAX_COUNT`] runs.
+/// - A variant's run is also looked for among the last [`MAX_COUNT`]. Only runs of the exact
+///   operation can hide it, and those have their own ending.
 /// - The action's endings skip the requests that the operation's endings name.
-/// - An erased request counts only among the action's endings, so the operation stays hidden.
+/// - An erased request counts only among the action's endings, so the operation stays hidden. An
+///   erased revocation does not count, because the index recognises it by the erased names.
 const HISTORY: &str = "\
 SELECT /* history() */ q.ordinal, e.kind, e.time, e.count::integer, e.id, a.workspace_id, a.result,
     coalesce(a.request_hash <> q.request_hash AND a.erase_time IS NULL, false) AS is_other,
@@ -51,17 +54,9 @@ CROSS JOIN LATERAL (
         )
         ORDER BY time DESC LIMIT 1
     ), approved_run AS (
-        (
-            SELECT a.decide_time FROM approval_authority.approvals AS a
-            WHERE a.request_hash = q.denial_hash AND a.namespace = $1 AND a.consume_time IS NOT NULL
-            ORDER BY a.consume_time DESC LIMIT 1
-        )
-        UNION ALL
-        (
-            SELECT a.decide_time FROM approval_authority.approvals AS a
-            WHERE a.denial_hash = q.denial_hash AND a.namespace = $1 AND a.consume_time IS NOT NULL
-            ORDER BY a.consume_time DESC LIMIT 1
-        )
+        SELECT a.decide_time FROM approval_authority.approvals AS a
+        WHERE a.request_hash = q.request_hash AND a.namespace = $1 AND a.consume_time IS NOT NULL
+        ORDER BY a.consume_time DESC LIMIT 1
     ), action_run AS (
         SELECT a.decide_time FROM approval_authority.approvals AS a
         WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
@@ -109,6 +104,16 @@ CROSS JOIN LATERAL (
     )
     FROM last_run AS run
     UNION ALL
+    (
+        SELECT 'VARIANT_RAN', a.id, a.consume_time, 0 FROM (
+            SELECT a.id, a.request_hash, a.consume_time FROM approval_authority.approvals AS a
+            WHERE a.denial_hash = q.denial_hash AND a.namespace = $1 AND a.consume_time IS NOT NULL
+            ORDER BY a.consume_time DESC LIMIT $7
+        ) AS a
+        WHERE a.request_hash <> q.request_hash
+        ORDER BY a.consume_time DESC LIMIT 1
+    )
+    UNION ALL
     SELECT 'RESTORED', a.id, a.close_time, 0 FROM (
         SELECT a.id, a.close_time FROM approval_authority.approvals AS a
         WHERE a.request_hash = q.request_hash AND a.namespace = $1
@@ -138,6 +143,15 @@ CROSS JOIN LATERAL (
             AND d.approval_id <> ALL (ARRAY(SELECT r.id FROM refusal AS r))
         ORDER BY d.deny_time DESC LIMIT 1
     ) AS d
+    UNION ALL
+    (
+        SELECT 'ACTION_REVOKED', a.id, a.close_time, 0 FROM approval_authority.approvals AS a
+        WHERE a.workspace_id = q.workspace_id AND a.action = q.action AND a.namespace = $1
+            AND a.cancellation IS NULL AND a.closed_by <> a.requested_by
+            AND a.close_time > q.create_time - interval '24 hours'
+            AND a.id <> ALL (ARRAY(SELECT r.id FROM refusal AS r))
+        ORDER BY a.close_time DESC LIMIT 1
+    )
     UNION ALL
     (
         SELECT 'ACTION_FAILED', a.id, a.consume_time, 0 FROM (

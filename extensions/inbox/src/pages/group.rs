@@ -21,6 +21,7 @@ use crate::{
         buttons::Buttons,
         decision::DecisionControls,
         layout::{Layout, redirect, render},
+        notices::Earlier,
         queue::{Group, MAX_GROUP_LINES, heading_html},
         row::Row,
         text::{self, Html},
@@ -66,17 +67,38 @@ struct GroupPage {
     reason: Option<String>,
     /// The flagged ones come first.
     lines: Vec<RequestLine>,
-    /// How many of them the person can approve, and how many of those are not flagged.
+    /// The notices about other operations.
+    earlier: Earlier,
+    /// Whether the rows differ in those notices, so that each row must name its own.
+    has_different_labels: bool,
+    /// How many requests the person can approve.
     decidable: usize,
+    /// How many of those "Select anyway" includes, and how many "Select all" does.
+    unflagged: usize,
     routine: usize,
     /// How many requests are not displayed.
     omitted: usize,
     /// Whether the person followed "Select all" without JavaScript.
     selects_all: bool,
+    selects_anyway: bool,
     /// Whether decisions need a fresh sign-in, which only counts for the review page.
     must_log_in: bool,
     needs_passkey: bool,
     controls: DecisionControls,
+}
+
+impl GroupPage {
+    /// The lines above the group's notices, which must not push a flagged request off the screen.
+    fn first_lines(&self) -> &[RequestLine] {
+        if self.earlier.is_empty() {
+            return &self.lines;
+        }
+        &self.lines[..self.lines.iter().take_while(|line| line.row.is_flagged()).count()]
+    }
+
+    fn remaining_lines(&self) -> &[RequestLine] {
+        &self.lines[self.first_lines().len()..]
+    }
 }
 
 /// `mine` are the requests that the person can approve, and `others` the rest. `omitted` counts
@@ -119,6 +141,9 @@ pub(super) fn render_page(
         common.clear();
     }
 
+    let earlier = Earlier::of_group(&rows);
+    let has_different_labels = rows.iter().any(|row| row.shared_labels != rows[0].shared_labels);
+
     let ambiguous = ambiguous_titles(&rows);
     let lines = rows
         .into_iter()
@@ -136,8 +161,10 @@ pub(super) fn render_page(
     let page = GroupPage {
         layout: user.layout(title, "/"),
         decidable: decidable.len(),
-        routine: decidable.iter().filter(|row| !row.is_flagged()).count(),
+        unflagged: decidable.iter().filter(|row| !row.is_flagged()).count(),
+        routine: decidable.iter().filter(|row| row.is_routine()).count(),
         selects_all: query.selects_all(),
+        selects_anyway: query.selects_anyway(),
         must_log_in: needs_confirmation && !user.has_passkey(),
         needs_passkey: needs_confirmation && user.has_passkey(),
         controls: DecisionControls {
@@ -151,6 +178,8 @@ pub(super) fn render_page(
         common: shown_common.unwrap_or_default(),
         reason,
         lines,
+        earlier,
+        has_different_labels,
         omitted,
     };
     render(StatusCode::OK, &page)

@@ -112,6 +112,11 @@ impl ListQuery {
         self.select.as_str() == "all"
     }
 
+    /// The same for "Select anyway".
+    pub(super) fn selects_anyway(&self) -> bool {
+        self.select.as_str() == "anyway"
+    }
+
     /// The non-empty fields that the history's links keep.
     pub(super) fn history_fields(&self) -> Vec<(&str, &str)> {
         let mut fields = vec![("state", self.state.as_str())];

@@ -8,7 +8,7 @@ use approval_api::{
 use approval_core::approval::{Approval, ApprovalView};
 use approval_display::{
     self as display, StatusLine,
-    notices::{is_blocked, no_longer_gated},
+    notices::{is_about_others, is_blocked, no_longer_gated},
     subject,
 };
 use approval_policy::{Rule, title::Description};
@@ -134,11 +134,16 @@ impl Card {
         no_longer_gated(&self.summary).is_none()
     }
 
-    /// The request's warnings, for a row of a group and above the buttons. Those about commands
-    /// are in `command_warnings`, because the title already has the command.
-    pub(crate) fn row_warnings(&self) -> impl Iterator<Item = &Notice> {
+    /// The request's warnings, for repeating above the buttons. Those about commands are in
+    /// `command_warnings`, because the title already has the command.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &Notice> {
         let notices = self.summary.notices().iter();
         notices.filter(|notice| notice.warning && notice.kind() != NoticeKind::DangerousCommand)
+    }
+
+    /// The [warnings](Self::warnings) for a row of a group, which says the others only once.
+    pub(crate) fn row_warnings(&self) -> impl Iterator<Item = &Notice> {
+        self.warnings().filter(|notice| !is_about_others(notice))
     }
 
     /// The message of every shell rule that matches the request's commands.

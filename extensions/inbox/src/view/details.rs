@@ -7,6 +7,7 @@ use approval_api::{
     proto::{self, Notice, NoticeKind},
 };
 use approval_core::approval::ApprovalView;
+use approval_display::notices;
 use approval_layout::{
     comparison::Comparison,
     parameters::{HighlightGroup, Parameters, screen_lines},
@@ -81,7 +82,10 @@ impl OperationDetails {
             Some(_) | None => 0,
         };
         let approvers = 2 * self.approvers.verdicts.len() + self.approvers.open_places.len();
-        texts + approvers + self.parameters.screen_lines() + compared > MAX_SHORT_PAGE_LINES
+        let quotes = card.summary.notices().iter().filter(|notice| !notice.quote.is_empty());
+        let quoted: usize = quotes.map(|notice| screen_lines(&notice.quote)).sum();
+        texts + quoted + approvers + self.parameters.screen_lines() + compared
+            > MAX_SHORT_PAGE_LINES
     }
 
     /// The comparison, if it has changes and long parameters push it off the screen.
@@ -99,9 +103,10 @@ impl OperationDetails {
         http_request::sections(&self.parameters.rows, self.http_request.is_some())
     }
 
-    /// The request's notices, without shell warnings that would only repeat the page.
+    /// The notices about the request itself, without shell warnings that only repeat the page.
     pub(crate) fn notices<'a>(&self, card: &'a Card) -> Vec<&'a Notice> {
         let mut notices: Vec<&Notice> = card.summary.notices().iter().collect();
+        notices.retain(|notice| notices::heading(notice).is_none());
         if self.shows_command_warnings() {
             notices.retain(|notice| notice.kind() != NoticeKind::DangerousCommand);
         }

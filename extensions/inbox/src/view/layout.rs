@@ -132,12 +132,17 @@ pub(crate) fn time_element(time: &ProtoTimestamp) -> HtmlSafeOutput<String> {
     HtmlSafeOutput(format!("<time datetime=\"{iso}\">{text}</time>"))
 }
 
-/// A notice's sentence, with a [`time_element`] for its time.
+/// A notice's sentence, with its time as it reads after "at". See also [`time_element`].
 pub(crate) fn notice_html(notice: &proto::Notice) -> HtmlSafeOutput<String> {
     let Some((before, time, after)) = display::notices::split_at_time(notice) else {
         return text::with_options(&notice.message);
     };
-    HtmlSafeOutput(text::with_options(before).0 + &time_element(&time).0 + &text::sentence(after).0)
+
+    let time = Timestamp::from_second(time.seconds).unwrap_or_default();
+    let iso = time.strftime("%FT%TZ");
+    let words = time.strftime("%H:%M UTC on %-d %b %Y");
+    let element = format!("<time datetime=\"{iso}\" class=\"in-sentence\">{words}</time>");
+    HtmlSafeOutput(text::with_options(before).0 + &element + &text::sentence(after).0)
 }
 
 pub(crate) fn render(status: StatusCode, page: &impl Template) -> Response {

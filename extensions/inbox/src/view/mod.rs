@@ -11,6 +11,7 @@ pub(super) mod decision;
 pub(super) mod details;
 pub(super) mod http_request;
 pub(super) mod layout;
+pub(super) mod notices;
 pub(super) mod overview;
 pub(super) mod parameters;
 pub(super) mod queue;

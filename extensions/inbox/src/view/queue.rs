@@ -6,6 +6,7 @@ use approval_display::groups::{self, Rarity};
 use askama::filters::HtmlSafeOutput;
 
 use super::{
+    notices::shared_labels,
     row::Row,
     text::{self, Html, sentence},
 };
@@ -59,6 +60,10 @@ impl Group {
             .filter(|row| if has_flagged { row.is_flagged() } else { row.title.has_values })
             .take(MAX_PREVIEWS)
             .collect()
+    }
+
+    pub(crate) fn shared_labels(&self) -> Vec<Html> {
+        shared_labels(&self.rows)
     }
 
     pub(crate) fn has_different_quorum_badges(&self) -> bool {

@@ -3,7 +3,8 @@
 use approval_api::{escape::prose, proto};
 use approval_core::approval::ApprovalView;
 use approval_display::{
-    self as display, RowRequester, difference::differences, subject, summary::Summary,
+    self as display, RowRequester, difference::differences, notices::is_about_others, subject,
+    summary::Summary,
 };
 use approval_policy::title::{Description, Style, Title};
 use approval_service::{
@@ -33,6 +34,8 @@ pub(crate) struct Row {
     /// Why a pending request deserves a closer look, apart from its severity. A group adds the
     /// flags that depend on its other requests.
     pub(crate) flags: Vec<String>,
+    /// The labels of its notices about other operations. They don't single out a row in a group.
+    pub(crate) shared_labels: Vec<String>,
     /// Who must still approve, for a [`sentence`]. `None` if the reader can approve the request
     /// alone, or if nobody can.
     pub(crate) quorum_badge: Option<String>,
@@ -84,7 +87,8 @@ impl Row {
                 ..60 => "just now".to_owned(),
                 seconds => format!("{} ago", display::format_duration(seconds)),
             },
-            flags: if card.is_pending { labels(&card.summary) } else { Vec::new() },
+            flags: labels(&card, |notice| !is_about_others(notice)),
+            shared_labels: labels(&card, is_about_others),
             quorum_badge: quorum_badge(approval, &card, reader),
             group_link: group_page(&card.summary, &approval.request.namespace),
             card,
@@ -113,7 +117,13 @@ impl Row {
         HtmlSafeOutput(html)
     }
 
-    /// Whether "Select all" skips it.
+    /// Whether "Select all" includes it. A label about another operation rules that out too,
+    /// because an agent can file variants before one of them is denied.
+    pub(crate) fn is_routine(&self) -> bool {
+        !self.is_flagged() && self.shared_labels.is_empty()
+    }
+
+    /// Whether it stands out in a group, where it can only be selected by hand.
     pub(crate) fn is_flagged(&self) -> bool {
         self.card.is_severe() || !self.flags.is_empty()
     }
@@ -184,9 +194,13 @@ fn quorum_badge(approval: &ApprovalView, card: &Card, reader: &Reader<'_>) -> Op
     }
 }
 
-fn labels(summary: &proto::Approval) -> Vec<String> {
-    let mut labels: Vec<String> =
-        summary.notices().iter().map(|notice| notice.label.clone()).collect();
+fn labels(card: &Card, is_wanted: fn(&proto::Notice) -> bool) -> Vec<String> {
+    if !card.is_pending {
+        return Vec::new();
+    }
+
+    let notices = card.summary.notices().iter().filter(|notice| is_wanted(notice));
+    let mut labels: Vec<String> = notices.map(|notice| notice.label.clone()).collect();
     labels.retain(|label| !label.is_empty());
     labels.dedup();
     labels

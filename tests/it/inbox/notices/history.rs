@@ -38,8 +38,8 @@ async fn denial_outlasts_a_lifted_one_and_still_counts_for_the_action_after_a_ru
     assert_eq!(
         notices(&alice, &held(&backend, call(1)).await).await,
         [
-            (NoticeKind::DeniedBefore, true, denied.clone()),
-            (NoticeKind::DenialLifted, false, lifted)
+            (NoticeKind::DenialLifted, false, lifted),
+            (NoticeKind::DeniedBefore, true, denied.clone())
         ]
     );
 
@@ -47,10 +47,10 @@ async fn denial_outlasts_a_lifted_one_and_still_counts_for_the_action_after_a_ru
     let again = held(&backend, call(1)).await;
     assert_eq!(
         notices(&alice, &again).await,
-        [(NoticeKind::RecentDenials, true, denied), (NoticeKind::AlreadyRan, true, ran)]
+        [(NoticeKind::AlreadyRan, true, ran), (NoticeKind::RecentDenials, true, denied)]
     );
-    let message = alice.get(&again).await.unwrap().notices()[0].message.clone();
-    assert!(message.contains("2 times") && !message.contains("another operation"), "{message}");
+    let message = alice.get(&again).await.unwrap().notices()[1].message.clone();
+    assert!(message.contains("2 recent denials") && !message.contains("different"), "{message}");
 }
 
 #[tokio::test]

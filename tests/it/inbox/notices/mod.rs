@@ -1,14 +1,16 @@
 //! Every kind of notice, on every surface.
 
 mod history;
+mod order;
 mod scenes;
 
-use approval_client::proto::{Approval, Notice, NoticeKind};
+use approval_client::proto::{Approval, Notice, NoticeKind, NoticeScope};
 use tonic::Code;
 
 use self::scenes::{Scene, kinds, workspace};
 use super::{OidcInbox, parameters::show, reading::Reader};
 use crate::{
+    database::Database,
     harness::Caller,
     notify::{Endpoint, SHORT_DELAYS, until_followed},
     program::Person,
@@ -52,6 +54,7 @@ fn expected_parts(surface: Surface, notice: &Notice) -> &'static [Part] {
         (Row, NoticeKind::DangerousCommand) => &[Sentence],
         (Get | List, _) => &[Label, Sentence, Link, Quote],
         (Page | Show, _) => &[Sentence, Link, Quote],
+        (Group, _) if notice.scope() == NoticeScope::Action => &[Sentence, Link, Quote],
         (Group, _) if notice.warning => &[Label, Sentence],
         (Row | Group, _) => &[Label],
         (ListCommand, _) if !notice.warning && notice.label.is_empty() => &[],
@@ -88,11 +91,40 @@ fn find(approval: &Approval, kind: NoticeKind) -> Option<Notice> {
 /// Skips the messages about a stop and its end.
 async fn next_request(chat: &mut Receiver) -> String {
     loop {
-        let text = chat.next().await.json().to_string();
+        let text = chat.next().await.json()["blocks"].to_string();
         if text.contains("Requested by") {
             return text;
         }
     }
+}
+
+/// A chat for the workspace of each kind, and their configuration. No notifier runs until a server
+/// has that configuration, so each chat then gets one message.
+async fn paused_chats(
+    database: &Database,
+    kinds: &[NoticeKind],
+) -> (Vec<(Receiver, Endpoint)>, String) {
+    let mut chats = Vec::new();
+    for workspace in kinds.iter().copied().map(workspace) {
+        let chat = Receiver::new().await;
+        let filter = format!(
+            r#"
+            events = ['REQUESTED']
+            workspaces = ['{workspace}']
+"#
+        );
+        let url = format!("http://{}/", chat.address);
+        chats.push((chat, Endpoint::new(&workspace, "slack", &url, &filter)));
+    }
+
+    let endpoints: String = chats.iter().map(|(_, endpoint)| endpoint.config.as_str()).collect();
+    let notifier = ServerBuilder::new(&database.url).policy(&scenes::policy());
+    let notifier = notifier.notify(&endpoints, SHORT_DELAYS).start().await;
+    for workspace in kinds.iter().copied().map(workspace) {
+        until_followed(database, &workspace).await;
+    }
+    notifier.drain().await;
+    (chats, endpoints)
 }
 
 async fn notice_from_get(reader: &Caller, scene: &Scene) -> Notice {
@@ -100,6 +132,7 @@ async fn notice_from_get(reader: &Caller, scene: &Scene) -> Notice {
     let notice =
         find(&approval, scene.kind).unwrap_or_else(|| panic!("{:?}: {approval:#?}", scene.kind));
     assert!(notice.message.contains(scene.words), "{notice:?}");
+    assert_eq!(notice.scope(), scenes::scope(scene.kind), "{notice:?}");
     assert_eq!(
         [&notice.label, &notice.approval_id, &notice.quote],
         [scene.label, &scene.earlier_id, scene.quote]
@@ -111,26 +144,7 @@ async fn notice_from_get(reader: &Caller, scene: &Scene) -> Notice {
 #[ignore = "slow"]
 async fn every_notice_reaches_every_surface() {
     let (database, cancelled) = scenes::restored_database().await;
-    let mut chats = Vec::new();
-    for workspace in kinds().map(workspace) {
-        let chat = Receiver::new().await;
-        let filter = format!(
-            r#"
-            events = ['REQUESTED']
-            workspaces = ['{workspace}']
-"#
-        );
-        let url = format!("http://{}/", chat.address);
-        chats.push((chat, Endpoint::new(&workspace, "slack", &url, &filter)));
-    }
-    // The notifier is down while the scenes are played, so each chat gets one message.
-    let endpoints: String = chats.iter().map(|(_, endpoint)| endpoint.config.as_str()).collect();
-    let notifier = ServerBuilder::new(&database.url).policy(&scenes::policy());
-    let notifier = notifier.notify(&endpoints, SHORT_DELAYS).start().await;
-    for workspace in kinds().map(workspace) {
-        until_followed(&database, &workspace).await;
-    }
-    notifier.drain().await;
+    let (mut chats, endpoints) = paused_chats(&database, &kinds().collect::<Vec<_>>()).await;
     let scenes = scenes::play(&database, &cancelled).await;
 
     let site = OidcInbox::on(database, &scenes::policy(), &endpoints).await;
@@ -181,7 +195,7 @@ async fn only_an_erasure_hides_an_ending_and_only_listers_see_one() {
     let alice = server.caller("alice").await;
     let elsewhere = server.caller("tree-approver").await;
     let endings: Vec<&Scene> = scenes.iter().filter(|one| !one.earlier_id.is_empty()).collect();
-    assert_eq!(endings.len(), 10);
+    assert_eq!(endings.len(), 12);
 
     for scene in &endings {
         assert_eq!(backend.get(&scene.id).await.unwrap().notices(), []);
@@ -206,16 +220,21 @@ async fn only_an_erasure_hides_an_ending_and_only_listers_see_one() {
     }
     for scene in endings {
         let kind = scene.kind;
-        let lasts_a_day = kind == NoticeKind::RecentDenials;
+        let lasts_a_day = matches!(kind, NoticeKind::RecentDenials | NoticeKind::RecentRevocation);
         let repeated = held(&backend, for_person("kim", scene.call.clone())).await;
         let notice = find(&alice.get(&repeated).await.unwrap(), kind);
         assert_eq!(notice.is_none(), lasts_a_day, "{kind:?}");
 
-        // An erased request keeps its action and its workspace, but not its operation.
+        // An erased request keeps its action and its workspace, but neither its operation nor the
+        // names that mark a revocation.
         scenes::erase(&database, &scene.earlier_id).await;
         let approval = alice.get(&scene.id).await.unwrap();
-        let is_about_action = lasts_a_day
-            || matches!(kind, NoticeKind::ActionChangeRequested | NoticeKind::EarlierRunFailed);
+        let is_about_action = matches!(
+            kind,
+            NoticeKind::RecentDenials
+                | NoticeKind::ActionChangeRequested
+                | NoticeKind::EarlierRunFailed
+        );
         assert_eq!(find(&approval, kind).is_some(), is_about_action, "{kind:?}");
         assert!(approval.notices().iter().all(|notice| notice.quote.is_empty()), "{kind:?}");
     }

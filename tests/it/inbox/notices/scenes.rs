@@ -1,7 +1,13 @@
 //! A request for every kind of notice. `wording` is exhaustive, so a new kind needs a scene.
 
-use approval_api::names::Namespace;
-use approval_client::proto::{ApprovalState, NoticeKind, OperationResult, RequireApprovalRequest};
+use approval_api::{digest::Context, names::Namespace};
+use approval_client::proto::{
+    ApprovalState, NoticeKind, NoticeScope, OperationResult, RequireApprovalRequest,
+};
+use approval_core::approval::{
+    Operation,
+    gate::{GateOutcome, Require},
+};
 use approval_engine::executor::Executor;
 use serde_json::json;
 
@@ -13,6 +19,7 @@ use crate::{
     inbox::APPROVERS,
     samples::series::{execute, held},
     server::{ServerBuilder, policy_text},
+    service,
 };
 
 /// The reasons that `Caller` gives for a verdict and for a stop.
@@ -25,6 +32,8 @@ pending_ttl = "3d"
 
 [actions]
 plain = {}
+delete = { title = "Delete {target} in {workspace}", fields = { target = "string" } }
+refund = { title = "Refund {amount} in {workspace}", fields = { amount = "number" } }
 no_cooldown = { deny_cooldown = "0s" }
 deploy = { series_key = [] }
 shell = { fields = { command = "shell" } }
@@ -123,6 +132,7 @@ pub async fn play(database: &Database, cancelled_by_restore: &str) -> Vec<Scene>
             NoticeKind::RecentDenials => {
                 earlier_id = alice.deny(&held(&backend, call(kind, 1)).await).await.id;
             }
+            NoticeKind::VariantRan => earlier_id = run_variant(database, &alice, &id).await,
             NoticeKind::UncountedVerdicts => drop(server.caller("bob").await.approve(&id).await),
             NoticeKind::Erased => erase(database, &backend.withdraw(&id).await.unwrap().id).await,
             _ => {}
@@ -132,6 +142,25 @@ pub async fn play(database: &Database, cancelled_by_restore: &str) -> Vec<Scene>
     }
     server.drain().await;
     scenes
+}
+
+/// Runs an operation with a pending request's denial hash, as a proxy does for another query.
+pub async fn run_variant(database: &Database, alice: &Caller, pending_id: &str) -> String {
+    let store = database.store();
+    let namespace = Namespace::default_namespace();
+    let pending = store.approval(&namespace, pending_id.parse().unwrap()).await.unwrap().unwrap();
+    let Operation { workspace_id, action, requested_by, denial_hash, .. } =
+        pending.request.operation.clone();
+    let context = Context::from_canonical(r#"{"target":"variant"}"#);
+    let variant = Operation::new(workspace_id, action, context, requested_by, None);
+    let call = Require { operation: Operation { denial_hash, ..variant }, ..service::call() };
+
+    let executor = Executor::new(store);
+    let outcome = service::require(&executor, call.clone()).await.unwrap();
+    let GateOutcome::Pending { approval, .. } = outcome else { panic!("{outcome:?}") };
+    let approved = alice.approve(&approval.id().to_string()).await;
+    service::require(&executor, call).await.unwrap();
+    approved.id
 }
 
 pub async fn erase(database: &Database, id: &str) {
@@ -175,6 +204,9 @@ async fn end_earlier_request(kind: NoticeKind, backend: &Caller, alice: &Caller)
         NoticeKind::RevokedBefore => {
             alice.revoke(&held(backend, same).await, REASON).await.unwrap().id
         }
+        NoticeKind::RecentRevocation => {
+            alice.revoke(&held(backend, sibling).await, REASON).await.unwrap().id
+        }
         NoticeKind::DenialLifted => {
             let id = alice.deny(&held(backend, same).await).await.id;
             alice.lift(&id).await.unwrap();
@@ -200,7 +232,7 @@ async fn end_earlier_request(kind: NoticeKind, backend: &Caller, alice: &Caller)
 }
 
 /// The words, the label and the quotation.
-fn wording(kind: NoticeKind) -> (&'static str, &'static str, &'static str) {
+pub fn wording(kind: NoticeKind) -> (&'static str, &'static str, &'static str) {
     match kind {
         NoticeKind::Unspecified => unreachable!("it is never sent"),
         NoticeKind::AlreadyRan => ("already ran", "Ran before", ""),
@@ -210,7 +242,7 @@ fn wording(kind: NoticeKind) -> (&'static str, &'static str, &'static str) {
         NoticeKind::OverBudget => ("Over budget", "", ""),
         NoticeKind::DangerousCommand => ("Destroys infrastructure", "", ""),
         NoticeKind::Highlights => (": 1 match", "Highlighted", ""),
-        NoticeKind::RecentDenials => ("denied another operation", "Action denied recently", REASON),
+        NoticeKind::RecentDenials => ("denied a different", "Action denied recently", REASON),
         NoticeKind::TooFewApprovers => ("This cannot be approved:", "Cannot be approved", ""),
         NoticeKind::NotShown => ("Only its hash is shown", "Body not shown", ""),
         NoticeKind::Erased => ("were erased at", "", ""),
@@ -224,9 +256,25 @@ fn wording(kind: NoticeKind) -> (&'static str, &'static str, &'static str) {
         NoticeKind::DeniedBefore => ("denied this operation", "Denied before", REASON),
         NoticeKind::DenialLifted => ("that denial was lifted", "Denial lifted", REASON),
         NoticeKind::ActionChangeRequested => {
-            ("change to another", "Earlier change request", REASON)
+            ("change to a different", "Earlier change request", REASON)
         }
-        NoticeKind::EarlierRunFailed => ("failed. Check what it changed", "Earlier run failed", ""),
+        NoticeKind::EarlierRunFailed => ("failed. Check what it changed", "Another run failed", ""),
         NoticeKind::UncountedVerdicts => ("1 verdict does not count", "Verdict not counted", ""),
+        NoticeKind::RecentRevocation => ("revoked a different", "Action revoked recently", REASON),
+        NoticeKind::VariantRan => ("may be a repeat", "A variant ran", ""),
+    }
+}
+
+pub fn scope(kind: NoticeKind) -> NoticeScope {
+    use NoticeKind::*;
+    match kind {
+        AlreadyRan | Restored | ChangeRequested | RevokedBefore | StoppedBefore | DeniedBefore
+        | DenialLifted => NoticeScope::Operation,
+        RecentDenials
+        | RecentRevocation
+        | ActionChangeRequested
+        | EarlierRunFailed
+        | VariantRan => NoticeScope::Action,
+        _ => NoticeScope::Request,
     }
 }

@@ -189,7 +189,7 @@ async fn line_breaks_are_kept_and_a_repeated_request_shows_the_earlier_run() {
     site.backend.ask(asked.clone()).await.expect("consumed");
     let again = site.backend.ask(asked).await.expect("asked again");
     let page = alice.read(&format!("/approvals/{}", id(&again))).await;
-    check(&page, &["This operation already ran at", "result: not reported"], &[]);
+    check(&page, &["This operation already ran at", "No result was reported"], &[]);
 }
 
 #[tokio::test]
@@ -298,7 +298,7 @@ async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
         &[&["1 request to review", "Delete workspace <bdi>w1"], &greyed[..]].concat(),
         &[],
     );
-    let denied = "The same action was denied here once";
+    let denied = "An approver denied a different request for this action";
     check(
         &alice.read(&again).await,
         &["\"where\"><bdi>org", "payments", "w1", "Delete workspace <bdi>w1</bdi>?", denied],

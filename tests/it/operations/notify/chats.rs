@@ -66,7 +66,7 @@ async fn message_warns_that_the_action_was_just_denied() {
     let again = request_with("w1", "delete_workspace", json!({"a": 1}));
     chat.backend.ask(again).await.expect("held");
     let text = chat.next_text().await;
-    assert!(text.contains("Warning: `The same action was denied here once"), "{text}");
+    assert!(text.contains("Warning: `An approver denied a different request"), "{text}");
 }
 
 #[tokio::test]

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use approval_api::{
     escape::quoted,
     names::{Alias, Namespace, Principal, Text},
-    proto::{ActionPolicy, Approval, ApprovalState, OperationResult},
+    proto::{ActionPolicy, Approval, ApprovalState, Notice, OperationResult},
 };
 use approval_core::approval::{self, Annotations, CancelCause, Event, EventKind};
 use approval_display::{
     self as display, capitalised, groups,
-    notices::{BLOCKED_LABEL, is_blocked},
+    notices::{self, BLOCKED_LABEL, is_about_others, is_blocked},
     summary::Summary,
 };
-use approval_policy::Policy;
+use approval_policy::{Policy, title::workspace_label};
 use approval_service::{
     proto::{
         convert,
@@ -31,6 +31,10 @@ use crate::formats::escape::{escape, escape_lines};
 const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
 
 const WARNING_LABEL: &str = "Warning";
+
+/// How many notices about other operations a group lists. It can have some for each of hundreds of
+/// workspaces, and a section that is too long cannot be sent.
+const MAX_SHARED_NOTICES: usize = 5;
 
 /// The section about one approval. Its strings have passed [`escape`], but not the receiver's own
 /// escaping.
@@ -85,9 +89,32 @@ fn summary(
 
 /// A line for each of the approval's warnings and notes.
 fn warnings_and_notes(approval: &Approval) -> LabeledFields {
+    approval.notices().iter().map(notice_line).collect()
+}
+
+fn notice_line(notice: &Notice) -> (&'static str, String) {
+    (if notice.warning { WARNING_LABEL } else { "Note" }, escape(&notice.message))
+}
+
+/// Removes the lines about other operations from a group's sections, and returns each once.
+fn take_shared_notices(sections: &mut [Section]) -> LabeledFields {
+    for Section { approval, details, .. } in sections.iter_mut() {
+        for notice in approval.notices().iter().filter(|notice| is_about_others(notice)) {
+            let line = notice_line(notice);
+            details.retain(|detail| *detail != line);
+        }
+    }
+
+    let shared = notices::shared(sections.iter().map(|section| &section.approval));
     let mut lines = Vec::new();
-    for notice in approval.notices() {
-        lines.push((if notice.warning { WARNING_LABEL } else { "Note" }, escape(&notice.message)));
+    for one in shared.iter().take(MAX_SHARED_NOTICES) {
+        let (label, message) = notice_line(one.notice);
+        let applies_to = one.applies_to(|id, name| workspace_label(id, name, quoted));
+        lines.push((label, format!("{message} {}", escape(&applies_to))));
+    }
+    if shared.len() > MAX_SHARED_NOTICES {
+        let omitted = shared.len() - MAX_SHARED_NOTICES;
+        lines.push(("More notices about other operations", omitted.to_string()));
     }
     lines
 }
@@ -209,9 +236,14 @@ impl Section {
     }
 
     /// One section for a [group](groups::group), which names the requests that are unlike the rest.
-    /// Requests with a warning keep their own sections, which follow it.
-    pub(super) fn of_group(sections: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
-        let [first, _, ..] = &sections[..] else { return sections };
+    /// Requests with a warning of their own keep their sections, which follow it.
+    pub(super) fn of_group(mut sections: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
+        if sections.len() < 2 {
+            return sections;
+        }
+
+        let shared_notices = take_shared_notices(&mut sections);
+        let first = &sections[0];
         let mut common = first.details.clone();
         common.retain(|detail| sections.iter().all(|one| one.details.contains(detail)));
 
@@ -220,7 +252,11 @@ impl Section {
         {
             details.push(("Requested by", escape(&quoted(&first.approval.requested_by))));
         }
-        details.extend(common.iter().cloned());
+        // The requests' own notices lead the common details, and must stay first.
+        let notice_count =
+            warnings_and_notes(&first.approval).iter().filter(|line| common.contains(line)).count();
+        let (common_notices, other_details) = common.split_at(notice_count);
+        details.extend([common_notices, shared_notices.as_slice(), other_details].concat());
         if public_url.is_none() {
             let Approval { namespace, action, .. } = &first.approval;
             let command =
@@ -243,10 +279,8 @@ impl Section {
 
     /// Whether it has a warning or a labelled note that is not among the `common` details.
     fn has_own_warning(&self, common: &LabeledFields) -> bool {
-        // The details start with a line for each of the approval's notices.
-        let mut lines = self.approval.notices().iter().zip(&self.details);
-        lines.any(|(notice, line)| {
-            (notice.warning || !notice.label.is_empty()) && !common.contains(line)
+        self.approval.notices().iter().filter(|notice| !is_about_others(notice)).any(|notice| {
+            (notice.warning || !notice.label.is_empty()) && !common.contains(&notice_line(notice))
         })
     }
 

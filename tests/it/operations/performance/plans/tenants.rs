@@ -150,7 +150,7 @@ async fn latest_endings_are_found_without_reading_a_long_history() {
     for maintenance in ["", "ANALYZE"] {
         database.execute(maintenance).await;
         let read = async |store: Store| store.history(&namespace, &[&pending.request], 200).await;
-        assert_eq!(cheaply(&database, read).await.unwrap()[&pending.id()].len(), 6);
+        assert_eq!(cheaply(&database, read).await.unwrap()[&pending.id()].len(), 7);
     }
 }
 

@@ -1,0 +1,62 @@
+//! What each notice is about, which decides its place in the order.
+
+use std::cmp::Reverse;
+
+use approval_api::proto::{Notice, NoticeKind, NoticeScope};
+
+pub(super) fn of(kind: NoticeKind) -> NoticeScope {
+    match kind {
+        NoticeKind::DangerousCommand
+        | NoticeKind::Highlights
+        | NoticeKind::NotShown
+        | NoticeKind::RawValues
+        | NoticeKind::UnconfirmedBase
+        | NoticeKind::OverBudget
+        | NoticeKind::BlockedByPolicy
+        | NoticeKind::TooFewApprovers
+        | NoticeKind::NoLongerGated
+        | NoticeKind::UncountedVerdicts
+        | NoticeKind::Erased
+        | NoticeKind::Unspecified => NoticeScope::Request,
+
+        // These name another operation, but it is the one that this request would replace.
+        NoticeKind::Stale | NoticeKind::LastRun => NoticeScope::Request,
+
+        NoticeKind::DeniedBefore
+        | NoticeKind::DenialLifted
+        | NoticeKind::ChangeRequested
+        | NoticeKind::RevokedBefore
+        | NoticeKind::StoppedBefore
+        | NoticeKind::AlreadyRan
+        | NoticeKind::Restored => NoticeScope::Operation,
+
+        NoticeKind::RecentDenials
+        | NoticeKind::RecentRevocation
+        | NoticeKind::ActionChangeRequested
+        | NoticeKind::EarlierRunFailed
+        | NoticeKind::VariantRan => NoticeScope::Action,
+    }
+}
+
+/// Sorts by scope. The request's own warnings precede its notes, and the history is newest first.
+pub(super) fn sort(notices: &mut [Notice]) {
+    notices.sort_by_key(|notice| {
+        let is_history = heading(notice).is_some();
+        let time = if is_history { notice.time.unwrap_or_default() } else { Default::default() };
+        (notice.scope(), Reverse((time.seconds, time.nanos)), !notice.warning)
+    });
+}
+
+/// The heading above the notices of this scope. `None` if the notice is about the request itself.
+pub fn heading(notice: &Notice) -> Option<&'static str> {
+    match notice.scope() {
+        NoticeScope::Request | NoticeScope::Unspecified => None,
+        NoticeScope::Operation => Some("Earlier"),
+        NoticeScope::Action => Some("Earlier, for other operations"),
+    }
+}
+
+/// Whether a group says this notice once, instead of in each request's row.
+pub fn is_about_others(notice: &Notice) -> bool {
+    notice.scope() == NoticeScope::Action
+}

@@ -1,0 +1,100 @@
+//! The notices about earlier requests, for a request's page and for a group.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use approval_api::{escape::prose, proto::Notice};
+use approval_display::notices::{heading, shared};
+use askama::Template;
+
+use super::{
+    card::Card,
+    layout::notice_html,
+    row::Row,
+    text::{self, Html, non_empty, sentence},
+};
+
+/// The box "Earlier". It renders as nothing if it has no lines.
+#[derive(Template)]
+#[template(path = "earlier.html", whitespace = "minimize")]
+pub(crate) struct Earlier {
+    lines: Vec<Line>,
+    has_warning: bool,
+}
+
+struct Line {
+    /// Set for the first line of each scope.
+    heading: Option<&'static str>,
+    sentence: Html,
+    is_warning: bool,
+    is_emphasized: bool,
+    link: Option<String>,
+    quote: Option<String>,
+    /// In a group, the requests that have this notice.
+    applies_to: Option<Html>,
+}
+
+impl Earlier {
+    pub(crate) fn of_request(card: &Card) -> Self {
+        let notices = card.summary.notices().iter().filter(|notice| heading(notice).is_some());
+        Self::new(notices.map(|notice| Line::new(notice, card)).collect())
+    }
+
+    /// Has only the notices about other operations, because the rows show the rest.
+    pub(crate) fn of_group(rows: &[Row]) -> Self {
+        let mut lines = Vec::new();
+        for one in shared(rows.iter().map(|row| &row.card.summary)) {
+            let applies_to = Some(sentence(&one.applies_to(text::workspace)));
+            lines.push(Line { applies_to, ..Line::new(one.notice, &rows[0].card) });
+        }
+        Self::new(lines)
+    }
+
+    fn new(mut lines: Vec<Line>) -> Self {
+        for scope in lines.chunk_by_mut(|left, right| left.heading == right.heading) {
+            for line in &mut scope[1..] {
+                line.heading = None;
+            }
+        }
+        Self { has_warning: lines.iter().any(|line| line.is_warning), lines }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.lines.is_empty()
+    }
+}
+
+impl Line {
+    fn new(notice: &Notice, card: &Card) -> Self {
+        Self {
+            heading: heading(notice),
+            sentence: notice_html(notice),
+            is_warning: notice.warning,
+            is_emphasized: notice.emphasized,
+            link: if notice.approval_id.is_empty() { None } else { Some(card.link_to(notice)) },
+            quote: non_empty(prose(notice.quote.trim())),
+            applies_to: None,
+        }
+    }
+}
+
+/// A group's labels about other operations, for the inbox: `Action denied recently in ops`.
+pub(super) fn shared_labels(rows: &[Row]) -> Vec<Html> {
+    let mut workspaces: BTreeMap<&str, BTreeSet<(&str, &str)>> = BTreeMap::new();
+    for row in rows {
+        let summary = &row.card.summary;
+        for label in &row.shared_labels {
+            let workspace = (summary.workspace_id.as_str(), summary.workspace_name());
+            workspaces.entry(label).or_default().insert(workspace);
+        }
+    }
+
+    let mut labels = Vec::new();
+    for (label, workspaces) in workspaces {
+        let place = match workspaces.first() {
+            Some((id, name)) if workspaces.len() == 1 => text::workspace(id, name),
+            Some(_) | None => format!("{} workspaces", workspaces.len()),
+        };
+        labels.push(sentence(&format!("{label} in {place}")));
+    }
+    labels
+}
