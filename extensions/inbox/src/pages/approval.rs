@@ -37,16 +37,16 @@ struct ApprovalPage {
     layout: Layout,
     card: Card,
     details: OperationDetails,
-    /// Why the last decision was not recorded. Empty if it was, or if there was none.
-    notice: String,
+    /// Why the last decision was not recorded. `None` if it was, or if there was none.
+    notice: Option<String>,
     /// What the person typed before.
     reason: String,
     controls: DecisionControls,
     /// The link that logs the person in again for this decision.
     login: String,
     changes: String,
-    /// The link to the receipt. Empty if there is none for this person.
-    receipt: String,
+    /// The link to the receipt, if there is one for this person.
+    receipt: Option<String>,
     /// The list beside the request. A refresh leaves it as it is, so that no row moves.
     queue: Queue,
     has_just_decided: bool,
@@ -96,11 +96,12 @@ pub(super) async fn render_page(
 
     let card = &request.card;
     let status = if refused.is_some() { StatusCode::CONFLICT } else { StatusCode::OK };
-    let RefusedForm { notice, reason } = refused.unwrap_or_default();
+    let notice = refused.as_ref().map(|form| form.notice.clone());
+    let reason = refused.map(|form| form.reason).unwrap_or_default();
     let receipt = if request.has_receipt && !card.is_pending {
-        link(&format!("/approvals/{id}/receipt"), namespace, &[])
+        Some(link(&format!("/approvals/{id}/receipt"), namespace, &[]))
     } else {
-        String::new()
+        None
     };
     let has_just_decided = has_just_decided(user, &card.summary);
     let layout = user.layout(card.title.clone(), if card.is_pending { "/" } else { "" });

@@ -39,7 +39,7 @@ use crate::{
     form::{NamespaceField, Posted, Trimmed},
     view::{
         card::{MAX_REVIEW_REQUESTS, as_of},
-        change,
+        change::{self, ChangeButton},
         layout::{Layout, Problem, redirect, render},
         queue::Queue,
     },
@@ -54,8 +54,8 @@ struct DecisionOutcome {
     title: String,
     /// The state afterwards.
     state: &'static str,
-    /// Why it was not recorded. Empty if it was.
-    refusal: String,
+    /// Why it was not recorded. `None` if it was.
+    refusal: Option<String>,
     warning: Option<proto::Notice>,
 }
 
@@ -186,7 +186,7 @@ pub(crate) struct ChangeFields {
     namespace: NamespaceField,
     /// See [`SelectedApproval::parse`].
     approval: String,
-    /// The pressed button: see [`change::call`].
+    /// See [`ChangeButton::parse`].
     change: Trimmed,
     reason: Trimmed,
     #[serde(flatten)]
@@ -201,6 +201,7 @@ pub(crate) async fn change(
 ) -> Result<Response, Problem> {
     let user = user.in_namespace_of(&inbox, &form.namespace).await?;
     let id = SelectedApproval::parse(&form.approval).ok_or_else(|| incomplete_form(&user))?.id;
+    let button = ChangeButton::parse(&form.change).ok_or_else(|| incomplete_form(&user))?;
     let reason = form.reason.to_string();
 
     let caller = user.deciding_on(&[id]);
@@ -213,9 +214,8 @@ pub(crate) async fn change(
     };
 
     let namespace = &user.namespace;
-    match change::call(&inbox.service, caller, &form.change, (namespace, id), &form.reason).await {
-        Ok(None) => Err(incomplete_form(&user)),
-        Ok(Some(_)) => Ok(redirect(&page_of(namespace, &[id]))),
+    match change::call(&inbox.service, caller, button, (namespace, id), &form.reason).await {
+        Ok(_) => Ok(redirect(&page_of(namespace, &[id]))),
         Err(error) => {
             let refused = RefusedForm { notice: refusal(&user, &error), reason };
             approval::render_page(&inbox, &user, id, Some(refused)).await
@@ -286,14 +286,14 @@ async fn outcomes(
                 let workspace = &approval.workspace_id;
                 let label = workspace_label(workspace, names.get(workspace), quoted);
                 approval.title = title_with_label(&approval, &label);
-                (Some(approval), String::new())
+                (Some(approval), None)
             }
             Err(error) => {
                 let approval = inbox.service.visible(caller, namespace, *id).await.ok();
                 (
                     approval
                         .map(|one| as_of(user.now, convert::summary(&one, caller.policy()), &one)),
-                    refusal(user, &error),
+                    Some(refusal(user, &error)),
                 )
             }
         };
@@ -306,8 +306,8 @@ async fn outcomes(
         });
     }
 
-    outcomes.sort_by_key(|outcome| outcome.refusal.is_empty());
-    let recorded = outcomes.iter().filter(|one| one.refusal.is_empty()).count();
+    outcomes.sort_by_key(|outcome| outcome.refusal.is_none());
+    let recorded = outcomes.iter().filter(|one| one.refusal.is_none()).count();
     let title = format!("{recorded} of {} decisions recorded", outcomes.len());
     let queue = inbox.queue(user).await;
     render(StatusCode::OK, &OutcomesPage { layout: user.layout(title, ""), outcomes, queue })

@@ -37,20 +37,55 @@ pub(crate) enum ApprovalChange {
 pub(crate) struct ChangeForm {
     /// The label that expands the form.
     pub(crate) summary: &'static str,
-    /// The effect. Empty if the summary says it all.
-    pub(crate) effect: &'static str,
+    /// The effect. `None` if the summary says it all.
+    pub(crate) effect: Option<&'static str>,
     /// The label of the reason.
     pub(crate) question: &'static str,
-    pub(crate) buttons: &'static [Button],
+    pub(crate) buttons: &'static [ChangeButton],
 }
 
 /// A button of a change's form.
-pub(crate) struct Button {
+#[derive(Clone, Copy)]
+pub(crate) enum ChangeButton {
+    Revoke,
+    Lift,
+    Failed,
+    Succeeded,
+}
+
+impl ChangeButton {
+    pub(crate) fn parse(value: &str) -> Option<Self> {
+        let all = [Self::Revoke, Self::Lift, Self::Failed, Self::Succeeded];
+        all.into_iter().find(|button| button.value() == value)
+    }
+
     /// The value of the field `change`.
-    pub(crate) value: &'static str,
-    pub(crate) text: &'static str,
+    pub(crate) fn value(self) -> &'static str {
+        match self {
+            Self::Revoke => "revoke",
+            Self::Lift => "lift",
+            Self::Failed => "failed",
+            Self::Succeeded => "succeeded",
+        }
+    }
+
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Self::Revoke => "Revoke",
+            Self::Lift => "Lift denial",
+            Self::Failed => "It failed",
+            Self::Succeeded => "It succeeded",
+        }
+    }
+
     /// The class in the style sheet.
-    pub(crate) class: &'static str,
+    pub(crate) fn class(self) -> &'static str {
+        match self {
+            Self::Revoke | Self::Failed => "no",
+            Self::Lift => "main",
+            Self::Succeeded => "yes",
+        }
+    }
 }
 
 impl ApprovalChange {
@@ -89,58 +124,60 @@ impl ApprovalChange {
         match self {
             Self::Revoke => ChangeForm {
                 summary: "Revoke this approval",
-                effect: "",
+                effect: None,
                 question: "Reason",
-                buttons: &[Button { value: "revoke", text: "Revoke", class: "no" }],
+                buttons: &[ChangeButton::Revoke],
             },
             Self::RevokePending => ChangeForm {
                 summary: "Revoke your approval",
-                effect: "This closes the request for all approvers. It can be requested again.",
+                effect: Some(
+                    "This closes the request for all approvers. It can be requested again.",
+                ),
                 ..Self::Revoke.form()
             },
             Self::LiftDenial => ChangeForm {
                 summary: "Lift this denial",
-                effect: "The operation can then be requested again. This does not approve it.",
+                effect: Some(
+                    "The operation can then be requested again. This does not approve it.",
+                ),
                 question: "Reason",
-                buttons: &[Button { value: "lift", text: "Lift denial", class: "main" }],
+                buttons: &[ChangeButton::Lift],
             },
             Self::Report => ChangeForm {
                 summary: "Record the result",
-                effect: "The requester reported an unknown result. If you know what happened, record it.",
+                effect: Some(
+                    "The requester reported an unknown result. If you know what happened, record it.",
+                ),
                 question: "How do you know?",
-                buttons: &[
-                    Button { value: "failed", text: "It failed", class: "no" },
-                    Button { value: "succeeded", text: "It succeeded", class: "yes" },
-                ],
+                buttons: &[ChangeButton::Failed, ChangeButton::Succeeded],
             },
         }
     }
 }
 
-/// Makes the call of the button with this value, and returns the changed approval. `None`: no
-/// button has the value.
+/// Makes a button's call, and returns the changed approval.
 pub(crate) async fn call(
     service: &ApprovalService,
     caller: Caller,
-    button: &str,
+    button: ChangeButton,
     (namespace, id): (&Namespace, Uuid),
     text: &str,
-) -> Result<Option<proto::Approval>, Error> {
-    let reason = || FieldParser::run(|fields| fields.reason(text));
-    let detail = || FieldParser::run(|fields| fields.detail(text));
-    let changed = match button {
-        "revoke" => service.record_revocation(caller, namespace, id, reason()?).await,
-        "lift" => service.record_lifted_denial(caller, namespace, id, reason()?).await,
-        "failed" => {
-            service.record_result(caller, namespace, id, OperationResult::Failed, detail()?).await
+) -> Result<proto::Approval, Error> {
+    let text = FieldParser::run(|fields| match button {
+        ChangeButton::Revoke | ChangeButton::Lift => fields.reason(text),
+        ChangeButton::Failed | ChangeButton::Succeeded => fields.detail(text),
+    })?;
+
+    match button {
+        ChangeButton::Revoke => service.record_revocation(caller, namespace, id, text).await,
+        ChangeButton::Lift => service.record_lifted_denial(caller, namespace, id, text).await,
+        ChangeButton::Failed => {
+            service.record_result(caller, namespace, id, OperationResult::Failed, text).await
         }
-        "succeeded" => {
-            let result = OperationResult::Succeeded;
-            service.record_result(caller, namespace, id, result, detail()?).await
+        ChangeButton::Succeeded => {
+            service.record_result(caller, namespace, id, OperationResult::Succeeded, text).await
         }
-        _ => return Ok(None),
-    };
-    changed.map(Some)
+    }
 }
 
 /// Whether the denial is in its cooldown, and the rules let the caller lift it.
