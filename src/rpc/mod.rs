@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use self::shared_store::SharedStore;
 use crate::urls::PublicUrl;
 
+mod apply_policy;
 mod approval_service;
 mod change;
 pub mod decide;
