@@ -12,6 +12,7 @@ use crate::{
 
 mod calls;
 mod pages;
+mod queued;
 
 const CLASSES: [Class; 4] = [Class::Read, Class::Write, Class::Stream, Class::Urgent];
 
@@ -61,6 +62,13 @@ impl AliceTurns {
             answer = call => panic!("{name} took no turn: {answer:?}"),
             () = self.until_waiting(1) => {}
         }
+    }
+
+    /// Lets the call that is waiting have one turn, and takes that turn back.
+    async fn lend(&self, class: Class, held: &mut Vec<Turn>) {
+        let queue = self.queue(class);
+        let (turn, ()) = tokio::join!(queue.turn(), async { drop(held.pop()) });
+        held.push(turn);
     }
 
     /// Checks one row of the matrix. `call` makes the call as a subject, and panics unless it is
