@@ -52,9 +52,8 @@ impl Observed {
         upgrade: Upgrade,
     ) -> Self {
         let workspaces = match gated {
-            _ if sender.stopped_namespaces.is_empty() => None,
             Some(gated) if !gated.is_ambiguous => {
-                sender.stopped_namespaces.retain(|namespace| *namespace == gated.namespace);
+                sender.namespaces.retain(|namespace| *namespace == gated.namespace);
                 // A stop of `w1` must also cover `w1.json`. No approver sees this request, so
                 // nobody would notice the path variant.
                 let mut workspaces = vec![gated.workspace_id.clone()];
@@ -76,6 +75,13 @@ impl AuthorizationService {
         caller: &Caller,
         counted: Option<&mut CheckedRequest>,
     ) -> Result<Outcome, Error> {
+        let foreseen = match &call {
+            None => None,
+            Some(Err(rejection)) => Some((TrafficOutcome::WouldRefuse, Some(rejection.rule()))),
+            Some(Ok(call)) => Some(self.foreseen_outcome(caller, call).await),
+        };
+
+        // No `.await` may follow this check, because a stop during it would be missed.
         let stops = self.approvals.stops();
         let stop = match &workspaces {
             Some(workspaces) => {
@@ -99,12 +105,7 @@ impl AuthorizationService {
         }
 
         let is_stopped = stop.is_some();
-        let outcome = match call {
-            _ if is_stopped => Some((TrafficOutcome::Stopped, None)),
-            None => None,
-            Some(Err(rejection)) => Some((TrafficOutcome::WouldRefuse, Some(rejection.rule()))),
-            Some(Ok(call)) => Some(self.foreseen_outcome(caller, &call).await),
-        };
+        let outcome = if is_stopped { Some((TrafficOutcome::Stopped, None)) } else { foreseen };
         if let Some((counted, (outcome, rule))) = counted.zip(outcome) {
             counted.set_outcome(outcome, rule);
         }

@@ -144,7 +144,8 @@ impl AuthorizationService {
                 caller.check_again()?;
                 // An ungated request names no workspace.
                 let active = stops?;
-                let sender = self.sender(backend, request, check, caller, &active);
+                let stopped = backend.namespaces().filter(|name| !active.of(name).is_empty());
+                let sender = self.sender(stopped, request, check, caller);
                 let stops = sender.stops(caller, &active);
                 if let Some(stop) = stops.iter().find(|stop| stop.is_everywhere()) {
                     self.log_stopped(stop, caller, None);
@@ -156,11 +157,13 @@ impl AuthorizationService {
             }
             Decision::Refuse(refusal) => Step::Respond(Outcome::Reject(refusal.into())),
             Decision::Observe(Waived::Refuse(_), upgrade) => {
-                let sender = self.sender(backend, request, check, caller, stops?.as_ref());
+                stops?;
+                let sender = self.sender(backend.namespaces(), request, check, caller);
                 Step::Observe(Box::new(Observed::new(backend, None, sender, upgrade)))
             }
             Decision::Observe(Waived::Gate(gated), upgrade) if consumes.named().is_none() => {
-                let sender = self.sender(backend, request, check, caller, stops?.as_ref());
+                stops?;
+                let sender = self.sender(backend.namespaces(), request, check, caller);
                 let observed = Observed::new(backend, Some(&gated), sender, upgrade);
                 let call = Some(self.gate_call(incoming, *gated));
                 Step::Observe(Box::new(Observed { call, ..observed }))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use approval_api::names::{Namespace, OnBehalfOf};
 use approval_core::approval::{Operation, stop::Stop};
-use approval_routes::{HttpRequest, backend::Backend};
+use approval_routes::HttpRequest;
 use approval_service::extension::{StopSubject, StoppedCall, StopsByNamespace, auth::Caller};
 
 use super::{AuthorizationService, ProxyCheck, user::names};
@@ -12,8 +12,8 @@ use super::{AuthorizationService, ProxyCheck, user::names};
 /// The sender of a request, as far as stops depend on it.
 #[derive(Default)]
 pub(super) struct Sender {
-    /// The backend's namespaces that have a stop, and in which the proxy is a requester.
-    pub(super) stopped_namespaces: Vec<Namespace>,
+    /// The namespaces whose stops can apply. The proxy is a requester in each of them.
+    pub(super) namespaces: Vec<Namespace>,
     /// The people that it acts for. `None` if they cannot be identified, so every stop applies.
     names: Option<Vec<OnBehalfOf>>,
 }
@@ -21,7 +21,7 @@ pub(super) struct Sender {
 impl Sender {
     /// The stops that apply to it, in any workspace.
     pub(super) fn stops(&self, caller: &Caller, active: &StopsByNamespace) -> Vec<Arc<Stop>> {
-        let stops = self.stopped_namespaces.iter().flat_map(|namespace| active.of(namespace));
+        let stops = self.namespaces.iter().flat_map(|namespace| active.of(namespace));
         let applicable = stops.filter(|stop| match self.names.as_deref() {
             None => true,
             Some([]) => applies_to(stop, caller, None),
@@ -48,22 +48,16 @@ impl AuthorizationService {
         });
     }
 
-    pub(super) fn sender(
+    pub(super) fn sender<'a>(
         &self,
-        backend: &Backend,
+        namespaces: impl Iterator<Item = &'a Namespace>,
         request: &HttpRequest<'_>,
         check: &ProxyCheck,
         caller: &Caller,
-        active: &StopsByNamespace,
     ) -> Sender {
-        let stopped_namespaces: Vec<_> = backend
-            .namespaces()
-            .filter(|namespace| {
-                !active.of(namespace).is_empty() && caller.scope(namespace).is_some()
-            })
-            .cloned()
-            .collect();
-        if stopped_namespaces.is_empty() {
+        let namespaces: Vec<_> =
+            namespaces.filter(|namespace| caller.scope(namespace).is_some()).cloned().collect();
+        if namespaces.is_empty() {
             return Sender::default();
         }
         let names = match &check.extensions.user {
@@ -72,7 +66,7 @@ impl AuthorizationService {
         };
         let names = names.into_iter().filter(|name| !name.is_empty());
         Sender {
-            stopped_namespaces,
+            namespaces,
             // One invalid name makes this `None`, so that every stop applies.
             names: names.map(|name| OnBehalfOf::parse(name).ok()).collect(),
         }
