@@ -10,7 +10,7 @@ use approval_api::{
 use approval_client::{
     Error, Operation, User, ValidOperation,
     answer::{self, Answer},
-    proto::{Approval, Outcome, RequireApprovalResponse},
+    proto::{Approval, OperationResult, Outcome, ReportResultRequest, RequireApprovalResponse},
 };
 use approval_display as display;
 use clap::{Args, builder::NonEmptyStringValueParser};
@@ -155,12 +155,21 @@ impl Require {
             }
         };
 
+        // The last call can take seconds, so the job may have been cancelled since it began.
+        let answer = answer::validate(&validated, response.clone())?;
+        if let Answer::Permitted(approval) = &answer
+            && let Err(why) = parent.check()
+        {
+            // With the user's own key, another run may execute the operation.
+            if !is_another_run && let Some(approval) = approval {
+                let detail = format!("the operation did not start: {why}");
+                report(&authority, approval, OperationResult::Failed, detail).await;
+            }
+            return Err(CommandFailure::new(Exit::Failure, why).about("not allowed"));
+        }
+
         let replayed = response.replayed && is_another_run;
-        let (exit, text) = describe_outcome(
-            answer::validate(&validated, response.clone())?,
-            replayed,
-            &response.blocked_reason,
-        );
+        let (exit, text) = describe_outcome(answer, replayed, &response.blocked_reason);
         output.print::<RequireApprovalResponse>(&response, || text).map_err(|error| {
             let why = format!("cannot print the response: {error}");
             CommandFailure::new(Exit::Failure, why).with_advice(&repeat)
@@ -266,6 +275,29 @@ async fn call_until_reachable(
             }
             response => return Ok(response?),
         }
+    }
+}
+
+/// A failed report is only a warning: another exit code could make a script repeat the command.
+pub(super) async fn report(
+    authority: &Authority,
+    approval: &Approval,
+    result: OperationResult,
+    detail: String,
+) {
+    let request = ReportResultRequest {
+        namespace: authority.namespace.clone(),
+        approval_id: approval.id.clone(),
+        result: result.into(),
+        detail,
+    };
+    if let Err(error) = authority.gate.report_result(request).await {
+        print_stderr(&format!(
+            "approvalctl: warning: cannot report the result of {}: {}; report it with `{}`",
+            Visible(&approval.id),
+            CommandFailure::from(error).message(),
+            authority.suggest("report-result")
+        ));
     }
 }
 

@@ -4,7 +4,7 @@ use approval_api::escape::Visible;
 use approval_client::{
     Error,
     answer::{self, Answer},
-    proto::{Approval, ReportResultRequest},
+    proto::Approval,
 };
 use clap::Args;
 use tokio::process::Command;
@@ -19,7 +19,9 @@ use crate::{
     exit::{CommandFailure, Exit},
     output::{describe, print_stderr},
     parent::Parent,
-    require::{RequestArgs, RequireError, describe_error, describe_outcome, notes, require},
+    require::{
+        RequestArgs, RequireError, describe_error, describe_outcome, notes, report, require,
+    },
 };
 
 mod checkout;
@@ -118,7 +120,8 @@ async fn run_if_allowed(
     };
 
     if let Some(approval) = approval {
-        report(authority, &approval, &ending).await;
+        let (result, detail) = ending.to_result();
+        report(authority, &approval, result, detail).await;
     }
     ending.into_exit()
 }
@@ -167,24 +170,5 @@ async fn ask(
             print_stderr(text.trim_end());
             Err(CommandFailure::already_reported(exit.unwrap_or(Exit::Failure)))
         }
-    }
-}
-
-/// A failed report is only a warning: another exit code could make a script repeat the command.
-async fn report(authority: &Authority, approval: &Approval, ending: &Ending) {
-    let (result, detail) = ending.to_result();
-    let request = ReportResultRequest {
-        namespace: authority.namespace.clone(),
-        approval_id: approval.id.clone(),
-        result: result.into(),
-        detail,
-    };
-    if let Err(error) = authority.gate.report_result(request).await {
-        print_stderr(&format!(
-            "approvalctl: warning: cannot report the result of {}: {}; report it with `{}`",
-            Visible(&approval.id),
-            CommandFailure::from(error).message(),
-            authority.suggest("report-result")
-        ));
     }
 }

@@ -14,7 +14,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{GATED, job, launch};
+use super::launch;
 use crate::{
     fake::{Fake, approved_response},
     fixture::Fixture,
@@ -95,17 +95,19 @@ async fn job_under_nohup_outlives_its_runner() {
 
 #[tokio::test]
 async fn cancellation_during_or_before_the_first_call_prevents_the_start() {
-    let (log, stderr) = UnixStream::pair().unwrap();
-    let fake = Fake::new(move |asked| {
-        log.shutdown(Shutdown::Both).unwrap();
-        Ok(approved_response(asked))
-    })
-    .await;
+    for arguments in [RUN, REQUIRE] {
+        let (log, stderr) = UnixStream::pair().unwrap();
+        let fake = Fake::new(move |asked| {
+            log.shutdown(Shutdown::Both).unwrap();
+            Ok(approved_response(asked))
+        })
+        .await;
 
-    for cancelled in ["during the call", "before the call"] {
-        let stderr = OwnedFd::from(stderr.try_clone().unwrap());
-        let ran = finish(spawn(job(fake.address, GATED, &["echo", "ran"]), stderr)).await;
-        assert_eq!((ran.code, ran.out.as_str()), (Some(1), ""), "{cancelled}");
-        assert_eq!(fake.keys().len(), 1, "{cancelled}");
+        for cancelled in ["during the call", "before the call"] {
+            let stderr = OwnedFd::from(stderr.try_clone().unwrap());
+            let ran = finish(spawn(launch(RUNNER, fake.address, arguments), stderr)).await;
+            assert_eq!((ran.code, ran.out.as_str()), (Some(1), ""), "{arguments:?} {cancelled}");
+            assert_eq!(fake.keys().len(), 1, "{arguments:?} {cancelled}");
+        }
     }
 }
