@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use approval_client::{
     proto::{Approval, ApprovalState},
-    subscribe::{Subscription, WatchApprovalsRequest},
+    subscribe::{Message, Subject, Subscription, WatchApprovalsRequest},
 };
 use approval_core::duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -26,7 +26,7 @@ pub(crate) fn up_to_a_day(text: &str) -> Result<Duration, String> {
 /// the authority. After a permanent error it returns `true`, so that the next call reports it.
 pub(crate) async fn is_decided_by(deadline: Instant, authority: &Authority, id: &str) -> bool {
     let mut changes = Changes::new(authority, deadline);
-    while changes.next().await {
+    while changes.next(&[id.to_owned()]).await {
         match authority.get(id).await.as_ref().map(Approval::state) {
             Ok(ApprovalState::Pending) => {}
             Err(failure) if failure.exit == Exit::TryAgain => {}
@@ -49,19 +49,32 @@ impl Changes {
         Self { subscription: authority.gate.subscribe(request), deadline }
     }
 
-    /// Waits until an approval may have changed. Returns `false` if the deadline had already
-    /// passed.
+    /// Waits until one of some approvals may have changed. Returns `false` if the deadline had
+    /// already passed.
     ///
     /// The first call returns when the stream is open, so a read after it misses no change.
-    pub(crate) async fn next(&mut self) -> bool {
+    pub(crate) async fn next(&mut self, ids: &[String]) -> bool {
         let now = Instant::now();
         if now >= self.deadline {
             return false;
         }
+
         let next_poll = self.deadline.min(now + POLL_INTERVAL);
-        if let Ok(Err(_ended)) = timeout_at(next_poll, self.subscription.next()).await {
-            sleep_until(next_poll).await;
+        while let Ok(received) = timeout_at(next_poll, self.subscription.next()).await {
+            let Ok((message, _cursor)) = received else {
+                sleep_until(next_poll).await;
+                break;
+            };
+            if may_concern(&message, ids) {
+                break;
+            }
         }
         true
     }
+}
+
+/// Hundreds of jobs can share a token, and each of them receives the events of all.
+fn may_concern(message: &Message, ids: &[String]) -> bool {
+    let Message::Event(event) = message else { return true };
+    matches!(&event.subject, Some(Subject::Approval(approval)) if ids.contains(&approval.id))
 }

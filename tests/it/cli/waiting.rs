@@ -13,8 +13,10 @@ use crate::{
     database::Database,
     fake::{Fake, approved_response},
     fixture::Fixture,
+    poll::eventually,
     port::unused_address,
     program::Person,
+    relay::Relay,
     server::ServerBuilder,
 };
 
@@ -154,4 +156,27 @@ async fn long_wait_prints_a_line_each_minute() {
             assert_eq!(lines.next_line().await.unwrap().as_deref(), Some(expected));
         }
     }
+}
+
+#[tokio::test]
+async fn long_wait_does_not_read_its_approval_for_the_events_of_others() {
+    const READ: &str = "placements_of_approvals";
+    let Fixture { database, backend, alice, .. } = Fixture::new().await;
+    let relay = Relay::to_database(&database.url).await;
+    let server = ServerBuilder::new(&relay.url).start().await;
+
+    let person = Person::of("backend", server.address);
+    let mut job = person.types(&ASK);
+    job.shows("waiting: ").await;
+    let id = alice.newest().await.id;
+    eventually("the stream is open", async || relay.runs_of(READ) > 0).await;
+
+    for number in 0..40 {
+        backend.require(&format!("other-{number}"), "delete_workspace").await;
+    }
+    alice.approve(&id).await;
+    assert_eq!(job.ends().await.0, Some(0));
+
+    // The job also polls every five seconds.
+    assert!(relay.runs_of(READ) < 15, "{} reads", relay.runs_of(READ));
 }

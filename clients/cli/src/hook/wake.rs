@@ -107,8 +107,10 @@ impl Wake {
             if let Some(failure) = problem {
                 return Err(failure);
             }
-            if session.pending().is_empty()
-                || !changes.next().await
+
+            let pending = session.pending();
+            if pending.is_empty()
+                || !changes.next(&pending).await
                 || waiter.as_ref().is_some_and(|id| session.has_other_waiter(id))
             {
                 return Ok(None);

@@ -163,6 +163,11 @@ impl Relay {
         self.shared.faults.sessions.lock().iter().map(|log| log.executed.clone()).collect()
     }
 
+    /// How often the statement with this label has run.
+    pub fn runs_of(&self, label: &str) -> usize {
+        self.statements().iter().flatten().filter(|statement| *statement == label).count()
+    }
+
     /// The statements that a session has parsed again, since the last call of this method.
     pub fn take_reparsed(&self) -> Vec<String> {
         let mut sessions = self.shared.faults.sessions.lock();
