@@ -7,22 +7,23 @@ use futures_util::future::{join_all, try_join_all};
 
 use super::Receiver;
 use crate::{
+    edit::Edit,
     fixture::Fixture,
     harness::id,
     notify::{Endpoint, SHORT_DELAYS, until_followed},
     relay::Relay,
-    server::{ServerBuilder, TestServer},
+    server::{ServerBuilder, TestServer, policy_text},
 };
 
 /// The time is up after each page, as if the backlog were much longer.
 const DELAYS: Delays =
     Delays { max_read_duration: Duration::ZERO, batch_window: Duration::ZERO, ..SHORT_DELAYS };
 
-/// The backlog's 201 events take this many reads.
+/// The backlog's 202 events take this many reads.
 const PAGES: usize = 4;
 
-/// A chat whose notifier is down. The namespace `noisy` has 100 withdrawn requests, and then a stop
-/// for `last-agent`.
+/// A chat whose notifier is down. The namespace `noisy` has a pending `secret_write`, 100 withdrawn
+/// requests, and then a stop for `last-agent`.
 struct Backlog {
     fixture: Fixture,
     chat: Receiver,
@@ -41,6 +42,7 @@ impl Backlog {
         notifier.drain().await;
 
         let noisy = fixture.backend.in_namespace("noisy");
+        noisy.require("w0", "secret_write").await;
         let workspaces: Vec<String> = (0..50).map(|number| format!("w{number}")).collect();
         for _ in 0..2 {
             let calls = workspaces.iter().map(|name| noisy.require(name, "delete_workspace"));
@@ -76,9 +78,8 @@ async fn stops_overtake_a_backlog_whose_pages_share_their_reads() {
         backlog.assert_next_message_has(agent).await;
     }
 
-    let statements = backlog.relay.statements().concat();
     for label in ["history", "registered_names"] {
-        let reads = statements.iter().filter(|statement| *statement == label).count();
+        let reads = backlog.relay.runs_of(label);
         assert!((1..=PAGES).contains(&reads), "{label} ran {reads} times");
     }
 }
@@ -99,4 +100,14 @@ async fn backlog_delays_its_own_requests_only_for_the_message_interval() {
     let delays = Delays { message_interval: Duration::ZERO, ..DELAYS };
     let _notifier = backlog.start_notifier(delays).await;
     backlog.assert_next_message_has("requests are waiting").await;
+}
+
+#[tokio::test]
+async fn severe_request_overtakes_the_backlog_of_its_own_namespace() {
+    let mut backlog = Backlog::new().await;
+
+    let policy = policy_text().add_key("actions.secret_write.severity", "high");
+    let server = ServerBuilder::new(&backlog.relay.url).policy(&policy);
+    let _notifier = server.notify(&backlog.endpoint.config, DELAYS).start().await;
+    backlog.assert_next_message_has("high severity").await;
 }

@@ -106,7 +106,8 @@ impl Digest {
         }
 
         let Some((_, since)) = self.since else { return false };
-        if self.is_catching_up() && since.elapsed() < delays.message_interval {
+        let is_severe = self.sections.values().any(|section| section.is_severe);
+        if !is_severe && self.is_catching_up() && since.elapsed() < delays.message_interval {
             return false;
         }
 
