@@ -84,6 +84,8 @@ pub(crate) enum Entrance {
     Form,
     /// Like `Form`, with a stop's page in its response.
     StopForm,
+    /// A passkey's prompt. A denial may need one, so it is admitted like `StopPage`.
+    Challenge,
     /// Builds nothing, and is refused if the person has too many streams.
     Stream,
 }
@@ -119,14 +121,18 @@ impl Entrance {
         match self {
             Self::Page => slots.request(person, peer),
             Self::Stream => slots.stream(person, peer),
-            Self::StopPage | Self::Form | Self::StopForm => Ok(slots.urgent_request(person, peer)),
+            Self::StopPage | Self::Form | Self::StopForm | Self::Challenge => {
+                Ok(slots.urgent_request(person, peer))
+            }
         }
     }
 
     fn turns(self, inbox: &Inbox, person: &Principal) -> TurnQueue {
         let (class, total) = match self {
             Self::Page | Self::Form | Self::Stream => (Class::Read, &inbox.admission.pages),
-            Self::StopPage | Self::StopForm => (Class::Urgent, &inbox.admission.stop_pages),
+            Self::StopPage | Self::StopForm | Self::Challenge => {
+                (Class::Urgent, &inbox.admission.stop_pages)
+            }
         };
         inbox.service.turns().queue(person, class).within(total)
     }
@@ -147,7 +153,7 @@ pub(crate) async fn admit(
     let queued = Instant::now();
     let turns = entrance.turns(&inbox, &session.principal);
     let turn = match entrance {
-        Entrance::Page | Entrance::StopPage => Some(turns.turn().await),
+        Entrance::Page | Entrance::StopPage | Entrance::Challenge => Some(turns.turn().await),
         Entrance::Form | Entrance::StopForm | Entrance::Stream => None,
     };
     let now = read_time + queued.elapsed();
@@ -163,7 +169,8 @@ pub(crate) async fn admit(
         call.keep_turn(turn);
     }
 
-    parts.extensions.insert(AdmittedUser { caller, key, session, now, turns });
+    let is_page = matches!(entrance, Entrance::Page | Entrance::StopPage);
+    parts.extensions.insert(AdmittedUser { caller, key, session, now, turns, is_page });
     let mut response = next.run(Request::from_parts(parts, body)).await;
 
     // A download keeps its caller while it waits for the client.

@@ -82,12 +82,13 @@ impl Inbox {
         before: Option<Uuid>,
         size: usize,
     ) -> Result<Page, Error> {
-        user.ensure_turn().await;
+        user.begin_page(self).await;
         self.service.find(&user.caller, &user.namespace, search, before, size).await
     }
 
     /// The requests among the next [`MAX_PENDING`] that contain the words, and that `matches`
     /// selects. The store ends a page early if its requests are large, so this can take several.
+    /// They share one turn, because otherwise every queued page could hold megabytes of results.
     pub(super) async fn find_pending(
         &self,
         user: &CurrentUser,
@@ -155,7 +156,7 @@ impl Inbox {
 
     /// An approval in full, and what the person can do with it.
     pub(super) async fn read(&self, user: &CurrentUser, id: Uuid) -> Result<FullRequest, Error> {
-        user.ensure_turn().await;
+        user.begin_page(self).await;
 
         let namespace = &user.namespace;
         let caller = user.deciding_on(&[id]);

@@ -11,7 +11,7 @@ use axum::{
 use crate::{
     Inbox,
     admission::{
-        Entrance::{self, Form, Page, StopForm, StopPage, Stream},
+        Entrance::{self, Challenge, Form, Page, StopForm, StopPage, Stream},
         admit, count_response,
     },
     assets,
@@ -33,8 +33,8 @@ fn signed_in_routes() -> Vec<(Entrance, &'static str, MethodRouter<Arc<Inbox>>)>
         (Stream, "/changes", get(pages::refresh::stream)),
         (Form, "/decide", post(pages::decide::decide)),
         (Form, "/change", post(pages::decide::change)),
-        (Form, "/challenge/decide", post(pages::decide::challenge)),
-        (Form, "/challenge/{form}", post(passkeys::confirmation_challenge)),
+        (Challenge, "/challenge/decide", post(pages::decide::challenge)),
+        (Challenge, "/challenge/{form}", post(passkeys::confirmation_challenge)),
         (StopPage, "/stop", get(stop::page)),
         (StopPage, stop::CONFIRM_PATH, get(stop::check_link)),
         (StopPage, stop::CONFIRM_PATH, post(stop::check)),

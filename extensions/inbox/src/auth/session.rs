@@ -32,6 +32,7 @@ use cookie::{Cookie, SameSite, time::Duration};
 use jiff::Timestamp;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
+use tokio::sync::OnceCell;
 use uuid::Uuid;
 
 use crate::{
@@ -52,6 +53,8 @@ pub(crate) struct AdmittedUser {
     pub(crate) session: Session,
     pub(crate) now: Timestamp,
     pub(crate) turns: TurnQueue,
+    /// Whether every response of the route is a page.
+    pub(crate) is_page: bool,
 }
 
 /// A signed-in user, and the namespace that the page shows.
@@ -70,17 +73,21 @@ pub(crate) struct CurrentUser {
     session: Session,
     sign_in: SignIn,
     /// The namespace's stops that the person may see, each with its workspace for a sentence.
-    stops: Vec<(proto::Stop, String)>,
+    /// [`Self::begin_page`] reads them, so that no form waits for them before it commits.
+    stops: OnceCell<Vec<(proto::Stop, String)>>,
 }
 
 impl CurrentUser {
-    /// Waits for a turn, unless the request has one. A form has none until it builds a page, and
-    /// must commit nothing afterwards.
-    pub(crate) async fn ensure_turn(&self) {
+    /// Waits for a turn, and reads the banner's stops, unless the request has already done so. A
+    /// form calls this only if it responds with a page, and must commit nothing afterwards.
+    pub(crate) async fn begin_page(&self, inbox: &Inbox) {
         let call = self.caller.call();
         if !call.has_turn() {
             call.keep_turn(self.turns.turn().await);
         }
+        // Boxed, because many handlers' futures would contain this one.
+        Box::pin(self.stops.get_or_init(|| visible_stops(inbox, &self.caller, &self.namespace)))
+            .await;
     }
 
     /// The same person, in the namespace of a form.
@@ -92,8 +99,12 @@ impl CurrentUser {
         match field.parse() {
             Ok(namespace) if namespace == self.namespace => Ok(self),
             Ok(namespace) => {
-                let stops = visible_stops(inbox, &self.caller, &namespace).await;
-                Ok(Self { namespace, stops, ..self })
+                let is_page = self.stops.initialized();
+                let user = Self { namespace, stops: OnceCell::new(), ..self };
+                if is_page {
+                    user.begin_page(inbox).await;
+                }
+                Ok(user)
             }
             Err(why) => Err(self.problem(&Error::invalid("namespace", why))),
         }
@@ -108,7 +119,7 @@ impl CurrentUser {
             Layout::new(title.into(), current_path, self.name(), &self.namespace, has_several);
 
         let mut stops = Vec::new();
-        for (stop, workspace) in &self.stops {
+        for (stop, workspace) in self.stops.get().into_iter().flatten() {
             stops.push(ActiveStop::new(stop, layout.stop_target(workspace, &stop.requester)));
         }
 
@@ -216,7 +227,7 @@ impl CurrentUser {
         let Some(admitted) = parts.extensions.remove::<AdmittedUser>() else {
             return Err(StatusCode::INTERNAL_SERVER_ERROR.into_response());
         };
-        let AdmittedUser { caller, key, session, now, turns } = admitted;
+        let AdmittedUser { caller, key, session, now, turns, is_page } = admitted;
 
         if needs_role && !caller.has_any_role() {
             // The session stays deleted even if the permissions are restored.
@@ -230,8 +241,7 @@ impl CurrentUser {
             Problem::new(StatusCode::BAD_REQUEST, "Invalid request", text).into_response()
         })?;
 
-        let stops = visible_stops(inbox, &caller, &namespace).await;
-        Ok(Self {
+        let user = Self {
             caller,
             namespace,
             now,
@@ -240,8 +250,12 @@ impl CurrentUser {
             turns,
             session,
             sign_in: inbox.sign_in.clone(),
-            stops,
-        })
+            stops: OnceCell::new(),
+        };
+        if is_page {
+            user.begin_page(inbox).await;
+        }
+        Ok(user)
     }
 }
 

@@ -59,6 +59,23 @@ struct DecisionOutcome {
     warning: Option<proto::Notice>,
 }
 
+impl DecisionOutcome {
+    fn new(
+        user: &CurrentUser,
+        id: Uuid,
+        approval: Option<proto::Approval>,
+        refusal: Option<String>,
+    ) -> Self {
+        Self {
+            link: page_of(&user.namespace, &[id]),
+            state: approval.as_ref().map_or("", |one| display::state(one, user.now).word),
+            warning: approval.as_ref().and_then(display::notices::no_longer_gated),
+            title: approval.map_or_else(|| id.to_string(), |approval| approval.title),
+            refusal,
+        }
+    }
+}
+
 #[derive(Template)]
 #[template(path = "outcomes.html", whitespace = "minimize")]
 struct OutcomesPage {
@@ -154,6 +171,7 @@ async fn not_decided(
     ids: &[Uuid],
     refused: RefusedForm,
 ) -> Result<Response, Problem> {
+    user.begin_page(inbox).await;
     match ids {
         [id] => approval::render_page(inbox, user, *id, Some(refused)).await,
         _ if ids.len() > MAX_REVIEW_REQUESTS => Err(Problem {
@@ -279,36 +297,32 @@ async fn outcomes(
     let names =
         inbox.service.workspace_names(caller, namespace, &workspaces).await.unwrap_or_default();
 
-    let mut outcomes = Vec::new();
-    for (id, result) in ids.iter().zip(results) {
-        let (approval, refusal) = match result {
+    // Before the turn, so that a queued form does not keep the contexts of its approvals.
+    let mut recorded = Vec::new();
+    let mut refused = Vec::new();
+    for (&id, result) in ids.iter().zip(results) {
+        match result {
             Ok(mut approval) => {
                 let workspace = &approval.workspace_id;
                 let label = workspace_label(workspace, names.get(workspace), quoted);
                 approval.title = title_with_label(&approval, &label);
-                (Some(approval), None)
+                recorded.push(DecisionOutcome::new(user, id, Some(approval), None));
             }
-            Err(error) => {
-                let approval = inbox.service.visible(caller, namespace, *id).await.ok();
-                (
-                    approval
-                        .map(|one| as_of(user.now, convert::summary(&one, caller.policy()), &one)),
-                    Some(refusal(user, &error)),
-                )
-            }
-        };
-        outcomes.push(DecisionOutcome {
-            link: page_of(namespace, &[*id]),
-            state: approval.as_ref().map_or("", |one| display::state(one, user.now).word),
-            warning: approval.as_ref().and_then(display::notices::no_longer_gated),
-            title: approval.map_or_else(|| id.to_string(), |approval| approval.title),
-            refusal,
-        });
+            Err(error) => refused.push((id, refusal(user, &error))),
+        }
     }
 
-    outcomes.sort_by_key(|outcome| outcome.refusal.is_none());
-    let recorded = outcomes.iter().filter(|one| one.refusal.is_none()).count();
-    let title = format!("{recorded} of {} decisions recorded", outcomes.len());
+    user.begin_page(inbox).await;
+    let mut outcomes = Vec::new();
+    for (id, refusal) in refused {
+        let approval = inbox.service.visible(caller, namespace, id).await.ok();
+        let summary =
+            approval.map(|one| as_of(user.now, convert::summary(&one, caller.policy()), &one));
+        outcomes.push(DecisionOutcome::new(user, id, summary, Some(refusal)));
+    }
+
+    let title = format!("{} of {} decisions recorded", recorded.len(), ids.len());
+    outcomes.extend(recorded);
     let queue = inbox.queue(user).await;
     render(StatusCode::OK, &OutcomesPage { layout: user.layout(title, ""), outcomes, queue })
 }

@@ -272,7 +272,7 @@ async fn render_form(
     form: &StopForm,
     notice: Option<String>,
 ) -> Response {
-    user.ensure_turn().await;
+    user.begin_page(inbox).await;
 
     let layout = user.layout("Stop", "/stop");
     let impact =
@@ -329,7 +329,7 @@ async fn render_confirmation(
     form: &StopForm,
     notice: Option<String>,
 ) -> Result<Response, Problem> {
-    user.ensure_turn().await;
+    user.begin_page(inbox).await;
 
     let (effect, ending) = match preview(inbox, user, form).await {
         Ok((effect, ending)) => (Ok(effect), ending),

@@ -19,12 +19,14 @@ use tokio::{
     net::{TcpSocket, TcpStream},
 };
 
-use super::{CLASSES, start};
+use super::{AliceTurns, CLASSES, start};
 use crate::{
     fixture::Fixture,
     harness::{SUBJECTS, id, request_with},
     poll::eventually,
+    relay::Relay,
     samples::history::fill,
+    server::ServerBuilder,
     service::principal,
 };
 
@@ -110,8 +112,8 @@ async fn every_page_waits_only_for_its_persons_turns_of_its_class() {
         ("/changes", None, None, 200),
         ("/decide", form, Some(Read), 409),
         ("/change", form, Some(Read), 409),
-        ("/challenge/decide", form, None, 400),
-        ("/challenge/{form}", form, None, 404),
+        ("/challenge/decide", form, Some(Urgent), 400),
+        ("/challenge/{form}", form, Some(Urgent), 404),
         ("/stop", None, Some(Urgent), 200),
         ("/stop/check", None, Some(Urgent), 200),
         ("/stop/check", form, Some(Urgent), 200),
@@ -169,6 +171,41 @@ async fn person_with_too_many_requests_can_still_deny_revoke_and_stop() {
         statuses.iter().all(StatusCode::is_redirection)
     })
     .await;
+}
+
+#[tokio::test]
+async fn form_reads_the_banner_and_refused_approvals_only_in_its_turn() {
+    let (fixture, _) = start().await;
+    let denied = fixture.backend.require("w1", "delete_workspace").await.approval.unwrap();
+    let other = id(&fixture.backend.require("w2", "delete_workspace").await);
+    let relay = Relay::to_database(&fixture.database.url).await;
+    let server = ServerBuilder::new(&relay.url).inbox().start().await;
+    let turns = AliceTurns(server.service().await);
+    let site = Site { address: server.inbox_address.unwrap(), ..Site::of(&fixture).await };
+
+    let held = turns.hold(&[Read]).await;
+    for (path, fields) in [
+        ("/stop", "workspace=stopped-first".to_owned()),
+        ("/stop", "workspace=stopped-second".to_owned()),
+        ("/decide", format!("decision=deny&approval={}+{}", denied.id, denied.request_hash)),
+    ] {
+        let form = format!("{fields}&reason=no");
+        assert_eq!(site.status("alice", path, Some(&form)).await, StatusCode::SEE_OTHER, "{path}");
+    }
+
+    // Both hashes are invalid.
+    let form = format!("decision=deny&reason=no&approval={}+x&approval={other}+x", denied.id);
+    let lookups = relay.runs_of("placements_of_approvals");
+    let mut page = pin!(site.send("alice", "/decide", Some(&form)));
+    turns.assert_waits("the outcomes", &mut page).await;
+    assert_eq!(relay.runs_of("registered_names"), 0);
+    assert_eq!(relay.runs_of("placements_of_approvals"), lookups);
+
+    drop(held);
+    let page = page.await.text().await.unwrap();
+    assert!(page.contains("0 of 2 decisions") && page.contains("stopped-first"), "{page}");
+    assert!(relay.runs_of("registered_names") > 0);
+    assert!(relay.runs_of("placements_of_approvals") > lookups);
 }
 
 #[tokio::test]
