@@ -44,6 +44,11 @@ impl CallState {
         self.0.lock().turn.is_some()
     }
 
+    /// Whether the call has a turn for which it had to wait.
+    pub fn has_queued(&self) -> bool {
+        self.0.lock().turn.as_ref().is_some_and(Turn::has_queued)
+    }
+
     /// Ends the turn of a call that continues as a stream.
     pub fn end_turn(&self) {
         self.0.lock().turn = None;

@@ -92,20 +92,30 @@ impl TurnQueue {
 
     /// Waits for a turn. Cancel safe.
     pub async fn turn(&self) -> Turn {
+        let mut has_queued = false;
         let waiting = self.waiting.token();
-        let own = self.own.clone().acquire_owned().await.ok();
+        let own = acquire(&self.own, &mut has_queued).await;
         drop(waiting);
 
         let total = match &self.total {
-            Some(total) => total.clone().acquire_owned().await.ok(),
+            Some(total) => acquire(total, &mut has_queued).await,
             None => None,
         };
 
         // Work that never waits frees its turn before the next call asks for one. Without this, no
         // call would queue, and all of them would run before the runtime looks at other sockets.
         yield_now().await;
-        Turn { queue: self.clone(), _permits: [total, own] }
+        Turn { queue: self.clone(), has_queued, _permits: [total, own] }
     }
+}
+
+async fn acquire(permits: &Arc<Semaphore>, has_queued: &mut bool) -> Option<OwnedSemaphorePermit> {
+    // This overtakes nobody, because a released permit goes straight to the first waiter.
+    if let Ok(permit) = permits.clone().try_acquire_owned() {
+        return Some(permit);
+    }
+    *has_queued = true;
+    permits.clone().acquire_owned().await.ok()
 }
 
 /// A turn, until it is dropped.
@@ -113,10 +123,16 @@ impl TurnQueue {
 #[must_use]
 pub struct Turn {
     queue: TurnQueue,
+    has_queued: bool,
     _permits: [Option<OwnedSemaphorePermit>; 2],
 }
 
 impl Turn {
+    /// Whether this turn had to wait for another one to end.
+    pub fn has_queued(&self) -> bool {
+        self.has_queued
+    }
+
     /// Ends the turn, and waits for another one at the end of the queue.
     pub(crate) async fn requeue(self) -> Self {
         let queue = self.queue.clone();

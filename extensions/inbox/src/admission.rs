@@ -33,7 +33,7 @@ use tokio::sync::Semaphore;
 use crate::{
     Inbox,
     auth::session::{AdmittedUser, database_response, identity, is_navigation, sign_in_first},
-    view::layout::Problem,
+    view::layout::{Problem, redirect},
 };
 
 pub const MAX_CONNECTIONS: usize = 1_000;
@@ -156,6 +156,14 @@ pub(crate) async fn admit(
         Entrance::Page | Entrance::StopPage | Entrance::Challenge => Some(turns.turn().await),
         Entrance::Form | Entrance::StopForm | Entrance::Stream => None,
     };
+
+    // The person may have signed out during the wait. The turn already limits these reads.
+    if let Some(turn) = &turn
+        && turn.has_queued()
+    {
+        let current = inbox.session(&key, false).await.map_err(database_response)?;
+        current.ok_or_else(|| sign_in_first(&parts))?;
+    }
     let now = read_time + queued.elapsed();
 
     // After the wait, so that the roles come from the current policy.
@@ -172,6 +180,12 @@ pub(crate) async fn admit(
     let is_page = matches!(entrance, Entrance::Page | Entrance::StopPage);
     parts.extensions.insert(AdmittedUser { caller, key, session, now, turns, is_page });
     let mut response = next.run(Request::from_parts(parts, body)).await;
+
+    // A form queues after its commit, so this response must not say that nothing was changed.
+    let is_form = matches!(entrance, Entrance::Form | Entrance::StopForm);
+    if is_form && call.has_queued() && matches!(inbox.session(&key, false).await, Ok(None)) {
+        response = redirect("/");
+    }
 
     // A download keeps its caller while it waits for the client.
     call.end_turn();

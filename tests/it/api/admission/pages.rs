@@ -209,6 +209,29 @@ async fn form_reads_the_banner_and_refused_approvals_only_in_its_turn() {
 }
 
 #[tokio::test]
+async fn queued_page_is_not_served_after_a_logout() {
+    let (fixture, turns) = start().await;
+    let id = id(&fixture.backend.require("w1", "delete_workspace").await);
+    let without_reason = format!("approval={id}+hash&decision=deny");
+
+    for (path, form, status) in [("/", None, 200), ("/decide", Some(without_reason.as_str()), 303)]
+    {
+        let site = Site::of(&fixture).await;
+        let held = turns.hold(&[Read]).await;
+        let mut page = pin!(site.send("alice", path, form));
+        turns.assert_waits(path, &mut page).await;
+
+        for (subject, _) in SUBJECTS {
+            assert_eq!(site.status(subject, "/logout", Some("")).await, StatusCode::OK);
+        }
+        drop(held);
+        let page = page.await;
+        assert_eq!(page.status().as_u16(), status, "{path}");
+        assert!(!page.text().await.unwrap().contains(&id), "{path}");
+    }
+}
+
+#[tokio::test]
 async fn more_people_than_the_total_of_pages_are_all_served() {
     let (fixture, _) = start().await;
     let site = Site::of(&fixture).await;
