@@ -18,7 +18,7 @@ use approval_store::approvals::stats::Counted;
 use super::{ApprovalService, read::select};
 use crate::proto::{convert::timestamp, fields::FieldParser};
 
-/// Counting stops after this time, so that the response arrives within the terminal's 5 seconds.
+/// Counting stops after this time, so that the response arrives well before the call's deadline.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl ApprovalService {

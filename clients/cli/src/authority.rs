@@ -32,6 +32,9 @@ use crate::v1alpha::report_service_client::ReportServiceClient;
 
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The server works on a call for up to 10 s, and a page can then have megabytes to transfer.
+const LARGE_READ_TIMEOUT: Duration = Duration::from_secs(15);
+
 const AGENT_NEEDS_TOKEN: &str = "--token-file is required: the agent needs its own requester token";
 
 /// The options of all commands that call the authority.
@@ -279,7 +282,28 @@ impl Authority {
         response.await.map_err(|error| self.failure(error))
     }
 
-    /// Like [`Self::call`], for the experimental reports.
+    /// Reads a page of a list, or a report. Its first attempt gets [`LARGE_READ_TIMEOUT`], because
+    /// several short attempts would each start the work again. A server that is down still fails
+    /// the command after the usual retries.
+    pub(super) async fn read_large<Req: Clone + Namespaced, Resp, Fut>(
+        &self,
+        request: Req,
+        call: impl Fn(Channel, Request<Req>) -> Fut,
+    ) -> Result<Resp, CommandFailure>
+    where
+        Fut: Future<Output = Result<Response<Resp>, Status>>,
+    {
+        let first = self.gate.call_service_once(LARGE_READ_TIMEOUT, || request.clone(), &call);
+        let response = match first.await {
+            Err(Error::Unavailable(_)) => {
+                self.gate.call_service(Duration::ZERO, |_| request.clone(), &call).await
+            }
+            response => response,
+        };
+        response.map_err(|error| self.failure(error))
+    }
+
+    /// Like [`Self::read_large`], for the experimental reports.
     pub(super) async fn report<Req: Clone + Namespaced, Resp, Fut>(
         &self,
         request: Req,
@@ -288,12 +312,7 @@ impl Authority {
     where
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
-        let response = self.gate.call_service(
-            Duration::ZERO,
-            |_| request.clone(),
-            |channel, request| call(ReportServiceClient::new(channel), request),
-        );
-        response.await.map_err(|error| self.failure(error))
+        self.read_large(request, |channel, it| call(ReportServiceClient::new(channel), it)).await
     }
 
     pub(super) async fn status(&self) -> Result<GetStatusResponse, CommandFailure> {
@@ -365,8 +384,10 @@ impl Authority {
             page_size: size.try_into().unwrap_or(i32::MAX),
             ..request.clone()
         };
-        self.call(request, async |mut approvals, request| approvals.list_approvals(request).await)
-            .await
+        let page = self.read_large(request, async |channel, it| {
+            ApprovalServiceClient::new(channel).list_approvals(it).await
+        });
+        page.await
     }
 
     /// Collects the pages of a list, up to a row limit. After `timeout`, it returns the rows found

@@ -8,7 +8,7 @@ use std::{
 use approval_api::escape::quoted;
 use approval_client::proto::{
     ErrorReason, ListStopsRequest, ListStopsResponse, ResumeRequest, Stop as Stopped, StopRequest,
-    StopResponse,
+    StopResponse, approval_service_client::ApprovalServiceClient,
 };
 use approval_display as display;
 use approval_display::{StopScope, quorum::any_of, short_id};
@@ -267,8 +267,10 @@ impl Authority {
             ListStopsRequest { namespace: self.namespace.clone(), ..Default::default() };
         let mut all = ListStopsResponse::default();
         loop {
-            let page =
-                self.call(request.clone(), async |mut api, it| api.list_stops(it).await).await?;
+            let page = self.read_large(request.clone(), async |channel, it| {
+                ApprovalServiceClient::new(channel).list_stops(it).await
+            });
+            let page = page.await?;
             all.stops.extend(page.stops);
             if page.next_page_token.is_empty() {
                 return Ok(all);

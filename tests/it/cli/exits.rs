@@ -255,7 +255,7 @@ async fn a_command_ends_if_its_token_file_hangs() {
     assert!(made.success());
     let writer = pipe.clone();
     let writing = std::thread::spawn(move || std::fs::write(writer, "alice-token-for-tests"));
-    let mut command = bare(&["pending", "--token-file", &pipe.display().to_string()]);
+    let mut command = bare(&["status", "--token-file", &pipe.display().to_string()]);
     command.arg("--server").arg(server.address.to_string());
     let ran = tokio::time::timeout(Duration::from_secs(30), run(command)).await;
     let ran = ran.expect("it ends");

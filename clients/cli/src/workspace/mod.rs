@@ -249,10 +249,10 @@ impl Authority {
         loop {
             let namespace = self.namespace.clone();
             let request = ListWorkspacesRequest { namespace, page_size: PAGE_SIZE, page_token };
-            let page = self.gate.call(request, async |channel, it| {
+            let page = self.read_large(request, async |channel, it| {
                 WorkspaceServiceClient::new(channel).list_workspaces(it).await
             });
-            let page = page.await.map_err(|error| self.failure(error))?;
+            let page = page.await?;
             workspaces.extend(page.workspaces);
             if page.next_page_token.is_empty() || workspaces.len() >= count {
                 return Ok(workspaces);
