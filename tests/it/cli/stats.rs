@@ -24,13 +24,14 @@ use crate::{
 #[tokio::test]
 async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
     let Fixture { database, server, .. } = Fixture::new().await;
-    fill(&database, 4_500).await;
+    // One chunk, because the server stops counting between chunks if it is slow.
+    fill(&database, 450).await;
     let viewer = Person::of("viewer", server.address);
     let tree = Person::of("tree-approver", server.address);
     let all = viewer.runs(&["stats"]).await;
     let text = all.out.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
     for words in [
-        "requests: 5012 (3482 approved, 1500 denied, 30 expired, 0 withdrawn, 0 cancelled, 0 pending)",
+        "requests: 962 (782 approved, 150 denied, 30 expired, 0 withdrawn, 0 cancelled, 0 pending)",
         "\nrun_command 412 100 % 0 % 0 % 0 14 0 4 s 0\n",
         "\nrun_command: 412 of 412 approved, median 4 s. Consider a case or a budget.\n",
         "\ndeploy: 30 % expire undecided.",
@@ -57,6 +58,21 @@ async fn unknown_results_have_their_own_column() {
     let table = Person::of("viewer", server.address).runs(&["stats"]).await.out;
     let words = table.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(words.contains("secret_write 1 100 % 0 % 0 % 0 0 1 "), "{table}");
+}
+
+#[tokio::test]
+async fn count_adds_up_all_chunks() {
+    let database = Database::new().await;
+    fill(&database, 4_500).await;
+    let store = database.store();
+    let namespace = Namespace::default_namespace();
+    let period = Timestamp::now() - SignedDuration::from_hours(30 * 24)..Timestamp::now();
+
+    let counted = store.stats(&namespace, &Selection::All, period, Duration::MAX, || async {});
+    let total = counted.await.unwrap().stats.total;
+
+    assert_eq!((total.approved, total.denied, total.expired), (3482, 1500, 30));
+    assert_eq!(total.requests(), 5012);
 }
 
 #[tokio::test]

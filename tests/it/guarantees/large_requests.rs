@@ -196,7 +196,8 @@ async fn calls_of_one_large_series_share_one_read() {
     calls.push(call());
     let one_series = Subjects { calls: jobs(&calls), ..subjects() };
     let (tx, reads) = service.store.lock_and_read(&one_series, LockMode::Wait).await.unwrap();
-    tx.rollback().await.unwrap();
+    // No rollback: PostgreSQL ends the idle transaction if a debug build decodes the rows slowly.
+    drop(tx);
     assert_eq!(reads.snapshot.approvals.len(), 9901);
 
     calls.push(in_series(2, 65));

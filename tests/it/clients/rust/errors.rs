@@ -4,6 +4,8 @@ use std::{net::SocketAddr, time::Duration};
 
 use approval_client::{Error, Operation, User};
 use serde_json::json;
+use tonic::Status;
+use tonic_types::StatusExt;
 
 use super::{call_error, gate, operation, pending};
 use crate::{
@@ -12,11 +14,12 @@ use crate::{
     fake::{Fake, approved_response},
     fixture::Fixture,
     gate::gate_of,
+    harness::request,
     server::{LIMITS, ServerBuilder, policy_text},
 };
 
 async fn error_of(server: SocketAddr, subject: &str, asked: Operation) -> Error {
-    let gate = gate_of(subject, &[server], |gate| gate.deadline(Duration::from_secs(2))).await;
+    let gate = gate_of(subject, &[server], |gate| gate.deadline(Duration::from_secs(30))).await;
     call_error(gate.require(asked).await)
 }
 
@@ -61,7 +64,17 @@ async fn an_overloaded_authority_holds_operations() {
     let database = Database::new().await;
     let limits = approval_service::transport::limits::Limits { calls: 0, ..LIMITS };
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
-    let error = error_of(server.address, "backend", operation("w1")).await;
+    let backend = server.caller("backend").await;
+    let overloaded = backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
+
+    // The gate would retry until its deadline, which could cut the last attempt short. So it gets
+    // the server's error with a delay that leaves no time for a retry.
+    let mut details = overloaded.get_error_details();
+    details.set_retry_info(Some(Duration::from_secs(60)));
+    let overloaded = Status::with_error_details(overloaded.code(), overloaded.message(), details);
+    let fake = Fake::new(move |_| Err(overloaded.clone())).await;
+
+    let error = error_of(fake.address, "backend", operation("w1")).await;
     assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
     assert_eq!(error.reason(), "OVERLOADED");
 }
