@@ -28,12 +28,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .encode_file_descriptor_set();
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("approvals.bin"), &descriptors)?;
+
     let mut config = Config::new();
     config.extern_path(".approvals.v1", "::approval_api::proto");
     config.extern_path(".approvals.v1alpha", "::approval_api::proto::v1alpha");
     config.extern_path(".envoy.service.auth.v3", "::approval_api::proto::envoy");
     configure()
-        // The crate `approval-client` has these clients.
+        // Disable the generated v1 clients, because the crate `approval-client` has them.
         .client_mod_attribute("approvals.v1", "#[cfg(false)]")
         .compile_fds_with_config(Message::decode(descriptors.as_slice())?, config)?;
     Ok(())

@@ -59,14 +59,16 @@ impl Policy {
             if is_registered { path } else { slice::from_ref(&request.operation.workspace_id) };
 
         let named = self.binding_index.named_approvers(&request.namespace, action, path)?;
-        let able = approval.count_eligible(named.cloned(), people);
+        let eligible = approval.count_eligible(named.cloned(), people);
         let needed = request.approvals_required;
+        if eligible >= needed as usize {
+            return None;
+        }
 
-        let who = match able {
-            _ if able >= needed as usize => return None,
+        let who = match eligible {
             0 => "nobody".to_owned(),
             1 => "only 1 person".to_owned(),
-            _ => format!("only {able} people"),
+            _ => format!("only {eligible} people"),
         };
 
         let mut reason = format!("{needed} must approve, but the policy names {who} who can");
@@ -74,7 +76,7 @@ impl Policy {
             reason += "; the workspace is not registered, so it inherits no approvers";
         }
         // A request keeps its quorum when the policy lowers it, and every retry joins the request.
-        if able > 0 && request.policy_digest != self.digest {
+        if eligible > 0 && request.policy_digest != self.digest {
             reason += "; if the quorum was lowered since, an approver can deny it and allow asking \
                        again";
         }
@@ -112,7 +114,8 @@ impl Policy {
         let (mut principals, groups) =
             self.approvers(&request.namespace, &request.operation.action, path);
 
-        // The policy does not know the groups of a principal, so assume the best.
+        // The policy does not know the groups of a principal, so assume that the principal is in
+        // every group that the request requires.
         principals.retain(|principal| {
             let actor = Actor::without_alias(principal);
             let mut verdicts = approval.status.verdicts.iter();
@@ -145,7 +148,7 @@ impl Policy {
         let listed = self.actions().iter().map(|(action, rule)| (Some(action), rule));
         let gates_others = self.unlisted_actions() == UnlistedActions::Gate;
         let gated = listed.chain(gates_others.then_some((None, self.defaults())));
-        let needs_all = gated.filter(|(action, rule)| self.needs_all(*action, rule));
+        let needs_all = gated.filter(|(action, rule)| self.needs_all_approvers(*action, rule));
         needs_all.map(|(action, rule)| (action, rule.approvals_required)).collect()
     }
 
@@ -161,8 +164,9 @@ impl Policy {
         !approvers.is_empty() && !can_stop
     }
 
-    /// Warnings about gated routes and tools that nobody may request, or nobody may approve. Each
-    /// names the first one of its backend and workspace. A policy without bindings has none.
+    /// Warnings about gated routes and tools that nobody may request, or nobody may approve. Only
+    /// the first route or tool is reported for each backend, workspace and role. A policy without
+    /// bindings gets no warnings.
     pub(super) fn unusable_routes(&self) -> Vec<String> {
         if self.bindings().is_empty() {
             return Vec::new();
@@ -208,7 +212,8 @@ impl Policy {
         warnings
     }
 
-    /// Whether anybody has the role for a rule, in its own workspace if that is fixed.
+    /// Whether anybody has the role for a gate rule. If the rule has a fixed workspace, the
+    /// binding must cover that workspace.
     fn is_granted(&self, role: Role, backend: &Backend, gate: &GateRule) -> bool {
         let workspace = gate.workspace_id.constant().and_then(|one| WorkspaceId::parse(one).ok());
         self.bindings().iter().any(|binding| {
@@ -235,7 +240,8 @@ impl Policy {
         }
     }
 
-    fn needs_all(&self, action: Option<&Action>, rule: &Rule) -> bool {
+    /// Whether the quorum needs every named approver, although one of them may be the requester.
+    fn needs_all_approvers(&self, action: Option<&Action>, rule: &Rule) -> bool {
         let bindings = self.bindings().iter().filter(|binding| binding.decides(action));
         let Some(approvers) = named(bindings, self.people()) else { return false };
         // With `self_approval`, only the calling principal cannot approve.

@@ -22,7 +22,11 @@ impl Amount {
     /// The shortest decimal that stands for a number, as in RFC 8785. `None` if it is negative,
     /// above 2^53 - 1, or has too many digits.
     pub fn of(number: f64) -> Option<Self> {
-        (0.0..=MAX_SAFE_INTEGER).contains(&number).then(|| number.abs().to_string().parse().ok())?
+        if !(0.0..=MAX_SAFE_INTEGER).contains(&number) {
+            return None;
+        }
+        // The range includes -0.0, which would print with a sign.
+        number.abs().to_string().parse().ok()
     }
 
     /// The difference, or 0.
@@ -60,7 +64,7 @@ impl FromStr for Amount {
         let is_valid = (1..=MAX_INTEGER_DIGITS).contains(&integer.len())
             && fraction.len() <= MAX_FRACTION_DIGITS
             && integer.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
-        let decimal = is_valid.then(|| text.parse().ok()).flatten();
+        let decimal = if is_valid { text.parse().ok() } else { None };
         decimal.map(Self).ok_or_else(|| InvalidAmount(text.to_owned()))
     }
 }

@@ -43,8 +43,10 @@ enum Exclusion {
 /// write, and for each step a guard that makes a policy reload wait. Keep the guards until the
 /// outcome of COMMIT is known.
 pub(super) fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commit>, Changes) {
+    // The steps own the inputs and borrow the paths, so move both out of `reads`.
     let mut inputs = mem::take(&mut reads.inputs);
     let paths = mem::take(&mut reads.paths);
+
     let mut steps = Vec::new();
     let mut reload_guards = Vec::new();
     let mut exclusions = BTreeMap::new();
@@ -143,8 +145,8 @@ fn check_scope<'a>(
     path: &'a [WorkspaceId],
     snapshot: &Snapshot,
 ) -> Result<Option<&'a WorkspaceId>, Error> {
-    let Some(check) = &job.permissions.scope_check else { return Ok(None) };
-    check.check(&snapshot.whole(key)?, path, Timestamp::now())
+    let Some(scope_check) = &job.permissions.scope_check else { return Ok(None) };
+    scope_check.check(&snapshot.whole(key)?, path, Timestamp::now())
 }
 
 /// Whether the job approves a pending request that was made under an older policy, and the current

@@ -81,9 +81,10 @@ impl Default for PasskeyList {
 }
 
 impl Passkey {
-    /// Whether it was registered at a time, in microseconds since 1970.
-    pub(super) fn is_valid_at(&self, time: i64) -> bool {
-        let second = time.div_euclid(1_000_000);
+    /// Whether the passkey was registered and not yet removed at a time, within the clock
+    /// tolerance.
+    pub(super) fn is_valid_at(&self, unix_micros: i64) -> bool {
+        let second = unix_micros.div_euclid(1_000_000);
         self.register_time.as_second() - CLOCK_TOLERANCE_SECONDS <= second
             && self
                 .remove_time

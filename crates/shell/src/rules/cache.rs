@@ -1,8 +1,8 @@
-//! Remembers the analyses of lines. An awkward line takes milliseconds, and every view of a request
-//! needs its analysis, so an agent could otherwise slow down its approver.
+//! Caches the analysis of each shell line. Every view of a request needs the analysis, and a
+//! complex line takes milliseconds, so an agent could otherwise slow down its approver.
 //!
 //! The cache holds no text of a line, only its SHA-256 and offsets. Nobody views the line of an
-//! erased request, so [`RuleSet::forget_unused_analyses`] removes even those.
+//! erased request, so [`RuleSet::forget_unused_analyses`] removes its entry, too.
 
 use std::{
     collections::BTreeMap,
@@ -77,9 +77,9 @@ impl AnalysisCache {
 }
 
 impl Entries {
-    /// Wraps around. `None` if the cache is empty.
-    fn next_digest(&self, after: [u8; 32]) -> Option<[u8; 32]> {
-        self.by_digest.range(after..).chain(&self.by_digest).next().map(|(digest, _)| *digest)
+    /// The first cached digest at or after `start`, wrapping around. `None` if the cache is empty.
+    fn next_digest(&self, start: [u8; 32]) -> Option<[u8; 32]> {
+        self.by_digest.range(start..).chain(&self.by_digest).next().map(|(digest, _)| *digest)
     }
 
     fn remove(&mut self, digest: &[u8; 32]) {

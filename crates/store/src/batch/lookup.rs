@@ -156,21 +156,25 @@ impl Store {
     ///
     /// [`StoreError::TooLarge`] if there are several calls, and their approvals exceed 8 MiB.
     pub async fn look_up(&self, calls: &Calls<'_>) -> Result<Lookup, StoreError> {
-        let own = crate::acquire_share(self.lookup_share.as_ref()).await?;
-        let lease = self.checkout([None, own]).await?;
+        let lookup_permit = crate::acquire_share(self.lookup_share.as_ref()).await?;
+        let lease = self.checkout([None, lookup_permit]).await?;
         let rows = rows_for(&lease, &LOOKUP, calls, ReadLimit::for_commands(calls.len())).await?;
         let mut inputs = CallInputs::from_rows(calls, &rows)?.inputs;
+
+        // `now` and `has_standby` describe the database, so one row is enough.
         let Some(last) = rows.last() else { return Ok(Lookup { inputs, now: None }) };
         let now = Columns::of(last).get("now")?;
-        let mut is_stopped = false;
+
+        let mut has_stops = false;
         for row in &rows {
-            is_stopped |= Columns::of(row).get::<bool>("has_stops")?;
+            has_stops |= Columns::of(row).get::<bool>("has_stops")?;
         }
-        if is_stopped {
+        if has_stops {
             for (job, stop) in stops::of_calls(&lease, calls).await? {
                 inputs_of(&mut inputs, job)?.stops.push(stop);
             }
         }
+
         let has_standby = Columns::of(last).get("has_standby")?;
         let mut answers = calls
             .iter()
@@ -184,7 +188,7 @@ impl Store {
 
 /// Runs `LOOKUP` or `LOCKING_LOOKUP`.
 async fn rows_for(
-    on: &Lease,
+    lease: &Lease,
     statement: &str,
     calls: &Calls<'_>,
     limit: ReadLimit,
@@ -205,7 +209,7 @@ async fn rows_for(
         &column(&calls, |(_, call)| call.consumes.named()),
         &column(&calls, |(job, _)| job.0),
     ];
-    on.rows_within(limit, statement, &parameters).await
+    lease.rows_within(limit, statement, &parameters).await
 }
 
 pub(super) struct CallInputs {
@@ -227,14 +231,16 @@ impl CallInputs {
                 approvals.insert(approval.key(), approval);
             }
         }
-        let mut all = Inputs::from_iter(calls.keys().map(|job| (*job, RequireInputs::default())));
+
+        let mut inputs_by_job =
+            Inputs::from_iter(calls.keys().map(|job| (*job, RequireInputs::default())));
         let mut blocked = Vec::new();
         for columns in rows.iter().map(Columns::of) {
             let job = JobId(columns.get("job")?);
-            let inputs = inputs_of(&mut all, job)?;
+            let inputs = inputs_of(&mut inputs_by_job, job)?;
             let part = columns.get("part")?;
             let Some(id) = columns.get("approval_id")? else {
-                add_time(inputs, part, &columns)?;
+                add_timed_part(inputs, part, &columns)?;
                 continue;
             };
             let key = (calls.get(&job).ok_or_else(unknown_job)?.namespace.clone(), id);
@@ -243,7 +249,7 @@ impl CallInputs {
                 None => blocked.push((job, key)),
             }
         }
-        Ok(Self { inputs: all, blocked })
+        Ok(Self { inputs: inputs_by_job, blocked })
     }
 }
 
@@ -296,7 +302,8 @@ fn add_approval(
     Ok(())
 }
 
-fn add_time(
+/// Adds a row of [`PARTS`] that has a time instead of an approval.
+fn add_timed_part(
     inputs: &mut RequireInputs,
     part: &str,
     columns: &Columns<'_>,

@@ -36,6 +36,7 @@ impl Authorization for AuthorizationService {
         let deadline = timeout_header::of(call.metadata());
         let authenticated = auth_layer::authenticated(&mut call).map_err(to_status)?;
         require_backends(&authenticated.caller)?;
+
         let (metadata, _, request) = call.into_parts();
         let mut attributes = request.attributes.unwrap_or_default();
         let extensions = Extensions::parse(&attributes.context_extensions).map_err(to_status)?;
@@ -47,6 +48,7 @@ impl Authorization for AuthorizationService {
                 "a proxy sends bodies as text, so two bodies that are not UTF-8 can look alike: set pack_as_bytes"
             );
         }
+
         let check = ProxyCheck {
             protocol: Protocol::Envoy,
             subject: Subject::Http(proxied_request(http).map_err(to_status)?),
@@ -65,8 +67,9 @@ impl Authorization for AuthorizationService {
 }
 
 fn proxied_request(http: envoy::HttpRequest) -> Result<ProxiedRequest, Error> {
+    // Envoy normally sends `headers`, where the values of a repeated header are joined. If
+    // `encode_raw_headers` is set, it sends `header_map` instead.
     let joined = http.headers.into_iter().map(|header| (header.key, header.value));
-    // Envoy sends this list instead if `encode_raw_headers` is set.
     let has_raw_headers = http.header_map.is_some();
     let entries = http.header_map.map(|map| map.headers).unwrap_or_default();
     let raw = entries.into_iter().map(|HeaderValue { key, value, raw_value }| {

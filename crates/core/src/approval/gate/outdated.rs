@@ -14,7 +14,7 @@ use crate::approval::{
 /// Why an open approval can no longer be consumed or joined.
 pub(super) enum Outdated<'a> {
     Expired,
-    /// This stop began after the request. It cancels the approval even if it has been resumed.
+    /// This stop began after the request. Even a resumed stop cancels the approval.
     Stopped(&'a Stop),
     /// Another operation of its series has run, and its approvers were not warned.
     Stale,
@@ -65,8 +65,8 @@ impl<'a> Outdated<'a> {
         }
     }
 
-    /// How many places under `max_pending` this call may reuse. Only a request that replaces a
-    /// pending one with weaker terms takes over its place, even at the limit.
+    /// How many places under `max_pending` this call may reuse. If a pending request is closed
+    /// because its terms are too weak, the new request takes its place, even at the limit.
     pub(super) fn freed_places(&self, open: &Approval) -> u32 {
         match self {
             Self::WeakerTerms => u32::from(open.state() == State::Pending),
@@ -79,8 +79,8 @@ impl<'a> Outdated<'a> {
 /// only the approvals that are stored with its series become stale. A policy reload may have put
 /// the action into that series after this approval was requested.
 fn missed_a_run(call: &Require, open: &Approval, inputs: &RequireInputs) -> bool {
-    let series = call.terms.series.as_ref().map(|membership| membership.series);
+    let current_series = call.terms.series.as_ref().map(|membership| membership.series);
     open.state() == State::Approved
-        && open.request.series != series
+        && open.request.series != current_series
         && inputs.stale_time().is_some()
 }

@@ -52,7 +52,7 @@ pub(super) enum Selection {
 pub(super) struct ArgumentList {
     /// The name of its field. `None`: it belongs to a directive.
     pub(super) field: Option<String>,
-    /// An object.
+    /// The arguments by name, as a [`ValueKind::Object`].
     pub(super) value: Value,
 }
 
@@ -63,7 +63,7 @@ pub(super) struct Value {
 }
 
 pub(super) enum ValueKind {
-    /// In JSON. An enum value is a string, as it is in a variable.
+    /// The value as JSON text. An enum value is a string, as it is in a variable.
     Scalar(String),
     Variable(String),
     List(Vec<Value>),
@@ -90,9 +90,9 @@ pub(super) fn parse(document: &str) -> Result<Vec<Definition>, String> {
 fn span(node: &SyntaxNode) -> Range<usize> {
     let ignored = [SyntaxKind::WHITESPACE, SyntaxKind::COMMENT];
     let tokens = node.descendants_with_tokens().filter_map(|element| element.into_token());
-    let ranges = tokens.filter(|token| !ignored.contains(&token.kind()));
-    let range = ranges.map(|token| token.text_range()).reduce(|all, next| all.cover(next));
-    let range = range.unwrap_or_else(|| node.text_range());
+    let significant = tokens.filter(|token| !ignored.contains(&token.kind()));
+    let covered = significant.map(|token| token.text_range()).reduce(|all, next| all.cover(next));
+    let range = covered.unwrap_or_else(|| node.text_range());
     usize::from(range.start())..usize::from(range.end())
 }
 
@@ -103,7 +103,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn definition(&self, definition: &cst::Definition) -> Result<Definition, String> {
         let node = definition.syntax();
-        let (operation_type, declared, set) = match definition {
+        let (operation_type, variables, selection_set) = match definition {
             cst::Definition::OperationDefinition(operation) => {
                 let keyword = match operation.operation_type() {
                     Some(keyword) => self.text(keyword.syntax()).parse().ok(),
@@ -118,7 +118,7 @@ impl Reader<'_> {
             }
         };
 
-        let mut read = Definition {
+        let mut parsed = Definition {
             operation_type,
             name: definition.name().map(|name| self.text(name.syntax()).to_owned()),
             span: span(node),
@@ -129,28 +129,28 @@ impl Reader<'_> {
             custom_directives: Vec::new(),
         };
 
-        for variable in declared.iter().flat_map(cst::VariableDefinitions::variable_definitions) {
+        for variable in variables.iter().flat_map(cst::VariableDefinitions::variable_definitions) {
             let name = self.name(variable.variable().and_then(|one| one.name()), node)?;
             let default = variable.default_value().map(|one| self.value(one.value(), one.syntax()));
-            if read.variables.insert(name.clone(), default.transpose()?).is_some() {
+            if parsed.variables.insert(name.clone(), default.transpose()?).is_some() {
                 return Err(format!("the variable ${name} is declared twice: declare it once"));
             }
         }
 
-        self.add_selections(&self.required(set, node)?, &mut read.selections)?;
-        self.add_descendants(node, &mut read)?;
-        Ok(read)
+        self.add_selections(&self.required(selection_set, node)?, &mut parsed.selections)?;
+        self.add_descendants(node, &mut parsed)?;
+        Ok(parsed)
     }
 
     /// Adds the spreads, custom directives and argument lists at every depth of a definition.
-    fn add_descendants(&self, root: &SyntaxNode, read: &mut Definition) -> Result<(), String> {
+    fn add_descendants(&self, root: &SyntaxNode, parsed: &mut Definition) -> Result<(), String> {
         for node in root.descendants() {
             if let Some(spread) = cst::FragmentSpread::cast(node.clone()) {
-                read.spreads.push(self.spread_name(&spread)?);
+                parsed.spreads.push(self.spread_name(&spread)?);
             } else if let Some(directive) = cst::Directive::cast(node.clone()) {
                 let name = self.name(directive.name(), &node)?;
                 if !BUILT_IN_DIRECTIVES.contains(&name.as_str()) {
-                    read.custom_directives.push(name);
+                    parsed.custom_directives.push(name);
                 }
             } else if let Some(list) = cst::Arguments::cast(node.clone()) {
                 let field = node.parent().and_then(cst::Field::cast);
@@ -158,7 +158,7 @@ impl Reader<'_> {
                 let kind =
                     self.object(list.arguments().map(|one| (one.name(), one.value())), &node)?;
                 let value = Value { span: span(&node), kind };
-                read.argument_lists.push(ArgumentList { field, value });
+                parsed.argument_lists.push(ArgumentList { field, value });
             }
         }
         Ok(())
@@ -218,16 +218,16 @@ impl Reader<'_> {
         fields: impl Iterator<Item = (Option<cst::Name>, Option<cst::Value>)>,
         node: &SyntaxNode,
     ) -> Result<ValueKind, String> {
-        let mut read = BTreeMap::new();
+        let mut parsed = BTreeMap::new();
         for (name, value) in fields {
             let name = self.name(name, node)?;
-            if read.insert(name.clone(), self.value(value, node)?).is_some() {
+            if parsed.insert(name.clone(), self.value(value, node)?).is_some() {
                 return Err(format!(
                     "the argument or input field {name} occurs twice: send it once"
                 ));
             }
         }
-        Ok(ValueKind::Object(read))
+        Ok(ValueKind::Object(parsed))
     }
 
     fn spread_name(&self, spread: &cst::FragmentSpread) -> Result<String, String> {
