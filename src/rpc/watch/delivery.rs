@@ -129,8 +129,11 @@ async fn deliver(
                 () = sender.closed() => return Ok(()),
                 turn = Box::pin(turns.turn()) => drop(turn),
             }
-            if watch.permissions.are_stale() {
-                watch.renew_permissions()?;
+            if watch.permissions.are_stale()
+                && watch.permissions.read_scope()? != watch.filter.read_scope
+            {
+                // The event was chosen for the old permissions.
+                return Err(Error::PolicyReloaded);
             }
         }
 

@@ -15,7 +15,7 @@ use super::{CLASSES, start};
 use crate::{
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, id, refusal},
+    harness::{Caller, binding, id, refusal},
     poll::eventually,
     raw_http,
     requests::{in_namespace, large_request, with_wait},
@@ -134,6 +134,24 @@ async fn stream_takes_a_turn_only_for_a_large_event() {
 
     drop(held);
     while watch::revision(&watch::next(&mut stream).await) < 2 {}
+}
+
+#[tokio::test]
+async fn queued_event_is_not_sent_after_the_role_was_narrowed() {
+    let (Fixture { server, backend, alice, .. }, turns) = start().await;
+    let held = turns.hold(&[Stream]).await;
+    let mut stream = alice.watch(Default::default()).await.unwrap();
+    backend.ask(large_request("w1", "delete_workspace", LARGE_BYTES)).await.unwrap();
+    turns.until_waiting(1).await;
+
+    let policy = policy_text().must_replace("tokens:approvers", "tokens:others")
+        + &binding("viewer", "alice", "workspaces = ['w2']");
+    server.reload(&policy, &tokens_text()).await;
+    drop(held);
+
+    while let Ok(response) = stream.message().await {
+        assert!(watch::event(&response.unwrap()).is_none());
+    }
 }
 
 #[tokio::test]
