@@ -84,7 +84,8 @@ pub(crate) enum Entrance {
     Form,
     /// Like `Form`, with a stop's page in its response.
     StopForm,
-    /// A passkey's prompt. A denial may need one, so it is admitted like `StopPage`.
+    /// A passkey's prompt. A denial may need one, so it is never refused, and never waits for other
+    /// people's pages.
     Challenge,
     /// Builds nothing, and is refused if the person has too many streams.
     Stream,
@@ -128,13 +129,17 @@ impl Entrance {
     }
 
     fn turns(self, inbox: &Inbox, person: &Principal) -> TurnQueue {
-        let (class, total) = match self {
-            Self::Page | Self::Form | Self::Stream => (Class::Read, &inbox.admission.pages),
-            Self::StopPage | Self::StopForm | Self::Challenge => {
-                (Class::Urgent, &inbox.admission.stop_pages)
+        let turns = inbox.service.turns();
+        let Admission { pages, stop_pages, .. } = &inbox.admission;
+        match self {
+            Self::Page | Self::Form | Self::Stream => {
+                turns.queue(person, Class::Read).within(pages)
             }
-        };
-        inbox.service.turns().queue(person, class).within(total)
+            Self::StopPage | Self::StopForm => {
+                turns.queue(person, Class::Urgent).within(stop_pages)
+            }
+            Self::Challenge => turns.queue(person, Class::Urgent),
+        }
     }
 }
 
