@@ -48,6 +48,8 @@ use crate::{
 /// How many decisions of a form run concurrently, and so can share a commit.
 const MAX_CONCURRENT_DECISIONS: usize = 16;
 
+const MAX_KEPT_CONTEXT_BYTES: usize = 1024;
+
 /// The result of one of several decisions.
 struct DecisionOutcome {
     link: String,
@@ -157,7 +159,14 @@ async fn record(
         calls.push(call.boxed());
     }
 
-    stream::iter(calls).buffered(MAX_CONCURRENT_DECISIONS).collect().await
+    let results = stream::iter(calls).buffered(MAX_CONCURRENT_DECISIONS);
+    results.map(|result| result.map(without_large_context)).collect().await
+}
+
+/// No limit counts a form's results, and a context only helps to shorten the title.
+fn without_large_context(mut approval: proto::Approval) -> proto::Approval {
+    approval.context.take_if(|context| context.as_encoded().len() > MAX_KEPT_CONTEXT_BYTES);
+    approval
 }
 
 fn incomplete_form(user: &CurrentUser) -> Problem {
