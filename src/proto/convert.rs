@@ -313,7 +313,7 @@ pub fn stop(stop: &Stop) -> proto::Stop {
         stopped_by: stop.stopped_by.to_string(),
         stopped_by_alias: name(stop.stopped_by_alias.as_ref()),
         stop_time: Some(timestamp(stop.stop_time)),
-        workspace_unregistered: false,
+        workspace_unregistered: None,
     }
 }
 

@@ -46,9 +46,9 @@ type Stop struct {
 	StoppedByAlias string `protobuf:"bytes,8,opt,name=stopped_by_alias,json=stoppedByAlias,proto3" json:"stopped_by_alias,omitempty"`
 	// Whether the namespace has registered workspaces, but none with this id. If
 	// workspace_id is a display name, the workspace of that name is NOT stopped.
-	// False in events, for a caller who may not list the stop, and if the check
+	// Unset in events, for a caller who may not list the stop, and if the check
 	// failed.
-	WorkspaceUnregistered bool `protobuf:"varint,9,opt,name=workspace_unregistered,json=workspaceUnregistered,proto3" json:"workspace_unregistered,omitempty"`
+	WorkspaceUnregistered *bool `protobuf:"varint,9,opt,name=workspace_unregistered,json=workspaceUnregistered,proto3,oneof" json:"workspace_unregistered,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -140,8 +140,8 @@ func (x *Stop) GetStoppedByAlias() string {
 }
 
 func (x *Stop) GetWorkspaceUnregistered() bool {
-	if x != nil {
-		return x.WorkspaceUnregistered
+	if x != nil && x.WorkspaceUnregistered != nil {
+		return *x.WorkspaceUnregistered
 	}
 	return false
 }
@@ -520,7 +520,7 @@ var File_approvals_v1_stops_proto protoreflect.FileDescriptor
 
 const file_approvals_v1_stops_proto_rawDesc = "" +
 	"\n" +
-	"\x18approvals/v1/stops.proto\x12\fapprovals.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc6\x02\n" +
+	"\x18approvals/v1/stops.proto\x12\fapprovals.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe6\x02\n" +
 	"\x04Stop\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12!\n" +
@@ -530,8 +530,9 @@ const file_approvals_v1_stops_proto_rawDesc = "" +
 	"\n" +
 	"stopped_by\x18\x06 \x01(\tR\tstoppedBy\x127\n" +
 	"\tstop_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bstopTime\x12(\n" +
-	"\x10stopped_by_alias\x18\b \x01(\tR\x0estoppedByAlias\x125\n" +
-	"\x16workspace_unregistered\x18\t \x01(\bR\x15workspaceUnregistered\"\x84\x01\n" +
+	"\x10stopped_by_alias\x18\b \x01(\tR\x0estoppedByAlias\x12:\n" +
+	"\x16workspace_unregistered\x18\t \x01(\bH\x00R\x15workspaceUnregistered\x88\x01\x01B\x19\n" +
+	"\x17_workspace_unregistered\"\x84\x01\n" +
 	"\vStopRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12!\n" +
 	"\fworkspace_id\x18\x02 \x01(\tR\vworkspaceId\x12\x1c\n" +
@@ -597,6 +598,7 @@ func file_approvals_v1_stops_proto_init() {
 	if File_approvals_v1_stops_proto != nil {
 		return
 	}
+	file_approvals_v1_stops_proto_msgTypes[0].OneofWrappers = []any{}
 	file_approvals_v1_stops_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -33,7 +33,7 @@ impl<'a> StopScope<'a> {
             namespace: Some(&stop.namespace),
             workspace_id: &stop.workspace_id,
             workspace_name: "",
-            workspace_unregistered: stop.workspace_unregistered,
+            workspace_unregistered: stop.workspace_unregistered(),
             requester: &stop.requester,
         }
     }

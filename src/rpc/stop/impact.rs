@@ -69,12 +69,17 @@ impl ApprovalService {
         suggest_ids(workspace, &matches.await.ok()?.ok()?)
     }
 
-    /// False if the tree cannot be read in time.
-    pub(super) async fn is_workspace_unregistered(&self, caller: &Caller, stop: &Stop) -> bool {
+    /// `None` if the tree cannot be read in time.
+    pub(super) async fn is_workspace_unregistered(
+        &self,
+        caller: &Caller,
+        stop: &Stop,
+    ) -> Option<bool> {
         let store = self.store.of(caller);
         let ids = std::slice::from_ref(&stop.workspace_id);
         let found = timeout(COUNT_TIMEOUT, store.unregistered_ids(&stop.namespace, ids)).await;
-        matches!(found, Ok(Ok(unregistered)) if !unregistered.is_empty())
+        let unregistered = found.ok()?.ok()?;
+        Some(!unregistered.is_empty())
     }
 }
 

@@ -26,8 +26,8 @@ pub(crate) struct StopVisibility {
     /// The paths of the scope's roots, and of the stopped workspaces in the scope.
     within: Paths,
     filter: StopFilter,
-    /// Only of the stops that the caller sees.
-    unregistered: HashSet<WorkspaceId>,
+    /// Only of the stops that the caller sees. `None` if they were not checked.
+    unregistered: Option<HashSet<WorkspaceId>>,
 }
 
 impl StopVisibility {
@@ -47,7 +47,7 @@ impl StopVisibility {
             .map(|stop| stop.workspace_id.clone())
             .collect();
         // A failure must not hide the stops themselves.
-        let unregistered = store.unregistered_ids(namespace, &ids).await.unwrap_or_default();
+        let unregistered = store.unregistered_ids(namespace, &ids).await.ok();
         Ok(Self { unregistered, ..visibility })
     }
 
@@ -101,7 +101,10 @@ impl StopVisibility {
         let event = stop.event().redacted(self.path(stop), self.scope.as_ref()?.roots());
         Some(proto::Stop {
             reason: event.reason.to_string(),
-            workspace_unregistered: self.unregistered.contains(&stop.workspace_id),
+            workspace_unregistered: self
+                .unregistered
+                .as_ref()
+                .map(|ids| ids.contains(&stop.workspace_id)),
             ..convert::stop(stop)
         })
     }

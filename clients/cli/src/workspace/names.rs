@@ -35,7 +35,7 @@ impl WorkspaceNames {
         authority: &Authority,
         ids: impl IntoIterator<Item = &String>,
     ) -> Self {
-        if ids.into_iter().all(|id| id.is_empty() || id == "*") {
+        if ids.into_iter().all(|id| is_everywhere(id)) {
             return Self::default();
         }
         Self(authority.first_workspaces(MAX_SEARCHED_WORKSPACES).await.unwrap_or_default())
@@ -69,18 +69,27 @@ impl WorkspaceNames {
         }
 
         let has_all_names = (1..MAX_SEARCHED_WORKSPACES).contains(&self.0.len());
-        if stop.workspace_unregistered && !has_all_names {
-            return Some(format!(
-                "{typed} is not a registered id; if it is a name, that workspace is NOT stopped"
-            ));
+        let is_listed = self.0.iter().any(|one| one.id == stop.workspace_id);
+        if has_all_names || is_listed || is_everywhere(&stop.workspace_id) {
+            return None;
         }
-        None
+
+        let finding = match stop.workspace_unregistered {
+            Some(false) => return None,
+            Some(true) => format!("{typed} is not a registered id"),
+            None => format!("cannot check that {typed} is a registered id"),
+        };
+        Some(format!("{finding}; if it is a name, that workspace is NOT stopped"))
     }
 
     /// Empty if it is unknown. Not escaped.
     pub(crate) fn name(&self, id: &str) -> &str {
         self.0.iter().find(|one| one.id == id).map_or("", |one| &one.display_name)
     }
+}
+
+fn is_everywhere(id: &str) -> bool {
+    id.is_empty() || id == "*"
 }
 
 /// The names for a command that keeps running.
@@ -114,9 +123,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn id_that_nobody_could_check_may_be_a_name() {
+        for (id, workspace_unregistered, is_missed) in
+            [("prod", None, true), ("prod", Some(false), false), ("*", None, false)]
+        {
+            let stop = Stop { workspace_id: id.into(), workspace_unregistered, ..Stop::default() };
+            assert_eq!(WorkspaceNames::default().missed_workspace(&stop).is_some(), is_missed);
+        }
+    }
+
+    #[test]
     fn unregistered_id_may_be_a_name_unless_all_names_were_read() {
-        let stop =
-            Stop { workspace_id: "prod".into(), workspace_unregistered: true, ..Stop::default() };
+        let stop = Stop {
+            workspace_id: "prod".into(),
+            workspace_unregistered: Some(true),
+            ..Stop::default()
+        };
         for (count, is_missed) in [(0, true), (1, false), (MAX_SEARCHED_WORKSPACES, true)] {
             let names = WorkspaceNames(vec![Workspace::default(); count]);
             assert_eq!(names.missed_workspace(&stop).is_some(), is_missed, "{count}");

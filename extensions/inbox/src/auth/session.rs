@@ -277,7 +277,7 @@ async fn visible_stops(
         let may_be_ancestor = !id.is_empty()
             && roots.is_some_and(|roots| roots.iter().all(|root| root.as_str() != id.as_str()));
         let workspace = match &names {
-            _ if stop.workspace_unregistered => {
+            _ if stop.workspace_unregistered() => {
                 format!("{} {}", text::name(id), approval_display::UNREGISTERED_NOTE)
             }
             Ok(names) if names.contains(id) => text::workspace(id, names.get(id)),
