@@ -147,7 +147,7 @@ class Codex(Agent):
         # Codex offers `apply_patch` only to models that it knows.
         self.config = f'model = "gpt-5.5"\nmodel_provider = "scripted"\n{provider}\nanalytics.enabled = false\nfeatures.plugins = false\n'
         write(self.home / ".codex/config.toml", self.config)
-        return ["exec", "--sandbox", "workspace-write", PROMPT]
+        return ["exec", "--skip-git-repo-check", "--sandbox", "workspace-write", PROMPT]
 
     def shell(self, command):
         return "exec_command", {"cmd": command, "login": False}

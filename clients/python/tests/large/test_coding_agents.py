@@ -5,6 +5,7 @@ logs its runs.
 import html
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -186,6 +187,8 @@ def test_denial_wakes_the_agent(kind, tmp_path):
 @pytest.mark.parametrize("kind", [Claude, Codex])
 def test_repeated_mcp_call_uses_its_approval(kind, tmp_path):
     machine = Machine(kind, tmp_path)
+    # In a repository, Codex's metadata depends on whether Git answers before our model does.
+    shutil.rmtree(machine.agent.project / ".git")
     # These agents pass the call's id on to the server, and most models choose a new one each time.
     machine.agent.model.call_id = lambda: f"call_{uuid4().hex}"
     wrapper = [
