@@ -138,8 +138,8 @@ const (
 	// The connection's client certificate has expired, and the server closes the
 	// connection. Retry on a new one, with a renewed certificate.
 	ErrorReason_ERROR_REASON_CERTIFICATE_EXPIRED ErrorReason = 47
-	// This server has not been able to fetch the keys of the token's issuer since
-	// it started; retry elsewhere.
+	// This server does not know the token's key, and cannot fetch the keys of its
+	// issuer; retry later or elsewhere.
 	ErrorReason_ERROR_REASON_ISSUER_KEYS_UNAVAILABLE ErrorReason = 48
 	// Only the requester can report an operation's first result.
 	ErrorReason_ERROR_REASON_NOT_THE_REQUESTER ErrorReason = 49

@@ -66,8 +66,8 @@ errors! {
     /// renewed one.
     #[error("the connection's client certificate has expired; reconnect with a renewed one")]
     CertificateExpired => Unavailable, "CERTIFICATE_EXPIRED";
-    /// No fetch of the keys of the token's issuer has succeeded yet. The token may be valid.
-    #[error("this server has not been able to fetch the keys of the token's issuer yet; try again later, or use another server")]
+    /// The token's key is unknown, and the issuer's keys cannot be fetched. The token may be valid.
+    #[error("this server cannot fetch the keys of the token's issuer; try again later, or use another server")]
     IssuerKeysUnavailable => Unavailable, "ISSUER_KEYS_UNAVAILABLE";
     /// No role of the caller allows the call here.
     #[error("none of your roles allows this call here")]

@@ -50,10 +50,16 @@ impl Default for RefreshPolicy {
 /// Keys from a URL. A task refreshes them until this is dropped.
 #[derive(Clone)]
 pub struct RemoteKeys {
-    /// `None` until the first fetch succeeds.
-    keys: watch::Receiver<Option<Arc<KeySet>>>,
+    cache: watch::Receiver<CachedKeys>,
     unknown_keys: mpsc::Sender<Done>,
     refresh: mpsc::Sender<Done>,
+}
+
+#[derive(Default)]
+struct CachedKeys {
+    /// Empty until the first fetch succeeds.
+    keys: Arc<KeySet>,
+    last_fetch_succeeded: bool,
 }
 
 /// Dropped when the fetch completes.
@@ -64,23 +70,23 @@ impl RemoteKeys {
     pub fn start(issuer: &str, url: Url, policy: RefreshPolicy) -> Result<Self> {
         let client = http_client::new(&url)
             .with_context(|| format!("auth.jwt.{issuer}: cannot set up TLS"))?;
-        let (publish, keys) = watch::channel(None);
+        let (publish, cache) = watch::channel(CachedKeys::default());
         let (unknown_keys, key_misses) = mpsc::channel(MAX_WAITING_CALLS);
         let (refresh, refreshes) = mpsc::channel(1);
         let outage = Outage::of("jwks", format!("fetching the keys of the issuer {issuer}").into());
         let refresher = Refresher { issuer: issuer.to_owned(), client, url, policy, outage };
         tokio::spawn(refresher.run(publish, key_misses, refreshes));
-        Ok(Self { keys, unknown_keys, refresh })
+        Ok(Self { cache, unknown_keys, refresh })
     }
 
     /// The keys from the last successful fetch.
     pub fn current(&self) -> Arc<KeySet> {
-        self.keys.borrow().clone().unwrap_or_default()
+        self.cache.borrow().keys.clone()
     }
 
-    /// Whether a fetch has succeeded, even one without a usable key.
-    pub fn were_fetched(&self) -> bool {
-        self.keys.borrow().is_some()
+    /// A response without a usable key counts as a success.
+    pub fn last_fetch_succeeded(&self) -> bool {
+        self.cache.borrow().last_fetch_succeeded
     }
 
     /// Fetches the keys because a token names an unknown one, at most once in
@@ -121,7 +127,7 @@ struct Refresher {
 impl Refresher {
     async fn run(
         self,
-        publish: watch::Sender<Option<Arc<KeySet>>>,
+        publish: watch::Sender<CachedKeys>,
         mut key_misses: mpsc::Receiver<Done>,
         mut refreshes: mpsc::Receiver<Done>,
     ) {
@@ -160,7 +166,7 @@ impl Refresher {
     }
 
     /// Fetches the keys. Returns the time of the next fetch.
-    async fn renew(&self, publish: &watch::Sender<Option<Arc<KeySet>>>) -> Instant {
+    async fn renew(&self, publish: &watch::Sender<CachedKeys>) -> Instant {
         let issuer = &self.issuer;
         let next = match self.fetch().await {
             Ok((keys, lifetime)) => {
@@ -170,7 +176,8 @@ impl Refresher {
                     self.outage.record_success();
                     tracing::debug!(issuer, ?keys, "fetched the issuer's keys");
                 }
-                publish.send_replace(Some(Arc::new(keys)));
+                let keys = Arc::new(keys);
+                publish.send_replace(CachedKeys { keys, last_fetch_succeeded: true });
                 // Refresh before the keys expire, to leave time for retries.
                 lifetime
                     .unwrap_or(self.policy.default_ttl)
@@ -179,7 +186,8 @@ impl Refresher {
                     / 5
             }
             Err(error) => {
-                if publish.borrow().as_ref().is_none_or(|keys| keys.is_empty()) {
+                publish.send_modify(|cache| cache.last_fetch_succeeded = false);
+                if publish.borrow().keys.is_empty() {
                     self.outage.record_refusal(format!("{error:#}; its tokens are rejected"))
                 } else {
                     self.outage.record_failure(format!("{error:#}; keeping the cached keys"))

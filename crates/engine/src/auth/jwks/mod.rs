@@ -175,11 +175,11 @@ impl Keys {
         }
     }
 
-    /// False until the first fetch of remote keys has succeeded.
-    pub fn are_loaded(&self) -> bool {
+    /// Whether remote keys cannot be fetched at present, so the issuer may have others.
+    pub fn may_be_outdated(&self) -> bool {
         match self {
-            Self::Static(_) => true,
-            Self::Remote(fetched) => fetched.were_fetched(),
+            Self::Static(_) => false,
+            Self::Remote(fetched) => !fetched.last_fetch_succeeded(),
         }
     }
 

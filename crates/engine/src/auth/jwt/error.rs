@@ -15,8 +15,8 @@ pub enum TokenError {
     /// No issuer of that name is configured.
     #[error("no issuer {0:?} is configured")]
     UnknownIssuer(String),
-    /// No fetch of the issuer's keys has succeeded yet.
-    #[error("the issuer's keys have not been fetched yet")]
+    /// The token may be valid, with a key that the issuer has added meanwhile.
+    #[error("its key is unknown, and the issuer's keys could not be fetched")]
     KeysNotFetched,
     /// The issuer has no usable key.
     #[error("the issuer has no known keys")]

@@ -116,7 +116,7 @@ impl Issuer {
         let key = match verify(token, &self.keys.current()) {
             Err(TokenError::UnknownKey(_) | TokenError::NoKeys) => {
                 self.keys.refresh_for_unknown_key().await;
-                if !self.keys.are_loaded() {
+                if self.keys.may_be_outdated() {
                     return Err(TokenError::KeysNotFetched);
                 }
                 verify(token, &self.keys.current())
@@ -392,7 +392,8 @@ impl Issuers {
     /// # Errors
     ///
     /// [`Error::Unauthenticated`] if the token is invalid or has expired, and
-    /// [`Error::IssuerKeysUnavailable`] if its issuer's keys have never been fetched.
+    /// [`Error::IssuerKeysUnavailable`] if its key is unknown and its issuer's keys cannot be
+    /// fetched.
     pub async fn authenticate(&self, token: &str, now: Timestamp) -> Result<Arc<Verified>, Error> {
         let digest = Sha256::digest(token).into();
         if let Some(verified) = self.verified.get(&digest).filter(|one| self.is_valid(one, now)) {

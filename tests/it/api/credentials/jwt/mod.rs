@@ -247,6 +247,29 @@ async fn keys_are_kept_while_the_issuer_is_unreachable() {
 }
 
 #[tokio::test]
+async fn token_with_a_new_key_may_be_retried_while_the_issuer_is_unreachable() {
+    let old = Key::ec();
+    let new = Key::ed();
+    let keys = JwksServer::new(&[old.jwk("old")]).await;
+    let (_database, server, fetched) = server_with_refresh(&keys, FAST_REFRESH).await;
+    let good = claims("corp", "alice", &[]);
+    let alice = Caller::with_token(server.address, &new.token("new", &good)).await;
+    let forger = Caller::with_token(server.address, &new.token("old", &good)).await;
+    fetched.refresh().await;
+
+    keys.go_away();
+    fetched.refresh().await;
+    let refused = alice.ask(request("w1", "secret_write")).await.expect_err("an unknown key");
+    assert_eq!(refusal(&refused), (Code::Unavailable, "ISSUER_KEYS_UNAVAILABLE".to_owned()));
+    let refused = forger.ask(request("w1", "secret_write")).await.expect_err("the wrong key");
+    assert_eq!(refused.code(), Code::Unauthenticated);
+
+    keys.publish(&[new.jwk("new")]);
+    fetched.refresh().await;
+    alice.require("w1", "secret_write").await;
+}
+
+#[tokio::test]
 async fn a_server_starts_without_its_issuer() {
     let key = Key::ec();
     let keys = JwksServer::new(&[key.jwk("k")]).await;
