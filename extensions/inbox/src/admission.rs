@@ -48,6 +48,9 @@ const MAX_CONCURRENT_LAYOUTS: usize = 2;
 /// Each download holds a few megabytes while the browser does not read.
 const MAX_EXPORTS_PER_PERSON: usize = 2;
 
+/// A form with hundreds of decisions takes megabytes, and queues many commands.
+const MAX_GROUP_FORMS_PER_PERSON: usize = 2;
+
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Open pages keep a connection each. Behind a proxy, connections stay open between requests.
@@ -84,8 +87,8 @@ pub(crate) enum Entrance {
     Form,
     /// Like `Form`, with a stop's page in its response.
     StopForm,
-    /// A passkey's prompt. A denial may need one, so it is never refused, and never waits for other
-    /// people's pages.
+    /// A passkey's prompt. A denial may need one, so it is never refused, and does not count
+    /// towards the total of pages.
     Challenge,
     /// Builds nothing, and is refused if the person has too many streams.
     Stream,
@@ -101,6 +104,9 @@ pub(crate) struct Admission {
     /// Held while requests are laid out and rendered, which takes the most memory.
     pub(crate) layouts: Semaphore,
     pub(crate) exports: Shares<Principal>,
+    /// Held from before a form with several decisions is expanded until its page is built. Take it
+    /// before a turn.
+    pub(crate) group_forms: Shares<Principal>,
 }
 
 impl Admission {
@@ -112,6 +118,7 @@ impl Admission {
             stop_pages: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),
             layouts: Semaphore::new(MAX_CONCURRENT_LAYOUTS),
             exports: Shares::new(MAX_EXPORTS_PER_PERSON),
+            group_forms: Shares::new(MAX_GROUP_FORMS_PER_PERSON),
         }
     }
 }

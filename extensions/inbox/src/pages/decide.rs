@@ -25,6 +25,7 @@ use axum::{
 };
 use futures_util::{FutureExt, StreamExt, stream};
 use serde::Deserialize;
+use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
 use super::{
@@ -104,6 +105,8 @@ pub(crate) async fn decide(
     user: CurrentUser,
     Posted { form, .. }: Posted<DecisionForm>,
 ) -> Result<Response, Problem> {
+    let _permit = wait_for_group_forms(&inbox, &user, &form).await;
+
     let user = user.in_namespace_of(&inbox, &form.namespace).await?;
     let decisions = Decisions::parse(&form).ok_or_else(|| incomplete_form(&user))?;
     if let Some(notice) = decisions.missing_reason_notice() {
@@ -135,6 +138,19 @@ pub(crate) async fn decide(
         _ => Ok(outcomes(&inbox, &user, &ids, results).await),
     };
     response.map_err(|problem| after_decisions(&user, problem))
+}
+
+/// Queues a form with several decisions behind the person's earlier ones. A single decision never
+/// waits.
+async fn wait_for_group_forms(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    form: &DecisionForm,
+) -> Option<OwnedSemaphorePermit> {
+    if form.selected().len() <= 1 {
+        return None;
+    }
+    inbox.admission.group_forms.of(user.caller.principal()).acquire_owned().await.ok()
 }
 
 /// Records one verdict for each id, and returns the results in the same order. `signatures` is

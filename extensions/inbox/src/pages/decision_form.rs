@@ -35,6 +35,19 @@ pub(crate) struct DecisionForm {
     pub(super) passkey: PasskeyFields,
 }
 
+impl DecisionForm {
+    /// The requests that the form decides.
+    pub(super) fn selected(&self) -> &[String] {
+        // Without a selection, a group's button reads "Deny all". Approving always needs one.
+        match self.button {
+            Some(Button::Deny | Button::AskForChange) if self.approvals.is_empty() => {
+                &self.displayed
+            }
+            Some(Button::Approve | Button::Deny | Button::AskForChange) | None => &self.approvals,
+        }
+    }
+}
+
 /// The button that submitted the form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Button {
@@ -107,9 +120,7 @@ impl Decisions {
         // Browsers submit a line break as CR LF, but the script that asks for a challenge sends LF.
         let reason = text.replace("\r\n", "\n");
 
-        // Without a selection, a group's button reads "Deny all". Approving always needs one.
-        let denies_all = decision == Decision::Deny && form.approvals.is_empty();
-        let selected = if denies_all { &form.displayed } else { &form.approvals };
+        let selected = form.selected();
         if selected.is_empty() || selected.len() > MAX_GROUP_LINES {
             return None;
         }

@@ -173,6 +173,64 @@ async fn person_with_too_many_requests_can_still_deny_revoke_and_stop() {
     .await;
 }
 
+/// The fields of a form that denies all of these new requests.
+async fn denial_of(fixture: &Fixture, workspaces: &[&str]) -> String {
+    let mut form = "decision=deny&reason=no".to_owned();
+    for workspace in workspaces {
+        let held = fixture.backend.require(workspace, "delete_workspace").await.approval.unwrap();
+        form += &format!("&displayed={}+{}", held.id, held.request_hash);
+    }
+    form
+}
+
+#[tokio::test]
+async fn person_runs_two_group_forms_at_a_time_and_can_still_deny_one_request() {
+    let (fixture, turns) = start().await;
+    let site = Site::of(&fixture).await;
+    let mut groups = Vec::new();
+    for number in 0..6 {
+        groups.push(denial_of(&fixture, &[&format!("a{number}"), &format!("b{number}")]).await);
+    }
+    let single = denial_of(&fixture, &["w1"]).await;
+    let bobs_group = denial_of(&fixture, &["w2", "w3"]).await;
+    let denials = "SELECT count(*) FROM approval_authority.denials WHERE namespace = 'default'";
+
+    // The first two forms commit, and then wait for a turn to build their pages.
+    let held = turns.hold(&[Read]).await;
+    let flood = join_all(groups.iter().map(|form| site.status("alice", "/decide", Some(form))));
+    let meanwhile = async {
+        turns.until_waiting(2).await;
+        assert_eq!(site.status("alice", "/decide", Some(&single)).await, StatusCode::SEE_OTHER);
+        assert_eq!(site.status("bob", "/decide", Some(&bobs_group)).await, StatusCode::OK);
+        assert_eq!(fixture.database.count(denials).await, 2 * 2 + 1 + 2);
+        drop(held);
+    };
+    let (statuses, ()) = tokio::join!(flood, meanwhile);
+
+    assert_eq!(statuses, [StatusCode::OK; 6]);
+    assert_eq!(fixture.database.count(denials).await, 6 * 2 + 1 + 2);
+}
+
+#[tokio::test]
+async fn group_form_does_not_keep_large_contexts_for_its_page() {
+    let (fixture, _) = start().await;
+    let site = Site::of(&fixture).await;
+    let mut form = "decision=approve".to_owned();
+    for (workspace, name, bytes) in [("w1", "Small", 10), ("w2", "Large", 2_000)] {
+        fixture.admin.put_named(workspace, "", name).await;
+        let context = json!({ "text": "x".repeat(bytes) });
+        let request = request_with(workspace, "delete_workspace", context);
+        let held = fixture.backend.ask(request).await.unwrap().approval.unwrap();
+        form += &format!("&approval={}+{}", held.id, held.request_hash);
+    }
+
+    let page = site.send("alice", "/decide", Some(&form)).await.text().await.unwrap();
+
+    // Without the context, the id in a title could be one of its values, so it stays as it is.
+    assert!(page.contains("Delete workspace w1 (Small)"), "{page}");
+    assert!(page.contains("Delete workspace w2, in w2 (Large)"), "{page}");
+}
+
 #[tokio::test]
 async fn form_reads_the_banner_and_refused_approvals_only_in_its_turn() {
     let (fixture, _) = start().await;
