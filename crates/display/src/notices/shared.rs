@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use approval_api::{
     escape::Sentence,
-    proto::{Approval, Notice},
+    proto::{Approval, Notice, NoticeKind},
 };
 
 use super::is_about_others;
@@ -28,8 +28,8 @@ impl SharedNotice<'_> {
     }
 }
 
-/// A group's notices about other operations, once for each workspace, with the warnings first.
-/// Only identical notices are merged, so none is lost.
+/// A group's notices about other operations, once for each workspace. Denials and revocations come
+/// first, and then the other warnings. Only identical notices are merged, so none is lost.
 pub fn shared<'a>(group: impl Iterator<Item = &'a Approval>) -> Vec<SharedNotice<'a>> {
     let mut shared: Vec<SharedNotice<'a>> = Vec::new();
     let mut positions = HashMap::new();
@@ -45,13 +45,18 @@ pub fn shared<'a>(group: impl Iterator<Item = &'a Approval>) -> Vec<SharedNotice
         }
     }
 
-    shared.sort_by_key(|one| !one.notice.warning);
+    // A digest lists only the first few, and the requester chooses the order of the requests.
+    shared.sort_by_key(|one| (!one.notice.warning, !is_objection(one.notice)));
     shared
+}
+
+fn is_objection(notice: &Notice) -> bool {
+    matches!(notice.kind(), NoticeKind::RecentDenials | NoticeKind::RecentRevocation)
 }
 
 #[cfg(test)]
 mod tests {
-    use approval_api::proto::{NoticeKind, ReaderView};
+    use approval_api::proto::ReaderView;
 
     use super::{super::warning, *};
 
@@ -84,5 +89,20 @@ mod tests {
             "Applies to 1 request in w1: Pay",
         ];
         assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn earlier_requests_cannot_push_a_denial_or_a_revocation_down() {
+        let group = [
+            request("w1", NoticeKind::VariantRan, "a"),
+            request("w2", NoticeKind::RecentDenials, "b"),
+            request("w3", NoticeKind::RecentRevocation, "c"),
+        ];
+
+        let kinds: Vec<_> = shared(group.iter()).iter().map(|one| one.notice.kind()).collect();
+
+        let expected =
+            [NoticeKind::RecentDenials, NoticeKind::RecentRevocation, NoticeKind::VariantRan];
+        assert_eq!(kinds, expected);
     }
 }
