@@ -118,7 +118,9 @@ const (
 	EventType_EVENT_TYPE_MARKED_STALE EventType = 14
 	// A budget allowed an operation.
 	EventType_EVENT_TYPE_BUDGET_USED EventType = 15
-	// Operations were stopped.
+	// Operations were stopped. Once a workspace or its ancestor has moved, its
+	// subscribers may get STOPPED without RESUMED, or the reverse. So only
+	// ListStops tells them which stops are active.
 	EventType_EVENT_TYPE_STOPPED EventType = 16
 	// Operations were resumed.
 	EventType_EVENT_TYPE_RESUMED EventType = 17
