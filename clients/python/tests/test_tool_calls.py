@@ -131,7 +131,7 @@ def test_change_is_found_in_shared_data_of_the_context():
 
 
 @pytest.mark.parametrize("is_error", [True, False])
-@pytest.mark.parametrize("run_tool", [run_function, run_coroutine, run_pydantic_ai])
+@pytest.mark.parametrize("run_tool", [run_function, run_coroutine, run_pydantic_ai, run_agent_framework])
 def test_mcp_result_is_reported(run_tool, is_error):
     def delete(options: dict):
         return {"content": [], "isError": is_error}
@@ -177,3 +177,31 @@ def test_generator_never_runs_and_is_not_a_success(run_tool):
 @pytest.mark.parametrize("output", [map(print, ["a"]), Future(), [Future()]])
 def test_unfinished_work_has_an_unknown_result(output):
     assert report_for("delete", output) == ("unknown", "the tool returned work that may be unfinished")
+
+
+@pytest.mark.parametrize(
+    ("output", "expected"),
+    [
+        (map(print, ["a"]), proto.OPERATION_RESULT_UNKNOWN),
+        (Future(), proto.OPERATION_RESULT_UNKNOWN),
+        (["a", Future()], proto.OPERATION_RESULT_UNKNOWN),
+        (["a"], proto.OPERATION_RESULT_SUCCEEDED),
+        ("<p>Deleted</p>", proto.OPERATION_RESULT_SUCCEEDED),
+    ],
+)
+def test_agent_framework_does_not_hide_unfinished_work(output, expected):
+    def delete(options: dict):
+        return output
+
+    _, result = approve_during_call(run_agent_framework, delete)
+    assert result == expected
+
+
+def test_agent_framework_does_not_hide_a_future_among_contents():
+    framework = import_framework("agent_framework")
+
+    def delete(options: dict):
+        return [framework.Content.from_text("started"), Future()]
+
+    _, result = approve_during_call(run_agent_framework, delete)
+    assert result == proto.OPERATION_RESULT_UNKNOWN

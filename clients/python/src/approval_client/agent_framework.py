@@ -2,14 +2,24 @@
 requests for the user.
 """
 
+import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
 
 from agent_framework import Content, FunctionInvocationContext, FunctionMiddleware, MiddlewareFailure
 
 from .errors import ApprovalError, InvalidOperation, Pending
 from .gate import AsyncGate
 from .operation import Operation
-from .tool_call import ARGUMENTS_CHANGED, ARGUMENTS_CHANGED_REPORT, ToolCall, generator_error, report_for
+from .requests import OperationResult
+from .tool_call import (
+    ARGUMENTS_CHANGED,
+    ARGUMENTS_CHANGED_REPORT,
+    UNFINISHED_REPORT,
+    ToolCall,
+    generator_error,
+    report_for,
+)
 from .tools import (
     check_async_gate,
     is_gate_pause,
@@ -72,17 +82,30 @@ class Gated(FunctionMiddleware):
                     context.result = message_for_model(InvalidOperation(ARGUMENTS_CHANGED))
                     return
                 await call_next()
-                if _was_generator(context.result):
-                    raise generator_error(name)
-                permit.report_on_exit = report_for(name, context.result)
+                permit.report_on_exit = _report_for(name, context.result)
 
 
-def _was_generator(result: object) -> bool:
-    """The framework never starts a generator, and gives middleware only its `repr` as JSON."""
+def _report_for(tool_name: str, result: object) -> tuple[OperationResult, str]:
+    """Middleware gets a tool's output only as JSON, in which an iterator or a future is its `repr`."""
+    output = _decode(result)
+    if isinstance(output, str) and output.startswith(("<generator object ", "<async_generator object ")):
+        raise generator_error(tool_name)
+
+    items = output if isinstance(output, list) else [output]
+    if any(isinstance(item, str) and item.startswith("<") and item.endswith(">") for item in items):
+        return UNFINISHED_REPORT
+    return report_for(tool_name, output)
+
+
+def _decode(result: object) -> object:
+    """The value that the framework has encoded as JSON. Any other result is returned as it is."""
     match result:
         case [Content(text=str(text))]:
-            return text.startswith(('"<generator object ', '"<async_generator object '))
-    return False
+            with suppress(ValueError, RecursionError):
+                return json.loads(text)
+        case [_, _, *_]:
+            return [_decode([item]) for item in result]
+    return result
 
 
 def resume_answers(requests: Iterable[Content]) -> tuple[list[Content], list[Content]]:

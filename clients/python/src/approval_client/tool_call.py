@@ -13,6 +13,7 @@ from .requests import OperationResult
 
 ARGUMENTS_CHANGED = "the arguments changed while the call waited for its approval"
 ARGUMENTS_CHANGED_REPORT: tuple[OperationResult, str] = ("failed", "not started: the arguments changed")
+UNFINISHED_REPORT: tuple[OperationResult, str] = ("unknown", "the tool returned work that may be unfinished")
 
 
 class ToolCall:
@@ -84,7 +85,7 @@ def report_for(tool_name: str, output: object) -> tuple[OperationResult, str]:
         return "unknown", "the tool returned an error"
     # An MCP tool that asks its client a question has not finished.
     if has("result_type", "input_required") or _is_unfinished(output):
-        return "unknown", "the tool returned work that may be unfinished"
+        return UNFINISHED_REPORT
     return "succeeded", "the tool returned no error"
 
 
