@@ -8,3 +8,21 @@ mod many_namespaces;
 mod plans;
 mod statements_per_call;
 mod vacuum;
+
+/// Statements of background jobs and the feed, and those of a new server or connection.
+const BACKGROUND_STATEMENTS: [&str; 14] = [
+    "SET",
+    "check_server",
+    "clock",
+    "compatibility",
+    "count_logs",
+    "delete_old_request_groups",
+    "due",
+    "logs",
+    "logs_to_prune",
+    "notify",
+    "count_pending",
+    "ping",
+    "read_stop_changes",
+    "privileges",
+];

@@ -10,30 +10,13 @@ use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Exe
 use futures_util::future::join_all;
 use tokio_postgres::Client;
 
+use super::BACKGROUND_STATEMENTS;
 use crate::{
     database::{Database, label},
     harness::{Caller, id},
     server::ServerBuilder,
     service::call,
 };
-
-/// Statements of background jobs and the feed, and those of a new server or connection.
-const BACKGROUND_STATEMENTS: [&str; 14] = [
-    "SET",
-    "check_server",
-    "clock",
-    "compatibility",
-    "count_logs",
-    "delete_old_request_groups",
-    "due",
-    "logs",
-    "logs_to_prune",
-    "notify",
-    "count_pending",
-    "ping",
-    "read_stop_changes",
-    "privileges",
-];
 
 const CONCURRENT_CALLS: usize = 64;
 

@@ -14,6 +14,7 @@ use crate::{
     database::Database,
     documents::recipe,
     harness::{Caller, TestServer, id, request},
+    operations::performance::BACKGROUND_STATEMENTS,
     requests::with_key,
     samples::{
         budgets::refund,
@@ -144,12 +145,17 @@ async fn cycle(backend: &Caller, alice: &Caller, workspace: &str) -> String {
     execute(backend, alice, request(workspace, "delete_workspace")).await
 }
 
-/// Keeps the statements that occur in all three runs of the same work. The others belong to the
-/// server's timers, which fire at any point of the measurement.
+/// Removes the statements of the server's timers, which fire at any point of the measurement.
+///
+/// Frequent ones are known by name, because on a busy machine they occur in all three runs of the
+/// same work. Rare ones, such as those of housekeeping, are missing from at least one run.
 fn without_background(runs: [&[(String, Value)]; 3]) -> [Vec<&(String, Value)>; 3] {
-    let is_in_all =
-        |label: &String| runs.iter().all(|run| run.iter().any(|(other, _)| other == label));
-    runs.map(|run| run.iter().filter(|(label, _)| is_in_all(label)).collect())
+    let belongs_to_the_work = |label: &str| {
+        let is_in_all_runs = runs.iter().all(|run| run.iter().any(|(other, _)| other == label));
+        is_in_all_runs && !BACKGROUND_STATEMENTS.contains(&label)
+    };
+
+    runs.map(|run| run.iter().filter(|(label, _)| belongs_to_the_work(label)).collect())
 }
 
 /// `calls_before_analyze` is `None` for a database that nobody has analysed since its migration.
