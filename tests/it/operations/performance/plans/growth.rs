@@ -147,8 +147,8 @@ async fn cycle(backend: &Caller, alice: &Caller, workspace: &str) -> String {
 
 /// Removes the statements of the server's timers, which fire at any point of the measurement.
 ///
-/// Frequent ones are known by name, because on a busy machine they occur in all three runs of the
-/// same work. Rare ones, such as those of housekeeping, are missing from at least one run.
+/// A frequent statement is excluded by name, because on a busy machine it occurs in all three runs.
+/// A rare statement, such as `prune_workspaces`, is excluded because at least one run lacks it.
 fn without_background(runs: [&[(String, Value)]; 3]) -> [Vec<&(String, Value)>; 3] {
     let belongs_to_the_work = |label: &str| {
         let is_in_all_runs = runs.iter().all(|run| run.iter().any(|(other, _)| other == label));
