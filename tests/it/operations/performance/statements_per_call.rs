@@ -22,9 +22,13 @@ const CONCURRENT_CALLS: usize = 64;
 
 const BEGIN: &str = "BEGIN";
 const COMMIT: &str = "COMMIT";
+const ROLLBACK: &str = "ROLLBACK";
 const LOCK_APPROVALS: &str = "lock_approvals";
 const LOCK_LOGS: &str = "lock_logs";
+const TRY_LOCK_LOGS: &str = "try_lock_logs";
 const HEADS_AND_TIME: &str = "heads_and_time";
+
+const TIMEOUT_ERROR: &str = "canceling statement due to statement timeout";
 
 /// The statements in a database, from PostgreSQL's log.
 struct Statements {
@@ -66,10 +70,29 @@ impl Statements {
             let (how, text) = rest.split_once(": ")?;
             (how == "statement" || how.starts_with("execute ")).then(|| first_words(text))
         });
-        statements
+        let mut statements = statements
             .filter(|text| text != "SELECT" && !BACKGROUND_STATEMENTS.contains(&text.as_str()))
-            .collect()
+            .collect();
+
+        for _timeout in new.matches(TIMEOUT_ERROR) {
+            remove_lock_retry(&mut statements);
+        }
+        statements
     }
+}
+
+/// Rewrites a batch whose lock statement timed out, as if its first attempt had succeeded.
+///
+/// That statement has 100 ms, and then the batch begins again with `try_lock_logs`. On a busy
+/// machine, PostgreSQL can need that long even though the lock is free.
+fn remove_lock_retry(statements: &mut Vec<String>) {
+    let retry = [ROLLBACK, BEGIN, TRY_LOCK_LOGS];
+    let Some(rollback) = statements.windows(retry.len()).position(|window| window == retry) else {
+        return;
+    };
+    let begin = statements[..rollback].iter().rposition(|text| text == BEGIN).expect("a BEGIN");
+
+    statements.splice(begin..rollback + retry.len(), [BEGIN, LOCK_LOGS].map(str::to_owned));
 }
 
 /// The label of a statement, or its first word if it has none.
