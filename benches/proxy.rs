@@ -277,11 +277,13 @@ async fn envoy(bench: &Bench, backend: u16, filter: bool, cluster: &str) -> (Chi
         let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         free.local_addr().expect("an address").port()
     };
+    let authority = bench.servers[0].address.rsplit(':').next().expect("a port");
+    // In this order, no port that the system assigns can be mistaken for one of the example's.
     let mut config = config
         .replace("  - name: backend\n", &format!("  - name: backend\n{cluster}"))
-        .replace("10000", &port.to_string())
-        .replace("8081", &backend.to_string())
-        .replace("50051", bench.servers[0].address.rsplit(':').next().expect("a port"));
+        .replace("port_value: 50051", &format!("port_value: {authority}"))
+        .replace("port_value: 8081", &format!("port_value: {backend}"))
+        .replace("port_value: 10000", &format!("port_value: {port}"));
     if !filter {
         let from = config.find("- name: envoy.filters.http.ext_authz").expect("the filter");
         let to = config.find("- name: envoy.filters.http.router").expect("the router");

@@ -219,9 +219,10 @@ async fn banner_in(dir: &Path) -> String {
 #[tokio::test]
 #[ignore = "slow"]
 async fn banner_has_no_migration_log_and_suggests_commands_only_for_the_sample_policy() {
+    let suggestion = "approvalctl approve w1";
     let dir = Dev::new_dir();
     let banner = banner_in(&dir).await;
-    assert!(banner.contains("approvalctl approve w1") && !banner.contains("migrat"), "{banner}");
+    assert!(banner.contains(suggestion) && !banner.contains("migrat"), "{banner}");
 
     let file = dir.join("policy.toml");
     let policy = std::fs::read_to_string(&file).expect("a policy");
@@ -233,7 +234,7 @@ async fn banner_has_no_migration_log_and_suggests_commands_only_for_the_sample_p
 
     std::fs::write(&file, policy.must_replace("tokens:workspace-server", "tokens:shop")).unwrap();
     let banner = banner_in(&dir).await;
-    assert!(!banner.contains("w1") && banner.contains("tokens:workspace-server"), "{banner}");
+    assert!(!banner.contains(suggestion) && banner.contains("tokens:workspace-server"), "{banner}");
     std::fs::remove_dir_all(dir).expect("removed");
 }
 

@@ -69,7 +69,7 @@ async fn on_behalf_of_person_sees_only_the_state() {
     *site.provider.forged.lock() = json!({ "groups": [] });
     let for_name = async |workspace: &str, name: &str| {
         let on_behalf_of = name.to_owned();
-        let context = Some(context(&[("disk", 4711.0)]));
+        let context = Some(context(&[("disk", 47.25)]));
         let asked = RequireApprovalRequest {
             on_behalf_of,
             context,
@@ -86,7 +86,7 @@ async fn on_behalf_of_person_sees_only_the_state() {
         "return (await page.locator('body').innerText()) + await page.locator('button').count()";
     let shown = browser.run(texts).await.to_string();
     assert!(shown.ends_with("1\""), "one button, to sign out: {shown}");
-    for hidden in ["secret", "4711", "backend", "History"] {
+    for hidden in ["secret", "47.25", "backend", "History"] {
         assert!(!shown.contains(hidden), "{hidden}: {shown}");
     }
     site.process.caller("alice").await.approve(&own).await;

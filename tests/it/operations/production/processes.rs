@@ -336,5 +336,5 @@ async fn variables_of_a_kubernetes_service_only_get_a_warning() {
     let variables = [("SERVICE_HOST", "10.96.0.7"), ("PORT_50051_TCP", "tcp://10.96.0.7:50051")];
     let mut server = ServerBuilder::new(&database.url).settings(&variables).spawn().await;
     let warning = server.logs("APPROVAL_AUTHORITY_SERVICE_HOST").await.pop().unwrap();
-    assert!(warning.contains("WARN") && !warning.contains("10.96"), "{warning}");
+    assert!(warning.contains("WARN") && !warning.contains("10.96.0.7"), "{warning}");
 }

@@ -47,11 +47,12 @@ async fn the_commands_of_the_readme_work() {
     let [proxy, backend] = [(); 2].map(|()| free_port());
     let example = dir.path().display().to_string();
     let data = Dev::new_dir();
+    // 8081 comes first, because the proxy's port may be 18081.
     let here = |text: &str| {
         text.replace("/tmp/approvals", &data.display().to_string())
             .replace("examples/envoy", &example)
-            .replace("10000", &proxy.to_string())
             .replace("8081", &backend.to_string())
+            .replace("10000", &proxy.to_string())
     };
     let write = |authority: u16| {
         for file in FILES {

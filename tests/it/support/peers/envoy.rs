@@ -51,10 +51,11 @@ impl Envoy {
     pub async fn with(authority: SocketAddr, backend: SocketAddr, edits: &[(&str, &str)]) -> Self {
         let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/envoy.yaml");
         let mut config = std::fs::read_to_string(example).expect("the example");
+        // The authority comes before the backend, whose port may happen to be 50051.
         let ports = [
             ("port_value: 10000", "port_value: 0".to_owned()),
-            ("port_value: 8081", format!("port_value: {}", backend.port())),
             ("port_value: 50051", format!("port_value: {}", authority.port())),
+            ("port_value: 8081", format!("port_value: {}", backend.port())),
         ];
         let edits = edits.iter().map(|(from, to)| (*from, (*to).to_owned()));
         for (from, to) in edits.chain(ports) {
