@@ -3,6 +3,7 @@
 
 use approval_api::names::Namespace;
 use approval_client::proto::{BudgetUses, ListApprovalsRequest, Outcome};
+use approval_store::postgres::{Cluster, Keep};
 use serde_json::Value;
 use tokio_postgres::Client;
 
@@ -11,7 +12,7 @@ use super::{
     housekeeping,
 };
 use crate::{
-    database::Database,
+    database::{self, Database, cluster_dir, installation},
     documents::recipe,
     harness::{Caller, TestServer, id, request},
     operations::performance::BACKGROUND_STATEMENTS,
@@ -22,14 +23,6 @@ use crate::{
     },
     server::{RETENTION, ServerBuilder, policy_text},
 };
-
-const NO_AUTOVACUUM: &str = "DO $$ DECLARE table_ regclass; BEGIN
-    FOR table_ IN SELECT oid FROM pg_class
-        WHERE relnamespace = 'approval_authority'::regnamespace AND relkind = 'r'
-    LOOP
-        EXECUTE format('ALTER TABLE %s SET (autovacuum_enabled = off)', table_);
-    END LOOP;
-END $$";
 
 /// Adds 10,000 earlier rows to each table that calls fill, as copies of real ones.
 ///
@@ -106,6 +99,25 @@ const WORK: [&str; 6] = [
     "a page of budget uses",
 ];
 
+/// How often each phase of a test repeats the [`WORK`]. It is odd, so one round is the median.
+const ROUNDS: usize = 5;
+
+/// The label of a statement, and its plan.
+type Statement = (String, Value);
+
+/// Starts a cluster for one test, without autovacuum. It stops when it is dropped.
+///
+/// In a shared cluster, many schema changes in another database make a session discard its plans
+/// and caches. The catalog blocks that it then reads are counted as those of its next statement.
+async fn isolated_database() -> (Cluster, Database) {
+    let settings = ["autovacuum=off"];
+    let cluster =
+        Cluster::start(&installation(), &cluster_dir(), &settings, Keep::Nothing).await.unwrap();
+    database::deploy(&cluster, "approvals").await;
+    let database = Database::of(&cluster, "approvals");
+    (cluster, database)
+}
+
 /// Calls a server, and marks the end of each kind of [`WORK`] in PostgreSQL's log.
 struct Workload {
     marker: Client,
@@ -118,6 +130,12 @@ impl Workload {
     }
 
     async fn run(&mut self, server: &TestServer) {
+        for _round in 0..ROUNDS {
+            self.run_round(server).await;
+        }
+    }
+
+    async fn run_round(&mut self, server: &TestServer) {
         self.rounds += 1;
         let workspace = format!("w{}", self.rounds);
         let backend = server.caller("backend").await;
@@ -145,25 +163,25 @@ async fn cycle(backend: &Caller, alice: &Caller, workspace: &str) -> String {
     execute(backend, alice, request(workspace, "delete_workspace")).await
 }
 
-/// Removes the statements of the server's timers, which fire at any point of the measurement.
-///
-/// A frequent statement is excluded by name, because on a busy machine it occurs in all three runs.
-/// A rare statement, such as `prune_workspaces`, is excluded because at least one run lacks it.
-fn without_background(runs: [&[(String, Value)]; 3]) -> [Vec<&(String, Value)>; 3] {
-    let belongs_to_the_work = |label: &str| {
-        let is_in_all_runs = runs.iter().all(|run| run.iter().any(|(other, _)| other == label));
-        is_in_all_runs && !BACKGROUND_STATEMENTS.contains(&label)
-    };
+fn total_blocks(statements: &[Statement]) -> u64 {
+    statements.iter().map(|(_, plan)| blocks(plan)).sum()
+}
 
-    runs.map(|run| run.iter().filter(|(label, _)| belongs_to_the_work(label)).collect())
+/// Of several runs of the same work, returns the one that read the median number of blocks.
+///
+/// A bad plan shows in every run. A single run may also include a page split, a rare job such as
+/// `prune_workspaces`, or the catalog reads of a new connection.
+fn median<'a>(runs: impl Iterator<Item = &'a [Statement]>) -> &'a [Statement] {
+    let mut runs: Vec<_> = runs.collect();
+    runs.sort_by_key(|run| total_blocks(run));
+    runs[runs.len() / 2]
 }
 
 /// `calls_before_analyze` is `None` for a database that nobody has analysed since its migration.
 async fn check_growth(calls_before_analyze: Option<usize>) {
-    let database = Database::new().await;
+    let (_cluster, database) = isolated_database().await;
     // It connects before the logging starts, so its own statements are not logged.
     let owner = database.connect().await;
-    owner.batch_execute(NO_AUTOVACUUM).await.unwrap();
     let log = explain(&database).await;
     let mut workload = Workload { marker: database.connect().await, rounds: 0 };
     workload.marker.batch_execute("SET jit = off").await.unwrap();
@@ -179,9 +197,7 @@ async fn check_growth(calls_before_analyze: Option<usize>) {
         owner.batch_execute("VACUUM ANALYZE").await.unwrap();
     }
     // Calls take turns among the connections of the pool, and each makes its own plans.
-    for _round in 0..4 {
-        workload.run(&early_server).await;
-    }
+    workload.run(&early_server).await;
     owner.batch_execute(GROW).await.unwrap();
     workload.run(&early_server).await;
     early_server.drain().await;
@@ -191,17 +207,23 @@ async fn check_growth(calls_before_analyze: Option<usize>) {
     workload.run(&late_server).await;
     late_server.drain().await;
 
-    let plans = log.plans(&database).await;
+    let mut plans = log.plans(&database).await;
+    plans.retain(|(label, _)| !BACKGROUND_STATEMENTS.contains(&label.as_str()));
     let spans: Vec<_> = plans.split(|(label, _)| label == "marker").skip(1).collect();
     let rounds: Vec<_> = spans.chunks(WORK.len() + 1).collect();
-    let [.., early, late, fresh] = &rounds[..] else { panic!("{} rounds", rounds.len()) };
+    let phases: Vec<_> = rounds.chunks(ROUNDS).collect();
+    let [_before_growth, early, late, fresh] = phases[..] else {
+        panic!("{} rounds", rounds.len())
+    };
+
     let mut failures = Vec::new();
     for (index, work) in WORK.into_iter().enumerate() {
-        let [early, late, fresh] = without_background([early[index], late[index], fresh[index]]);
-        let expected: u64 = fresh.iter().map(|(_, plan)| blocks(plan)).sum();
+        let [early, late, fresh] =
+            [early, late, fresh].map(|phase| median(phase.iter().map(|round| round[index])));
+        let expected = total_blocks(fresh);
         assert!(expected > 0, "{work} has no statements");
         for (server, plans) in [("before", early), ("after", late)] {
-            let read: u64 = plans.iter().map(|(_, plan)| blocks(plan)).sum();
+            let read = total_blocks(plans);
             let line = format!("{work}, planned {server} the growth: {read} / {expected} blocks");
             println!("{line}");
             if read > 2 * expected {
@@ -240,7 +262,6 @@ async fn plans_survive_growth_after_analyze_of_six_calls() {
 /// `check_growth` ignores the statements of timers, so this runs them directly.
 async fn check_housekeeping_growth(database: &Database) {
     let owner = database.connect().await;
-    owner.batch_execute(NO_AUTOVACUUM).await.unwrap();
     let log = explain(database).await;
     let store = database.store();
     housekeeping::run(database, &store, "small").await;
@@ -269,13 +290,14 @@ async fn check_housekeeping_growth(database: &Database) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn housekeeping_plans_survive_growth_without_analyze() {
-    check_housekeeping_growth(&Database::new().await).await;
+    let (_cluster, database) = isolated_database().await;
+    check_housekeeping_growth(&database).await;
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn housekeeping_plans_survive_growth_after_analyze_of_one_log() {
-    let database = Database::new().await;
+    let (_cluster, database) = isolated_database().await;
     housekeeping::run(&database, &database.store(), "first").await;
     database.execute("VACUUM ANALYZE").await;
     check_housekeeping_growth(&database).await;
@@ -285,10 +307,9 @@ async fn housekeeping_plans_survive_growth_after_analyze_of_one_log() {
 #[ignore = "slow"]
 async fn first_requests_are_pruned_in_linear_time_without_statistics() {
     const ROWS: u64 = 1_000;
-    let database = Database::new().await;
+    let (_cluster, database) = isolated_database().await;
     let default = Namespace::default_namespace();
     database.store().create_logs(&[default.clone()].into()).await.unwrap();
-    database.execute(NO_AUTOVACUUM).await;
     let fill = format!(
         "INSERT INTO approval_authority.first_requests
         SELECT 'default', hash, hash, 'epoch', hash, NULL, 'epoch'
