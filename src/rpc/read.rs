@@ -20,7 +20,6 @@ use approval_store::{
     approvals::listing::{BudgetUses, Filter, Page, Selection},
     workspaces::is_below,
 };
-use jiff::Timestamp;
 use prost::Message;
 use tonic::Request;
 use uuid::Uuid;
@@ -64,7 +63,7 @@ impl ApprovalService {
             Some((namespace?, id?))
         })?;
         let approval = self.visible(&caller, &namespace, id).await?;
-        let reader = self.detailed_reader(&caller, &approval, Timestamp::now()).await?;
+        let reader = self.detailed_reader(&caller, &approval).await?;
         Ok(proto::GetApprovalResponse { approval: Some(reader.message(&approval)?) })
     }
 
@@ -204,7 +203,7 @@ impl ApprovalService {
         })?;
 
         let found = self.find(&caller, &namespace, search, before, size).await?;
-        let reader = self.reader(&caller, &namespace, &found.approvals, Timestamp::now()).await?;
+        let reader = self.reader(&caller, &namespace, &found.approvals).await?;
 
         let (response, rest) = list_response(&found, &reader)?;
         let next_page_token = rest.map(|id| tokens.encode(id.as_bytes())).unwrap_or_default();

@@ -5,7 +5,6 @@ use approval_core::{approval::Approval, error::Error};
 use approval_engine::auth::{Caller, Scope, permissions::Rpc};
 use approval_evidence::receipt::Receipt;
 use approval_store::StoreError;
-use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{ApprovalService, reader::Reader, scope::is_in_scope};
@@ -71,7 +70,7 @@ impl ApprovalService {
                 return Err(Error::invalid("approval_id", why));
             }
             let page = std::slice::from_ref(&approval);
-            let reader = self.reader(caller, namespace, page, Timestamp::now()).await?;
+            let reader = self.reader(caller, namespace, page).await?;
             if !self.may_read_receipt(&reader, &approval).await? {
                 return Ok(None);
             }

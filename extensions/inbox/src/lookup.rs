@@ -137,8 +137,7 @@ impl Inbox {
         user: &CurrentUser,
         approvals: &[ApprovalView],
     ) -> Result<Vec<Row>, Error> {
-        let reader =
-            self.service.reader(&user.caller, &user.namespace, approvals, user.now).await?;
+        let reader = self.service.reader(&user.caller, &user.namespace, approvals).await?;
         Ok(Row::list(approvals, &reader))
     }
 
@@ -161,7 +160,7 @@ impl Inbox {
         let namespace = &user.namespace;
         let caller = user.deciding_on(&[id]);
         let approval = self.service.visible(&caller, namespace, id).await?;
-        let reader = self.service.detailed_reader(&caller, &approval, user.now).await?;
+        let reader = self.service.detailed_reader(&caller, &approval).await?;
 
         let path = reader.path(&approval);
         let can_list = caller.scope_for(Rpc::ListApprovals, namespace).is_some();

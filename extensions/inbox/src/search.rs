@@ -78,8 +78,7 @@ impl Inbox {
             return Ok(());
         }
 
-        let reader =
-            self.service.reader(&user.caller, &user.namespace, approvals, user.now).await?;
+        let reader = self.service.reader(&user.caller, &user.namespace, approvals).await?;
         approvals.retain(|one| {
             let reasons = [&one.request.reason].into_iter().chain(&one.additional_reasons);
             let name = reader.workspace_name(one);

@@ -34,6 +34,7 @@ const MAX_LISTED_QUOTE_CHARS: usize = 200;
 /// A caller, and the facts about a page of approvals that they may see.
 pub struct Reader<'a> {
     caller: &'a Caller,
+    /// The database's time, which `Decide` uses too. The clock of this server may differ.
     now: Timestamp,
     /// Where the caller may list approvals and workspaces.
     scope: Option<Scope>,
@@ -48,15 +49,14 @@ pub struct Reader<'a> {
 }
 
 impl ApprovalService {
-    /// Reads the facts about any number of approvals with three statements.
+    /// Reads the facts about any number of approvals with four statements.
     pub async fn reader<'a>(
         &self,
         caller: &'a Caller,
         namespace: &Namespace,
         approvals: &[ApprovalView],
-        now: Timestamp,
     ) -> Result<Reader<'a>, Error> {
-        self.read_facts(caller, namespace, approvals, now, MAX_LISTED_QUOTE_CHARS).await
+        self.read_facts(caller, namespace, approvals, MAX_LISTED_QUOTE_CHARS).await
     }
 
     async fn read_facts<'a>(
@@ -64,7 +64,6 @@ impl ApprovalService {
         caller: &'a Caller,
         namespace: &Namespace,
         approvals: &[ApprovalView],
-        now: Timestamp,
         max_quote_chars: usize,
     ) -> Result<Reader<'a>, Error> {
         let store = self.store.of(caller);
@@ -93,7 +92,7 @@ impl ApprovalService {
         let with_parents: Vec<_> = with_parents.into_iter().collect();
         let reader = Reader {
             caller,
-            now,
+            now: store.clock().await?,
             scope,
             placements,
             names: store.registered_names(namespace, &with_parents).await?,
@@ -112,12 +111,10 @@ impl ApprovalService {
         &self,
         caller: &'a Caller,
         approval: &ApprovalView,
-        now: Timestamp,
     ) -> Result<Reader<'a>, Error> {
         let namespace = &approval.request.namespace;
         let approvals = std::slice::from_ref(approval);
-        let mut reader =
-            self.read_facts(caller, namespace, approvals, now, Text::MAX_CHARS).await?;
+        let mut reader = self.read_facts(caller, namespace, approvals, Text::MAX_CHARS).await?;
         if !reader.may_list(approval) || approval.erase_time.is_some() {
             return Ok(reader);
         }

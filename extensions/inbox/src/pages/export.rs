@@ -112,8 +112,7 @@ impl Export {
         let Self { inbox, namespace, search, before, .. } = self;
         let service = &inbox.service;
         let found = service.find(caller, namespace, search.clone(), *before, PAGE_SIZE).await?;
-        let reader =
-            service.reader(caller, namespace, &found.approvals, jiff::Timestamp::now()).await?;
+        let reader = service.reader(caller, namespace, &found.approvals).await?;
         list_response(&found, &reader)
     }
 

@@ -28,6 +28,7 @@ const GLOBEX: &str = "org_2nxy7";
 
 /// Both tenants have org > team > w1, and org > w2.
 struct Platform {
+    database: Database,
     server: TestServer,
     backend: Caller,
     key: Key,
@@ -40,7 +41,8 @@ impl Platform {
         let key = Key::ed();
         let issuers =
             Issuers::from_iter([issuer("app", Keys::Static(key_set(&[key.jwk("1")]).into()))]);
-        let builder = ServerBuilder::new(&Database::new().await.url).issuers(issuers);
+        let database = Database::new().await;
+        let builder = ServerBuilder::new(&database.url).issuers(issuers);
         let server = builder.policy(&(policy + more_policy)).start().await;
         let mut backend = server.caller("backend").await;
         for namespace in [ACME, GLOBEX] {
@@ -59,7 +61,7 @@ impl Platform {
                     .unwrap();
             }
         }
-        Self { server, backend, key }
+        Self { database, server, backend, key }
     }
 
     /// `places` are the ends of the user's groups: a tenant, or `tenant/workspace`.

@@ -55,6 +55,24 @@ async fn eligibility_predicts_what_decide_does() {
 }
 
 #[tokio::test]
+async fn eligibility_follows_the_clock_of_the_database() {
+    let platform = Platform::start("").await;
+    let owner = platform.user("olivia", &[ACME]).await;
+    // By the server's clock, a new request has now expired before anybody reads it.
+    platform.database.move_clock("-30 days").await;
+    let approval = platform.ask(ACME, "w1", "deprovision_workspace").await;
+
+    let (_, read) = view(&owner, &approval).await;
+    let request = ListApprovalsRequest { namespace: ACME.into(), ..Default::default() };
+    let listed = owner.list(request).await.unwrap().approvals.remove(0).reader_view.unwrap();
+
+    for view in [read, listed] {
+        assert_eq!([view.approve(), view.deny()], [Eligibility::Allowed; 2]);
+    }
+    approve(&owner, &approval).await.unwrap();
+}
+
+#[tokio::test]
 async fn every_second_payment_is_noticed() {
     let platform = Platform::start(REFUNDS).await;
     let owner = platform.user("olivia", &[ACME, GLOBEX]).await;
