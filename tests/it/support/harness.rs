@@ -1,6 +1,6 @@
 //! The tests' principals, and their calls.
 
-use std::net::SocketAddr;
+use std::{fmt::Debug, net::SocketAddr};
 
 use approval_client::proto::{
     self, ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
@@ -192,6 +192,43 @@ impl Caller {
         self.ask(request).await.expect("an answer of the gate's")
     }
 
+    /// Calls the gate, asserts that it holds the operation, and returns the pending request.
+    pub async fn require_pending(&self, call: RequireApprovalRequest) -> proto::Approval {
+        self.require_outcome(call, Outcome::Pending).await.approval.unwrap()
+    }
+
+    /// Calls the gate, asserts that it allows the operation, and returns the consumed approval.
+    pub async fn require_approved(&self, call: RequireApprovalRequest) -> proto::Approval {
+        self.require_outcome(call, Outcome::Approved).await.approval.unwrap()
+    }
+
+    /// Calls the gate, asserts that a denial refuses the operation, and returns the denied request.
+    pub async fn require_denied(&self, call: RequireApprovalRequest) -> proto::Approval {
+        self.require_outcome(call, Outcome::Denied).await.approval.unwrap()
+    }
+
+    /// Calls the gate, and asserts that the operation needs no approval.
+    pub async fn require_not_gated(&self, call: RequireApprovalRequest) {
+        self.require_outcome(call, Outcome::NotRequired).await;
+    }
+
+    async fn require_outcome(
+        &self,
+        mut call: RequireApprovalRequest,
+        expected: Outcome,
+    ) -> RequireApprovalResponse {
+        if call.namespace.is_empty() {
+            call.namespace.clone_from(&self.namespace);
+        }
+        let operation = format!("{} in {}", call.action, call.workspace_id);
+
+        let response = self.ask(call).await;
+        let response = response.unwrap_or_else(|status| panic!("{operation}: {status:?}"));
+        assert_eq!(response.outcome(), expected, "{operation}");
+        response
+    }
+
+    /// Calls the gate, and checks nothing.
     pub async fn ask(
         &self,
         request: RequireApprovalRequest,
@@ -457,7 +494,18 @@ pub fn refusal(status: &Status) -> (Code, String) {
     (status.code(), reason)
 }
 
-pub fn is_stopped<T: std::fmt::Debug>(answer: Result<T, Status>) {
+/// Asserts that a call failed with this code, and with this reason in its `ErrorInfo`.
+#[track_caller]
+pub fn assert_error<T: Debug>(result: Result<T, Status>, code: Code, reason: &str) -> Status {
+    let status = result.expect_err("the call should have failed");
+    let (actual_code, actual_reason) = refusal(&status);
+
+    assert_eq!(actual_reason, reason, "{status:?}");
+    assert_eq!(actual_code, code, "{status:?}");
+    status
+}
+
+pub fn is_stopped<T: Debug>(answer: Result<T, Status>) {
     let refused = answer.expect_err("stopped");
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
     assert!(refused.message().contains("tokens:alice: an agent runs wild"), "{refused:?}");
