@@ -69,6 +69,9 @@ type Subscription struct {
 
 // Subscribe streams the requested events on a dedicated connection. Close the subscription when you
 // are done. Outages are logged and retried without a limit.
+//
+// The subscription connects at the first call of Next. To see the event of a call that you are
+// about to make, read the first bookmark before you make the call.
 func (g *Gate) Subscribe(request *pb.WatchApprovalsRequest) *Subscription {
 	own := &pb.WatchApprovalsRequest{}
 	proto.Merge(own, request)

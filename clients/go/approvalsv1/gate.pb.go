@@ -223,7 +223,7 @@ type RequireApprovalResponse struct {
 	// Whether the caller may execute the operation.
 	Outcome Outcome `protobuf:"varint,1,opt,name=outcome,proto3,enum=approvals.v1.Outcome" json:"outcome,omitempty"`
 	// The approval consumed, pending or denied; unset when NOT_REQUIRED. Its
-	// display has no highlights; GetApproval returns them.
+	// display_hints have no highlights; GetApproval returns them.
 	Approval *Approval `protobuf:"bytes,2,opt,name=approval,proto3" json:"approval,omitempty"`
 	// When DENIED: how long until the operation may be requested again.
 	RetryAfter *durationpb.Duration `protobuf:"bytes,3,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"`

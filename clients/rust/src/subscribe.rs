@@ -130,6 +130,9 @@ impl fmt::Debug for StreamState {
 impl Gate {
     /// Streams the requested events on a dedicated connection, until you drop the subscription or
     /// close the gate. Outages are logged and retried without a limit.
+    ///
+    /// The subscription connects at its first read. To see the event of a call that you are about
+    /// to make, read the first bookmark before you make the call.
     pub fn subscribe(&self, from: WatchApprovalsRequest) -> Subscription {
         Subscription {
             gate: self.clone(),

@@ -356,7 +356,12 @@ export class Gate {
     await this.#call(({ workspaces }, options) => workspaces.deleteWorkspace(request, options));
   }
 
-  /** Streams the requested events on a dedicated connection, until `signal` aborts. */
+  /**
+   * Streams the requested events on a dedicated connection, until `signal` aborts.
+   *
+   * The subscription connects at its first read. To see the event of a call that you are about to
+   * make, read the first bookmark before you make the call.
+   */
   subscribe(
     request: Fields<typeof proto.WatchApprovalsRequestSchema>,
     { signal }: { signal?: AbortSignal } = {},

@@ -304,7 +304,11 @@ class Gate(_Gate, Methods):
         return self._call(request, 0)
 
     def subscribe(self, request: proto.WatchApprovalsRequest) -> Subscription:
-        """Streams the requested events on a dedicated connection."""
+        """Streams the requested events on a dedicated connection.
+
+        The subscription connects at its first read. To see the event of a call that you are about
+        to make, read the first bookmark before you make the call.
+        """
         subscription = Subscription(self._servers, request)
         self._track(subscription)
         return subscription
@@ -373,7 +377,11 @@ class AsyncGate(_Gate, AsyncMethods):
         return await self._call(request, 0)
 
     def subscribe(self, request: proto.WatchApprovalsRequest) -> AsyncSubscription:
-        """Streams the requested events on a dedicated connection."""
+        """Streams the requested events on a dedicated connection.
+
+        The subscription connects at its first read. To see the event of a call that you are about
+        to make, read the first bookmark before you make the call.
+        """
         subscription = AsyncSubscription(self._servers, request)
         self._track(subscription)
         return subscription
