@@ -26,13 +26,13 @@ use super::{
     pages::stop,
     pending::{MAX_PENDING, PendingRequests},
     view::{
-        approvers::Approvers,
-        buttons::Buttons,
-        card::{Card, as_of},
-        details::FullRequest,
-        overview::Overview,
-        queue::{self, Queue},
-        row::Row,
+        approval::card::{Card, as_of},
+        controls::buttons::Buttons,
+        list::{
+            queue::{self, Queue},
+            row::Row,
+        },
+        request::{approvers::Approvers, details::FullRequest, overview::Overview},
         text,
     },
 };

@@ -39,7 +39,7 @@ use crate::{
     Inbox,
     form::{NamespaceField, Query},
     view::{
-        card::MAX_REVIEW_REQUESTS,
+        approval::card::MAX_REVIEW_REQUESTS,
         layout::{ActiveStop, Layout, Problem},
         text,
     },

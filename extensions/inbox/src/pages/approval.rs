@@ -19,12 +19,11 @@ use crate::{
     Inbox,
     auth::session::{CurrentUser, SignedIn, login_again_path, no_role},
     view::{
-        buttons::Buttons,
-        card::Card,
-        decision::DecisionControls,
-        details::OperationDetails,
+        approval::card::Card,
+        controls::{buttons::Buttons, decision::DecisionControls},
         layout::{Layout, Problem, render},
-        queue::{ListRow, Queue},
+        list::queue::{ListRow, Queue},
+        request::details::OperationDetails,
     },
 };
 

@@ -39,10 +39,10 @@ use crate::{
     auth::session::CurrentUser,
     form::{NamespaceField, Posted, Trimmed},
     view::{
-        card::{MAX_REVIEW_REQUESTS, as_of},
-        change::{self, ChangeButton},
+        approval::card::{MAX_REVIEW_REQUESTS, as_of},
+        controls::change::{self, ChangeButton},
         layout::{Layout, Problem, redirect, render},
-        queue::Queue,
+        list::queue::Queue,
     },
 };
 

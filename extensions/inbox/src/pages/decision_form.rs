@@ -12,7 +12,7 @@ use crate::{
     Inbox,
     auth::session::CurrentUser,
     form::{NamespaceField, Trimmed},
-    view::queue::MAX_GROUP_LINES,
+    view::list::queue::MAX_GROUP_LINES,
 };
 
 #[derive(Default, Deserialize)]

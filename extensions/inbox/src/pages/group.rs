@@ -18,12 +18,13 @@ use super::list_query::ListQuery;
 use crate::{
     auth::session::CurrentUser,
     view::{
-        buttons::Buttons,
-        decision::DecisionControls,
+        approval::notices::Earlier,
+        controls::{buttons::Buttons, decision::DecisionControls},
         layout::{Layout, redirect, render},
-        notices::Earlier,
-        queue::{Group, MAX_GROUP_LINES, heading_html},
-        row::Row,
+        list::{
+            queue::{Group, MAX_GROUP_LINES, heading_html},
+            row::Row,
+        },
         text::{self, Html},
     },
 };

@@ -29,9 +29,8 @@ use crate::{
     auth::session::CurrentUser,
     form::Query,
     view::{
-        budget_use::BudgetUseRow,
         layout::{Layout, Problem, render},
-        row::Row,
+        list::{budget_use::BudgetUseRow, row::Row},
     },
 };
 

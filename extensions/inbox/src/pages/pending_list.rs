@@ -20,7 +20,7 @@ use crate::{
     lookup::MAX_OTHER_NAMESPACES,
     view::{
         layout::{Layout, Problem, redirect, render},
-        queue::{self, ListRow},
+        list::queue::{self, ListRow},
     },
 };
 

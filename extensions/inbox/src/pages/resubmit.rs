@@ -20,7 +20,7 @@ use crate::{
     auth::session::login_path,
     form::RawFields,
     view::{
-        card::MAX_REVIEW_REQUESTS,
+        approval::card::MAX_REVIEW_REQUESTS,
         layout::{Layout, Problem, Retry, render},
     },
 };

@@ -14,11 +14,10 @@ use crate::{
     auth::session::{CurrentUser, login_again_path},
     form::Query,
     view::{
-        buttons::Buttons,
-        card::{Card, MAX_REVIEW_REQUESTS},
-        decision::DecisionControls,
-        details::{FullRequest, OperationDetails},
+        approval::card::{Card, MAX_REVIEW_REQUESTS},
+        controls::{buttons::Buttons, decision::DecisionControls},
         layout::{Layout, Problem, redirect, render},
+        request::details::{FullRequest, OperationDetails},
     },
 };
 

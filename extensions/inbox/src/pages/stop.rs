@@ -32,7 +32,7 @@ use crate::{
     form::{NamespaceField, Posted, Query, Trimmed},
     view::{
         layout::{Layout, Problem, redirect, render},
-        queue::{self, ListRow},
+        list::queue::{self, ListRow},
         text,
     },
 };

@@ -4,7 +4,7 @@ use approval_core::approval::Approval;
 use approval_display::quorum::any_of;
 use approval_service::rpc::reader::Reader;
 
-use super::text;
+use crate::view::text;
 
 /// The maximum number of approvers that a page names.
 const MAX_NAMES: usize = 8;

@@ -81,7 +81,7 @@ fn place(path: &str) -> (Option<&'static str>, &str) {
 }
 
 /// The reasons without the request line, which the gate prepends for a proxied request.
-pub(super) fn given_reasons(approval: &proto::Approval) -> Vec<&str> {
+pub(in crate::view) fn given_reasons(approval: &proto::Approval) -> Vec<&str> {
     let reasons = approval_display::reasons(approval);
     if !approval.display_hints.as_ref().is_some_and(|hints| hints.proxied) {
         return reasons.collect();

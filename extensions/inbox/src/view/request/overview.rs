@@ -6,8 +6,8 @@ use approval_display as display;
 use approval_policy::title::Description;
 use approval_service::{extension::auth::Rpc, rpc::reader::Reader};
 
-use super::{
-    card::Card,
+use crate::view::{
+    approval::card::Card,
     text::{self, Html, non_empty, sentence},
 };
 

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use approval_display::groups::{self, Rarity};
 use askama::filters::HtmlSafeOutput;
 
-use super::{
-    notices::shared_labels,
-    row::Row,
+use super::row::Row;
+use crate::view::{
+    approval::notices::shared_labels,
     text::{self, Html, sentence},
 };
 

@@ -1,5 +1,5 @@
-//! What every view of an approval shows. A list adds a [`Row`](super::row::Row), and a request's
-//! page adds [`OperationDetails`](super::details::OperationDetails).
+//! What every view of an approval shows. A list adds a [`Row`](crate::view::list::row::Row), and a
+//! request's page adds [`OperationDetails`](crate::view::request::details::OperationDetails).
 
 use approval_api::{
     escape::prose,
@@ -16,10 +16,10 @@ use approval_service::{proto::links::page_of, rpc::reader::Reader};
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
 
-use super::{
-    buttons::Buttons,
-    colour::{colour, is_outdated},
-    http_request,
+use super::colour::{colour, is_outdated};
+use crate::view::{
+    controls::buttons::Buttons,
+    request::http_request,
     text::{self, Html, non_empty, sentence},
 };
 
@@ -172,6 +172,6 @@ pub(crate) fn as_of(
 /// The maximum number of requests on a summary page. The approver has to read them all.
 pub(crate) const MAX_REVIEW_REQUESTS: usize = 20;
 
-pub(super) fn has_request_in_title(rule: &Rule) -> bool {
+pub(in crate::view) fn has_request_in_title(rule: &Rule) -> bool {
     rule.title.as_ref().is_some_and(|title| title.as_str().contains("{request}"))
 }

@@ -13,10 +13,12 @@ use approval_service::{
 };
 use askama::filters::HtmlSafeOutput;
 
-use super::{
-    buttons::Buttons,
-    card::{Card, as_of, has_request_in_title},
-    quorum::other_approvers,
+use crate::view::{
+    approval::{
+        card::{Card, as_of, has_request_in_title},
+        quorum::other_approvers,
+    },
+    controls::buttons::Buttons,
     text::{self, Html, non_empty, sentence},
 };
 

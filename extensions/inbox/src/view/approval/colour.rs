@@ -24,6 +24,6 @@ pub(super) fn colour(summary: &proto::Approval, is_unusable: bool) -> &'static s
 }
 
 /// Whether the current policy prevents it from running, whoever has approved.
-pub(super) fn is_outdated(summary: &proto::Approval) -> bool {
+pub(in crate::view) fn is_outdated(summary: &proto::Approval) -> bool {
     matches!(summary.policy_change(), PolicyChange::Stricter | PolicyChange::Refused)
 }

@@ -6,10 +6,10 @@ use approval_api::{escape::prose, proto::Notice};
 use approval_display::notices::{heading, shared};
 use askama::Template;
 
-use super::{
-    card::Card,
+use super::card::Card;
+use crate::view::{
     layout::notice_html,
-    row::Row,
+    list::row::Row,
     text::{self, Html, non_empty, sentence},
 };
 
@@ -78,7 +78,7 @@ impl Line {
 }
 
 /// A group's labels about other operations, for the inbox: `Action denied recently in ops`.
-pub(super) fn shared_labels(rows: &[Row]) -> Vec<Html> {
+pub(in crate::view) fn shared_labels(rows: &[Row]) -> Vec<Html> {
     let mut workspaces: BTreeMap<&str, BTreeSet<(&str, &str)>> = BTreeMap::new();
     for row in rows {
         let summary = &row.card.summary;

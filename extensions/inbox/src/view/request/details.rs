@@ -20,9 +20,11 @@ use approval_service::proto::{convert, policy::presentation};
 
 use super::{
     approvers::Approvers,
-    card::{Card, has_request_in_title},
     http_request::{self, HttpRequest, RowSection},
     overview::Overview,
+};
+use crate::view::{
+    approval::card::{Card, has_request_in_title},
     text::Html,
 };
 

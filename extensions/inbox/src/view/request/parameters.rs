@@ -6,7 +6,7 @@ use approval_layout::parameters::{Change, Excerpt, ValueLine};
 use askama::filters::HtmlSafeOutput;
 use reqwest::Url;
 
-use super::text::{Html, value};
+use crate::view::text::{Html, value};
 
 /// A browser lays out a block in chunks of this many lines, as they come near the screen.
 const CHUNK_LINES: usize = 500;

@@ -8,8 +8,10 @@ use approval_service::{
     rpc::workspace_names::WorkspaceNames,
 };
 
-use super::text::{self, Html};
-use crate::auth::session::CurrentUser;
+use crate::{
+    auth::session::CurrentUser,
+    view::text::{self, Html},
+};
 
 pub(crate) struct BudgetUseRow {
     pub(crate) id: String,

@@ -8,11 +8,9 @@ use approval_core::approval::Approval;
 use approval_display::{self as display, Actor, StatusLine, quorum::any_of, subject};
 use approval_service::rpc::reader::Reader;
 
-use super::{
-    card::Card,
-    colour::is_outdated,
-    overview::Overview,
-    quorum::other_approvers,
+use super::overview::Overview;
+use crate::view::{
+    approval::{card::Card, colour::is_outdated, quorum::other_approvers},
     text::{self, Html, isolated, sentence},
 };
 

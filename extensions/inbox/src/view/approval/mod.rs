@@ -1,0 +1,8 @@
+//! What lists and a request's page both show of an approval.
+
+pub(crate) mod card;
+pub(super) mod colour;
+pub(crate) mod notices;
+pub(super) mod quorum;
+pub(crate) mod quotation;
+pub(crate) mod status;

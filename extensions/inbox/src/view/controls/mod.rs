@@ -1,0 +1,5 @@
+//! The buttons and forms with which a person acts on an approval.
+
+pub(crate) mod buttons;
+pub(crate) mod change;
+pub(crate) mod decision;

@@ -1,0 +1,5 @@
+//! The rows of the inbox, of a group and of the history.
+
+pub(crate) mod budget_use;
+pub(crate) mod queue;
+pub(crate) mod row;
