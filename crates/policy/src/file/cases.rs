@@ -57,7 +57,7 @@ impl CaseTable {
         let from = self.approvers_from.clone().unwrap_or_else(|| action.approvers_from.to_vec());
         let self_approval = self.self_approval.unwrap_or(action.self_approval);
         let severity = self.severity.unwrap_or(action.severity);
-        if !(1..=action.approvals_required).contains(&required)
+        if required > action.approvals_required
             || has_more_places(&from, action.approvers_from)
             || severity > action.severity
             || action.self_approval && !self_approval
@@ -68,7 +68,15 @@ impl CaseTable {
                  case matches",
             );
         }
-        check_groups(&from, required, &span, errors);
+        if self.approvals_required == Some(0) {
+            errors.add(
+                &span,
+                "approvals_required must be at least 1; for a case that needs no approval, set \
+                 allow = true instead",
+            );
+        } else {
+            check_groups(&from, required, &span, errors);
+        }
 
         let terms = if self.allow {
             CaseTerms::Allow

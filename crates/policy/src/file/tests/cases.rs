@@ -125,6 +125,18 @@ fn allow_case_does_not_match_a_context_with_unread_fields() {
 }
 
 #[test]
+fn case_with_zero_approvals_gets_one_error_that_suggests_allow() {
+    let case = "[[actions.refund.cases]]\nwhen = 'true'\napprovals_required = 0";
+
+    let errors = parse(&format!("{ACTION}\n{case}\n")).unwrap_err();
+
+    assert_eq!(errors.len(), 1, "{errors:?}");
+    let message = &errors[0].message;
+    assert!(message.contains("must be at least 1"), "{message}");
+    assert!(message.contains("allow = true"), "{message}");
+}
+
+#[test]
 fn stricter_or_contradictory_cases_are_rejected() {
     let small = "when = \"context.amount <= 20\"\n";
     for (case, why) in [
@@ -132,7 +144,6 @@ fn stricter_or_contradictory_cases_are_rejected() {
         (format!("{small}allow = true\napprovals_required = 1"), "either allow = true"),
         (format!("{small}approvals_required = 4"), "must not be stricter"),
         (format!("{small}severity = \"high\""), "must not be stricter"),
-        (format!("{small}approvals_required = 0\napprovers_from = []"), "must not be stricter"),
         (format!("{small}approvers_from = [\"corp:legal\"]"), "must not be stricter"),
         (format!("{small}approvals_required = 1"), "more entries than approvals_required"),
         ("when = \"!('prod' in path)\"\nallow = true".to_owned(), "must not read path"),
