@@ -9,9 +9,10 @@ use approval_api::escape::{is_misleading, prose};
 const ELLIPSIS: char = '…';
 
 /// Puts a string on one line and escapes invisible characters. Anything that mail clients and
-/// phones would turn into a link is defanged, as in `evil[.]example`.
+/// phones would turn into a link is defanged, as in `evil[.]example`. So is `=?`, which starts an
+/// encoded word (RFC 2047): mail clients and ntfy would decode it after all our escaping.
 pub(super) fn escape(text: &str) -> String {
-    let line = text.split_whitespace().collect::<Vec<&str>>().join(" ");
+    let line = text.split_whitespace().collect::<Vec<&str>>().join(" ").replace("=?", "[=]?");
     let mut escaped = String::with_capacity(line.len());
     for c in line.chars() {
         // Names were escaped before, so backslashes stay.
@@ -105,6 +106,8 @@ mod tests {
             ("i❤.example", "i❤[.]example"),
             ("cafe\u{301}.example", "cafe\u{301}[.]example"),
             ("mail eve@evil.example", "mail eve@evil[.]example"),
+            ("the file =?utf-8?q?notes?=", "the file [=]?utf-8?q?notes?="),
+            ("==??", "=[=]??"),
             ("a\r\nBcc: eve\n\n  b", "a Bcc: eve b"),
             ("a\u{202e}b\u{200b}", "a\\u{202e}b\\u{200b}"),
             ("evil.\u{2060}example", "evil.\\u{2060}example"),

@@ -41,7 +41,7 @@ impl fmt::Debug for Topic {
 
 impl Topic {
     /// Takes the topic from the end of the URL. Messages are posted to the server's root URL as
-    /// JSON, so that no text ends up in a header.
+    /// JSON, which can carry any text. ntfy still decodes the title as if it were a header.
     pub(crate) fn new(mut address: ReceiverUrl) -> Result<Self> {
         let path = address.url.path().to_owned();
         let (server, name) = path.rsplit_once('/').context("must contain the URL of a topic")?;
