@@ -159,9 +159,10 @@ check-sql: ## check that the SQL stays portable and preserves the guarantees
 check-workflows: ## check the GitHub Actions workflows
 	actionlint=$$(scripts/tool actionlint) && "$$actionlint"
 
-test-checks: ## test check-architecture, check-sql, find-postgres and the checks before a release
+test-checks: ## test check-architecture, check-sql, find-postgres, the names of migrations, and the checks before a release
 	scripts/test-checks
 	scripts/test-find-postgres
+	scripts/test-migration-names
 	scripts/dist/test-notes
 
 # For .ci/run, which times each.

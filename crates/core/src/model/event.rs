@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn the_schema_knows_each_kind() {
-        let schema = include_str!("../../../../migrations/V1__schema.sql");
+        let schema = include_str!("../../../../migrations/V1__schema/02_logs.sql");
         let known =
             schema.split("CONSTRAINT ").find(|check| check.starts_with("events_type_check"));
         for kind in EventKind::ALL {

@@ -252,7 +252,7 @@ where
 }
 
 /// Each statement is planned once per connection, without its parameters: planning takes as long as
-/// executing, and a plan for one namespace does not suit another (`migrations/V1__schema.sql`). The
+/// executing, and a plan for one namespace does not suit another (see `13_planner.sql`). The
 /// planner overestimates the cost of such plans, so we switch off jit, which would compile them for
 /// longer than they run. Our statements are made of index lookups. Other join methods read whole
 /// tables, which looks cheap to the planner while the statistics are old. A bitmap scan reads a

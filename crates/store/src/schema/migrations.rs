@@ -3,23 +3,13 @@
 //! Each migration has its own transaction, which takes a lock before it reads the schema's
 //! version. So any number of processes can migrate at once. The lock ends with the transaction, so
 //! it works through a pooler, and outlives a killed process for as long as its statement runs.
-//!
-//! Refinery embeds the files and computes their checksums. Its runner cannot hold such a lock,
-//! because it reads the history and applies a migration in separate transactions.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use refinery::Migration;
 use tokio_postgres::{Client, error::SqlState};
 
-use super::{CREATE_SCHEMA, check_encoding, has_schema, role};
+use super::{CREATE_SCHEMA, Migration, check_encoding, has_schema, own_migrations, role};
 use crate::{Store, StoreError, client::transaction::commit_migration};
-
-mod embedded {
-    //! `migrations/`, compiled in.
-    #![allow(missing_docs)]
-    refinery::embed_migrations!("../../migrations");
-}
 
 /// Key of the advisory lock. Running servers hold another one.
 const MIGRATION_LOCK_KEY: i64 = 1_835_624_306;
@@ -63,7 +53,7 @@ FROM approval_authority.schema_history AS h";
 
 #[derive(Clone, Debug)]
 pub struct MigrationStatus {
-    /// The name of its file: `V1__schema`.
+    /// The name of its file or directory: `V1__schema`.
     pub name: String,
     pub state: MigrationState,
 }
@@ -89,14 +79,6 @@ enum Step {
     Finished,
 }
 
-/// The migrations of this release, oldest first.
-pub fn own_migrations() -> Vec<Migration> {
-    let mut migrations = embedded::migrations::runner().get_migrations().clone();
-    // Refinery sorts by file name: V10 before V2.
-    migrations.sort_by_key(Migration::version);
-    migrations
-}
-
 impl Store {
     /// All known migrations with their states, then unknown ones.
     pub async fn migrations(&self) -> Result<Vec<MigrationStatus>, StoreError> {
@@ -110,8 +92,8 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// The error names the migration and has PostgreSQL's reason. Earlier migrations stay applied.
-    /// It is [`StoreError::Busy`] if a table has stayed locked for about 40 seconds.
+    /// The error names the file that failed and has PostgreSQL's reason. Earlier migrations stay
+    /// applied. It is [`StoreError::Busy`] if a table has stayed locked for about 40 seconds.
     pub async fn migrate(&self) -> Result<Vec<String>, StoreError> {
         self.migrate_to(&own_migrations()).await
     }
@@ -156,11 +138,10 @@ async fn step(client: &Client, known: &[Migration]) -> Result<Step, StoreError> 
     let statuses = statuses(client, known).await?;
     let mut step = Step::Finished;
     if let Some(index) = next_missing(&statuses)? {
-        let name = &statuses[index].name;
-        if let Err(error) = apply(client, &known[index]).await {
-            return failed(name, error);
+        if let Err((file, error)) = apply(client, &known[index]).await {
+            return failed(&file, error);
         }
-        step = Step::Applied(name.clone());
+        step = Step::Applied(statuses[index].name.clone());
     } else if statuses.iter().all(|it| it.state != MigrationState::Newer) {
         // On a newer schema, this would revoke privileges that its servers need.
         if let Err(error) = role::grant(client).await {
@@ -203,12 +184,23 @@ fn next_missing(statuses: &[MigrationStatus]) -> Result<Option<usize>, StoreErro
     Ok(missing)
 }
 
-async fn apply(client: &Client, migration: &Migration) -> Result<(), tokio_postgres::Error> {
-    for statements in [CREATE_SCHEMA, CREATE_HISTORY].into_iter().chain(migration.sql()) {
-        client.batch_execute(statements).await?;
+/// Runs a migration's parts and records it. An error comes with the name of the file that failed.
+async fn apply(
+    client: &Client,
+    migration: &Migration,
+) -> Result<(), (String, tokio_postgres::Error)> {
+    for statement in [CREATE_SCHEMA, CREATE_HISTORY] {
+        client.batch_execute(statement).await.map_err(|error| (migration.to_string(), error))?;
     }
-    let checksum = migration.checksum().to_string();
-    client.execute(RECORD, &[&migration.version(), &migration.name(), &checksum]).await.map(drop)
+
+    for part in &migration.parts {
+        client.batch_execute(&part.sql).await.map_err(|error| (part.path.clone(), error))?;
+    }
+
+    let recorded = client
+        .execute(RECORD, &[&migration.version, &migration.subject, &migration.checksum()])
+        .await;
+    recorded.map(drop).map_err(|error| (migration.to_string(), error))
 }
 
 /// The states of the `known` migrations in their order, then those of the database's others.
@@ -225,8 +217,8 @@ async fn statuses(
 
     let mut all = Vec::new();
     for known in known {
-        let state = match applied.remove(&known.version()) {
-            Some((_, checksum)) if checksum == known.checksum().to_string() => {
+        let state = match applied.remove(&known.version) {
+            Some((_, checksum)) if checksum == known.checksum() => {
                 MigrationState::Applied
             }
             Some(_) => MigrationState::Changed,

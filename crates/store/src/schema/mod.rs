@@ -3,11 +3,15 @@
 use futures_util::StreamExt;
 use tokio_postgres::Row;
 
-pub use self::migrations::{MigrationState, MigrationStatus, own_migrations};
 use self::role::LogPrivileges;
+pub use self::{
+    migration_files::{Migration, own_migrations},
+    migrations::{MigrationState, MigrationStatus},
+};
 use super::{Connection, Store, StoreError};
 
 pub mod forgeries;
+mod migration_files;
 mod migrations;
 pub mod new_history;
 pub mod role;
@@ -125,7 +129,7 @@ impl Store {
     pub async fn schema_status(&self) -> Result<SchemaStatus, StoreError> {
         self.check_row_security().await?;
 
-        let needed = own_migrations().last().map_or(0, |last| last.version());
+        let needed = own_migrations().last().map_or(0, |last| last.version);
         let lease = self.connection().await?;
         // These statements are not cached, because they run only at startup.
         lease.with_timeout(check_encoding(&lease)).await?;

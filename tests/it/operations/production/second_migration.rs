@@ -62,7 +62,8 @@ async fn failed_migration_runs_once_and_has_the_reason() {
     database.execute(conflict).await;
     let failed = migrate(&database.owner_url, &[]).await;
     assert_eq!(failed.code, Some(1), "{failed:?}");
-    assert!(failed.err.contains("V1__schema: relation \"sessions\" already exists"), "{failed:?}");
+    let expected = "V1__schema/09_logins.sql: relation \"sessions\" already exists";
+    assert!(failed.err.contains(expected), "{failed:?}");
 
     // A rollback does not reset a sequence.
     let database = Database::new().await;
@@ -70,7 +71,7 @@ async fn failed_migration_runs_once_and_has_the_reason() {
     let before = shape(&database).await;
     let sql = format!("SELECT nextval('attempts'); {EXPAND} SELECT 1 / 0;");
     let why = upgrade(&database.owner_url, &sql).await.unwrap_err().to_string();
-    assert!(why.contains("V99__tickets: division by zero"), "{why}");
+    assert!(why.contains("V99__tickets.sql: division by zero"), "{why}");
     assert_eq!(database.count("SELECT last_value FROM attempts").await, 1);
     assert_eq!(shape(&database).await, before);
 }

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use approval_client::proto::ApprovalState;
-use approval_store::{StoreError, schema::own_migrations};
-use refinery::Migration;
+use approval_store::{StoreError, schema::{Migration, own_migrations}};
 
 use super::{
     load::Load,
@@ -29,7 +28,7 @@ INSERT INTO approval_authority.schema_compatibility (migration, oldest_server) V
 /// `migrate` of a future release, whose last migration has this text.
 pub(super) async fn upgrade(owner_url: &str, sql: &str) -> Result<Vec<String>, StoreError> {
     let mut migrations = own_migrations();
-    migrations.push(Migration::unapplied("V99__tickets", sql).expect("a migration"));
+    migrations.push(Migration::new(99, "tickets", sql));
     store(owner_url).migrate_to(&migrations).await
 }
 
