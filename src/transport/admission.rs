@@ -1,11 +1,11 @@
 //! Makes each call wait for [its caller's turn](approval_engine::turns). The auth layer does this
-//! between receiving a request and decoding it, so no handler can forget it.
+//! between receiving a request and decoding it.
 
 use std::{future::poll_fn, pin::pin, time::Duration};
 
 use approval_core::error::Error;
 use approval_engine::{
-    auth::Caller,
+    auth::{Caller, permissions::CallKind},
     turns::{Class, MAX_SMALL_BYTES, Turn, Turns},
 };
 use tokio::time::{Instant, timeout};
@@ -31,15 +31,15 @@ impl Admission {
     pub(super) async fn wait(
         turns: &Turns,
         caller: &Caller,
-        class: Class,
+        kind: CallKind,
         deadline: Option<Duration>,
         is_larger_than: impl Fn(usize) -> bool,
     ) -> Result<Self, Error> {
-        let class = match class {
-            Class::Read => Class::Read,
-            Class::Write | Class::Stream if is_larger_than(MAX_SMALL_BYTES) => Class::Write,
-            Class::Urgent if is_larger_than(MAX_URGENT_BYTES) => Class::Write,
-            Class::Write | Class::Stream | Class::Urgent => return Ok(Self::default()),
+        let class = match kind {
+            CallKind::Read => Class::Read,
+            CallKind::Write | CallKind::Stream if is_larger_than(MAX_SMALL_BYTES) => Class::Write,
+            CallKind::Urgent if is_larger_than(MAX_URGENT_BYTES) => Class::Write,
+            CallKind::Write | CallKind::Stream | CallKind::Urgent => return Ok(Self::default()),
         };
 
         let max_wait = match deadline {

@@ -1,9 +1,23 @@
-//! Costly work takes its caller's turn before anything that is shared, such as a thread or a
-//! database connection. So a caller that sends too much waits behind itself.
+//! Each principal may run only a few expensive calls at once. Such a call takes one of its
+//! principal's turns before anything that is shared, such as a thread or a database connection. So
+//! a caller that sends too much waits behind itself.
 //!
 //! A call holds at most one turn, and never while it waits for the executor, a log's lock, a
 //! decision or its client. Permits are always taken in the same order: the principal's turn, the
 //! total of pages, the principal's connections, and then the shared connections.
+//!
+//! Middleware takes the turn for calls (`transport::admission`) and for pages (the inbox's
+//! `admission`). These places take or renew one by hand, and new code like them must do so too:
+//!
+//! | place | reason |
+//! |---|---|
+//! | `rpc::apply_policy` | A call that has waited evaluates its large context again, long after its first turn. |
+//! | `rpc::stop` | A stop commits without a turn, but counting its impact afterwards is expensive. |
+//! | `rpc::stats` | The counts take several statements, so the call queues again between them. |
+//! | `rpc::watch::delivery` | A stream cannot hold a turn for its whole life, so it takes one for each large event. |
+//! | the inbox's `CurrentUser::begin_page` | A form commits without a turn, and needs one only if it responds with a page. |
+//! | the inbox's `search` | A search reads many batches, so it queues again between them. |
+//! | the inbox's `pages::export` | A download continues after its handler has returned, so each batch takes a turn. |
 
 use std::{num::NonZero, sync::Arc, thread::available_parallelism};
 
@@ -18,7 +32,7 @@ use tokio_util::task::TaskTracker;
 /// Requests and events up to this size take no turn, because they cost little more than waiting.
 pub const MAX_SMALL_BYTES: usize = 8 * 1024;
 
-/// As many as a principal has database connections.
+/// Concurrent reads per principal. Equal to its limit of database connections.
 const TURNS_PER_PRINCIPAL: usize = 2;
 
 /// A kind of work. A principal has separate turns for each kind.
@@ -30,9 +44,9 @@ pub enum Class {
     Write,
     /// Takes a turn for each large event.
     Stream,
-    /// May be about to prevent an operation, so it commits without a turn. This class's turns are
-    /// for the stop's pages, and for counting a stop's impact.
-    Urgent,
+    /// The stop's pages, a passkey's prompt, and counting a stop's impact. They have separate
+    /// turns, so that they never wait behind the person's other reads.
+    Emergency,
 }
 
 /// The turns of all principals on one server.
@@ -58,7 +72,7 @@ impl Default for Turns {
 impl Turns {
     pub fn queue(&self, principal: &Principal, class: Class) -> TurnQueue {
         let shares = match class {
-            Class::Read | Class::Urgent => &self.reading,
+            Class::Read | Class::Emergency => &self.reading,
             Class::Write | Class::Stream => &self.computing,
         };
         let own = shares.of(&(principal.clone(), class));

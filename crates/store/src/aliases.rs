@@ -5,7 +5,7 @@ use approval_api::names::Principal;
 use approval_core::approval::people::{Actor, target::alias_keys};
 use tokio::task::JoinHandle;
 
-use super::{Store, StoreError, acquire_permit, client::rows::Columns};
+use super::{Store, StoreError, client::rows::Columns};
 
 /// The size of the cache. Beyond it, the aliases of callers are stored again.
 const MAX_CACHED_CALLERS: usize = 1 << 16;
@@ -51,7 +51,7 @@ impl Store {
         // After a restart, most are stored already, and need not queue for a write.
         let missing = self.missing_aliases(caller).await?;
         if !missing.is_empty() {
-            let _turn = acquire_permit(&self.alias_writers).await?;
+            let _permit = self.limits.alias_write().await?;
             self.write(INSERT, &[&missing, &caller.principal.as_str()]).await?;
         }
         Ok(())

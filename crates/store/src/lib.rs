@@ -15,7 +15,6 @@ use std::{collections::HashSet, path::PathBuf, sync::Arc};
 
 use approval_api::names::{Namespace, Principal};
 use approval_core::{approval::people::Actor, error::Error};
-use approval_runtime::shares::Shares;
 use deadpool::{
     Runtime, Status,
     managed::{BuildError, Pool, PoolError},
@@ -23,7 +22,7 @@ use deadpool::{
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use prometheus::PullingGauge;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 
 mod aliases;
 pub mod approvals;
@@ -31,6 +30,7 @@ pub mod approvals;
 mod assembled_sql;
 pub mod batch;
 pub mod client;
+mod connection_limits;
 pub mod endpoints;
 pub mod erase;
 mod error;
@@ -55,17 +55,8 @@ use client::{
     connection::{Connection, Connector, Lease},
     url::Url,
 };
+use connection_limits::{ConnectionLimits, Permits};
 pub use error::{CONNECTION_OUTAGE, Cause, StoreError, WRITE_OUTAGE};
-
-/// Connections for lookups before a decision. The feed's tails and the background jobs share the
-/// same number.
-const LOOKUP_CONNECTIONS: usize = 2;
-
-/// Connections that lists and streams leave free, so that many readers cannot delay a decision.
-const RESERVED_CONNECTIONS: usize = 2 * LOOKUP_CONNECTIONS;
-
-/// The maximum number of connections for the lists and streams of one principal.
-const MAX_CONNECTIONS_PER_READER: usize = 2;
 
 /// The address of the database.
 #[derive(Clone)]
@@ -109,28 +100,11 @@ pub struct Store {
     pool: Pool<Connector>,
     connector: Connector,
     listener: Connector,
-    readers: Arc<Semaphore>,
-    lookups: Arc<Semaphore>,
-    for_background: Arc<Semaphore>,
-    /// The connection permits of one principal. `None` for other work.
-    share: Option<Arc<Semaphore>>,
-    /// The connection permits of each principal that is currently reading.
-    shares: Arc<Shares<Principal>>,
-    /// Like `share`, for lookups by id, which must not wait behind the principal's lists.
-    lookup_share: Option<Arc<Semaphore>>,
-    lookup_shares: Arc<Shares<Principal>>,
-    lock_waits: Arc<lock_wait::LockWaits>,
-    placement_queue: Arc<placement_queue::PlacementQueue>,
-    stop_turns: Arc<Shares<Namespace>>,
-    stream_turns: Arc<Shares<Namespace>>,
-    /// The one connection permit that all calls of `GetStats` share.
-    stats_share: Arc<Semaphore>,
+    limits: ConnectionLimits,
     announcer: log::wakeup::Announcer,
     log_count: log::changed::LogCount,
     /// The callers whose aliases are stored.
     stored_aliases: Arc<Mutex<HashSet<Actor>>>,
-    /// One permit, so that a burst of new callers cannot fill the pool.
-    alias_writers: Arc<Semaphore>,
     /// Whether it may write while `migrate --new-history` keeps servers from writing.
     writes_new_history: bool,
     /// Whether new events get leaves.
@@ -138,22 +112,6 @@ pub struct Store {
     losses: Arc<log::loss::LossDetector>,
     /// Set if the latest check found row-level security on one of our tables.
     row_security_error: Arc<Mutex<Option<StoreError>>>,
-}
-
-/// Waits for a permit among the users of the pool with the same purpose.
-async fn acquire_permit(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, StoreError> {
-    let permit = permits.clone().acquire_owned().await;
-    permit.map_err(|closed| StoreError::unavailable(closed.to_string()))
-}
-
-/// Waits for a permit of a handle's share, if the handle has a share.
-async fn acquire_share(
-    share: Option<&Arc<Semaphore>>,
-) -> Result<Option<OwnedSemaphorePermit>, StoreError> {
-    match share {
-        Some(share) => acquire_permit(share).await.map(Some),
-        None => Ok(None),
-    }
 }
 
 fn new_pool(connector: &Connector, size: usize) -> Result<Pool<Connector>, BuildError> {
@@ -184,29 +142,16 @@ impl Store {
         let listener = listener.unwrap_or_else(|| connector.clone());
 
         let pool = new_pool(&connector, config.pool_size).map_err(Error::internal)?;
-        let readers = config.pool_size.saturating_sub(RESERVED_CONNECTIONS).max(1);
         let announcer = log::wakeup::Announcer::default();
 
         Ok(Self {
             pool,
             connector,
             listener,
-            readers: Arc::new(Semaphore::new(readers)),
-            lookups: Arc::new(Semaphore::new(LOOKUP_CONNECTIONS)),
-            for_background: Arc::new(Semaphore::new(LOOKUP_CONNECTIONS)),
-            share: None,
-            shares: Arc::new(Shares::new(MAX_CONNECTIONS_PER_READER)),
-            lookup_share: None,
-            lookup_shares: Arc::new(Shares::new(LOOKUP_CONNECTIONS)),
-            lock_waits: Arc::new(lock_wait::LockWaits::new(config.pool_size)),
-            placement_queue: Arc::default(),
-            stop_turns: Arc::new(Shares::new(1)),
-            stream_turns: Arc::new(Shares::new(1)),
-            stats_share: Arc::new(Semaphore::new(1)),
+            limits: ConnectionLimits::new(config.pool_size),
             announcer,
             log_count: Arc::default(),
             stored_aliases: Arc::default(),
-            alias_writers: Arc::new(Semaphore::new(1)),
             writes_new_history: false,
             writes_leaves: false,
             losses: Arc::default(),
@@ -247,64 +192,50 @@ impl Store {
         self.checkout([None, None]).await
     }
 
+    fn with_limits(&self, limits: ConnectionLimits) -> Self {
+        Self { limits, ..self.clone() }
+    }
+
     /// A handle for the feed's tails and the background jobs, which must not wait behind many
     /// readers.
     pub fn for_background(&self) -> Self {
-        Self { readers: self.for_background.clone(), ..self.clone() }
+        self.with_limits(self.limits.for_background())
     }
 
     /// A handle for the reads of one principal. They use few connections at once, so that they do
     /// not delay others.
     pub fn for_reader(&self, principal: &Principal) -> Self {
-        Self {
-            share: Some(self.shares.of(principal)),
-            lookup_share: Some(self.lookup_shares.of(principal)),
-            ..self.clone()
-        }
+        self.with_limits(self.limits.for_principal(principal))
     }
 
-    /// Waits for a namespace's turn to stop or resume. Otherwise each such call would hold a
-    /// connection while it waits for the log's lock.
-    pub async fn stop_turn(
+    /// Waits until no other call on this server is stopping or resuming in the namespace.
+    pub async fn stop_permit(
         &self,
         namespace: &Namespace,
     ) -> Result<OwnedSemaphorePermit, StoreError> {
-        acquire_permit(&self.stop_turns.of(namespace)).await
+        self.limits.stop_write(namespace).await
     }
 
-    /// Waits for a stream's turn to make a read that all streams of its namespace need at once.
-    pub async fn stream_turn(
+    /// Waits until no other stream of the namespace is reading its ancestors.
+    pub async fn ancestors_permit(
         &self,
         namespace: &Namespace,
     ) -> Result<OwnedSemaphorePermit, StoreError> {
-        acquire_permit(&self.stream_turns.of(namespace)).await
-    }
-
-    /// A handle for readers that are not identified yet. Together they get as many connections as
-    /// one principal.
-    fn with_own_share(&self) -> Self {
-        Self { share: Some(Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_READER))), ..self.clone() }
+        self.limits.ancestor_read(namespace).await
     }
 
     /// A connection for a lookup by key.
     async fn lookup_connection(&self) -> Result<Lease, StoreError> {
-        let own = acquire_share(self.lookup_share.as_ref()).await?;
-        let permit = acquire_permit(&self.lookups).await?;
-        self.checkout([Some(permit), own]).await
+        self.checkout(self.limits.lookup().await?).await
     }
 
-    /// A connection for a list or a stream. Readers wait here for their turn.
+    /// A connection for a list or a stream.
     async fn reading_connection(&self) -> Result<Lease, StoreError> {
-        let own = acquire_share(self.share.as_ref()).await?;
-        let permit = acquire_permit(&self.readers).await?;
-        self.checkout([Some(permit), own]).await
+        self.checkout(self.limits.read().await?).await
     }
 
     /// Boxed, or the compiler would prove for every handler again that the pool's future is `Send`.
-    fn checkout(
-        &self,
-        permits: [Option<OwnedSemaphorePermit>; 2],
-    ) -> BoxFuture<'_, Result<Lease, StoreError>> {
+    fn checkout(&self, permits: Permits) -> BoxFuture<'_, Result<Lease, StoreError>> {
         Box::pin(async move {
             match self.pool.get().await {
                 Ok(connection) => Ok(Lease::new(connection, permits)),

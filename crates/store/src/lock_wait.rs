@@ -58,7 +58,7 @@ impl<'a> LockWait<'a> {
 impl Store {
     /// Drop the result once the lock is taken, or it may keep a permit from others.
     pub fn lock_wait(&self) -> LockWait<'_> {
-        LockWait { queued: None, permits: &self.lock_waits.shared }
+        LockWait { queued: None, permits: &self.limits.lock_waits.shared }
     }
 
     /// Locks a log for a stop or a resume. [`StoreError::Busy`] if it stays locked for seconds.
@@ -67,8 +67,8 @@ impl Store {
         namespace: &'a Namespace,
     ) -> Result<LockedLog<'a>, StoreError> {
         let deadline = Instant::now() + LOCK_RETRY_TIMEOUT;
-        let mut reserved = LockWait { queued: None, permits: &self.lock_waits.for_stops };
-        let shared = &self.lock_waits.shared;
+        let mut reserved = LockWait { queued: None, permits: &self.limits.lock_waits.for_stops };
+        let shared = &self.limits.lock_waits.shared;
         let mut permit = shared.try_acquire().ok();
         while permit.is_none() {
             match self.lock_log(namespace, LockMode::SkipLocked).await {

@@ -58,9 +58,9 @@ impl Store {
         let (reply, result) = oneshot::channel();
         let call =
             WaitingCall { namespace: namespace.clone(), workspace: workspace.clone(), reply };
-        if self.placement_queue.push(call) {
+        if self.limits.placement_reads.push(call) {
             // The task reads for all callers, so it must not wait for this caller's share.
-            tokio::spawn(Self { lookup_share: None, ..self.clone() }.start_reads());
+            tokio::spawn(self.with_limits(self.limits.for_shared_lookup()).start_reads());
         }
         result.await.unwrap_or_else(|_| {
             Err(StoreError::Internal("a read of the tree ended without a reply".to_owned()))
@@ -77,7 +77,7 @@ impl Store {
     }
 
     async fn start_reads(self) {
-        while let Some(calls) = self.placement_queue.take() {
+        while let Some(calls) = self.limits.placement_reads.take() {
             // In a separate task, so that a slow read continues, and a panic fails only its calls.
             let read = tokio::spawn(self.clone().read_for(calls));
             drop(timeout(SLOW_READ_THRESHOLD, read).await);

@@ -21,7 +21,7 @@ use super::{
     views::TrafficCounts,
 };
 
-/// Servers take turns, so that they cannot deadlock or exceed the limit together.
+/// Servers write one at a time, so that they cannot deadlock or exceed the limit together.
 const LOCK: &str = "\
 SELECT /* lock_request_groups() */ pg_advisory_xact_lock(hashtext($1), hashtext($2))";
 

@@ -71,12 +71,12 @@ impl Store {
     /// Each view has its own share of the pool, so endpoints that are far behind cannot delay
     /// other readers.
     pub fn deliveries(&self) -> Deliveries {
-        Deliveries { store: self.with_own_share() }
+        Deliveries { store: self.with_limits(self.limits.for_extension()) }
     }
 
     /// Each view has its own share of the pool, so unauthenticated requests cannot delay readers.
     pub fn logins(&self) -> Logins {
-        Logins { store: self.with_own_share() }
+        Logins { store: self.with_limits(self.limits.for_extension()) }
     }
 
     pub fn traffic_counts(&self) -> TrafficCounts {

@@ -38,8 +38,8 @@ use crate::{
 
 pub const MAX_CONNECTIONS: usize = 1_000;
 
-/// Of all people together. A page that is being built can hold megabytes of contexts. The stop's
-/// pages have the same number again.
+/// The maximum number of pages that are built at once, for all users. A page can hold megabytes of
+/// contexts while it is built. The stop's pages have the same number again.
 pub(crate) const MAX_CONCURRENT_PAGES: usize = 8;
 
 /// Two, so that one large request does not hold up the pages of all others.
@@ -143,9 +143,9 @@ impl Entrance {
                 turns.queue(person, Class::Read).within(pages)
             }
             Self::StopPage | Self::StopForm => {
-                turns.queue(person, Class::Urgent).within(stop_pages)
+                turns.queue(person, Class::Emergency).within(stop_pages)
             }
-            Self::Challenge => turns.queue(person, Class::Urgent),
+            Self::Challenge => turns.queue(person, Class::Emergency),
         }
     }
 }

@@ -48,7 +48,7 @@ impl ApprovalService {
         let stop = self.create_stop(&caller, stop, reason).await?;
 
         // The stop is already active, so omit its impact instead of waiting long for a turn.
-        let queue = self.turns.queue(caller.principal(), Class::Urgent);
+        let queue = self.turns.queue(caller.principal(), Class::Emergency);
         let Ok(_turn) = timeout(impact::COUNT_TIMEOUT, queue.turn()).await else {
             let stop = Some(convert::stop(&stop));
             return Ok(proto::StopResponse { stop, ..Default::default() });
@@ -250,8 +250,8 @@ where
 {
     let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
-        let turn = timeout_at(deadline, store.stop_turn(namespace)).await;
-        let _turn = turn.map_err(|_| Error::LogLocked)??;
+        let permit = timeout_at(deadline, store.stop_permit(namespace)).await;
+        let _permit = permit.map_err(|_| Error::LogLocked)??;
         if let Some(error) = caller.call().timeout_error() {
             return Err(error);
         }

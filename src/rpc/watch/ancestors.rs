@@ -24,13 +24,13 @@ impl Ancestors {
         filter: &EventFilter,
     ) -> Result<bool, Error> {
         if self.revision < logged.revision {
-            let turn = store.stream_turn(namespace).await?;
+            let permit = store.ancestors_permit(namespace).await?;
             let store = store.clone();
             let namespace = namespace.clone();
             let named = filter.named_workspaces();
-            // A separate task keeps the turn until its statements have ended.
+            // A separate task keeps the permit until its statements have ended.
             let read = tokio::spawn(async move {
-                let _turn = turn;
+                let _permit = permit;
                 let revision = store.log(&namespace).await?.head;
                 Ok::<_, StoreError>((revision, store.paths(&namespace, &named).await?))
             });

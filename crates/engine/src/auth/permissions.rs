@@ -1,11 +1,10 @@
 //! The permission table, which is the only source for role checks. A method that is not listed is
-//! denied to everyone. The table also gives each method its [`Class`] of turns.
+//! denied to everyone. The table also gives each method its [`CallKind`].
 
 use approval_core::error::Error;
 use approval_policy::Role::{self, Admin, Approver, Requester, Viewer};
 
 use self::GrantedFor::{Actions, AllActions, Own, RoleOnly, Workspaces};
-use crate::turns::Class;
 
 /// The extent of a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,8 +24,21 @@ pub enum GrantedFor {
 /// A role that permits a call, and its extent.
 pub type Grant = (Role, GrantedFor);
 
+/// Determines whether a call waits for a [turn](crate::turns) before its handler starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallKind {
+    /// Always takes a turn.
+    Read,
+    /// Takes a turn only if its request is large.
+    Write,
+    /// Opens a stream. It takes a turn only if its request is large.
+    Stream,
+    /// May be about to prevent an operation, so no valid request takes a turn.
+    Urgent,
+}
+
 macro_rules! rpcs {
-    ($($service:literal { $($method:ident: $class:ident, $grants:expr,)+ })+) => {
+    ($($service:literal { $($method:ident: $kind:ident, $grants:expr,)+ })+) => {
         /// A method of the gRPC API.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Rpc {
@@ -48,9 +60,9 @@ macro_rules! rpcs {
                 Self::ALL.iter().copied().find(|rpc| rpc.path() == path)
             }
 
-            pub fn class(self) -> Class {
+            pub fn kind(self) -> CallKind {
                 match self {
-                    $($(Self::$method => Class::$class,)+)+
+                    $($(Self::$method => CallKind::$kind,)+)+
                 }
             }
 

@@ -15,7 +15,7 @@ const IDLE_INTERVAL: Duration = Duration::from_mins(1);
 /// The delay after a round that failed.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Chunks that are deleted from one log before the next log has its turn.
+/// Chunks that are deleted from one log before retention moves on to the next log.
 const MAX_CHUNKS_PER_LOG: usize = 50;
 
 /// The last denial that was logged for holding back each namespace, so that each is logged once.

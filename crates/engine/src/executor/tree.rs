@@ -1,4 +1,4 @@
-//! Changes of the tree wait in memory for their namespace's turn, and then share one transaction.
+//! Changes of the tree wait in their namespace's queue in memory, and then share one transaction.
 //!
 //! So an import uses one connection however many calls it makes at once, and a stop waits for at
 //! most one of its transactions on each server.
@@ -32,12 +32,12 @@ const MAX_TRANSACTIONS: usize = 3;
 pub(super) struct TreeQueues {
     waiting: Queues<TreeJob>,
     /// It is fair, so a namespace with a backlog queues behind the others after each transaction.
-    turns: Semaphore,
+    transactions: Semaphore,
 }
 
 impl Default for TreeQueues {
     fn default() -> Self {
-        Self { waiting: Queues::default(), turns: Semaphore::new(MAX_TRANSACTIONS) }
+        Self { waiting: Queues::default(), transactions: Semaphore::new(MAX_TRANSACTIONS) }
     }
 }
 
@@ -76,7 +76,7 @@ impl Executor {
 }
 
 async fn run_queue(shared: Arc<Shared>, namespace: Namespace) {
-    let TreeQueues { waiting, turns } = &shared.tree_changes;
+    let TreeQueues { waiting, transactions } = &shared.tree_changes;
     let lane = Lane::Of(namespace.clone());
     // The first attempt never waits, so imports leave the permits to blocked namespaces.
     let mut blocked: Option<LockWait<'_>> = None;
@@ -85,8 +85,8 @@ async fn run_queue(shared: Arc<Shared>, namespace: Namespace) {
             Some(queued) => queued.permit().await,
             None => None,
         };
-        // That permit replaces the turn, so locked logs leave the turns to other namespaces.
-        let _turn = if lock_wait.is_some() { None } else { turns.acquire().await.ok() };
+        // A wait for a lock has its own permit, so locked logs leave these to other namespaces.
+        let _permit = if lock_wait.is_some() { None } else { transactions.acquire().await.ok() };
         let Some(mut jobs) = waiting.take(&lane) else { return };
         jobs.retain(|job| job.permissions.call.timeout_error().is_none());
         let Some(first) = jobs.first() else { continue };

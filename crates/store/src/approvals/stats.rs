@@ -81,7 +81,7 @@ impl Store {
         timeout: Duration,
         between_chunks: impl Fn() -> Pause,
     ) -> Result<Counted, StoreError> {
-        let store = Self { share: Some(self.stats_share.clone()), ..self.clone() };
+        let store = self.with_limits(self.limits.for_stats());
         let started = Instant::now();
         let name = namespace.as_str();
         let limit = sql_limit(CHUNK_SIZE);

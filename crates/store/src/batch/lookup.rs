@@ -156,8 +156,7 @@ impl Store {
     ///
     /// [`StoreError::TooLarge`] if there are several calls, and their approvals exceed 8 MiB.
     pub async fn look_up(&self, calls: &Calls<'_>) -> Result<Lookup, StoreError> {
-        let lookup_permit = crate::acquire_share(self.lookup_share.as_ref()).await?;
-        let lease = self.checkout([None, lookup_permit]).await?;
+        let lease = self.checkout(self.limits.gate_lookup().await?).await?;
         let rows = rows_for(&lease, &LOOKUP, calls, ReadLimit::for_commands(calls.len())).await?;
         let mut inputs = CallInputs::from_rows(calls, &rows)?.inputs;
 

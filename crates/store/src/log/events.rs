@@ -178,7 +178,7 @@ pub(super) struct PageQuery<'a> {
 /// Consecutive events, or why their log cannot be read from that position.
 pub type Page = Result<Vec<LoggedEvent>, Error>;
 
-/// A reader's turn at the database. It holds a connection.
+/// Reads events. It holds a connection until it is dropped.
 pub struct LogReader {
     lease: Lease,
 }

@@ -28,7 +28,7 @@ pub(crate) use history_status;
 pub(crate) struct LossDetector {
     pub(crate) confirmed: Mutex<ConfirmedEvents>,
     pub(super) state: Mutex<HistoryState>,
-    /// Each verification opens a connection, so they take turns.
+    /// Each verification opens a connection, so only one runs at a time.
     pub(super) verifying: tokio::sync::Mutex<()>,
 }
 

@@ -72,7 +72,7 @@ impl Store {
             return Ok(EventPresence::Missing);
         }
         self.losses.record_missing(event);
-        let _turn = self.losses.verifying.lock().await;
+        let _guard = self.losses.verifying.lock().await;
         let (primary, tx) = self.begin_verification().await?;
         let expected = ExpectedEvents(vec![event.clone()]);
         let (logs, revisions, tags) = expected.parameters();
@@ -96,7 +96,7 @@ impl Store {
         compare: impl FnOnce(&Tree) -> Consistency,
     ) -> Result<(), StoreError> {
         self.losses.log_missing(namespace, epoch, size);
-        let _turn = self.losses.verifying.lock().await;
+        let _guard = self.losses.verifying.lock().await;
         let (primary, tx) = self.begin_verification().await?;
         let has_diverged =
             match trees::read(&tx, &Selector::Some(vec![namespace.clone()])).await?.pop() {

@@ -218,9 +218,7 @@ async fn statuses(
     let mut all = Vec::new();
     for known in known {
         let state = match applied.remove(&known.version) {
-            Some((_, checksum)) if checksum == known.checksum() => {
-                MigrationState::Applied
-            }
+            Some((_, checksum)) if checksum == known.checksum() => MigrationState::Applied,
             Some(_) => MigrationState::Changed,
             None => MigrationState::Missing,
         };

@@ -14,7 +14,7 @@ mod calls;
 mod pages;
 mod queued;
 
-const CLASSES: [Class; 4] = [Class::Read, Class::Write, Class::Stream, Class::Urgent];
+const CLASSES: [Class; 4] = [Class::Read, Class::Write, Class::Stream, Class::Emergency];
 
 /// A server with an inbox, on which Alice and Bob have every role.
 async fn start() -> (Fixture, AliceTurns) {

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, pin::pin};
 use approval_client::proto::ApprovalState;
 use approval_engine::{
     auth::permissions::Rpc,
-    turns::Class::{Read, Urgent},
+    turns::Class::{Emergency, Read},
 };
 use approval_inbox::{MAX_CONNECTIONS, signed_in_paths};
 use approval_store::sessions::Session;
@@ -112,13 +112,13 @@ async fn every_page_waits_only_for_its_persons_turns_of_its_class() {
         ("/changes", None, None, 200),
         ("/decide", form, Some(Read), 409),
         ("/change", form, Some(Read), 409),
-        ("/challenge/decide", form, Some(Urgent), 400),
-        ("/challenge/{form}", form, Some(Urgent), 404),
-        ("/stop", None, Some(Urgent), 200),
-        ("/stop/check", None, Some(Urgent), 200),
-        ("/stop/check", form, Some(Urgent), 200),
-        ("/stop", form, Some(Urgent), 409),
-        ("/resume", form, Some(Urgent), 409),
+        ("/challenge/decide", form, Some(Emergency), 400),
+        ("/challenge/{form}", form, Some(Emergency), 404),
+        ("/stop", None, Some(Emergency), 200),
+        ("/stop/check", None, Some(Emergency), 200),
+        ("/stop/check", form, Some(Emergency), 200),
+        ("/stop", form, Some(Emergency), 409),
+        ("/resume", form, Some(Emergency), 409),
     ];
     assert_eq!(signed_in_paths(), rows.map(|(path, ..)| path), "every route needs a row");
 
@@ -150,7 +150,7 @@ async fn person_with_too_many_requests_can_still_deny_revoke_and_stop() {
     assert_eq!(site.status("bob", "/", None).await, StatusCode::OK);
     assert_eq!(site.status("alice", "/stop/check", None).await, StatusCode::OK);
 
-    let _stop_turns = turns.hold(&[Urgent]).await;
+    let _stop_turns = turns.hold(&[Emergency]).await;
     for (path, fields) in [
         ("/decide", format!("decision=deny&approval={}+{}", denied.id, denied.request_hash)),
         ("/change", format!("change=revoke&approval={}+{}", revoked.id, revoked.request_hash)),

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use approval_client::proto::ApprovalState;
-use approval_store::{StoreError, schema::{Migration, own_migrations}};
+use approval_store::{
+    StoreError,
+    schema::{Migration, own_migrations},
+};
 
 use super::{
     load::Load,

@@ -245,7 +245,7 @@ impl Stops {
     /// Like [`Self::read`], but concurrent calls share one statement and one connection.
     async fn read_shared(&self) -> Result<(), StoreError> {
         let called = uptime();
-        let _turn = self.shared_read.lock().await;
+        let _guard = self.shared_read.lock().await;
         if self.cache.borrow().read > called {
             return Ok(());
         }
@@ -257,7 +257,7 @@ impl Stops {
         // A sweep can take minutes. The stops are read meanwhile.
         let mut tasks = JoinSet::new();
         let mut sweeping: HashMap<Namespace, AbortHandle> = HashMap::new();
-        let turns = Arc::new(Semaphore::new(MAX_CONCURRENT_SWEEPS));
+        let sweep_permits = Arc::new(Semaphore::new(MAX_CONCURRENT_SWEEPS));
         loop {
             while tasks.try_join_next().is_some() {}
             sweeping.retain(|_, task| !task.is_finished());
@@ -274,7 +274,7 @@ impl Stops {
                                 executor.clone(),
                                 cache.unswept.of(namespace).to_vec(),
                                 people.clone(),
-                                turns.clone(),
+                                sweep_permits.clone(),
                             ))
                         });
                     }
@@ -300,16 +300,16 @@ impl Stops {
     }
 }
 
-/// After each stop, the namespace queues behind the others for its next turn.
+/// After each stop, the namespace queues behind the others again.
 async fn sweep_namespace(
     store: Store,
     executor: Executor,
     stops: Vec<Arc<Stop>>,
     people: Arc<People>,
-    turns: Arc<Semaphore>,
+    sweep_permits: Arc<Semaphore>,
 ) {
     for stop in stops {
-        let _turn = turns.acquire().await;
+        let _permit = sweep_permits.acquire().await;
         if let Err(error) = sweep(&store, &executor, &stop, &people).await {
             log_retry(&error, "cannot cancel the approvals of a stop yet");
         }
