@@ -90,30 +90,46 @@ impl Endpoint {
         }
     }
 
-    /// Whether the endpoint gets an event. An escalation reaches people through the endpoints that
-    /// name its exact workspace. A timed one also reminds the endpoints that were already notified.
+    /// Whether the endpoint gets an event about an approval.
     pub(super) fn subscribes_to(&self, event: &Event, logged: &LoggedEvent) -> bool {
-        if !event.kind.is_notifiable() && matches!(self.receiver, Receiver::People(_)) {
-            return false;
-        }
+        self.selects_kind(event.kind)
+            && self.selects_request(event)
+            && self.selects_workspace(event, logged)
+    }
+
+    /// Whether the endpoint wants this kind of event. Some kinds are only for webhooks.
+    fn selects_kind(&self, kind: EventKind) -> bool {
+        let suits_receiver = match self.receiver {
+            Receiver::Webhook(_) => true,
+            Receiver::People(_) => kind.is_notifiable(),
+        };
+        suits_receiver && self.events.selects(&EntryKind::Approval(kind))
+    }
+
+    /// Whether the endpoint wants the request's namespace, action and approver groups.
+    fn selects_request(&self, event: &Event) -> bool {
         let request = &event.approval.request;
         let action = Some(&request.operation.action);
-        if !self.requests.matches(&request.namespace, action, &request.approvers_from) {
-            return false;
+        self.requests.matches(&request.namespace, action, &request.approvers_from)
+    }
+
+    /// Whether the event is addressed to the endpoint's workspaces.
+    fn selects_workspace(&self, event: &Event, logged: &LoggedEvent) -> bool {
+        let Selector::Some(named) = &self.workspaces else { return true };
+        let covers_request = self.covers(&logged.origin);
+
+        // An escalation reaches people through the endpoints that name its exact workspace. A timed
+        // escalation also reminds the endpoints that were already notified.
+        if event.kind == EventKind::Escalated && matches!(self.receiver, Receiver::People(_)) {
+            let is_target = covers_request && named.contains(&event.workspace_id);
+            let is_reminded = is_reminder(event) && self.was_notified(event, &logged.origin);
+            return is_target || is_reminded;
         }
-        let is_addressed = match (&self.workspaces, &self.receiver) {
-            (Selector::All, _) => true,
-            (Selector::Some(named), Receiver::People(_)) if event.kind == EventKind::Escalated => {
-                named.contains(&event.workspace_id) && self.covers(&logged.origin)
-                    || is_reminder(event) && self.was_notified(event, &logged.origin)
-            }
-            // After a move, an escalation can name a workspace that is no longer an ancestor.
-            (Selector::Some(_), _) => {
-                self.covers(&logged.origin)
-                    && (logged.origin.contains(&event.workspace_id) || self.covers(&logged.path))
-            }
-        };
-        is_addressed && self.events.selects(&EntryKind::Approval(event.kind))
+
+        // After a move, an escalation can name a workspace that is no longer an ancestor. The
+        // endpoint must then cover that workspace too.
+        let is_on_request_path = logged.origin.contains(&event.workspace_id);
+        covers_request && (is_on_request_path || self.covers(&logged.path))
     }
 
     /// Whether the endpoint got the request itself, or one of its escalations before this one.

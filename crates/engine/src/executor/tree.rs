@@ -14,7 +14,7 @@ use approval_store::{
     Store, StoreError,
     batch::{LockMode, LockWait},
 };
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
 use super::{
     Executor, MAX_BATCH_SIZE, Shared,
@@ -75,36 +75,70 @@ impl Executor {
     }
 }
 
+/// Runs a namespace's changes, one transaction after another, until none is waiting.
 async fn run_queue(shared: Arc<Shared>, namespace: Namespace) {
     let TreeQueues { waiting, transactions } = &shared.tree_changes;
     let lane = Lane::Of(namespace.clone());
-    // The first attempt never waits, so imports leave the permits to blocked namespaces.
-    let mut blocked: Option<LockWait<'_>> = None;
+    // The namespace's place in the queue for waiting on a lock. It joins that queue only after it
+    // has found its log locked, so imports leave those permits to blocked namespaces.
+    let mut lock_wait: Option<LockWait<'_>> = None;
+
     loop {
-        let lock_wait = match &mut blocked {
-            Some(queued) => queued.permit().await,
-            None => None,
-        };
-        // A wait for a lock has its own permit, so locked logs leave these to other namespaces.
-        let _permit = if lock_wait.is_some() { None } else { transactions.acquire().await.ok() };
-        let Some(mut jobs) = waiting.take(&lane) else { return };
-        jobs.retain(|job| job.permissions.call.timeout_error().is_none());
-        let Some(first) = jobs.first() else { continue };
-        let size = if first.runs_alone { 1 } else { jobs.len().min(MAX_BATCH_SIZE) };
-        waiting.put_back(&lane, jobs.split_off(size));
-        let lock_mode = if lock_wait.is_some() { LockMode::Wait } else { LockMode::SkipLocked };
-        let batch = run_batch(shared.store.clone(), namespace.clone(), jobs, lock_mode);
-        // In a separate task, so that a panic fails only these callers and the queue continues.
-        match tokio::spawn(batch).await {
-            Ok(unanswered) => {
-                let is_blocked = lock_mode == LockMode::SkipLocked && unanswered.len() == size;
-                let queued = blocked.take();
-                blocked = is_blocked.then(|| queued.unwrap_or_else(|| shared.store.lock_wait()));
-                waiting.put_back(&lane, unanswered);
-            }
-            Err(panic) => tracing::error!(%panic, "a change of the tree panicked"),
+        let (lock_mode, _permit) = acquire_permit(lock_wait.as_mut(), transactions).await;
+
+        let Some(jobs) = take_batch(waiting, &lane) else { return };
+        let batch_size = jobs.len();
+        if batch_size == 0 {
+            continue;
         }
+
+        // In a separate task, so that a panic fails only these callers and the queue continues.
+        let batch = run_batch(shared.store.clone(), namespace.clone(), jobs, lock_mode);
+        let unanswered = match tokio::spawn(batch).await {
+            Ok(unanswered) => unanswered,
+            Err(panic) => {
+                tracing::error!(%panic, "a change of the tree panicked");
+                continue;
+            }
+        };
+
+        let is_log_locked = lock_mode == LockMode::SkipLocked && unanswered.len() == batch_size;
+        if is_log_locked {
+            lock_wait.get_or_insert_with(|| shared.store.lock_wait());
+        } else {
+            lock_wait = None;
+        }
+        waiting.put_back(&lane, unanswered);
     }
+}
+
+/// Waits for permission to begin a transaction, and returns whether it may wait for the log's lock.
+///
+/// A transaction that may wait takes no permit from `transactions`, so locked logs leave those to
+/// other namespaces.
+async fn acquire_permit<'a>(
+    lock_wait: Option<&mut LockWait<'a>>,
+    transactions: &'a Semaphore,
+) -> (LockMode, Option<SemaphorePermit<'a>>) {
+    if let Some(lock_wait) = lock_wait
+        && let Some(permit) = lock_wait.permit().await
+    {
+        return (LockMode::Wait, Some(permit));
+    }
+    (LockMode::SkipLocked, transactions.acquire().await.ok())
+}
+
+/// Takes the jobs for the next transaction, and drops those that have timed out. Returns `None` if
+/// the queue is empty.
+fn take_batch(waiting: &Queues<TreeJob>, lane: &Lane) -> Option<Vec<TreeJob>> {
+    let mut jobs = waiting.take(lane)?;
+    jobs.retain(|job| job.permissions.call.timeout_error().is_none());
+
+    if let Some(first) = jobs.first() {
+        let size = if first.runs_alone { 1 } else { jobs.len().min(MAX_BATCH_SIZE) };
+        waiting.put_back(lane, jobs.split_off(size));
+    }
+    Some(jobs)
 }
 
 /// Runs one transaction and replies to its callers. Returns the jobs that need another.

@@ -61,20 +61,16 @@ impl Routes {
     ) -> Option<Template> {
         let method = method.to_ascii_uppercase();
         let method = if method == "HEAD" { "GET" } else { &method };
-        let of_gates = gates.iter().filter(|gate| gate.matches(path));
-        let paths = of_gates.map(|gate| gate.path().to_owned()).chain(literal_template(path));
-        let templates =
-            paths.filter_map(|path| Template::try_from(format!("{method} {path}")).ok());
 
-        templates.filter(|template| !self.shadows(template)).find(|template| {
-            path.readings().all(|path| {
-                let plain = path.with_plain_slashes(|at| template.has_slashes(at));
-                plain.iter().chain([path]).all(|path| {
-                    template.matches(path)
-                        && template.takes_escapes_of(path)
-                        && closing_gate(gates, template, path).is_none()
-                })
-            })
+        // Prefer a gated route's own path, whose fields also cover the similar requests.
+        let gated_paths =
+            gates.iter().filter(|gate| gate.matches(path)).map(|gate| gate.path().to_owned());
+        let mut candidates = gated_paths
+            .chain(literal_template(path))
+            .filter_map(|candidate| Template::try_from(format!("{method} {candidate}")).ok());
+
+        candidates.find(|candidate| {
+            !self.shadows(candidate) && opens_every_reading(candidate, gates, path)
         })
     }
 
@@ -90,6 +86,20 @@ impl Routes {
             }
         })
     }
+}
+
+/// Whether an `allow` route would open a path in each way that a backend might read the path.
+fn opens_every_reading(route: &Template, gates: &[&Template], path: &Path<'_>) -> bool {
+    path.readings().all(|reading| {
+        let with_plain_slashes = reading.with_plain_slashes(|index| route.has_slashes(index));
+        with_plain_slashes.iter().chain([reading]).all(|variant| opens(route, gates, variant))
+    })
+}
+
+fn opens(route: &Template, gates: &[&Template], path: &Path<'_>) -> bool {
+    route.matches(path)
+        && route.takes_escapes_of(path)
+        && closing_gate(gates, route, path).is_none()
 }
 
 /// A template for one path, with a field for each segment that a template cannot express.
