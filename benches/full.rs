@@ -7,6 +7,8 @@
 //! It takes longer to write ten million approvals than to measure. `BENCH_DATABASE=dir` keeps
 //! the database for the next run, and for `tests/it/operations/performance/plans/mod.rs`.
 
+#![allow(clippy::unwrap_used)]
+
 use approval_client::proto::{ApprovalState, ListApprovalsRequest};
 use approval_store::postgres::Keep;
 use jiff::Timestamp;
@@ -69,7 +71,7 @@ async fn main() {
         None => Bench::start().await,
     };
     // A new name for each run, because the database keeps the approvals of earlier runs.
-    let run = usize::try_from(Timestamp::now().as_second()).expect("a time of ours");
+    let run = usize::try_from(Timestamp::now().as_second()).unwrap();
     let empty = format!("empty-{run}");
     Place::begin(&bench, std::slice::from_ref(&empty), WORKSPACES).await;
     consume_a_page(&bench, &empty).await;
@@ -83,7 +85,7 @@ async fn main() {
             .await
             .execute(INSERT_UNUSED_TREE, &[&namespace, &UNUSED_WORKSPACES])
             .await
-            .expect("filled");
+            .unwrap();
     }
     let scans = scans(&bench).await;
     println!("{closed} closed approvals\n\n{}", head());
@@ -193,7 +195,7 @@ async fn measured(
 
 async fn fill(bench: &Bench, closed: usize) {
     let client = bench.connect().await;
-    client.batch_execute("SET session_replication_role = replica").await.expect("an owner");
+    client.batch_execute("SET session_replication_role = replica").await.unwrap();
     for first in (1..=closed).step_by(CHUNK_SIZE) {
         let last = (first + CHUNK_SIZE - 1).min(closed);
         let fill = format!(
@@ -202,14 +204,14 @@ async fn fill(bench: &Bench, closed: usize) {
             first = first,
             last = last
         );
-        client.batch_execute(&fill).await.expect("filled");
+        client.batch_execute(&fill).await.unwrap();
         eprint!("\r{last} of {closed} filled in");
     }
     eprintln!();
-    client.batch_execute("VACUUM ANALYZE").await.expect("analyzed");
+    client.batch_execute("VACUUM ANALYZE").await.unwrap();
 }
 
 async fn scans(bench: &Bench) -> Vec<(String, i64, i64)> {
-    let rows = bench.connect().await.query(SCANS, &[]).await.expect("statistics");
+    let rows = bench.connect().await.query(SCANS, &[]).await.unwrap();
     rows.iter().map(|row| (row.get(0), row.get(1), row.get(2))).collect()
 }

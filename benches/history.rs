@@ -9,6 +9,8 @@
 //! `make bench ARGS="-- review"` measures what a person does with 30,000 approvals: a JSON export,
 //! a search for the oldest, and a repeated view of its page. `BASELINE` adds another build.
 
+#![allow(clippy::unwrap_used)]
+
 use std::{
     path::Path,
     process::Stdio,
@@ -81,17 +83,14 @@ async fn review(name: &str, program: &Path) {
     }
 
     let oldest = "SELECT id::text FROM approval_authority.approvals AS a ORDER BY a.id LIMIT 1";
-    let oldest: String =
-        site.bench.connect().await.query_one(oldest, &[]).await.expect("a row").get(0);
+    let oldest: String = site.bench.connect().await.query_one(oldest, &[]).await.unwrap().get(0);
     let link = format!("/approvals/{oldest}");
     let mut clicks = 0;
     let mut page = site.inbox.text(&format!("/history?words={oldest}")).await;
     while !page.contains(&link) {
         let before = page.split("before=").nth(1).and_then(|rest| rest.get(..oldest.len()));
-        page = site
-            .inbox
-            .text(&format!("/history?words={oldest}&before={}", before.expect("a link")))
-            .await;
+        page =
+            site.inbox.text(&format!("/history?words={oldest}&before={}", before.unwrap())).await;
         clicks += 1;
     }
     println!("{name}: finding the oldest approval takes {clicks} more clicks");
@@ -101,15 +100,15 @@ async fn review(name: &str, program: &Path) {
     for path in html.split('"').filter(|text| text.ends_with(".css") || text.ends_with(".js")) {
         let file = site.inbox.get(path).await;
         if file.headers()["cache-control"] == "no-store" {
-            uncached += file.bytes().await.expect("a file").len();
+            uncached += file.bytes().await.unwrap().len();
         }
     }
     println!("{name}: a repeated view loads {} bytes of HTML, and {uncached} more", html.len());
 }
 
 async fn export_and_count(program: &Path) {
-    let approvals = std::env::var("BENCH_APPROVALS")
-        .map_or(CLOSED_APPROVALS, |count| count.parse().expect("a number"));
+    let approvals =
+        std::env::var("BENCH_APPROVALS").map_or(CLOSED_APPROVALS, |count| count.parse().unwrap());
     // All of it is within the retention.
     let now = Timestamp::now();
     let days_ago = |days: i64| now - SignedDuration::from_hours(24 * days);
@@ -159,7 +158,7 @@ async fn export_and_count(program: &Path) {
         let run = if from_page { long.download().await } else { long.run(&export).await };
         assert!(run.lines > approvals);
         let server = long.bench.server_pid().as_raw().cast_unsigned();
-        let added = (peak_kib(server).expect("a server") - idle_kib) / 1024;
+        let added = (peak_kib(server).unwrap() - idle_kib) / 1024;
         let client = if from_page {
             "from the page".to_owned()
         } else {
@@ -188,11 +187,11 @@ impl Site {
                 rows = rows,
                 revision = revision
             );
-            owner.batch_execute(&fill).await.expect("filled");
+            owner.batch_execute(&fill).await.unwrap();
             revision += rows * 10 / 9;
         }
         for statement in ["VACUUM ANALYZE", "CHECKPOINT"] {
-            owner.batch_execute(statement).await.expect("done");
+            owner.batch_execute(statement).await.unwrap();
         }
         inbox.sign_in(&bench).await;
         Self { bench, inbox }
@@ -200,7 +199,7 @@ impl Site {
 
     async fn run(&self, arguments: &[&str]) -> Run {
         let cpu = || {
-            let clients = getrusage(UsageWho::RUSAGE_CHILDREN).expect("the usage");
+            let clients = getrusage(UsageWho::RUSAGE_CHILDREN).unwrap();
             let micros = (clients.user_time() + clients.system_time()).num_microseconds();
             let clients = Duration::from_micros(micros.cast_unsigned());
             clients + self.bench.server_cpu() + self.bench.database_cpu()
@@ -213,22 +212,22 @@ impl Site {
             .env("APPROVAL_AUTHORITY_TOKEN", "viewer-token-for-benches")
             .stdout(Stdio::piped())
             .spawn()
-            .expect("the binary");
-        let pid = client.id().expect("running");
-        let mut output = client.stdout.take().expect("piped");
+            .unwrap();
+        let pid = client.id().unwrap();
+        let mut output = client.stdout.take().unwrap();
         let mut buffer = vec![0; 1 << 16];
-        while let count @ 1.. = output.read(&mut buffer).await.expect("output") {
+        while let count @ 1.. = output.read(&mut buffer).await.unwrap() {
             run.lines += count_lines(&buffer[..count]);
             run.client_peak_kib = peak_kib(pid).unwrap_or(run.client_peak_kib);
         }
-        assert!(client.wait().await.expect("an exit code").success());
+        assert!(client.wait().await.unwrap().success());
         Run { cpu: cpu().saturating_sub(before), ..run }
     }
 
     async fn download(&self) -> Run {
         let mut response = self.inbox.get("/history.csv").await;
         let mut run = Run::default();
-        while let Some(chunk) = response.chunk().await.expect("a complete file") {
+        while let Some(chunk) = response.chunk().await.unwrap() {
             run.lines += count_lines(&chunk);
         }
         run

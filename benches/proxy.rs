@@ -170,7 +170,7 @@ async fn compare(ours: &Bench, other: &Bench) {
 }
 
 fn endpoint(bench: &Bench) -> Endpoint {
-    Endpoint::from_shared(format!("http://{}", bench.servers[0].address)).expect("well-formed")
+    Endpoint::from_shared(format!("http://{}", bench.servers[0].address)).unwrap()
 }
 
 async fn rpc(bench: &Bench, count: usize) -> Figures {
@@ -180,11 +180,11 @@ async fn rpc(bench: &Bench, count: usize) -> Figures {
 async fn health(endpoint: Endpoint, count: usize) -> Figures {
     let mut connections = Vec::new();
     for _ in 0..count.div_ceil(CALLERS_PER_CONNECTION) {
-        connections.push(HealthClient::new(endpoint.connect().await.expect("a server")));
+        connections.push(HealthClient::new(endpoint.connect().await.unwrap()));
     }
     let callers = (0..count).map(|number| connections[number % connections.len()].clone());
     measure("rpc", callers.collect(), usize::MAX, |mut caller, _| async move {
-        caller.check(HealthCheckRequest::default()).await.expect("healthy");
+        caller.check(HealthCheckRequest::default()).await.unwrap();
     })
     .await
 }
@@ -207,7 +207,7 @@ async fn policy(bench: &Bench, count: usize) -> Figures {
 async fn check(bench: &Bench, count: usize) -> Figures {
     let mut connections = Vec::new();
     for _ in 0..count.div_ceil(CALLERS_PER_CONNECTION) {
-        let channel = endpoint(bench).connect().await.expect("a server");
+        let channel = endpoint(bench).connect().await.unwrap();
         connections.push(Grpc::new(channel));
     }
     let callers = (0..count).map(|number| connections[number % connections.len()].clone());
@@ -228,7 +228,7 @@ async fn check(bench: &Bench, count: usize) -> Figures {
     });
     // A message that consists of these bytes.
     let asked = Struct::from_encoded(CheckRequest { attributes }.encode_to_vec());
-    let token: MetadataValue<_> = "Bearer backend-token-for-benches".parse().expect("ASCII");
+    let token: MetadataValue<_> = "Bearer backend-token-for-benches".parse().unwrap();
     let path = PathAndQuery::from_static("/envoy.service.auth.v3.Authorization/Check");
     measure("check", callers.collect(), usize::MAX, move |mut caller, _| {
         let mut request = tonic::Request::new(asked.clone());
@@ -236,9 +236,9 @@ async fn check(bench: &Bench, count: usize) -> Figures {
         let path = path.clone();
         let codec = ProstCodec::<Struct, CheckResponse>::default();
         async move {
-            caller.ready().await.expect("a connection");
-            let answer = caller.unary(request, path, codec).await.expect("an answer").into_inner();
-            assert_eq!(answer.status.expect("a status").code, 0);
+            caller.ready().await.unwrap();
+            let answer = caller.unary(request, path, codec).await.unwrap().into_inner();
+            assert_eq!(answer.status.unwrap().code, 0);
         }
     })
     .await
@@ -246,11 +246,11 @@ async fn check(bench: &Bench, count: usize) -> Figures {
 
 /// A backend that responds at once; its port.
 async fn backend() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let port = listener.local_addr().expect("an address").port();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
     let app = axum::Router::new().fallback(async |mut body: axum::body::Body| {
         while let Some(frame) = body.frame().await {
-            frame.expect("a body");
+            frame.unwrap();
         }
         "done"
     });
@@ -260,8 +260,8 @@ async fn backend() -> u16 {
 
 /// A gRPC backend with the health service; its port.
 fn grpc_backend() -> u16 {
-    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a port");
-    let port = incoming.local_addr().expect("an address").port();
+    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let port = incoming.local_addr().unwrap().port();
     let (_, health) = tonic_health::server::health_reporter();
     let server = Server::builder().add_service(health);
     tokio::spawn(server.serve_with_incoming(incoming.with_nodelay(Some(true))));
@@ -272,12 +272,12 @@ fn grpc_backend() -> u16 {
 /// further lines for the backend's cluster.
 async fn envoy(bench: &Bench, backend: u16, filter: bool, cluster: &str) -> (Child, String) {
     let root = Path::new(env!("CARGO_WORKSPACE_DIR"));
-    let config = std::fs::read_to_string(root.join("examples/envoy/envoy.yaml")).expect("there");
+    let config = std::fs::read_to_string(root.join("examples/envoy/envoy.yaml")).unwrap();
     let port = {
-        let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        free.local_addr().expect("an address").port()
+        let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        free.local_addr().unwrap().port()
     };
-    let authority = bench.servers[0].address.rsplit(':').next().expect("a port");
+    let authority = bench.servers[0].address.rsplit(':').next().unwrap();
     // In this order, no port that the system assigns can be mistaken for one of the example's.
     let mut config = config
         .replace("  - name: backend\n", &format!("  - name: backend\n{cluster}"))
@@ -285,19 +285,18 @@ async fn envoy(bench: &Bench, backend: u16, filter: bool, cluster: &str) -> (Chi
         .replace("port_value: 8081", &format!("port_value: {backend}"))
         .replace("port_value: 10000", &format!("port_value: {port}"));
     if !filter {
-        let from = config.find("- name: envoy.filters.http.ext_authz").expect("the filter");
-        let to = config.find("- name: envoy.filters.http.router").expect("the router");
+        let from = config.find("- name: envoy.filters.http.ext_authz").unwrap();
+        let to = config.find("- name: envoy.filters.http.router").unwrap();
         config.replace_range(from..to, "");
     }
-    let program =
-        Command::new(root.join("scripts/tool")).arg("envoy").output().await.expect("the script");
-    let program = String::from_utf8(program.stdout).expect("a path");
+    let program = Command::new(root.join("scripts/tool")).arg("envoy").output().await.unwrap();
+    let program = String::from_utf8(program.stdout).unwrap();
     let mut command = Command::new(program.trim());
     command.args(["--disable-hot-restart", "--concurrency", "1", "--config-yaml", &config]);
     command.env("BACKEND", "backend-token-for-benches").kill_on_drop(true);
-    let mut child = command.stderr(Stdio::piped()).spawn().expect("an Envoy");
-    let mut log = BufReader::new(child.stderr.take().expect("piped")).lines();
-    while let Some(line) = log.next_line().await.expect("a log") {
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+    let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
+    while let Some(line) = log.next_line().await.unwrap() {
         if line.contains("starting main dispatch loop") {
             break;
         }
@@ -314,8 +313,8 @@ async fn through(what: &str, address: &str, count: usize, has_body: bool) -> Fig
         let request =
             if has_body { client.put(&url).body(vec![b'x'; BODY_BYTES]) } else { client.get(&url) };
         async move {
-            let answer = request.send().await.expect("an answer");
-            assert_eq!(answer.text().await.expect("a body"), "done");
+            let answer = request.send().await.unwrap();
+            assert_eq!(answer.text().await.unwrap(), "done");
         }
     })
     .await
@@ -329,16 +328,16 @@ async fn builtin(bench: &Bench, backend: u16, token: &Path, options: &[&str]) ->
         .args(options);
     command.args(["--to", &format!("http://127.0.0.1:{backend}")]);
     command.args(["--server", &bench.servers[0].address, "--token-file"]).arg(token);
-    let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("a proxy");
-    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
-    let line = lines.next_line().await.expect("output").expect("a line");
-    (child, line.strip_prefix("listening on ").expect("an address").to_owned())
+    let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let line = lines.next_line().await.unwrap().unwrap();
+    (child, line.strip_prefix("listening on ").unwrap().to_owned())
 }
 
 /// Gives both proxies the same work by turns. Each has one thread for requests.
 async fn beside_envoy(bench: &Bench) {
     let backend = backend().await;
-    let token = tempfile::NamedTempFile::new().expect("a file");
+    let token = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&token, "backend-token-for-benches").unwrap();
     // New processes for each row, because a peak never falls.
     let start = async |options: &[&str]| {
@@ -371,7 +370,7 @@ async fn beside_envoy(bench: &Bench) {
 /// The same for allowed unary calls, with HTTP/2 on both sides.
 async fn grpc_beside_envoy(bench: &Bench) {
     let backend = grpc_backend();
-    let token = tempfile::NamedTempFile::new().expect("a file");
+    let token = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&token, "backend-token-for-benches").unwrap();
     for callers in GRPC_CALLERS {
         let proxies = [
@@ -379,7 +378,7 @@ async fn grpc_beside_envoy(bench: &Bench) {
             envoy(bench, backend, true, HTTP2_OPTIONS).await,
         ];
         let load = async |address: &str| {
-            let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("a URL");
+            let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
             health(endpoint, callers).await
         };
         let what = format!("unary gRPC, {callers} callers");
@@ -410,12 +409,12 @@ async fn by_turns(
 }
 
 fn pid(child: &Child) -> Pid {
-    Pid::from_raw(child.id().expect("running").cast_signed())
+    Pid::from_raw(child.id().unwrap().cast_signed())
 }
 
 /// Also returns the processor time that a process has used meanwhile.
 async fn with_cpu<T>(child: &Child, work: impl Future<Output = T>) -> (T, Duration) {
-    let used = || cpu_time(pid(child)).expect("running");
+    let used = || cpu_time(pid(child)).unwrap();
     let before = used();
     (work.await, used() - before)
 }
@@ -430,14 +429,14 @@ fn print_ratio(what: &str, unit: &str, [ours, envoy]: [f64; 2], target: &str) {
 }
 
 async fn upload(address: &str) {
-    let mut connection = TcpStream::connect(address).await.expect("a proxy");
+    let mut connection = TcpStream::connect(address).await.unwrap();
     let mib = vec![b'x'; 1024 * 1024];
     let length = UPLOAD_MIB * mib.len();
     let head = format!("PUT /uploads/a HTTP/1.1\r\nhost: api\r\ncontent-length: {length}\r\n\r\n");
-    connection.write_all(head.as_bytes()).await.expect("sent");
+    connection.write_all(head.as_bytes()).await.unwrap();
     for _ in 0..UPLOAD_MIB {
-        connection.write_all(&mib).await.expect("sent");
+        connection.write_all(&mib).await.unwrap();
     }
-    let status = BufReader::new(connection).lines().next_line().await.expect("a response");
+    let status = BufReader::new(connection).lines().next_line().await.unwrap();
     assert_eq!(status.as_deref(), Some("HTTP/1.1 200 OK"));
 }

@@ -9,7 +9,7 @@ use tonic_prost::ProstCodec;
 
 /// Asks as Envoy does. Returns whether the request may pass.
 pub async fn check(channel: &Channel, token: &str, user: &str, request: &str, body: &str) -> bool {
-    let (method, path) = request.split_once(' ').expect("a method and a path");
+    let (method, path) = request.split_once(' ').unwrap();
     let length = body.len().to_string();
     let headers = [
         ("accept", "application/json"),
@@ -36,12 +36,12 @@ pub async fn check(channel: &Channel, token: &str, user: &str, request: &str, bo
         ..Default::default()
     });
     let mut request = tonic::Request::new(CheckRequest { attributes });
-    let bearer = format!("Bearer {token}").parse().expect("ASCII");
+    let bearer = format!("Bearer {token}").parse().unwrap();
     request.metadata_mut().insert("authorization", bearer);
     let mut grpc = Grpc::new(channel.clone());
-    grpc.ready().await.expect("a connection");
+    grpc.ready().await.unwrap();
     let path = PathAndQuery::from_static("/envoy.service.auth.v3.Authorization/Check");
     let codec = ProstCodec::<CheckRequest, CheckResponse>::default();
-    let response = grpc.unary(request, path, codec).await.expect("a response").into_inner();
-    response.status.expect("a status").code == 0
+    let response = grpc.unary(request, path, codec).await.unwrap().into_inner();
+    response.status.unwrap().code == 0
 }

@@ -33,7 +33,7 @@ impl Inbox {
     /// Adds the page to a deployment that has not started yet.
     pub fn add_to(deployment: &mut Deployment) -> Self {
         let free = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
-        let address = free.expect("a free port");
+        let address = free.unwrap();
         let url = format!("http://localhost:{}", address.port());
         deployment.policy += BINDING;
         deployment.config +=
@@ -48,10 +48,7 @@ impl Inbox {
 
     pub async fn sign_in(&self, bench: &Bench) {
         let database = bench.connect().await;
-        database
-            .execute(INSERT_SESSION, &[&self.person, &self.person.as_bytes()])
-            .await
-            .expect("a session");
+        database.execute(INSERT_SESSION, &[&self.person, &self.person.as_bytes()]).await.unwrap();
     }
 
     pub fn cookie(&self) -> String {
@@ -63,15 +60,15 @@ impl Inbox {
     }
 
     pub async fn get(&self, path: &str) -> reqwest::Response {
-        self.request(path).send().await.expect("a response")
+        self.request(path).send().await.unwrap()
     }
 
     pub async fn text(&self, path: &str) -> String {
-        let response = self.get(path).await.error_for_status().expect("a success");
-        response.text().await.expect("a page")
+        let response = self.get(path).await.error_for_status().unwrap();
+        response.text().await.unwrap()
     }
 }
 
 fn browser() -> reqwest::Client {
-    reqwest::Client::builder().no_proxy().build().expect("a client")
+    reqwest::Client::builder().no_proxy().build().unwrap()
 }

@@ -72,10 +72,10 @@ where
             (took, began.elapsed())
         })
     });
-    let done = join_all(calling).await.into_iter().map(|done| done.expect("no panic"));
+    let done = join_all(calling).await.into_iter().map(|done| done.unwrap());
     let (took, ended): (Vec<Vec<Duration>>, Vec<Duration>) = done.unzip();
     let mut took: Vec<Duration> = took.into_iter().flatten().collect();
-    let span = ended.into_iter().max().expect("a caller") - WARM_UP;
+    let span = ended.into_iter().max().unwrap() - WARM_UP;
     took.sort_unstable();
     let at = |thousandth: usize| took[(took.len() * thousandth / 1_000).min(took.len() - 1)];
     Figures {

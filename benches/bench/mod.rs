@@ -169,10 +169,10 @@ impl Server {
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
-            .expect("the program");
-        let mut lines = BufReader::new(process.stdout.take().expect("piped")).lines();
-        let line = lines.next_line().await.expect("output").expect("a line");
-        let address = line.strip_prefix("listening on ").expect("an address").to_owned();
+            .unwrap();
+        let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
+        let line = lines.next_line().await.unwrap().unwrap();
+        let address = line.strip_prefix("listening on ").unwrap().to_owned();
         Self { address, process }
     }
 }
@@ -190,7 +190,7 @@ impl Bench {
 
     /// The same with other files.
     pub async fn deploy(program: &Path, files: &Deployment) -> Self {
-        let postgres = tempfile::Builder::new().prefix("aa-bench-").tempdir().expect("a directory");
+        let postgres = tempfile::Builder::new().prefix("aa-bench-").tempdir().unwrap();
         Self::start_with(program, &postgres.keep(), Keep::Nothing, files).await
     }
 
@@ -206,13 +206,13 @@ impl Bench {
         let is_new = !postgres.join("data").exists();
         let settings = &["max_connections=100", "shared_buffers=512MB", "max_wal_size=4GB"];
         let cluster = Cluster::start(&installation, postgres, settings, keep).await;
-        let cluster = cluster.expect("a cluster");
+        let cluster = cluster.unwrap();
         // The owner makes the schema, as `migrate` does; the servers work as in a deployment.
         let url = cluster.url("bench");
         if is_new {
-            cluster.create_database("bench").await.expect("a database");
+            cluster.create_database("bench").await.unwrap();
         }
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let config = files.write(dir.path(), &cluster.url_as("service", "bench"));
         let mut migrate = Command::new(program);
         migrate.arg("migrate").arg("--config").arg(&config);
@@ -220,9 +220,9 @@ impl Bench {
             .env("APPROVAL_AUTHORITY_DATABASE__URL", &url)
             .env("RUST_LOG", "warn")
             .stdout(Stdio::null());
-        assert!(migrate.status().await.expect("the program").success());
+        assert!(migrate.status().await.unwrap().success());
         if is_new {
-            cluster.add_login("service", ROLE).await.expect("a login");
+            cluster.add_login("service", ROLE).await.unwrap();
         }
         let server = Server::start(program, &config).await;
         let program = program.to_owned();
@@ -236,13 +236,13 @@ impl Bench {
 
     /// Replaces the first server, which then reads the database as at any start.
     pub async fn restart_server(&mut self) {
-        self.servers[0].process.kill().await.expect("killed");
+        self.servers[0].process.kill().await.unwrap();
         self.servers[0] = Server::start(&self.program, &self.config).await;
     }
 
     /// Starts another one that proves events.
     pub async fn add_server_with_evidence(&mut self, key: &str) {
-        let text = std::fs::read_to_string(&self.config).expect("text");
+        let text = std::fs::read_to_string(&self.config).unwrap();
         let [config, key_file] =
             ["evidence.toml", "evidence.key"].map(|name| self.config.with_file_name(name));
         std::fs::write(key_file, key).unwrap();
@@ -267,13 +267,13 @@ impl Bench {
         subject: &str,
     ) -> InterceptedService<Channel, Credential> {
         let address = format!("http://{}", server.address);
-        let endpoint = Endpoint::from_shared(address).expect("well-formed");
+        let endpoint = Endpoint::from_shared(address).unwrap();
         // As the documentation tells subscribers to.
         let endpoint = endpoint
             .initial_stream_window_size(64 * 1024)
             .initial_connection_window_size(16 * 1024 * 1024);
-        let channel = endpoint.connect().await.expect("a server");
-        let token = format!("Bearer {subject}-token-for-benches").parse().expect("ASCII");
+        let channel = endpoint.connect().await.unwrap();
+        let token = format!("Bearer {subject}-token-for-benches").parse().unwrap();
         InterceptedService::new(channel, Credential(token))
     }
 
@@ -281,7 +281,7 @@ impl Bench {
     pub async fn fill_log(&self, namespace: &str, events: usize) {
         let fill =
             format!(include_str!("fill_log.sql"), namespace = namespace, approvals = events / 2);
-        self.connect().await.batch_execute(&fill).await.expect("filled");
+        self.connect().await.batch_execute(&fill).await.unwrap();
     }
 
     /// Reads a subscriber's events with COPY; returns how many bytes it was.
@@ -295,12 +295,12 @@ impl Bench {
             JOIN approval_authority.approvals AS a ON a.namespace = e.namespace AND a.id = e.approval_id
             WHERE e.namespace = '{namespace}' ORDER BY e.revision) TO STDOUT"
         );
-        let rows = self.connect().await.copy_out(&copy).await.expect("rows");
-        rows.try_fold(0, async |bytes, row| Ok(bytes + row.len())).await.expect("all rows")
+        let rows = self.connect().await.copy_out(&copy).await.unwrap();
+        rows.try_fold(0, async |bytes, row| Ok(bytes + row.len())).await.unwrap()
     }
 
     pub async fn connect(&self) -> tokio_postgres::Client {
-        let (client, driver) = tokio_postgres::connect(&self.url, NoTls).await.expect("connected");
+        let (client, driver) = tokio_postgres::connect(&self.url, NoTls).await.unwrap();
         tokio::spawn(driver);
         client
     }
@@ -310,7 +310,7 @@ impl Deployment {
     /// Returns the path of the configuration.
     pub fn write(&self, dir: &Path, url: &str) -> PathBuf {
         let entries = ["backend", "alice", "flood", "viewer", "lead", "team"].map(|subject| {
-            tokens::entry(subject, &format!("{subject}-token-for-benches"), &[]).expect("a subject")
+            tokens::entry(subject, &format!("{subject}-token-for-benches"), &[]).unwrap()
         });
         let url = toml::Value::from(url);
         let config = format!(
@@ -345,7 +345,7 @@ pub struct Caller(pub ApprovalServiceClient<InterceptedService<Channel, Credenti
 
 impl Caller {
     pub async fn require(&self, namespace: &str, workspace: &str) {
-        self.ask(namespace, workspace).await.expect("an answer");
+        self.ask(namespace, workspace).await.unwrap();
     }
 
     /// The same, and it may be refused.
@@ -375,28 +375,28 @@ impl Caller {
             context: Some(Struct { fields }.into()),
             ..Default::default()
         };
-        self.0.clone().require_approval(request).await.expect("an answer").into_inner()
+        self.0.clone().require_approval(request).await.unwrap().into_inner()
     }
 
     /// Approves what an answer says is pending.
     pub async fn approve(&self, asked: &RequireApprovalResponse) {
-        let approval = asked.approval.as_ref().expect("an approval");
+        let approval = asked.approval.as_ref().unwrap();
         let request = DecideRequest {
             namespace: approval.namespace.clone(),
             approval_id: approval.id.clone(),
             decision: Decision::Approve.into(),
             ..Default::default()
         };
-        self.0.clone().decide(request).await.expect("an answer");
+        self.0.clone().decide(request).await.unwrap();
     }
 
     pub async fn policy(&self) {
-        self.0.clone().get_policy(GetPolicyRequest {}).await.expect("an answer");
+        self.0.clone().get_policy(GetPolicyRequest {}).await.unwrap();
     }
 
     /// Reads the first page of a list.
     pub async fn list(&self, request: ListApprovalsRequest) {
-        self.0.clone().list_approvals(request).await.expect("a page");
+        self.0.clone().list_approvals(request).await.unwrap();
     }
 
     pub async fn watch(
@@ -409,7 +409,7 @@ impl Caller {
             start: start.into(),
             ..Default::default()
         };
-        self.0.clone().watch_approvals(request).await.expect("a stream").into_inner()
+        self.0.clone().watch_approvals(request).await.unwrap().into_inner()
     }
 }
 

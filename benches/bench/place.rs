@@ -55,9 +55,9 @@ impl Place {
             )
             INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
             SELECT n, 'w' || w, 'root', '' FROM unnest($1::text[]) AS n CROSS JOIN generate_series(0, $2::int - 1) AS w";
-        let workspaces = i32::try_from(workspaces).expect("fits");
+        let workspaces = i32::try_from(workspaces).unwrap();
         let client = bench.connect().await;
-        client.execute(fill, &[&namespaces, &workspaces]).await.expect("filled");
+        client.execute(fill, &[&namespaces, &workspaces]).await.unwrap();
     }
 
     /// A distinct operation for each number.

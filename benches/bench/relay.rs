@@ -34,10 +34,10 @@ pub struct Relay {
 impl Bench {
     /// Replaces the first server with one that reaches the database through a relay.
     pub async fn restart_behind_relay(&mut self, round_trip: Duration) -> Relay {
-        let database: Config = self.url.parse().expect("a URL");
+        let database: Config = self.url.parse().unwrap();
         let [Host::Unix(dir)] = database.get_hosts() else { panic!("not a socket") };
         let socket = dir.join(".s.PGSQL.5432");
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let url = format!("host=127.0.0.1 port={port} dbname=bench");
         let relay =

@@ -11,7 +11,7 @@ use super::{
 
 impl Bench {
     pub fn server_pid(&self) -> Pid {
-        Pid::from_raw(self.servers[0].process.id().expect("running").cast_signed())
+        Pid::from_raw(self.servers[0].process.id().unwrap().cast_signed())
     }
 
     pub fn server_kib(&self) -> i64 {
@@ -24,7 +24,7 @@ impl Bench {
     }
 
     pub fn server_cpu(&self) -> Duration {
-        cpu_time(self.server_pid()).expect("a process")
+        cpu_time(self.server_pid()).unwrap()
     }
 
     fn all_servers_cpu(&self) -> Duration {
@@ -34,15 +34,15 @@ impl Bench {
 
     /// The processor time of all processes of the database, also those that have ended.
     pub fn database_cpu(&self) -> Duration {
-        let postmaster = self.cluster.pid().expect("running").to_string();
+        let postmaster = self.cluster.pid().unwrap().to_string();
         let children = fs::read_to_string(format!("/proc/{postmaster}/task/{postmaster}/children"));
-        let children = children.expect("a process");
+        let children = children.unwrap();
         let running = children.split_whitespace().chain([&*postmaster]);
         let running = running.filter_map(|pid| cpu_time(Pid::from_raw(pid.parse().ok()?)));
         // After the name in brackets, fields 14 and 15 count ended children, in ticks of 10 ms.
-        let stat = fs::read_to_string(format!("/proc/{postmaster}/stat")).expect("a process");
-        let ended = stat.rsplit(')').next().expect("fields").split_whitespace().skip(13).take(2);
-        let ticks: u64 = ended.map(|field| field.parse::<u64>().expect("a number")).sum();
+        let stat = fs::read_to_string(format!("/proc/{postmaster}/stat")).unwrap();
+        let ended = stat.rsplit(')').next().unwrap().split_whitespace().skip(13).take(2);
+        let ticks: u64 = ended.map(|field| field.parse::<u64>().unwrap()).sum();
         running.sum::<Duration>() + Duration::from_millis(10 * ticks)
     }
 
@@ -51,14 +51,14 @@ impl Bench {
         let client = self.connect().await;
         let wal = async || {
             let written = "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint";
-            let row = client.query_one(written, &[]).await.expect("a position");
+            let row = client.query_one(written, &[]).await.unwrap();
             row.get::<_, i64>(0).cast_unsigned()
         };
         let cpu = self.database_cpu();
         let written = wal().await;
         let server_cpu = self.all_servers_cpu();
         let figures = measuring.await;
-        let calls = u32::try_from(figures.calls).expect("fits");
+        let calls = u32::try_from(figures.calls).unwrap();
         let cpu = self.database_cpu().saturating_sub(cpu) / calls;
         let server_cpu = (self.all_servers_cpu() - server_cpu) / calls;
         let database =
@@ -69,9 +69,9 @@ impl Bench {
 
 /// The number after a name in a file of `/proc/PID`.
 pub fn counter(pid: Pid, file: &str, name: &str) -> i64 {
-    let text = fs::read_to_string(format!("/proc/{pid}/{file}")).expect("a process");
-    let line = text.lines().find(|line| line.starts_with(name)).expect("the counter");
-    line.split_whitespace().nth(1).and_then(|count| count.parse().ok()).expect("a number")
+    let text = fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap();
+    let line = text.lines().find(|line| line.starts_with(name)).unwrap();
+    line.split_whitespace().nth(1).and_then(|count| count.parse().ok()).unwrap()
 }
 
 /// `None`: the process has ended.

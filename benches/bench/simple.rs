@@ -54,7 +54,7 @@ struct Connection {
 impl Connection {
     async fn new(bench: &Bench) -> Self {
         let client = bench.connect().await;
-        let prepare = async |statement| client.prepare(statement).await.expect("prepared");
+        let prepare = async |statement| client.prepare(statement).await.unwrap();
         let consume = prepare(CONSUME).await;
         let request = prepare(REQUEST).await;
         let event = prepare(EVENT).await;
@@ -65,7 +65,7 @@ impl Connection {
 
     async fn request(&self, workspace: &str, hash: &str) -> Uuid {
         let requested = self.client.query_one(&self.request, &[&workspace, &ACTION, &hash]).await;
-        requested.expect("requested").get(0)
+        requested.unwrap().get(0)
     }
 
     async fn append_event(&self, workspace: &str, approval: Uuid, kind: &str) {
@@ -90,14 +90,14 @@ impl Simple {
         let hash = hash(operation);
         let workspace = operation.workspace.as_str();
         let consumed = on.client.query(&on.consume, &[&workspace, &ACTION, &hash]).await;
-        if let Some(row) = consumed.expect("looked").first() {
+        if let Some(row) = consumed.unwrap().first() {
             on.append_event(workspace, row.get(0), "consumed").await;
             return None;
         }
         let id = on.request(workspace, &hash).await;
         on.append_event(workspace, id, "requested").await;
         let parent = on.client.query_one(&on.parent, &[&workspace]).await;
-        let parent: Option<String> = parent.expect("a workspace").get(0);
+        let parent: Option<String> = parent.unwrap().get(0);
         if let Some(parent) = parent {
             on.append_event(&parent, id, "escalated").await;
         }
@@ -107,7 +107,7 @@ impl Simple {
     pub async fn approve(&self, workspace: &str, id: Uuid) {
         let on = self.0.lock().await;
         let approved = on.client.execute(&on.approve, &[&id]).await;
-        assert_eq!(approved.expect("an answer"), 1);
+        assert_eq!(approved.unwrap(), 1);
         on.append_event(workspace, id, "approved").await;
     }
 }
@@ -143,7 +143,7 @@ pub async fn cycle(bench: &Bench, what: &str, count: usize, connections: usize) 
     measure(what, callers, usize::MAX, move |caller, number| {
         let operation = place.operation(number);
         async move {
-            let asked = caller.ask(&operation).await.expect("pending");
+            let asked = caller.ask(&operation).await.unwrap();
             caller.approve(&operation.workspace, asked).await;
             assert!(caller.ask(&operation).await.is_none(), "consumed");
         }

@@ -1,6 +1,8 @@
 //! Measures what proofs of events cost: creating requests with and without them, the time until an
 //! event is below a checkpoint, and an audit. Compare only figures of one run.
 
+#![allow(clippy::unwrap_used)]
+
 use std::time::{Duration, Instant};
 
 use approval_api::names::Namespace;
@@ -37,7 +39,7 @@ async fn main() {
 
 async fn measure_new_events() {
     let mut bench = Bench::start().await;
-    let (key, text) = PrivateKey::new("bench", &[7; 32]).expect("a key");
+    let (key, text) = PrivateKey::new("bench", &[7; 32]).unwrap();
     bench.add_server_with_evidence(&text).await;
     let mut shares = Vec::new();
     let mut delays = Vec::new();
@@ -60,17 +62,16 @@ async fn measure_new_events() {
     println!("p99 from the event to its checkpoint: {delay:.2?}");
 
     let config = StoreConfig::new(bench.url.clone(), 2);
-    let store = Store::new(&config).expect("a store");
+    let store = Store::new(&config).unwrap();
     let auditor = Auditor::new(&store);
     let mut events = 0;
     let began = Instant::now();
     for log in &logs {
-        let trees = store.trees(Some(log)).await.expect("trees");
-        let signed = &trees[0].signed.as_ref().expect("a head").1;
-        let signed =
-            Checkpoint::verify(signed, std::slice::from_ref(key.public())).expect("signed");
-        let counts = auditor.audit(&trees[0], &[signed], Default::default()).await.expect("read");
-        events += counts.expect("verified").verified;
+        let trees = store.trees(Some(log)).await.unwrap();
+        let signed = &trees[0].signed.as_ref().unwrap().1;
+        let signed = Checkpoint::verify(signed, std::slice::from_ref(key.public())).unwrap();
+        let counts = auditor.audit(&trees[0], &[signed], Default::default()).await.unwrap();
+        events += counts.unwrap().verified;
     }
     let rate = events as f64 / began.elapsed().as_secs_f64();
     println!("audit: {rate:.0} of {events} events a second");
@@ -101,16 +102,16 @@ struct Log {
 impl Log {
     /// Records each checkpoint's size and time, until the size stops changing.
     async fn follow(bench: &Bench, namespace: &str) -> Self {
-        let namespace = Namespace::parse(namespace).expect("a name");
+        let namespace = Namespace::parse(namespace).unwrap();
         let client = bench.connect().await;
         let name = namespace.clone();
         let heads = tokio::spawn(async move {
             let size = "SELECT clock_timestamp(), coalesce(max(signed_size), 0) FROM approval_authority.trees WHERE namespace = $1";
-            let size = client.prepare(size).await.expect("prepared");
+            let size = client.prepare(size).await.unwrap();
             let mut heads: Vec<(Timestamp, i64)> = Vec::new();
             let mut last_change = Instant::now();
             while last_change.elapsed() < Duration::from_secs(4) {
-                let row = client.query_one(&size, &[&name.as_str()]).await.expect("a size");
+                let row = client.query_one(&size, &[&name.as_str()]).await.unwrap();
                 if heads.last().map(|(_, size)| *size) != Some(row.get(1)) {
                     heads.push((row.get(0), row.get(1)));
                     last_change = Instant::now();
@@ -125,15 +126,15 @@ impl Log {
     /// How long each event waited for a checkpoint. Its time is read before its commit, so this is
     /// a little too much.
     async fn delays(self, bench: &Bench) -> Vec<Duration> {
-        let heads = self.heads.await.expect("no panic");
+        let heads = self.heads.await.unwrap();
         let events = "SELECT e.revision, e.event_time FROM approval_authority.events AS e WHERE e.namespace = $1";
         let events = bench.connect().await.query(events, &[&self.namespace.as_str()]).await;
         let delay = |row: &tokio_postgres::Row| {
             let revision: i64 = row.get(0);
             let time: Timestamp = row.get(1);
-            let signed = heads.iter().find(|(_, size)| *size >= revision).expect("it is signed");
+            let signed = heads.iter().find(|(_, size)| *size >= revision).unwrap();
             Duration::try_from(signed.0.duration_since(time)).unwrap_or_default()
         };
-        events.expect("events").iter().map(delay).collect()
+        events.unwrap().iter().map(delay).collect()
     }
 }

@@ -24,7 +24,7 @@ const ROWS: [(usize, usize, usize); 4] =
     [(1, 16, 0), (1, 1 << 21, (1 << 21) - 16), (1, 1 << 17, 0), (30, 16, 0)];
 
 pub async fn compare() {
-    let (key, _) = PrivateKey::new("bench", &[7; 32]).expect("a key");
+    let (key, _) = PrivateKey::new("bench", &[7; 32]).unwrap();
     println!(
         "| build | tenants | retained events | deleted events | tiles, KiB | peak, KiB | connections |"
     );
@@ -86,7 +86,7 @@ async fn write_log(
     sql += &format!(
         "INSERT INTO trees VALUES ('{namespace}', '{epoch}', {events}, '\\x{root}', {events}, '{note}')"
     );
-    owner.batch_execute(&sql).await.expect("a log");
+    owner.batch_execute(&sql).await.unwrap();
 }
 
 /// Returns the command's peak memory, in KiB.
@@ -96,13 +96,13 @@ async fn audit(bench: &Bench, key: &PrivateKey) -> i64 {
         .arg(&bench.config)
         .stdout(Stdio::piped())
         .spawn()
-        .expect("the program");
+        .unwrap();
     let mut peak = 0;
-    while audit.try_wait().expect("a status").is_none() {
+    while audit.try_wait().unwrap().is_none() {
         peak = audit.id().and_then(peak_kib).unwrap_or(peak);
         sleep(POLL_INTERVAL).await;
     }
-    let output = audit.wait_with_output().await.expect("its output");
+    let output = audit.wait_with_output().await.unwrap();
     assert_eq!(output.status.code(), Some(3), "not verified with limits: {output:?}");
     peak
 }
@@ -117,5 +117,5 @@ async fn sessions(owner: &Client) -> i64 {
 }
 
 async fn number(owner: &Client, query: &str) -> i64 {
-    owner.query_one(query, &[]).await.expect("a number").get(0)
+    owner.query_one(query, &[]).await.unwrap().get(0)
 }

@@ -68,5 +68,5 @@ async fn request_large_page(site: &Site) -> TcpStream {
 async fn is_served(connection: &mut TcpStream) -> bool {
     let mut status = [0; 12];
     let read = timeout(RESPONSE_TIMEOUT, connection.read_exact(&mut status)).await;
-    read.expect("a response in time").is_ok() && status == *b"HTTP/1.1 200"
+    read.unwrap().is_ok() && status == *b"HTTP/1.1 200"
 }

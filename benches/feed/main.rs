@@ -3,6 +3,8 @@
 //!
 //! The server is a process of its own, the subscribers are in this one and share its cores with it.
 
+#![allow(clippy::unwrap_used)]
+
 use std::{
     sync::Arc,
     time::{Duration, Instant, SystemTime},
@@ -35,7 +37,7 @@ fn main() {
         report(panic);
         std::process::exit(1);
     }));
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         for streams in [2_000, 10_000] {
             if bench::is_selected(&streams.to_string()) {
@@ -89,7 +91,7 @@ async fn delay(bench: &Bench, subscribers: usize) {
     let mut delays = Vec::new();
     let mut last = began;
     for watcher in watching {
-        let (own, end) = watcher.await.expect("no panic");
+        let (own, end) = watcher.await.unwrap();
         delays.extend(own);
         last = last.max(end);
     }
@@ -109,16 +111,16 @@ async fn follow(
     ready: Arc<Barrier>,
 ) -> (Vec<Duration>, Instant) {
     let mut stream = caller.watch(&namespace, WatchStart::Unspecified).await;
-    stream.message().await.expect("a message").expect("a bookmark");
+    stream.message().await.unwrap().unwrap();
     ready.wait().await;
     let mut delays = Vec::with_capacity(EVENTS);
     let mut seen = 0;
     while seen < EVENTS + FLOOD_EVENTS {
-        let response = stream.message().await.expect("a message").expect("no end");
+        let response = stream.message().await.unwrap().unwrap();
         let Some(Message::Event(event)) = response.message else { continue };
         seen += 1;
         if seen <= EVENTS {
-            let time = SystemTime::try_from(event.time.expect("a time")).expect("a time");
+            let time = SystemTime::try_from(event.time.unwrap()).unwrap();
             delays.push(time.elapsed().unwrap_or_default());
         }
         if seen == EVENTS {
@@ -140,7 +142,7 @@ async fn catch_up(bench: &Bench) {
     let mut stream = viewer.watch(namespace, WatchStart::Oldest).await;
     let mut seen = 0;
     while seen < CATCH_UP_EVENTS {
-        let response = stream.message().await.expect("a message").expect("no end");
+        let response = stream.message().await.unwrap().unwrap();
         seen += usize::from(matches!(response.message, Some(Message::Event(_))));
     }
     let caught_up = began.elapsed();

@@ -263,7 +263,7 @@ async fn open(
         match caller.0.clone().watch_approvals(request.clone()).await {
             Ok(response) => {
                 let mut stream = response.into_inner();
-                let bookmark = stream.message().await.expect("a message").expect("a bookmark");
+                let bookmark = stream.message().await.unwrap().unwrap();
                 return (stream, bookmark.cursor);
             }
             Err(status) => assert_eq!(status.code(), Code::Unavailable, "{status}"),
@@ -277,7 +277,7 @@ async fn report_delays(
 ) {
     while let Ok(Some(response)) = stream.message().await {
         if let Some(Message::Event(event)) = response.message {
-            let time = SystemTime::try_from(event.time.expect("a time")).expect("a time");
+            let time = SystemTime::try_from(event.time.unwrap()).unwrap();
             let _ = delays.send(time.elapsed().unwrap_or_default());
         }
     }

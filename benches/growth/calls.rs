@@ -20,5 +20,5 @@ pub async fn require(
         context: Some(Struct { fields: [("n".to_owned(), n)].into_iter().collect() }.into()),
         ..Default::default()
     };
-    backend.0.clone().require_approval(request).await.expect("a response").into_inner()
+    backend.0.clone().require_approval(request).await.unwrap().into_inner()
 }

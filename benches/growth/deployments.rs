@@ -37,7 +37,7 @@ namespaces = ["*"]
 "#;
 
 static ISSUER_KEY: LazyLock<RsaKeyPair> =
-    LazyLock::new(|| RsaKeyPair::generate(KeySize::Rsa2048).expect("a key"));
+    LazyLock::new(|| RsaKeyPair::generate(KeySize::Rsa2048).unwrap());
 
 /// `port` is that of the inbox page, if the work needs one.
 pub fn deployment(work: Work, size: usize, port: u16) -> Deployment {
@@ -67,7 +67,7 @@ pub fn deployment(work: Work, size: usize, port: u16) -> Deployment {
         .map(|number| URL_SAFE_NO_PAD.encode(number));
     let files = vec![
         ("jwks.json", json!({"keys": [{"kty": "RSA", "n": n, "e": e}]}).to_string()),
-        ("evidence.key", PrivateKey::new("bench", &[7; 32]).expect("a key").1),
+        ("evidence.key", PrivateKey::new("bench", &[7; 32]).unwrap().1),
         ("webhook-url", "http://127.0.0.1:1/never-called".to_owned()),
         ("webhook-keys", format!("whsec_{}", "A".repeat(32))),
     ];
@@ -87,7 +87,7 @@ pub fn jwt(groups: usize) -> String {
     let mut signature = vec![0; ISSUER_KEY.public_modulus_len()];
     ISSUER_KEY
         .sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), signed.as_bytes(), &mut signature)
-        .expect("signed");
+        .unwrap();
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 

@@ -4,6 +4,8 @@
 //! With `BASELINE=path/to/approval-authority`, it also compares this build with another one. Name
 //! rows to run only those: `cargo bench --features jemalloc --bench growth -- stop budget`.
 
+#![allow(clippy::unwrap_used)]
+
 use std::path::Path;
 
 use futures_util::future::join_all;

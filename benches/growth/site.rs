@@ -59,13 +59,13 @@ pub struct Site {
 
 impl Site {
     pub async fn start(binary: &Path, work: Work, size: usize) -> Self {
-        let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        let inbox_port = free.local_addr().expect("an address").port();
+        let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let inbox_port = free.local_addr().unwrap().port();
         drop(free);
         let mut bench = Bench::deploy(binary, &deployment(work, size, inbox_port)).await;
         let database = bench.connect().await;
         if let Some(fill) = fill(work, size) {
-            database.batch_execute(&fill).await.expect("filled");
+            database.batch_execute(&fill).await.unwrap();
             bench.restart_server().await;
         }
         let address = format!("http://{}", bench.servers[0].address);
@@ -76,7 +76,7 @@ impl Site {
             database,
             backend: bench.caller("backend").await,
             approver: bench.caller("alice").await,
-            proxy: Endpoint::from_shared(address).expect("a URL").connect_lazy(),
+            proxy: Endpoint::from_shared(address).unwrap().connect_lazy(),
             proxy_token: match (work, size) {
                 (Work::CheckWithGroups, _) => jwt(200),
                 (Work::CheckWithJwt, 1) => jwt(2),
@@ -97,7 +97,7 @@ impl Site {
             let requester = requester.to_owned();
             let reason = "an incident".to_owned();
             let stop = StopRequest { workspace_id, requester, reason, ..Default::default() };
-            self.approver.0.clone().stop(stop).await.expect("stopped");
+            self.approver.0.clone().stop(stop).await.unwrap();
         };
         match self.work {
             Work::CheckDuringStop => stop("*".to_owned(), "user0@corp.example").await,
@@ -126,7 +126,7 @@ impl Site {
             }
             _ => "SELECT EXISTS (SELECT FROM approval_authority.stops WHERE NOT is_swept)",
         };
-        while self.database.query_one(unsettled, &[]).await.expect("a row").get(0) {
+        while self.database.query_one(unsettled, &[]).await.unwrap().get(0) {
             sleep(Duration::from_millis(100)).await;
         }
     }
@@ -138,7 +138,7 @@ impl Site {
             Work::PolicyCheck => self.policy_check(),
             Work::Idle | Work::IdleWithEmptyLogs => {
                 // Otherwise autovacuum would work on the new rows meanwhile.
-                self.database.batch_execute("VACUUM ANALYZE").await.expect("vacuumed");
+                self.database.batch_execute("VACUUM ANALYZE").await.unwrap();
                 sleep(Duration::from_secs(5)).await;
                 let before = cpu();
                 sleep(IDLE_DURATION).await;
@@ -153,7 +153,7 @@ impl Site {
             }
             Work::Memory => {
                 for _ in 0..4 {
-                    kill(self.bench.server_pid(), Signal::SIGHUP).expect("a process");
+                    kill(self.bench.server_pid(), Signal::SIGHUP).unwrap();
                     sleep(Duration::from_secs(5)).await;
                 }
                 sleep(Duration::from_secs(10)).await;
@@ -205,8 +205,8 @@ impl Site {
             Work::ToolAmongTools => assert!(check("POST /mcp", UNGATED_TOOL_CALL).await),
             Work::Inbox => {
                 let page = self.browser.get(format!("http://127.0.0.1:{}/", self.inbox_port));
-                let page = page.header("cookie", "session=bench").send().await.expect("a page");
-                assert!(page.text().await.expect("a page").contains("200 requests"));
+                let page = page.header("cookie", "session=bench").send().await.unwrap();
+                assert!(page.text().await.unwrap().contains("200 requests"));
             }
             _ => assert!(check(UNGATED_REQUEST, "").await),
         }
@@ -214,10 +214,10 @@ impl Site {
 
     fn policy_check(&self) -> f64 {
         let children = || {
-            let usage = getrusage(UsageWho::RUSAGE_CHILDREN).expect("the usage");
+            let usage = getrusage(UsageWho::RUSAGE_CHILDREN).unwrap();
             (usage.user_time() + usage.system_time()).num_microseconds() as f64
         };
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         deployment(self.work, self.size, 0).write(dir.path(), "");
         let before = children();
         // A baseline may be a single program that has all commands.
@@ -225,7 +225,7 @@ impl Site {
         let mut command = Command::new(if ctl.exists() { &ctl } else { &self.binary });
         command.args(["policy", "check"]).arg(dir.path().join("policy.toml"));
         let status = command.stdout(Stdio::null()).stderr(Stdio::null()).status();
-        assert!(status.expect("the binary").success());
+        assert!(status.unwrap().success());
         children() - before
     }
 }

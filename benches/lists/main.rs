@@ -13,6 +13,8 @@
 //!
 //! Run `stop` on one core, with `taskset -c 0`.
 
+#![allow(clippy::unwrap_used)]
+
 use std::{
     cell::Cell,
     path::Path,
@@ -151,14 +153,14 @@ async fn read_calls(
         for id in &ids {
             let request =
                 GetApprovalRequest { namespace: namespace.into(), approval_id: id.clone() };
-            server.backend.0.clone().get_approval(request).await.expect("an approval");
+            server.backend.0.clone().get_approval(request).await.unwrap();
         }
     });
     let stream = server.cpu(async {
         let mut stream = server.viewer.watch(namespace, WatchStart::Oldest).await;
         let mut events = 0;
         while events < ids.len() {
-            let message = stream.message().await.expect("a stream").expect("a message");
+            let message = stream.message().await.unwrap().unwrap();
             events += usize::from(matches!(
                 message.message,
                 Some(watch_approvals_response::Message::Event(_))
@@ -193,7 +195,7 @@ async fn check_bodies(bench: &Bench, depth: usize) {
                 Header { key: "content-type".into(), value: "application/json".into() },
                 Header { key: "x-envoy-auth-partial-body".into(), value: "false".into() },
             ],
-            size: body.len().try_into().expect("a small number"),
+            size: body.len().try_into().unwrap(),
             raw_body: body.into(),
             ..Default::default()
         };
@@ -205,7 +207,7 @@ async fn check_bodies(bench: &Bench, depth: usize) {
         let message = Struct::from_encoded(CheckRequest { attributes }.encode_to_vec());
         let path = PathAndQuery::from_static("/envoy.service.auth.v3.Authorization/Check");
         let codec = ProstCodec::<Struct, CheckResponse>::default();
-        proxy.ready().await.expect("a connection");
+        proxy.ready().await.unwrap();
         let answer = proxy.unary(tonic::Request::new(message), path, codec).await;
         let answer = format!("{answer:?}");
         assert!(answer.contains("approval_id"), "the request was not held: {answer}");
@@ -259,10 +261,10 @@ async fn longest_wait(is_done: &Cell<bool>, call: impl AsyncFn()) -> Duration {
 }
 
 async fn burst(program: &Path) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut deployment = Deployment::default();
     deployment.config += CHAT;
-    let address = listener.local_addr().expect("an address");
+    let address = listener.local_addr().unwrap();
     deployment.files.push(("chat-url", format!("http://{address}/")));
     let (total, mut announced) = watch::channel(0);
     let chat = Router::new().fallback(async move |message: String| {
@@ -284,7 +286,7 @@ async fn burst(program: &Path) {
 
 fn requests_in(message: &str) -> usize {
     let Some((start, _)) = message.split_once(" requests are waiting") else { return 1 };
-    start.trim_start_matches(|c: char| !c.is_ascii_digit()).parse().expect("a number")
+    start.trim_start_matches(|c: char| !c.is_ascii_digit()).parse().unwrap()
 }
 
 fn print_ratio(what: &str, measured: Duration, reference: Duration) {
@@ -329,11 +331,11 @@ impl Server {
                 namespace: namespace.to_owned(),
                 workspace_id: "w1".to_owned(),
                 action: action.to_owned(),
-                context: Some(object(&context).expect("an object")),
+                context: Some(object(&context).unwrap()),
                 ..Default::default()
             };
-            let answer = self.backend.0.clone().require_approval(request).await.expect("held");
-            ids.push(answer.into_inner().approval.expect("an approval").id);
+            let answer = self.backend.0.clone().require_approval(request).await.unwrap();
+            ids.push(answer.into_inner().approval.unwrap().id);
         }
         ids
     }
@@ -345,7 +347,7 @@ impl Server {
                 approval_id: id.clone(),
                 ..Default::default()
             };
-            self.backend.0.clone().withdraw_approval(request).await.expect("withdrawn");
+            self.backend.0.clone().withdraw_approval(request).await.unwrap();
         }
     }
 
@@ -355,7 +357,7 @@ impl Server {
         let mut request =
             ListApprovalsRequest { namespace: namespace.into(), ..Default::default() };
         loop {
-            let page = client.list_approvals(request.clone()).await.expect("a page");
+            let page = client.list_approvals(request.clone()).await.unwrap();
             request.page_token = page.into_inner().next_page_token;
             if request.page_token.is_empty() {
                 return;

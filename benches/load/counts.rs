@@ -81,7 +81,7 @@ async fn denial_buffers(bench: &Bench, earlier: i32) -> f64 {
             reason: "no".to_owned(),
             ..Default::default()
         };
-        alice.0.decide(denial).await.expect("denied");
+        alice.0.decide(denial).await.unwrap();
     }
     statistic(bench, buffers).await - before
 }

@@ -226,7 +226,7 @@ async fn denials_beside_refused_calls(mut bench: Bench) -> [f64; 2] {
             idempotency_key: large.idempotency_key.clone(),
             ..request(2, "upload", number, 0)
         };
-        ask(&backend, call).await.expect_err("refused");
+        ask(&backend, call).await.unwrap_err();
     };
     let deny_all = async {
         let mut most_transactions = 0;
@@ -252,7 +252,7 @@ async fn denials_beside_full_series(bench: Bench) -> [f64; 2] {
     let alice = bench.caller("alice").await;
     let refused_call = async |index: usize| {
         let number = index + 1;
-        ask(&backend, request(number % 128, "release", number, 0)).await.expect_err("refused");
+        ask(&backend, request(number % 128, "release", number, 0)).await.unwrap_err();
     };
     let deny_all = async {
         let mut times = Vec::new();

@@ -202,13 +202,13 @@ async fn rpc(bench: &Bench, count: usize) -> Figures {
     let mut connections = Vec::new();
     for _ in 0..count.div_ceil(CALLERS_PER_CONNECTION) {
         let address = format!("http://{}", bench.servers[0].address);
-        let endpoint = Endpoint::from_shared(address).expect("well-formed");
-        connections.push(HealthClient::new(endpoint.connect().await.expect("a server")));
+        let endpoint = Endpoint::from_shared(address).unwrap();
+        connections.push(HealthClient::new(endpoint.connect().await.unwrap()));
     }
     let callers =
         (0..count).map(|number| connections[number % connections.len()].clone()).collect();
     measure("rpc", callers, usize::MAX, |mut caller, _| async move {
-        caller.check(HealthCheckRequest::default()).await.expect("healthy");
+        caller.check(HealthCheckRequest::default()).await.unwrap();
     })
     .await
 }
@@ -301,7 +301,7 @@ impl Table {
 
     fn of(&self, what: &str, callers: usize) -> &Figures {
         let found = self.rows.iter().find(|row| row.what == what && row.callers == callers);
-        found.expect("measured")
+        found.unwrap()
     }
 
     /// Per second, at the best number of callers.

@@ -62,7 +62,7 @@ async fn tile_bytes(client: &Client) -> i64 {
 
 /// Starts a server with proofs, as `init` configures it.
 pub async fn deploy(program: &Path) -> Bench {
-    let (_, key) = PrivateKey::new("bench", &[7; 32]).expect("a key");
+    let (_, key) = PrivateKey::new("bench", &[7; 32]).unwrap();
     let mut deployment = Deployment::default();
     deployment.config += "[evidence]\nkey_file = \"evidence.key\"\n";
     deployment.files.push(("evidence.key", key));

@@ -54,7 +54,7 @@ pub async fn measure_proofs(program: &Path) -> Vec<Row> {
 }
 
 async fn statements_with_webhook(program: &Path, tenants: usize) -> f64 {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut deployment = Deployment::default();
     deployment.config.push_str(WEBHOOK);
     deployment.files.extend([
@@ -71,14 +71,14 @@ async fn statements_with_webhook(program: &Path, tenants: usize) -> f64 {
     let relay = bench.restart_behind_relay(Duration::ZERO).await;
     // The killed server did not release its lease.
     let release = "UPDATE approval_authority.endpoints SET lease_end = '-infinity'";
-    client.batch_execute(release).await.expect("released");
+    client.batch_execute(release).await.unwrap();
     let statements = || relay.statements() as f64;
     cost_of_round(&bench, &place, DELIVERED_EVENTS, COUNT_DELIVERED, statements).await
 }
 
 /// The processor time of the server and PostgreSQL together.
 async fn cpu_ms_with_proofs(program: &Path, tenants: usize) -> f64 {
-    let (_, key) = PrivateKey::new("bench", &[7; 32]).expect("a key");
+    let (_, key) = PrivateKey::new("bench", &[7; 32]).unwrap();
     let mut deployment = Deployment::default();
     deployment.config.push_str("[evidence]\nkey_file = \"evidence.key\"\n");
     deployment.files.push(("evidence.key", key));
@@ -118,7 +118,7 @@ async fn cost_of_round(
 }
 
 async fn until_count(client: &Client, query: &str, expected: i64) {
-    while client.query_one(query, &[]).await.expect("a count").get::<_, i64>(0) < expected {
+    while client.query_one(query, &[]).await.unwrap().get::<_, i64>(0) < expected {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -43,7 +43,7 @@ pub async fn measure(program: &Path) -> Vec<Row> {
     .await;
 
     let endpoint = Endpoint::from_shared(format!("http://{}", bench.servers[0].address)).unwrap();
-    let workspaces = WorkspaceServiceClient::new(endpoint.connect().await.expect("a server"));
+    let workspaces = WorkspaceServiceClient::new(endpoint.connect().await.unwrap());
     let import = run_beside_quiet_tenant(&bench, "import", async |number| {
         // Retries after a timeout, as clients do.
         while let Err(status) = workspaces.clone().put_workspace(put(&busy, number)).await {
@@ -69,7 +69,7 @@ fn put(place: &Place, number: usize) -> Request<PutWorkspaceRequest> {
         ..Default::default()
     };
     let mut request = Request::new(PutWorkspaceRequest { workspace: Some(workspace) });
-    let token = "Bearer backend-token-for-benches".parse().expect("ASCII");
+    let token = "Bearer backend-token-for-benches".parse().unwrap();
     request.metadata_mut().insert("authorization", token);
     request
 }
@@ -105,6 +105,6 @@ async fn run_beside_quiet_tenant(bench: &Bench, name: &str, call: impl AsyncFn(u
     .await;
     Load {
         calls_per_second: count.get() as f64 / start.elapsed().as_secs_f64(),
-        quiet_median_ms: quiet.await.expect("no panic").as_secs_f64() * 1000.0,
+        quiet_median_ms: quiet.await.unwrap().as_secs_f64() * 1000.0,
     }
 }

@@ -143,7 +143,7 @@ pub async fn measure_commands(program: &Path) -> Vec<Row> {
                 context: Some(Struct { fields: [("command".to_owned(), command)].into() }.into()),
                 ..Default::default()
             };
-            backend.0.require_approval(call).await.expect("held");
+            backend.0.require_approval(call).await.unwrap();
         }
         let browser = reqwest::Client::builder().no_proxy().build().unwrap();
         site.read_inbox(&browser, "32 requests to review").await;
@@ -176,7 +176,7 @@ struct Site {
 
 impl Site {
     async fn start(program: &Path) -> Self {
-        let issuer_key = Ed25519KeyPair::generate().expect("a key");
+        let issuer_key = Ed25519KeyPair::generate().unwrap();
         let public = URL_SAFE_NO_PAD.encode(issuer_key.public_key());
         let keys = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": public}]});
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -205,14 +205,14 @@ impl Site {
 
     async fn read_inbox(&self, browser: &reqwest::Client, expected: &str) {
         let page = browser.get(format!("{}/?namespace=acme", self.inbox_url));
-        let page = page.header("cookie", "session=bench").send().await.expect("a page");
-        let text = page.text().await.expect("a page");
+        let page = page.header("cookie", "session=bench").send().await.unwrap();
+        let text = page.text().await.unwrap();
         assert!(text.contains(expected), "{text}");
     }
 
     async fn connect(&self) -> Channel {
         let address = format!("http://{}", self.bench.servers[0].address);
-        Endpoint::from_shared(address).unwrap().connect().await.expect("a server")
+        Endpoint::from_shared(address).unwrap().connect().await.unwrap()
     }
 
     /// The token of a person who leads some workspaces of the default namespace.
@@ -255,7 +255,7 @@ impl Site {
             let request = with_token(&token, WatchApprovalsRequest { start, ..Default::default() });
             let mut stream = approvals.clone().watch_approvals(request).await.unwrap().into_inner();
             for _ in 0..=PENDING {
-                stream.message().await.unwrap().expect("an approval or the bookmark");
+                stream.message().await.unwrap().unwrap();
             }
         };
         let list = async || {
@@ -279,7 +279,7 @@ impl Site {
                 let request = with_token(&token, WatchApprovalsRequest::default());
                 let mut stream =
                     client.clone().watch_approvals(request).await.unwrap().into_inner();
-                stream.message().await.unwrap().expect("a bookmark");
+                stream.message().await.unwrap().unwrap();
                 stream
             };
             streams.push(join_all((0..STREAMS_PER_CONNECTION).map(&open)).await);

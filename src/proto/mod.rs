@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     fn read(json: &str) -> Result<Vec<u8>, String> {
-        let method = method("/approvals.v1.ApprovalService/RequireApproval").expect("a call");
+        let method = method("/approvals.v1.ApprovalService/RequireApproval").unwrap();
         from_json(json.as_bytes(), method.input())
     }
 
@@ -169,12 +169,12 @@ mod tests {
     fn json_round_trips_and_ambiguous_json_is_refused() {
         let written =
             r#"{"workspaceId":"w","reason":"\"context\":\"","context":{"aB":3,"a_b":[2.5,"x"]}}"#;
-        let bytes = read(written).expect("a request");
+        let bytes = read(written).unwrap();
         assert_eq!(read(&written.replace("workspaceId", "workspace_id")), Ok(bytes.clone()));
-        let method = method("/approvals.v1.ApprovalService/RequireApproval").expect("a call");
-        assert_eq!(to_json(&bytes, method.input()).expect("JSON"), written);
-        let empty = read(r#"{"context":{}}"#).expect("a request");
-        assert_eq!(to_json(&empty, method.input()).expect("JSON"), r#"{"context":{}}"#);
+        let method = method("/approvals.v1.ApprovalService/RequireApproval").unwrap();
+        assert_eq!(to_json(&bytes, method.input()).unwrap(), written);
+        let empty = read(r#"{"context":{}}"#).unwrap();
+        assert_eq!(to_json(&empty, method.input()).unwrap(), r#"{"context":{}}"#);
         for (json, why) in [
             ("{", "not valid JSON"),
             (r#"{"workspaceId":"w","workspaceId":"v"}"#, "duplicate field"),

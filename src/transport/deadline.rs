@@ -309,8 +309,8 @@ mod tests {
             }
             drop(call);
             assert_eq!(Arc::strong_count(&slow.slot), 2, "the work has its slot");
-            slow.end.send(()).expect("it goes on");
-            slow.ended.await.expect("it has ended");
+            slow.end.send(()).unwrap();
+            slow.ended.await.unwrap();
             tokio::task::yield_now().await;
             assert_eq!(Arc::strong_count(&slow.slot), 1);
         }

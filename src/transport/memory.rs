@@ -126,7 +126,7 @@ mod tests {
 
     fn slots() -> [ConnectionSlot; 3] {
         let connections = Connections::new(3);
-        [(); 3].map(|()| connections.slot().expect("room"))
+        [(); 3].map(|()| connections.slot().unwrap())
     }
 
     fn is_closed(slot: &ConnectionSlot) -> bool {

@@ -69,7 +69,7 @@ mod tests {
 
     fn read(header: &'static str) -> Option<Duration> {
         let mut metadata = MetadataMap::new();
-        metadata.insert("grpc-timeout", header.parse().expect("ASCII"));
+        metadata.insert("grpc-timeout", header.parse().unwrap());
         of(&metadata)
     }
 

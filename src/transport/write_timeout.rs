@@ -128,7 +128,7 @@ mod tests {
     async fn a_connection_is_closed_if_a_response_is_not_read_in_time() {
         const LIMIT: Duration = Duration::from_secs(60);
         let connections = Connections::new(2);
-        let [reads, stalls] = [(); 2].map(|()| connections.slot().expect("room"));
+        let [reads, stalls] = [(); 2].map(|()| connections.slot().unwrap());
         let unread = UnreadTracker::new(LIMIT);
         let closing = unread.clone();
         let _closing = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(async move {

@@ -359,7 +359,7 @@ mod tests {
                     reached.insert(code);
                 }
                 [exit, _, ""] if exit != "exit" => {
-                    described.insert(exit.parse().expect("a code"));
+                    described.insert(exit.parse().unwrap());
                 }
                 _ => {}
             }

@@ -255,7 +255,7 @@ mod tests {
     const ID: &str = "0198c0de-0000-7abc-8def-00112233aabb";
 
     fn named(text: &str) -> ApprovalRef {
-        ApprovalRef::parse(text).expect("a name")
+        ApprovalRef::parse(text).unwrap()
     }
 
     #[test]

@@ -13,13 +13,13 @@ budget = { name = "refunds", sum = "amount", max_sum = 200, max_calls = 50, wind
 
 #[test]
 fn policy_file_is_explained_without_a_configuration() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("new.toml"), POLICY).unwrap();
     let explain = |more: &[&str]| {
         let mut program = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
         program.args(["policy", "explain", "--action", "refund", "--workspace", "w1"]).args(more);
-        let output = program.current_dir(dir.path()).output().expect("the program");
-        String::from_utf8([output.stdout, output.stderr].concat()).expect("text")
+        let output = program.current_dir(dir.path()).output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
     let within = explain(&["--policy", "new.toml", "--context", r#"{"amount": 200}"#]);
     assert!(within.starts_with("allow: refund in w1, within a budget"), "{within}");
@@ -38,12 +38,12 @@ reason = "ask finance"
 request = "DELETE /orders"
 refuse = "orders are kept"
 "#;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("new.toml"), format!("{POLICY}{refusals}")).unwrap();
     let policy = |line: &str| {
         let mut program = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
         program.arg("policy").args(line.split(' ')).current_dir(dir.path());
-        String::from_utf8(program.output().expect("the program").stdout).expect("text")
+        String::from_utf8(program.output().unwrap().stdout).unwrap()
     };
     assert_eq!(
         policy("explain --policy new.toml DELETE /orders"),
@@ -74,7 +74,7 @@ fn option_that_would_have_no_effect_is_an_error() {
     ] {
         let mut program = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
         let output = program.arg("policy").args(line.split(' ')).output().unwrap();
-        let error = String::from_utf8(output.stderr).expect("text");
+        let error = String::from_utf8(output.stderr).unwrap();
         assert!(error.contains("cannot be used with"), "{line}: {error}");
     }
 }

@@ -1,13 +1,15 @@
 //! `--help`, as the binary prints it.
 
+#![allow(clippy::unwrap_used)]
+
 use std::process::Command;
 
 fn help(command: &[&str], columns: &str) -> String {
     let mut program = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
     let output = program.args(command).arg("--help").env_clear().env("COLUMNS", columns).output();
-    let output = output.expect("the program");
+    let output = output.unwrap();
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).expect("text")
+    String::from_utf8(output.stdout).unwrap()
 }
 
 #[test]

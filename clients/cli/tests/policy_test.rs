@@ -1,5 +1,7 @@
 //! `policy test`, with its guide and the platform example.
 
+#![allow(clippy::unwrap_used)]
+
 use std::{fs, path::Path, process::Command};
 
 const POLICY: &str = r#"
@@ -42,18 +44,18 @@ const POST: &str = "method = 'POST'; path = '/drop'; body = '@body.json'; \
 /// The exit code, and stdout followed by stderr.
 fn run(dir: &Path, arguments: &str) -> (i32, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
-    let output = command.args(arguments.split(' ')).current_dir(dir).output().expect("the binary");
-    let code = output.status.code().expect("an exit code");
-    (code, String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
+    let output = command.args(arguments.split(' ')).current_dir(dir).output().unwrap();
+    let code = output.status.code().unwrap();
+    (code, String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
 fn run_files(policy: &str, tests: &str) -> (i32, String) {
-    let dir = tempfile::tempdir().expect("a directory");
-    fs::create_dir(dir.path().join("ci")).expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir(dir.path().join("ci")).unwrap();
     for (name, text) in
         [("policy.toml", policy), ("ci/tests.toml", tests), ("ci/body.json", r#"{"name": "w1"}"#)]
     {
-        fs::write(dir.path().join(name), text).expect("a file");
+        fs::write(dir.path().join(name), text).unwrap();
     }
     run(dir.path(), "policy test policy.toml ci/tests.toml")
 }
@@ -164,7 +166,7 @@ fn all_keys_that_cannot_apply_are_named() {
 
 #[test]
 fn policy_that_needs_a_missing_setting_is_an_error() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let policy = POLICY.replace("workspace_id", "redact = ['body:/password']\nworkspace_id");
     fs::write(dir.path().join("policy.toml"), policy).unwrap();
     fs::write(dir.path().join("tests.toml"), example(DROP, "expect = 'hold'")).unwrap();

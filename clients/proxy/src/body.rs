@@ -247,11 +247,11 @@ mod tests {
         for (sent, expected) in [(1, "408"), (MAX_CHECKED_BYTES + 1, "timed out")] {
             let (mut client, server) = duplex(2 * MAX_CHECKED_BYTES);
             let head = "PUT / HTTP/1.1\r\ncontent-length: 999999\r\n\r\n".to_owned();
-            client.write_all((head + &"x".repeat(sent)).as_bytes()).await.expect("sent");
+            client.write_all((head + &"x".repeat(sent)).as_bytes()).await.unwrap();
             let service = service_fn(|request: Request<Incoming>| async {
                 let mut body = RequestBody::new(request.into_body(), Version::HTTP_11);
                 let why = match body.read(None).await {
-                    Ok(()) => body.collect().await.expect_err("it stalls").to_string(),
+                    Ok(()) => body.collect().await.unwrap_err().to_string(),
                     Err(rejection) => rejection.0.status().as_str().to_owned(),
                 };
                 Ok::<_, Infallible>(Response::new(why))

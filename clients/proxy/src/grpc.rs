@@ -104,8 +104,8 @@ mod tests {
             ("2M", "120000m"),
             ("99999999H", "99999999H"),
         ] {
-            let timeout = parse_timeout(read).expect("valid");
-            assert_eq!(format_timeout(timeout).expect("a valid timeout"), written);
+            let timeout = parse_timeout(read).unwrap();
+            assert_eq!(format_timeout(timeout).unwrap(), written);
         }
         for invalid in ["", "S", "5", "5s", "-5S", "1.5S", "100000000S"] {
             assert_eq!(parse_timeout(invalid), None, "{invalid}");

@@ -171,7 +171,7 @@ mod tests {
             (403, r#"{"errors":[{}],"data":{"a":"#, Unknown),
             (500, r#"{"data":{"a":true}}"#, Unknown),
         ] {
-            let status = StatusCode::from_u16(status).expect("a status");
+            let status = StatusCode::from_u16(status).unwrap();
             let report = BackendOutcome::Graphql(status, Answer::of(body.as_bytes())).report(true);
             assert_eq!(sent_result(report), expected, "{status} {body}");
         }

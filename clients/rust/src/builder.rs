@@ -273,7 +273,7 @@ mod tests {
             ("http://[::1]:50051", "http://[::1]:50051/"),
             ("https://localhost.example.com:1", "http://localhost.example.com:1/"),
         ] {
-            let (connected, _) = Gate::builder(url).build_endpoint(url).expect("good");
+            let (connected, _) = Gate::builder(url).build_endpoint(url).unwrap();
             assert_eq!(connected.uri().to_string(), expected);
         }
     }
@@ -311,7 +311,7 @@ mod tests {
             Gate::builder("https://a:1").deadline(seconds(3_600)),
         ];
         for builder in good {
-            builder.connect().await.expect("good");
+            builder.connect().await.unwrap();
         }
     }
 }

@@ -170,25 +170,25 @@ mod tests {
             .namespace("Acme!")
             .context(json!(["no object"]))
             .reason("x".repeat(2_001));
-        let error = wrong.validate().expect_err("wrong").to_string();
+        let error = wrong.validate().unwrap_err().to_string();
         for field in ["namespace", "workspace_id", "action", "context", "on_behalf_of", "reason"] {
             assert!(error.contains(&format!("{field} ")), "{field}: {error}");
         }
         let operation = || Operation::new("w", "a", User::nobody());
         let large = operation().context(json!({"n": 9_007_199_254_740_993_u64}));
-        assert!(large.validate().expect_err("too large").to_string().contains("as a string"));
+        assert!(large.validate().unwrap_err().to_string().contains("as a string"));
     }
 
     #[test]
     fn context_is_the_same_in_json_and_protobuf() {
         let parameters = json!({"b": [1, 2.5, null, {"c": "é"}], "a": true});
         let operation = || Operation::new("w", "a", User::nobody());
-        let one = operation().context(parameters).validate().expect("good");
-        let again = operation().context_struct(one.message.context.clone().expect("set"));
-        let again = again.validate().expect("good");
+        let one = operation().context(parameters).validate().unwrap();
+        let again = operation().context_struct(one.message.context.clone().unwrap());
+        let again = again.validate().unwrap();
         assert_eq!((again.hash, &again.message), (one.hash, &one.message));
-        let other = operation().context(json!({})).validate().expect("good");
+        let other = operation().context(json!({})).validate().unwrap();
         assert_ne!(other.hash, one.hash);
-        assert_eq!(other.hash, operation().validate().expect("good").hash);
+        assert_eq!(other.hash, operation().validate().unwrap().hash);
     }
 }

@@ -193,7 +193,7 @@ mod tests {
 
     #[tokio::test]
     async fn token_file_is_reloaded_and_invalid_content_is_ignored() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("token");
         let write = |text: &str| std::fs::write(&path, text).unwrap();
         for bad in ["", " \n", "two words", "t\u{e9}"] {
@@ -201,13 +201,13 @@ mod tests {
             Token::open(path.clone()).await.expect_err(bad);
         }
         write("one\n");
-        let file = Token::open(path.clone()).await.expect("a token");
+        let file = Token::open(path.clone()).await.unwrap();
         assert_eq!(file.current().await.unwrap(), "Bearer one");
         write("two");
         assert_eq!(file.current().await.unwrap(), "Bearer two");
         write("");
         assert_eq!(file.current().await.unwrap(), "Bearer two");
-        std::fs::remove_file(&path).expect("removed");
+        std::fs::remove_file(&path).unwrap();
         assert_eq!(file.current().await.unwrap(), "Bearer two");
         assert!(!format!("{file:?}").contains("two"));
     }

@@ -360,7 +360,7 @@ mod tests {
 
     #[test]
     fn principal_has_an_authenticator_and_a_subject() {
-        let principal = Principal::new("tokens", "spiffe://a:b").expect("well-formed");
+        let principal = Principal::new("tokens", "spiffe://a:b").unwrap();
         assert_eq!((principal.authenticator(), principal.subject()), ("tokens", "spiffe://a:b"));
         assert!(Principal::parse("alice").is_err());
         assert!(Principal::new("tokens", "").is_err());

@@ -19,7 +19,7 @@ use crate::approval::{
 
 /// The principal of a token.
 pub fn example_principal(subject: &str) -> Principal {
-    Principal::new("tokens", subject).expect("a short name")
+    Principal::new("tokens", subject).unwrap()
 }
 
 impl Actor {

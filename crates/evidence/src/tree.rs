@@ -278,7 +278,7 @@ mod tests {
         for to in SIZES {
             let tile_ids = Frontier::tile_ids(size);
             let known = tile_ids.iter().map(|id| (*id, stored.0[id].clone())).collect();
-            let mut frontier = Frontier::new(size, &Tiles(known)).expect("its tiles");
+            let mut frontier = Frontier::new(size, &Tiles(known)).unwrap();
             let changed = frontier.append(leaves[size as usize..to as usize].iter().copied());
             stored.0.extend(changed.0);
             size = to;

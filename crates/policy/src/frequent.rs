@@ -86,10 +86,10 @@ mod tests {
     fn long_commands_end_the_count_early() {
         let policy = crate::file::parse("[actions.run]\nfields = { command = 'shell' }\n");
         let operation = Operation {
-            action: Action::parse("run").expect("an action"),
+            action: Action::parse("run").unwrap(),
             context: Context::from_canonical(&json!({ "command": "a".repeat(60_000) }).to_string()),
             ..Operation::example()
         };
-        assert_eq!(policy.expect("a policy").countable([&operation; 500].into_iter()), 8);
+        assert_eq!(policy.unwrap().countable([&operation; 500].into_iter()), 8);
     }
 }

@@ -1,5 +1,5 @@
 //! An observed backend, for the tests of its decisions and of the reports about them.
-#![allow(clippy::expect_used, clippy::panic)]
+#![allow(clippy::unwrap_used)]
 
 use approval_routes::{HttpRequest, Settings, backend::Backend, decision::Routed};
 
@@ -70,11 +70,11 @@ pub fn enforcing(marker: &str) -> Policy {
 }
 
 pub fn backend(policy: &Policy) -> &Backend {
-    policy.backends().iter().next().expect("a backend")
+    policy.backends().iter().next().unwrap()
 }
 
 pub fn decide_with(policy: &Policy, line: &str, headers: &[(&str, &str)], body: &str) -> Routed {
-    let (method, target) = line.split_once(' ').expect("a method and a target");
+    let (method, target) = line.split_once(' ').unwrap();
     let length = body.len().to_string();
     let headers = [headers, &[("content-length", length.as_str())]].concat();
     let request = match method {

@@ -282,7 +282,7 @@ mod tests {
     #[test]
     fn closed_connections_leave_no_state() {
         let connections = Connections::new(1);
-        let slot = connections.slot().expect("room");
+        let slot = connections.slot().unwrap();
         let busy = slot.connection().busy();
         let busy_too = slot.connection().busy();
         drop(busy);
@@ -294,16 +294,16 @@ mod tests {
             (open.count, open.idle.len())
         };
         assert_eq!(released(), (0, 0));
-        drop(connections.slot().expect("room"));
+        drop(connections.slot().unwrap());
         assert_eq!(released(), (0, 0));
     }
 
     #[test]
     fn unauthenticated_calls_are_limited_per_connection() {
         let connections = Connections::new(2);
-        let [one, other] = [(); 2].map(|()| connections.slot().expect("room"));
+        let [one, other] = [(); 2].map(|()| connections.slot().unwrap());
         let mut calls: Vec<UnauthenticatedCall> = (0..Health.max_calls_per_connection())
-            .map(|_| one.connection().unauthenticated_call(Health).expect("a few"))
+            .map(|_| one.connection().unauthenticated_call(Health).unwrap())
             .collect();
         assert!(one.connection().unauthenticated_call(Health).is_none());
         assert!(one.connection().unauthenticated_call(Health).is_none(), "a refusal takes no slot");

@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn client_with_another_address_is_not_local() {
-        let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
+        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
         for (client, server, is_local) in [
             ("127.0.0.1", "127.0.0.2", true),
             ("::ffff:127.0.0.1", "::ffff:127.0.0.2", true),

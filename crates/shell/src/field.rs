@@ -182,7 +182,7 @@ mod tests {
             (2, "if true; then", false),
             (2, "dropdb x; fi", true),
         ];
-        assert_eq!(ShellLine::parse(&context, "command").expect("bash").pieces(), expected);
+        assert_eq!(ShellLine::parse(&context, "command").unwrap().pieces(), expected);
     }
 
     #[test]
@@ -194,7 +194,7 @@ mod tests {
                 let mut context = context("ls; rm -rf dist");
                 context.insert("cwd".to_owned(), json!("/srv"));
                 context.insert("input".to_owned(), json!({ name: path }));
-                let pieces = ShellLine::parse(&context, "command").expect("bash").pieces();
+                let pieces = ShellLine::parse(&context, "command").unwrap().pieces();
                 assert_eq!(pieces, [(1, "ls;", false), (1, "rm -rf dist", is_match)], "{path}");
             }
         }

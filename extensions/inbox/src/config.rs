@@ -117,7 +117,7 @@ mod tests {
             let text = format!(
                 "listen = '127.0.0.1:8080'\nlogin = 'passkeys'\npublic_url = '{url}'\n{more}"
             );
-            let config: InboxConfig = toml::from_str(&text).expect("a section");
+            let config: InboxConfig = toml::from_str(&text).unwrap();
             config.check(None).map_err(|why| why.to_string())
         };
         assert_eq!(check("https://approvals.example.com", ""), Ok(()));
@@ -125,7 +125,7 @@ mod tests {
         for address in ["http://127.0.0.1:8080", "https://192.0.2.1", "https://[2001:db8::1]"] {
             assert!(check(address, "").expect_err(address).contains("IP address"));
         }
-        let why = check("http://localhost", "client_id = 'a'\nscopes = []").expect_err("unused");
+        let why = check("http://localhost", "client_id = 'a'\nscopes = []").unwrap_err();
         assert!(why.contains("inbox.client_id and inbox.scopes"), "{why}");
     }
 }

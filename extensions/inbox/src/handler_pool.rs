@@ -84,7 +84,7 @@ mod tests {
     async fn get<T: 'static>(pool: HandlerPool, page: impl Handler<T, ()>) -> StatusCode {
         let app = Router::new().fallback(page).layer(from_fn_with_state(pool, run_in_pool));
         let response = timeout(TIMEOUT, app.oneshot(Request::new(String::new()))).await;
-        response.expect("a response in time").unwrap().status()
+        response.unwrap().unwrap().status()
     }
 
     #[tokio::test]

@@ -196,15 +196,15 @@ mod tests {
 
     #[test]
     fn endpoint_defaults_to_all_workspaces_of_the_default_namespace() {
-        let usual = endpoint(WEBHOOK).expect("well-formed");
+        let usual = endpoint(WEBHOOK).unwrap();
         assert!(usual.namespaces.selects(&Namespace::default_namespace()));
-        assert!(!usual.namespaces.selects(&Namespace::parse("acme").expect("a name")));
+        assert!(!usual.namespaces.selects(&Namespace::parse("acme").unwrap()));
         assert_eq!(usual.workspaces, Selector::All);
     }
 
     #[test]
     fn webhooks_default_to_all_events_and_people_to_requests() {
-        let events = |text: &str| endpoint(text).expect("well-formed").selected_events();
+        let events = |text: &str| endpoint(text).unwrap().selected_events();
         assert_eq!(events(WEBHOOK), Selector::All);
         assert_eq!(events(MAIL), events(&format!("{WEBHOOK}events = ['REQUESTED', 'ESCALATED']")));
         assert_eq!(events(&format!("{MAIL}events = ['*']")), Selector::All);
@@ -232,7 +232,7 @@ mod tests {
             assert!(error.to_lowercase().contains(why), "{error}");
         }
         let twice = [WEBHOOK, MAIL].map(|text| endpoint(&text.replace("\"mail\"", "\"audit\"")));
-        let twice = twice.map(|endpoint| endpoint.expect("well-formed"));
-        assert!(check(&twice).expect_err("one name").to_string().contains("two endpoints"));
+        let twice = twice.map(|endpoint| endpoint.unwrap());
+        assert!(check(&twice).unwrap_err().to_string().contains("two endpoints"));
     }
 }

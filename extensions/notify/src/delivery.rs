@@ -212,7 +212,7 @@ mod tests {
         assert!(delays[5] >= 16 * MIN_RETRY_DELAY && delays[5] <= 32 * MIN_RETRY_DELAY);
         assert!(delays[39] >= MAX_RETRY_DELAY / 2 && delays[39] <= MAX_RETRY_DELAY);
 
-        let now: Timestamp = "2026-01-01T00:00:00Z".parse().expect("a time");
+        let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
         let asked = |value| retry_after(value, now).map(|delay| delay.as_secs());
         assert_eq!(asked("120"), Some(120));
         assert_eq!(asked("Thu, 01 Jan 2026 00:01:00 GMT"), Some(60));

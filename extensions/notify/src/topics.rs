@@ -129,14 +129,14 @@ mod tests {
         actions = [\"*\"]\nprincipals = [\"passkeys:alice\", \"passkeys:bob\"]\n";
 
     fn person(name: &str) -> OnBehalfOf {
-        OnBehalfOf::parse(name).expect("a name")
+        OnBehalfOf::parse(name).unwrap()
     }
 
     /// The endpoints of Alice and Bob.
     fn endpoints_on(server: &str, topics: [&str; 2]) -> Result<Vec<Endpoint>> {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let text = "name = \"phone\"\nkind = \"ntfy\"\nurl_file = \"url\"";
-        let mut config: NotifyConfig = toml::from_str(text).expect("well-formed");
+        let mut config: NotifyConfig = toml::from_str(text).unwrap();
         config.url_file = dir.path().join("url");
         fs::write(&config.url_file, server).unwrap();
         let entry = |name, topic: &str| TopicEntry { person: person(name), topic: topic.into() };
@@ -144,14 +144,14 @@ mod tests {
     }
 
     fn endpoints() -> Vec<Endpoint> {
-        endpoints_on("http://127.0.0.1:1", ["s3cret-a", "s3cret-b"]).expect("valid")
+        endpoints_on("http://127.0.0.1:1", ["s3cret-a", "s3cret-b"]).unwrap()
     }
 
     #[test]
     fn cursor_outlives_an_access_token_but_not_a_topic() {
         let old = endpoints();
         for server in ["http://:tk_new@127.0.0.1:1", "http://127.0.0.1:1/?auth=new"] {
-            let new = endpoints_on(server, ["s3cret-a", "another"]).expect("valid");
+            let new = endpoints_on(server, ["s3cret-a", "another"]).unwrap();
             assert!(new[0].name == old[0].name && new[1].name != old[1].name, "{server}");
         }
     }
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn stop_of_one_person_reaches_every_topic() {
-        let workspace = WorkspaceId::parse("alice").expect("a workspace");
+        let workspace = WorkspaceId::parse("alice").unwrap();
         let path: Arc<[WorkspaceId]> = vec![workspace.clone()].into();
         let entry = Entry::Stop(StopEvent {
             stop_id: Uuid::nil(),
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn request_reaches_every_topic_unless_its_owner_has_one() {
-        let policy = file::parse(POLICY).expect("valid");
+        let policy = file::parse(POLICY).unwrap();
         let endpoints = endpoints();
         for (owner, expected) in
             [(None, [true, true]), (Some("carol"), [true, true]), (Some("alice"), [true, false])]

@@ -329,8 +329,8 @@ mod tests {
     #[test]
     fn fingerprint_changes_with_a_key_file() {
         let policy = file::parse("version = 1\n");
-        let dir = tempfile::tempdir().expect("a directory");
-        let policy = policy.expect("valid");
+        let dir = tempfile::tempdir().unwrap();
+        let policy = policy.unwrap();
         let path = dir.path().join("keys.json");
         let fingerprint_with = |keys: &str| {
             std::fs::write(&path, keys).unwrap();

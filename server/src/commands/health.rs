@@ -61,7 +61,7 @@ mod tests {
             ("[::]:50051", "[::1]:50051"),
             ("10.1.2.3:7", "10.1.2.3:7"),
         ] {
-            let listen = listen.parse().expect("an address");
+            let listen = listen.parse().unwrap();
             assert_eq!(local_address(listen).to_string(), asked);
         }
     }

@@ -159,7 +159,7 @@ mod tests {
     const OTHER_TABLES: &str = "[policy]\nfile = \"p.toml\"\n[auth.tokens]\nfile = \"t.toml\"\n";
 
     fn read(database: &str) -> Result<Config, String> {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("url"), "postgres://u:secret@h/d\n").unwrap();
         std::fs::write(dir.path().join("empty"), "\n").unwrap();
         let file = dir.path().join("a.toml");
@@ -169,14 +169,14 @@ mod tests {
 
     #[test]
     fn a_url_can_be_in_a_file_beside_the_configuration() {
-        let config = read("url_file = \"url\"\nnotify_url_file = \"url\"").expect("well-formed");
+        let config = read("url_file = \"url\"\nnotify_url_file = \"url\"").unwrap();
         assert_eq!(config.database.url, "postgres://u:secret@h/d", "without the end of the line");
         assert_eq!(config.database.notify_url, config.database.url);
     }
 
     #[test]
     fn environment_overrides_both_url_and_url_file() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("url"), "postgres://in-the-file").unwrap();
         let given = |key: &str, value: &str| vec![(format!("DATABASE__{key}"), value.to_owned())];
         for (written, overrides, expected) in [

@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn duplicate_or_invalid_issuers_are_rejected() {
-        let one = issuer("jwks = \"k\"").expect("well-formed");
+        let one = issuer("jwks = \"k\"").unwrap();
         let other = JwtConfig { issuer: "https://other".to_owned(), ..one.clone() };
         let checked = |issuers: &[(&str, &JwtConfig)]| {
             let issuers = issuers.iter().map(|(name, one)| ((*name).to_owned(), (*one).clone()));

@@ -22,7 +22,7 @@ mod tests {
     const CLIENTS: &str = "client_ca = \"a.pem\"\n";
 
     fn read(parts: &[&str]) -> Result<Config, String> {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("a.toml");
         std::fs::write(&file, parts.concat()).unwrap();
         Config::read(&file, Vec::new())
@@ -30,7 +30,7 @@ mod tests {
 
     #[test]
     fn cert_and_key_are_both_required_and_relative_to_the_config() {
-        let config = read(&[DATABASE, TOKENS, TLS, CLIENTS]).expect("well-formed");
+        let config = read(&[DATABASE, TOKENS, TLS, CLIENTS]).unwrap();
         let tls = config.server.tls.unwrap();
         let client_ca = tls.client_ca.unwrap();
         assert!([tls.cert, tls.key, client_ca].iter().all(|path| path.is_absolute()));
@@ -56,7 +56,7 @@ mod tests {
             (&[DATABASE, "[auth.mtls]\n", TLS, CLIENTS], "subject"),
             (&[DATABASE, "[auth.mtls]\nsubject = \"cn\"\n", TLS, CLIENTS], "dns"),
         ] {
-            let error = read(parts).expect_err("a fault");
+            let error = read(parts).unwrap_err();
             assert!(error.contains(key), "{error}");
         }
     }

@@ -69,11 +69,11 @@ fn all<'v>(values: impl Iterator<Item = &'v Value>) -> (bool, usize) {
 
 /// A straightforward reference conversion to JSON.
 fn json(value: Value) -> serde_json::Value {
-    match value.kind.expect("a value that is set") {
+    match value.kind.unwrap() {
         Kind::NullValue(_) => serde_json::Value::Null,
         Kind::BoolValue(boolean) => boolean.into(),
         Kind::StringValue(text) => text.into(),
-        Kind::NumberValue(number) => Number::from_f64(number).expect("finite").into(),
+        Kind::NumberValue(number) => Number::from_f64(number).unwrap().into(),
         Kind::StructValue(object) => members(object).into(),
         Kind::ListValue(list) => list.values.into_iter().map(json).collect(),
     }

@@ -141,7 +141,7 @@ impl Harness {
                 headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum()
             };
             let header_bytes = size(&head.headers) + size(&trailers);
-            CallResult { status: status.expect("a status"), header_bytes }
+            CallResult { status: status.unwrap(), header_bytes }
         })
     }
 

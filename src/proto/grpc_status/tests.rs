@@ -212,7 +212,7 @@ fn internal_error_reveals_only_its_trace_id() {
     let status = to_status(error.clone());
     let trace_id = status.message().strip_prefix("internal error ");
     let trace_id = trace_id.and_then(|rest| rest.strip_suffix("; nothing was allowed"));
-    assert!(uuid::Uuid::parse_str(trace_id.expect("an id")).is_ok(), "{status:?}");
+    assert!(uuid::Uuid::parse_str(trace_id.unwrap()).is_ok(), "{status:?}");
     assert!(!contains_text(status.details(), "hunter2"));
     assert_eq!(details(&error).error_info().unwrap().metadata, HashMap::new());
 }
@@ -290,7 +290,7 @@ fn error_documentation_matches_the_code() {
         .map(|row| {
             let mut cells =
                 row.split('|').skip(1).map(|cell| cell.trim().trim_matches('`').to_owned());
-            std::array::from_fn(|_| cells.next().expect("a cell"))
+            std::array::from_fn(|_| cells.next().unwrap())
         })
         .collect();
     assert_eq!(described, sent);

@@ -11,7 +11,7 @@ fn connect_timeout_is_converted_to_grpc_timeout() {
         ("", None),
     ] {
         let read = timeout(&HeaderValue::from_static(sent));
-        assert_eq!(read.as_ref().map(|value| value.to_str().expect("text")), expected, "{sent}");
+        assert_eq!(read.as_ref().map(|value| value.to_str().unwrap()), expected, "{sent}");
     }
 }
 
@@ -20,10 +20,10 @@ fn decompression_stops_at_the_request_limit() {
     let compress = |bytes: usize| {
         let mut writer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         std::io::Write::write_all(&mut writer, &vec![b' '; bytes]).unwrap();
-        writer.finish().expect("packed")
+        writer.finish().unwrap()
     };
     let slot = CallSlot::example();
-    assert_eq!(decompress(&compress(500), &slot).expect("unpacked").len(), 500);
+    assert_eq!(decompress(&compress(500), &slot).unwrap().len(), 500);
     assert!(decompress(&compress(MAX_REQUEST_BYTES + 1), &slot).is_err());
     assert!(decompress(b"{}", &slot).is_err());
 }

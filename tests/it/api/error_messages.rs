@@ -7,7 +7,7 @@ use tonic::{Code, transport::Endpoint};
 
 use crate::{
     fixture::Fixture,
-    harness::{Caller, id, refusal, request},
+    harness::{Caller, assert_error, refusal, request},
     program::{Person, run},
     tool::tool,
 };
@@ -21,8 +21,8 @@ async fn longest_stop_reason_fits_the_usual_limit_of_trailers() {
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
     let channel = endpoint.http2_max_header_list_size(8 * 1024).connect().await.unwrap();
     let backend = Caller::over(channel, "Bearer backend-token-for-tests".parse().ok());
-    let refused = backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
-    assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
+    let refused = backend.ask(request("w1", "delete_workspace")).await;
+    let refused = assert_error(refused, Code::FailedPrecondition, "STOPPED");
     let message = refused.message();
     assert!(message.len() <= 1_000 && message.ends_with("止止…"), "{message}");
 }
@@ -47,7 +47,7 @@ async fn grpcurl_says_how_to_send_a_token() {
 #[tokio::test]
 async fn missing_approval_names_the_namespace_of_the_call() {
     let Fixture { backend, alice, .. } = Fixture::new().await;
-    let held = id(&backend.in_namespace("acme").require("w1", "delete_workspace").await);
+    let held = backend.in_namespace("acme").require_pending_id("w1", "delete_workspace").await;
     for refused in [alice.get(&held).await, alice.revoke(&held, "a slip").await] {
         assert_eq!(refused.unwrap_err().message(), "no such approval in the namespace \"default\"");
     }
@@ -74,7 +74,7 @@ async fn wildcard_is_refused_as_a_filter() {
 #[tokio::test]
 async fn request_in_a_workspace_named_like_the_wildcard_can_be_shown() {
     let Fixture { server, backend, .. } = Fixture::new().await;
-    let held = id(&backend.require("*", "delete_workspace").await);
+    let held = backend.require_pending_id("*", "delete_workspace").await;
     let ran = Person::of("alice", server.address).runs(&["show", &held]).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
 }

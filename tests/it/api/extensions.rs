@@ -25,9 +25,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use crate::{
-    database::Database, fixture::Fixture, harness::id, server::bare_server, service::call,
-};
+use crate::{database::Database, fixture::Fixture, server::bare_server, service::call};
 
 /// A subject of the tests, as if it had been authenticated for this call.
 async fn caller(sign_in: &SignIn, subject: &str, rpc: Rpc) -> Caller {
@@ -52,7 +50,7 @@ fn reason() -> Text {
 #[tokio::test]
 async fn role_to_read_changes_nothing() {
     let Fixture { database, backend, .. } = Fixture::new().await;
-    let held = id(&backend.require("w1", "delete_workspace").await);
+    let held = backend.require_pending_id("w1", "delete_workspace").await;
     let id = Uuid::try_parse(&held).unwrap();
     let namespace = &Namespace::default_namespace();
     let (bare, sign_in) = bare_server(&database.url).await;

@@ -21,7 +21,7 @@ async fn config_is_accepted_before_between_and_after_the_commands() {
 
 #[tokio::test]
 async fn only_commands_that_change_no_data_use_the_configuration_of_dev() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     for (name, file) in [
         ("audit", "of-dev.toml"),
         ("health", "of-dev.toml"),
@@ -40,7 +40,7 @@ async fn only_commands_that_change_no_data_use_the_configuration_of_dev() {
 
 #[tokio::test]
 async fn audit_prefers_the_configuration_in_its_directory_to_that_of_dev() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("approval-authority.toml"), "not TOML").unwrap();
     let mut command = bare_server(&["audit"]);
     command.current_dir(dir.path()).env("APPROVAL_AUTHORITY_DEV_CONFIG", "of-dev.toml");
@@ -50,7 +50,7 @@ async fn audit_prefers_the_configuration_in_its_directory_to_that_of_dev() {
 
 #[tokio::test]
 async fn commands_that_write_their_own_configuration_refuse_config() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     for typed in ["init https://approvals.example.com --approver alice", "dev --data-dir /dev/null"]
     {
         let mut command = bare_server(&["--config", "other.toml"]);

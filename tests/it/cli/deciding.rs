@@ -7,7 +7,7 @@ use super::{asked, pending, short};
 use crate::{
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{TestServer, id, request},
+    harness::{TestServer, request},
     program::Person,
     server::policy_text,
     watch,
@@ -154,7 +154,7 @@ async fn an_approval_that_changed_since_it_was_shown_is_refused() {
     let alice = Person::of("alice", server.address);
     let mut terminal = alice.types(&["approve", &approval.id]);
     terminal.shows(PROMPT).await;
-    bob.decide(&approval.id, Decision::Deny).await.expect("denied");
+    bob.decide(&approval.id, Decision::Deny).await.unwrap();
     terminal.types("y\n");
     let (code, screen) = terminal.ends().await;
     assert_eq!(code, Some(6), "{screen}");
@@ -294,7 +294,7 @@ async fn a_long_context_is_paged_and_the_question_repeats_the_operation() {
         terminal.shows("more lines: Enter shows them, q skips them -- ").await;
         terminal.types(key);
     }
-    let first_screen = terminal.screen.split("more lines").next().expect("a screen");
+    let first_screen = terminal.screen.split("more lines").next().unwrap();
     assert!(first_screen.contains("Deletes a workspace"), "{first_screen}");
     terminal.shows("? [y/N] ").await;
     let words: Vec<&str> = terminal.screen.split_whitespace().collect();
@@ -372,7 +372,7 @@ async fn a_person_stops_and_resumes_from_a_terminal() {
     let which = alice.runs(&["resume", "--reason", "it is off"]).await;
     assert_eq!(which.code, Some(2), "{which:?}");
     let listed = alice.runs(&["stops"]).await.out;
-    let ids = listed.lines().skip(1).map(|line| line.split(' ').next().expect("an id"));
+    let ids = listed.lines().skip(1).map(|line| line.split(' ').next().unwrap());
     let ids: Vec<&str> = ids.collect();
     let first = alice.runs(&["resume", ids[0], "--reason", "it is off"]).await;
     let remaining =
@@ -386,7 +386,7 @@ async fn a_person_stops_and_resumes_from_a_terminal() {
 async fn workspace_revokes_a_pending_request_only_for_somebody_who_approved_it() {
     let policy = policy_text().add_key("actions.launch", inline("{ approvals_required = 3 }"));
     let Fixture { server, backend, alice, .. } = Fixture::with_policy(&policy).await;
-    let reviewed = alice.approve(&id(&backend.require("w1", "launch").await)).await;
+    let reviewed = alice.approve(&backend.require_pending_id("w1", "launch").await).await;
     let untouched = pending(&server, "w1").await;
     let revoke = async |subject, target| {
         Person::of(subject, server.address).runs(&["revoke", target, "-r", "no"]).await

@@ -17,7 +17,7 @@ use crate::{
 };
 
 fn mode(path: &Path) -> u32 {
-    std::fs::metadata(path).expect("there").permissions().mode() & 0o777
+    std::fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
 #[tokio::test]
@@ -56,7 +56,7 @@ async fn dev_makes_a_new_database_when_the_schema_has_changed() {
     let socket = first.dir.join("postgres/socket");
     let url = format!("host='{}' user=authority dbname=approvals", socket.display());
     let edit = "UPDATE approval_authority.schema_history SET checksum = '1'";
-    connect(&url).await.batch_execute(edit).await.expect("edited");
+    connect(&url).await.batch_execute(edit).await.unwrap();
     assert_eq!(first.signal_and_wait(Signal::SIGINT).await, Some(0));
 
     let mut second = Dev::start(&first.dir, &[]).await;
@@ -81,19 +81,19 @@ async fn only_its_user_can_use_dev() {
     ] {
         assert_eq!(mode(&dev.dir.join(file)), expected, "{file}");
     }
-    let tokens = std::fs::read_to_string(dev.dir.join("tokens.toml")).expect("kept");
-    let secret = std::fs::read_to_string(dev.dir.join("alice.token")).expect("kept");
+    let tokens = std::fs::read_to_string(dev.dir.join("tokens.toml")).unwrap();
+    let secret = std::fs::read_to_string(dev.dir.join("alice.token")).unwrap();
     assert!(!tokens.contains(secret.trim()), "the file of hashes holds no secret");
-    let command = std::fs::read(format!("/proc/{}/cmdline", dev.postgres())).expect("running");
+    let command = std::fs::read(format!("/proc/{}/cmdline", dev.postgres())).unwrap();
     let command = String::from_utf8_lossy(&command).into_owned();
     assert!(command.contains("listen_addresses=\0"), "no TCP: {command:?}");
 
     let mut another = program();
     another.args(["dev", "--listen", "127.0.0.1:0", "--data-dir"]).arg(&dev.dir);
-    let refused = another.stderr(Stdio::piped()).output().await.expect("the program");
+    let refused = another.stderr(Stdio::piped()).output().await.unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("another dev"), "{refused:?}");
     let mut open = program();
-    let refused = open.args(["dev", "--listen", "0.0.0.0:0"]).output().await.expect("the program");
+    let refused = open.args(["dev", "--listen", "0.0.0.0:0"]).output().await.unwrap();
     assert_eq!(refused.status.code(), Some(1), "dev is for this machine");
 }
 
@@ -104,11 +104,11 @@ async fn dev_reads_its_policy_again_after_a_sighup() {
     let alice = dev.caller("alice").await;
     let digest = async || {
         let policy = alice.approvals.clone().get_policy(GetPolicyRequest {}).await;
-        policy.expect("a policy").into_inner().digest
+        policy.unwrap().into_inner().digest
     };
     let before = digest().await;
     let file = dev.dir.join("policy.toml");
-    let policy = std::fs::read_to_string(&file).expect("a policy");
+    let policy = std::fs::read_to_string(&file).unwrap();
     let action = r#"
         [actions.deploy]
 "#;
@@ -129,14 +129,14 @@ async fn dev_exits_when_its_terminal_closes() {
     // `script` gives it a terminal, which ends with `script`.
     let mut terminal = tokio::process::Command::new("script");
     terminal.args(["-qefc", &dev, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut terminal = terminal.kill_on_drop(true).spawn().expect("started");
-    let mut lines = BufReader::new(terminal.stdout.take().expect("piped")).lines();
-    while !lines.next_line().await.expect("output").expect("it runs").starts_with("Ctrl-C") {}
+    let mut terminal = terminal.kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(terminal.stdout.take().unwrap()).lines();
+    while !lines.next_line().await.unwrap().unwrap().starts_with("Ctrl-C") {}
     let postgres = dir.join("postgres/data/postmaster.pid");
     assert!(postgres.exists());
-    terminal.kill().await.expect("killed");
+    terminal.kill().await.unwrap();
     eventually("PostgreSQL has stopped", async || !postgres.exists()).await;
-    std::fs::remove_dir_all(dir).expect("removed");
+    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[tokio::test]
@@ -154,18 +154,18 @@ budget = { name = "restarts", max_calls = 3, window = "1h" }
 request = "POST /restart/{workspace_id}"
 action = "restart"
 "#;
-    std::fs::write(&file, std::fs::read_to_string(&file).expect("a policy") + restarts).unwrap();
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + restarts).unwrap();
     let mut command = bare(&["policy", "explain", "POST", "/restart/w1"]);
-    let output = command.current_dir(&dev.dir).output().await.expect("the program");
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    let output = command.current_dir(&dev.dir).output().await.unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(text.starts_with("allow: restart in w1, within a budget"), "{text}");
 }
 
 #[tokio::test]
 async fn dev_on_a_busy_port_fails_with_one_error_that_names_the_remedy() {
-    let other = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = other.local_addr().expect("an address").to_string();
-    let dir = tempfile::tempdir().expect("a directory");
+    let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = other.local_addr().unwrap().to_string();
+    let dir = tempfile::tempdir().unwrap();
     let mut command = program();
     command.args(["dev", "--listen", &address, "--data-dir"]).arg(dir.path());
     let ran = run(command).await;
@@ -178,14 +178,14 @@ async fn dev_on_a_busy_port_fails_with_one_error_that_names_the_remedy() {
 async fn commands_that_read_work_with_the_environment_of_dev() {
     let dev = Dev::start_fresh().await;
     let approval =
-        id(&dev.caller("workspace-server").await.require("w1", "delete_workspace").await);
-    let elsewhere = tempfile::tempdir().expect("a directory");
+        dev.caller("workspace-server").await.require_pending_id("w1", "delete_workspace").await;
+    let elsewhere = tempfile::tempdir().unwrap();
     let script = format!("{}\napproval-authority receipt {approval}", dev.environment());
     let wait = Wait::until("the events are signed");
     loop {
         let mut shell = tokio::process::Command::new("bash");
         let ran = shell.args(["-c", &script]).current_dir(elsewhere.path()).output().await;
-        let ran = ran.expect("a shell");
+        let ran = ran.unwrap();
         if ran.status.success() {
             break;
         }
@@ -204,15 +204,15 @@ async fn banner_in(dir: &Path) -> String {
     let mut shell = tokio::process::Command::new("bash");
     let script = r#"exec "$0" dev --listen 127.0.0.1:0 --data-dir "$1" 2>&1"#;
     shell.args(["-c", script, crate::program::SERVER]).arg(dir).env_remove("RUST_LOG");
-    let mut child = shell.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("a shell");
-    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    let mut child = shell.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut banner = String::new();
     while !banner.contains("Ctrl-C") {
-        let line = lines.next_line().await.expect("output");
+        let line = lines.next_line().await.unwrap();
         banner += &(line.unwrap_or_else(|| panic!("{banner}")) + "\n");
     }
     send_signal(&child, Signal::SIGINT);
-    child.wait().await.expect("exited");
+    child.wait().await.unwrap();
     banner
 }
 
@@ -225,22 +225,22 @@ async fn banner_has_no_migration_log_and_suggests_commands_only_for_the_sample_p
     assert!(banner.contains(suggestion) && !banner.contains("migrat"), "{banner}");
 
     let file = dir.join("policy.toml");
-    let policy = std::fs::read_to_string(&file).expect("a policy");
+    let policy = std::fs::read_to_string(&file).unwrap();
     let first_action = policy.lines().find(|line| line.starts_with("[actions."));
     assert_eq!(first_action, Some("[actions.delete_workspace]"));
     // Unlike the policy, the configuration does not keep edits.
-    let config = std::fs::read_to_string(dir.join("dev.toml")).expect("a configuration");
+    let config = std::fs::read_to_string(dir.join("dev.toml")).unwrap();
     assert!(config.contains("--extra-config"), "{config}");
 
     std::fs::write(&file, policy.must_replace("tokens:workspace-server", "tokens:shop")).unwrap();
     let banner = banner_in(&dir).await;
     assert!(!banner.contains(suggestion) && banner.contains("tokens:workspace-server"), "{banner}");
-    std::fs::remove_dir_all(dir).expect("removed");
+    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[tokio::test]
 async fn mistake_in_the_extra_configuration_names_that_file() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let misspelt = r#"
         [auth.jwt.app]
         isuer = "me"

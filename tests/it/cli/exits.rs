@@ -24,8 +24,8 @@ async fn each_outcome_has_its_exit_code() {
     let own = ["require", "w3", "delete_workspace", "--on-behalf-of", "alice", "-o", "json"];
     let ran = Person::of("backend", server.address).runs(&own).await;
     assert_eq!(ran.code, Some(3), "{ran:?}");
-    let own: serde_json::Value = serde_json::from_str(&ran.out).expect("JSON");
-    let text = |field: &str| own["approval"][field].as_str().expect("text").to_owned();
+    let own: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
+    let text = |field: &str| own["approval"][field].as_str().unwrap().to_owned();
     let own = text("id");
     let own_hash = text("requestHash");
 
@@ -84,7 +84,7 @@ async fn each_outcome_has_its_exit_code() {
 async fn a_script_continues_only_with_an_approval() {
     let Fixture { server, alice, .. } = Fixture::new().await;
     let backend = Person::of("backend", server.address);
-    let file = tempfile::NamedTempFile::new().expect("a file");
+    let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), r#"{"force": true}"#).unwrap();
     let context = format!("@{}", file.path().display());
     let ask = ["require", "w1", "delete_workspace", "--context", &context, "--reason", "why not"];
@@ -110,7 +110,7 @@ async fn a_script_continues_only_with_an_approval() {
 async fn requester_can_use_the_id_that_it_was_given() {
     let Fixture { server, alice, .. } = Fixture::new().await;
     let backend = Person::of("backend", server.address);
-    let id = |text: &str| text.split(' ').nth(1).expect("an id").to_owned();
+    let id = |text: &str| text.split(' ').nth(1).unwrap().to_owned();
     let require = ["require", "w1", "delete_workspace"];
 
     let held = id(&backend.runs(&require).await.out);
@@ -182,7 +182,7 @@ async fn a_token_file_that_others_can_read_or_change_is_reported() {
     let Fixture { server, .. } = Fixture::new().await;
     let alice = Person::of("alice", server.address);
     for (mode, is_reported) in [(0o600, false), (0o640, false), (0o644, true), (0o602, true)] {
-        std::fs::set_permissions(alice.token.path(), PermissionsExt::from_mode(mode)).expect("set");
+        std::fs::set_permissions(alice.token.path(), PermissionsExt::from_mode(mode)).unwrap();
         let ran = alice.runs(&["pending"]).await;
         assert_eq!(ran.code, Some(0), "{ran:?}");
         assert_eq!(ran.err.contains("chmod 600 "), is_reported, "{mode:o}: {ran:?}");
@@ -232,13 +232,13 @@ async fn the_exit_code_reports_the_outcome_even_if_the_output_fails() {
     let full = || std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
     let mut unreachable = bare(&["pending", "--server", "127.0.0.1:1"]);
     unreachable.env("APPROVAL_AUTHORITY_TOKEN", "a-token").stderr(full());
-    let code = unreachable.status().await.expect("the program").code();
+    let code = unreachable.status().await.unwrap().code();
     assert_eq!(code, Some(7));
 
     let backend = Person::of("backend", server.address);
     let mut ungated = backend.command(&["require", "w1", "list_secrets"]);
-    let child = ungated.stdout(full()).stderr(Stdio::piped()).spawn().expect("the program");
-    let ran = child.wait_with_output().await.expect("ended");
+    let child = ungated.stdout(full()).stderr(Stdio::piped()).spawn().unwrap();
+    let ran = child.wait_with_output().await.unwrap();
     assert_eq!(ran.status.code(), Some(1));
     let message = String::from_utf8_lossy(&ran.stderr).into_owned();
     assert!(message.contains("retry with --idempotency-key "), "{message}");
@@ -249,18 +249,18 @@ async fn the_exit_code_reports_the_outcome_even_if_the_output_fails() {
 #[ignore = "slow"]
 async fn a_command_ends_if_its_token_file_hangs() {
     let Fixture { server, .. } = Fixture::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let pipe = dir.path().join("token");
-    let made = std::process::Command::new("mkfifo").arg(&pipe).status().expect("mkfifo");
+    let made = std::process::Command::new("mkfifo").arg(&pipe).status().unwrap();
     assert!(made.success());
     let writer = pipe.clone();
     let writing = std::thread::spawn(move || std::fs::write(writer, "alice-token-for-tests"));
     let mut command = bare(&["status", "--token-file", &pipe.display().to_string()]);
     command.arg("--server").arg(server.address.to_string());
     let ran = tokio::time::timeout(Duration::from_secs(30), run(command)).await;
-    let ran = ran.expect("it ends");
+    let ran = ran.unwrap();
     assert_eq!(ran.code, Some(7), "{ran:?}");
-    writing.join().expect("no panic").unwrap();
+    writing.join().unwrap().unwrap();
 }
 
 #[tokio::test]

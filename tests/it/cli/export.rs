@@ -16,7 +16,7 @@ use crate::{
     database::Database,
     export::{order, orders, rows},
     fixture::Fixture,
-    harness::{Caller, id, refusal},
+    harness::{Caller, refusal},
     program::{Person, Terminal},
     requests::{for_person, with_reason},
     samples::{
@@ -35,7 +35,7 @@ async fn set_clock(database: &Database, time: &str) {
 }
 
 async fn hold(backend: &Caller, workspace: &str, order: &str) -> String {
-    id(&backend.ask(refund(workspace, order, 500)).await.expect("held"))
+    backend.require_pending(refund(workspace, order, 500)).await.id
 }
 
 #[tokio::test]
@@ -50,18 +50,15 @@ async fn row_says_what_ran_and_who_allowed_it() {
         reason: "saw the photo".to_owned(),
         ..Default::default()
     };
-    let approval = alice.approvals.clone().decide(approve).await.expect("approved");
-    let approval = approval.into_inner().approval.expect("an approval");
+    let approval = alice.approvals.clone().decide(approve).await.unwrap();
+    let approval = approval.into_inner().approval.unwrap();
     set_clock(&database, "2100-03-01 09:02:00").await;
-    backend.ask(refund("w1", "A-1", 500)).await.expect("consumed");
-    backend
-        .report(&approval_id, OperationResult::Failed, "the card has expired")
-        .await
-        .expect("reported");
+    backend.require_approved(refund("w1", "A-1", 500)).await;
+    backend.report(&approval_id, OperationResult::Failed, "the card has expired").await.unwrap();
     let approval_id = alice.deny(&hold(&backend, "w1", "A-2").await).await.id;
     set_clock(&database, "2100-03-01 09:03:00").await;
     let lift = LiftDenialRequest { approval_id, reason: "a slip".to_owned(), ..Default::default() };
-    server.caller("bob").await.approvals.clone().lift_denial(lift).await.expect("lifted");
+    server.caller("bob").await.approvals.clone().lift_denial(lift).await.unwrap();
     let formulas = for_person("@sam", with_reason("=1+1\n=2+2", refund("+w", "A-3", 15)));
     use_budget(&backend, formulas).await;
 
@@ -107,8 +104,9 @@ async fn row_says_what_ran_and_who_allowed_it() {
 #[ignore = "slow"]
 async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
     let Fixture { database, server, backend, alice, .. } = start().await;
-    server.caller("admin").await.put_workspace("tree", "").await.expect("a root");
-    let run = async |workspace, order| backend.ask(refund(workspace, order, 500)).await;
+    server.caller("admin").await.put_workspace("tree", "").await.unwrap();
+    let run =
+        async |workspace, order| backend.require_approved(refund(workspace, order, 500)).await;
     // Each step has a millisecond of its own, so the order of the ids is known.
     for (time, step, workspace, order) in [
         ("03-31 23:50:00", "approve", "tree", "ran-before"),
@@ -132,7 +130,7 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
         set_clock(&database, &format!("2100-{time}")).await;
         match step {
             "approve" => drop(alice.approve(&hold(&backend, workspace, order).await).await),
-            "run" => drop(run(workspace, order).await.expect("consumed")),
+            "run" => drop(run(workspace, order).await),
             _ => use_budget(&backend, refund(workspace, order, 1)).await,
         }
     }
@@ -160,7 +158,7 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
     assert!(refused.code != Some(0) && refused.out.is_empty(), "{refused:?}");
 
     let time = |text: &str| {
-        let seconds = text.parse::<Timestamp>().expect("a time").as_second();
+        let seconds = text.parse::<Timestamp>().unwrap().as_second();
         Some(ProtoTimestamp { seconds, nanos: 0 })
     };
     let period = ListApprovalsRequest {
@@ -173,7 +171,7 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
         let mut request = ListApprovalsRequest { page_size, ..period.clone() };
         let mut titles = Vec::new();
         loop {
-            let page = alice.list(request.clone()).await.expect("a page");
+            let page = alice.list(request.clone()).await.unwrap();
             titles.extend(HistoryRecord::all(&page).iter().map(|record| match record {
                 HistoryRecord::Approval(approval) => order(&approval.title),
                 HistoryRecord::BudgetUse(used) => order(&used.title),
@@ -187,7 +185,7 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
     }
     for start_time in [period.end_time, Some(ProtoTimestamp { seconds: i64::MIN, nanos: -1 })] {
         let refused = alice.list(ListApprovalsRequest { start_time, ..period.clone() }).await;
-        assert_eq!(refusal(&refused.expect_err("no period")).1, "FIELD_INVALID");
+        assert_eq!(refusal(&refused.unwrap_err()).1, "FIELD_INVALID");
     }
 }
 
@@ -199,7 +197,7 @@ async fn retention_warning_goes_to_stderr_only_if_the_period_is_affected() {
         use_budget(&backend, refund("w1", order, 1)).await;
     }
     let day = SignedDuration::from_hours(24);
-    database.store().prune_log(&Namespace::default_namespace(), day).await.expect("cut");
+    database.store().prune_log(&Namespace::default_namespace(), day).await.unwrap();
     let warning =
         "This period is incomplete: retention has deleted records up to 2100-03-01 12:00:00 UTC.\n";
     for (period, expected) in [
@@ -222,9 +220,9 @@ async fn export_of_several_pages_is_complete_and_shows_progress_on_a_terminal() 
     for n in 0..20 {
         let amount = [1, 500][n % 2];
         let order = format!("{n}-{}", "x".repeat(60_000));
-        backend.ask(refund("w1", &order, amount)).await.expect("a response");
+        backend.ask(refund("w1", &order, amount)).await.unwrap();
     }
-    let file = tempfile::NamedTempFile::new().expect("a file");
+    let file = tempfile::NamedTempFile::new().unwrap();
     let viewer = Person::of("viewer", server.address);
     let list = viewer.command(&["list", "--output", "csv"]);
     let mut shell = Command::new("sh");
@@ -234,7 +232,7 @@ async fn export_of_several_pages_is_complete_and_shows_progress_on_a_terminal() 
     assert_eq!(code, Some(0), "{screen}");
     assert!(screen.matches("rows exported").count() > 1, "{screen}");
     assert!(screen.trim_end().ends_with("rows exported: 20"), "{screen}");
-    let rows = rows(&std::fs::read_to_string(&file).expect("an export"));
+    let rows = rows(&std::fs::read_to_string(&file).unwrap());
     assert!(rows.len() == 20 && rows.is_sorted_by(|newer, older| newer["id"] > older["id"]));
 }
 

@@ -98,7 +98,7 @@ const COMPLETIONS: &[(&str, &str)] = &[
 async fn bash_completes() {
     let script = run(bare(&["completions", "bash"])).await;
     assert_eq!(script.code, Some(0), "{script:?}");
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("script"), script.out).unwrap();
     // As bash does it where Tab is pressed: the name of the program, the word, and the one before
     // it.
@@ -119,11 +119,11 @@ async fn the_manual_pages_can_be_read() {
     assert!(
         page.starts_with(".ie") && page.contains(".TH approval") && page.contains("Exit codes")
     );
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let man_dir = dir.path().join("man1");
     let ran = run(bare(&["man", "--dir", &man_dir.display().to_string()])).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
-    let page = std::fs::read_to_string(man_dir.join("approvalctl-approve.1")).expect("a page");
+    let page = std::fs::read_to_string(man_dir.join("approvalctl-approve.1")).unwrap();
     let ran = run(bare_server(&["man", "--dir", &man_dir.display().to_string()])).await;
     assert!(man_dir.join("approval-authority-serve.1").exists(), "{ran:?}");
     assert!(page.contains("Examples:") && page.contains("request\\-hash"), "{page}");

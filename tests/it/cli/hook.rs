@@ -50,7 +50,7 @@ async fn a_command_runs_only_with_an_approval_and_once() {
     };
     let pending = async || {
         let listed = alice.listed().await;
-        listed.into_iter().next().expect("an approval")
+        listed.into_iter().next().unwrap()
     };
     let held = ask("t1", "0s").await;
     let approval = pending().await;
@@ -58,7 +58,7 @@ async fn a_command_runs_only_with_an_approval_and_once() {
         refusal(&held).starts_with(HELD_MESSAGE) && held.err.contains(short(&approval)),
         "{held:?}"
     );
-    let first_line = held.err.lines().next().expect("a line");
+    let first_line = held.err.lines().next().unwrap();
     assert!(first_line.ends_with(&format!("/approvals/{}", approval.id)), "{held:?}");
     assert!(held.err.contains("Do not repeat it now"), "{held:?}");
     assert_eq!((approval.action.as_str(), approval.workspace_id.as_str()), ("run_command", "prod"));
@@ -67,13 +67,13 @@ async fn a_command_runs_only_with_an_approval_and_once() {
         title.starts_with("terraform destroy, in ") && title.ends_with(", for prod"),
         "{title}"
     );
-    let host = nix::unistd::gethostname().expect("a name");
+    let host = nix::unistd::gethostname().unwrap();
     assert_eq!(approval.reason, format!("From {}: as asked", host.display()));
     let mut user = Command::new("id");
     user.arg("-un");
     let user = run(user).await;
     assert_eq!(approval.on_behalf_of, user.out.trim());
-    let context = context(&approval.context.expect("a context")).expect("JSON");
+    let context = context(&approval.context.unwrap()).unwrap();
     assert_eq!(context.as_str(), r#"{"command":"terraform destroy","cwd":"/srv","tool":"Bash"}"#);
 
     alice.approve(&approval.id).await;
@@ -124,8 +124,8 @@ impl Session {
         assert!(!self.allows(call).await);
         let newest = self.alice.newest().await;
         self.alice.approve(&newest.id).await;
-        let context = context(&newest.context.expect("a context")).expect("a valid context");
-        serde_json::from_str(context.as_str()).expect("JSON")
+        let context = context(&newest.context.unwrap()).unwrap();
+        serde_json::from_str(context.as_str()).unwrap()
     }
 }
 
@@ -296,9 +296,9 @@ async fn without_a_valid_answer_the_command_is_blocked() {
 async fn guides_hook_works_with_dev_and_its_token_cannot_approve() {
     let dev = Dev::start_fresh().await;
     let guide = read("docs/guides/coding-agents.md");
-    let install = guide.lines().find(|line| line.contains("$AGENT_TOKEN_FILE")).expect("a command");
+    let install = guide.lines().find(|line| line.contains("$AGENT_TOKEN_FILE")).unwrap();
     let environment = dev.environment();
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().unwrap();
     let shell = |line: &str| {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", line]).env_clear().env("HOME", home.path());
@@ -307,8 +307,8 @@ async fn guides_hook_works_with_dev_and_its_token_cannot_approve() {
     let installed = run(shell(&format!("{environment}; {install} --wait 0s"))).await;
     assert_eq!((installed.code, installed.err.as_str()), (Some(0), ""));
     let settings = std::fs::read(home.path().join(".claude/settings.json")).unwrap();
-    let settings: Value = serde_json::from_slice(&settings).expect("JSON");
-    let line = settings["hooks"]["PreToolUse"][0]["hooks"][0]["command"].as_str().expect("a line");
+    let settings: Value = serde_json::from_slice(&settings).unwrap();
+    let line = settings["hooks"]["PreToolUse"][0]["hooks"][0]["command"].as_str().unwrap();
     let ask = async |id: &str| hook(shell(line), &call("terraform apply", id)).await;
     let held = ask("t1").await;
     assert_eq!(held.code, Some(2), "{held:?}");
@@ -317,7 +317,7 @@ async fn guides_hook_works_with_dev_and_its_token_cannot_approve() {
     let id = &listed[0].id;
     let agent = dev.caller("coding-agent").await;
     let own = agent.decide(id, Decision::Approve).await;
-    assert_eq!(own.expect_err("refused").code(), tonic::Code::PermissionDenied);
+    assert_eq!(own.unwrap_err().code(), tonic::Code::PermissionDenied);
     alice.approve(id).await;
     assert_eq!(ask("t2").await.code, Some(0));
 

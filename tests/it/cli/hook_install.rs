@@ -52,12 +52,12 @@ struct Home(TempDir);
 
 impl Home {
     fn new() -> Self {
-        Self(tempfile::tempdir().expect("a directory"))
+        Self(tempfile::tempdir().unwrap())
     }
 
     fn write(&self, file: &str, text: &str) -> PathBuf {
         let file = self.0.path().join(file);
-        fs::create_dir_all(file.parent().expect("a parent")).expect("created");
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, text).unwrap();
         file
     }
@@ -134,7 +134,7 @@ async fn installed_command_works_from_any_directory_and_keeps_its_options() {
     let Fixture { server, .. } = server().await;
     let home = Home::new();
     let token = home.write("agent's token", "backend-token-for-tests");
-    fs::set_permissions(token, Permissions::from_mode(0o600)).expect("private");
+    fs::set_permissions(token, Permissions::from_mode(0o600)).unwrap();
     let address = server.address.to_string();
     home.write("'$HOME' rules", include_str!("team-rules.toml"));
     let install = ["hook", "install", "gemini", "--workspace", "prod", "--user", "Sam Lee"];
@@ -143,8 +143,8 @@ async fn installed_command_works_from_any_directory_and_keeps_its_options() {
     let ran = home.run(bare(&[&install[..], &options, &rules].concat())).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
 
-    let settings: Value = serde_json::from_str(&home.read(".gemini/settings.json")).expect("JSON");
-    let line = settings["hooks"]["BeforeTool"][0]["hooks"][0]["command"].as_str().expect("a line");
+    let settings: Value = serde_json::from_str(&home.read(".gemini/settings.json")).unwrap();
+    let line = settings["hooks"]["BeforeTool"][0]["hooks"][0]["command"].as_str().unwrap();
     assert!(!line.contains("$HOME"), "Gemini CLI would expand it: {line}");
     let ask = async |command: &str| {
         let mut shell = Command::new("/bin/sh");
@@ -169,15 +169,15 @@ async fn install_keeps_links_modes_and_neighbouring_hooks() {
     let handlers = [handler("approvalctl hook --workspace old"), handler("true")];
     let settings = json!({ "hooks": { "PreToolUse": [{ "hooks": handlers }] } });
     let target = home.write("dotfiles/claude.json", &settings.to_string());
-    fs::set_permissions(&target, Permissions::from_mode(0o640)).expect("set");
-    fs::create_dir(home.0.path().join(".claude")).expect("created");
-    symlink(&target, home.0.path().join(CLAUDE_FILE)).expect("linked");
+    fs::set_permissions(&target, Permissions::from_mode(0o640)).unwrap();
+    fs::create_dir(home.0.path().join(".claude")).unwrap();
+    symlink(&target, home.0.path().join(CLAUDE_FILE)).unwrap();
 
     assert_eq!(home.install(&person, &["claude"]).await.code, Some(0));
-    let settings: Value = serde_json::from_str(&home.read("dotfiles/claude.json")).expect("JSON");
-    let groups = settings["hooks"]["PreToolUse"].as_array().expect("a list");
+    let settings: Value = serde_json::from_str(&home.read("dotfiles/claude.json")).unwrap();
+    let groups = settings["hooks"]["PreToolUse"].as_array().unwrap();
     assert_eq!((groups.len(), &groups[0]), (2, &json!({ "hooks": [handler("true")] })));
-    assert_eq!(fs::metadata(target).expect("there").permissions().mode() & 0o777, 0o640);
+    assert_eq!(fs::metadata(target).unwrap().permissions().mode() & 0o777, 0o640);
 }
 
 #[tokio::test]
@@ -210,7 +210,7 @@ async fn unusable_settings_file_stays_untouched() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn install_checks_the_server_the_token_and_the_policy_first() {
-    let run_command = actions().split("[actions.use_tool]").next().expect("a part").to_owned();
+    let run_command = actions().split("[actions.use_tool]").next().unwrap().to_owned();
     let roles = binding("requester", "alice", "workspaces = [\"prod\"]");
     let policy = format!("{}\n{run_command}\n{roles}", policy_text());
     let Fixture { server, .. } = Fixture::with_policy(&policy).await;
@@ -235,10 +235,10 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
     assert!(ran.err.contains("--token-file is required"), "{ran:?}");
 
     let printed = home.install(&offline, &["claude", "--print"]).await;
-    let printed: Value = serde_json::from_str(&printed.out).expect("JSON");
+    let printed: Value = serde_json::from_str(&printed.out).unwrap();
     assert_eq!(printed["hooks"]["Stop"][0]["hooks"][0]["asyncRewake"], true);
     assert_eq!(home.run(bare(&["hook", "uninstall", "claude"])).await.code, Some(0));
-    assert_eq!(fs::read_dir(home.0.path()).expect("readable").count(), 0, "nothing was written");
+    assert_eq!(fs::read_dir(home.0.path()).unwrap().count(), 0, "nothing was written");
 }
 
 #[tokio::test]
@@ -248,7 +248,7 @@ async fn install_replaces_every_entry_of_another_copy() {
     let person = Person::of("backend", server.address);
     home.install(&person, &["claude"]).await;
     let installed = home.read(CLAUDE_FILE);
-    let ctl = crate::program::ctl().canonicalize().expect("a path").display().to_string();
+    let ctl = crate::program::ctl().canonicalize().unwrap().display().to_string();
     for old in ["/usr/bin/approvalctl", "'/opt/my tools/approvalctl'"] {
         let settings = installed.must_replace(&ctl, old);
         assert_eq!(settings.matches(old).count(), 4, "{settings}");
@@ -289,7 +289,7 @@ async fn status_finds_what_keeps_a_hook_from_working() {
         ("hook report claude", "hook", "more than once"),
         ("\"hooks\": {", "\"disableAllHooks\": true, \"hooks\": {", "would not run"),
         (address.as_str(), "127.0.0.1:1", "cannot be reached"),
-        (token.expect("a file"), wrong_token.path().to_str().expect("UTF-8"), "valid credential"),
+        (token.unwrap(), wrong_token.path().to_str().unwrap(), "valid credential"),
     ] {
         home.write(CLAUDE_FILE, &installed.must_replace(old, new));
         let ran = status().await;

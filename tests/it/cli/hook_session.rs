@@ -50,7 +50,7 @@ impl Session {
     async fn start() -> Self {
         let Fixture { database, server, alice, .. } = server().await;
         let agent = Person::of("backend", server.address);
-        Self { agent, alice, state: tempfile::tempdir().expect("a directory"), server, database }
+        Self { agent, alice, state: tempfile::tempdir().unwrap(), server, database }
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -99,7 +99,7 @@ impl Session {
     }
 
     async fn withdraw(&self, id: &str) {
-        self.server.caller("backend").await.withdraw(id).await.expect("withdrawn");
+        self.server.caller("backend").await.withdraw(id).await.unwrap();
     }
 }
 
@@ -153,7 +153,7 @@ async fn wake_gives_an_approvers_words_to_claude_but_not_to_codex() {
     session.alice.approve(&session.hold(&shell("three")).await).await;
     session.withdraw(&session.hold(&shell("four")).await).await;
     let codex = session.wake("codex", "1h").await;
-    let output: Value = serde_json::from_str(&codex.out).expect("JSON");
+    let output: Value = serde_json::from_str(&codex.out).unwrap();
     assert_eq!((codex.code, &output["decision"]), (Some(0), &json!("block")));
     for words in ["Denied.", "two, for", REPEAT, "three, for", "was withdrawn"] {
         assert!(codex.out.contains(words), "{words}: {codex:?}");
@@ -230,7 +230,7 @@ async fn emergency_stop_ends_a_waiting_call() {
     let call = shell("one");
     let (ran, _) = tokio::join!(session.gate(&call, "1h"), async {
         session.until_requested().await;
-        session.alice.stop("prod", "").await.expect("stopped")
+        session.alice.stop("prod", "").await.unwrap()
     });
     assert!(refusal(&ran).contains("not executed"), "{ran:?}");
 }
@@ -245,7 +245,7 @@ async fn wake_outlasts_a_crash_of_the_server() {
     let id = session.hold(&shell("one")).await;
     let (woken, _restarted) = tokio::join!(session.wake("claude", "1h"), async {
         session.until_recorded("waiter", 1).await;
-        server.child.kill().await.expect("killed");
+        server.child.kill().await.unwrap();
         session.alice.approve(&id).await;
         ServerBuilder::new(&url)
             .settings(&[("SERVER__LISTEN", &server.address.to_string())])
@@ -261,7 +261,7 @@ async fn claude_wake_outlasts_an_outage_at_the_end_of_the_turn() {
     let mut session = Session::start().await;
     let id = session.hold(&shell("one")).await;
     let address = format!("127.0.0.1:{}", crate::port::free_port());
-    session.agent = Person::of("backend", address.parse().expect("an address"));
+    session.agent = Person::of("backend", address.parse().unwrap());
     let (woken, _started) = tokio::join!(session.wake("claude", "1h"), async {
         session.until_recorded("waiter", 1).await;
         session.alice.approve(&id).await;
@@ -293,11 +293,11 @@ async fn waiting_call_consumes_nothing_after_its_agent_has_gone() {
     let session = Session::start().await;
     let mut command = session.command(&["--workspace", "prod", "--all", "--wait", "1h"]);
     command.stdin(stdin(&shell("one").to_string())).stdout(Stdio::piped()).stderr(Stdio::null());
-    let mut waiting = command.spawn().expect("started");
+    let mut waiting = command.spawn().unwrap();
     let id = session.until_requested().await;
     drop(waiting.stdout.take());
     session.alice.approve(&id).await;
-    assert_eq!(waiting.wait().await.expect("ended").code(), Some(2));
+    assert_eq!(waiting.wait().await.unwrap().code(), Some(2));
     assert_eq!(session.alice.state(&id).await, ApprovalState::Approved);
 }
 
@@ -331,12 +331,12 @@ async fn result_is_reported_only_if_the_agent_saw_the_operation_end() {
         assert_eq!(session.gate(&call, "0s").await.code, Some(0));
         let mut after = call.clone();
         after["hook_event_name"] = name.into();
-        after.as_object_mut().expect("an object").extend(fields.as_object().cloned().expect("one"));
+        after.as_object_mut().unwrap().extend(fields.as_object().cloned().unwrap());
         let ran = hook(session.command(&["report", agent]), &after.to_string()).await;
         assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
         assert_eq!(ran.out.contains("> as discussed"), matches!(agent, "gemini" | "qwen"));
 
-        let approval = session.alice.get(&id).await.expect("found");
+        let approval = session.alice.get(&id).await.unwrap();
         assert_eq!(approval.result(), expected, "{after}");
         let detail = approval.follow_up.unwrap_or_default().note;
         assert_eq!(detail.is_empty(), expected == Unspecified, "{after}");
@@ -348,7 +348,7 @@ async fn result_is_reported_only_if_the_agent_saw_the_operation_end() {
     session.hold(&refused).await;
     refused["hook_event_name"] = failure.into();
     hook(session.command(&["report", "kimi"]), &refused.to_string()).await;
-    assert_eq!(session.alice.get(&earlier).await.expect("found").result(), Unspecified);
+    assert_eq!(session.alice.get(&earlier).await.unwrap().result(), Unspecified);
 }
 
 #[tokio::test]
@@ -380,7 +380,7 @@ async fn secrets_stay_on_the_laptop_and_each_needs_its_own_approval() {
     let woken = session.wake("claude", "1h").await;
     assert!(woken.err.contains("Use your original command"), "{woken:?}");
     let reason = session.approvals().await.remove(0).reason;
-    let hash = reason.split("masked-secret-").nth(1).expect("a placeholder");
+    let hash = reason.split("masked-secret-").nth(1).unwrap();
     let imitation = format!("masked-secret-{hash}");
     for other in ["hunter-23", &imitation] {
         assert_ne!(session.hold(&apply(other)).await, id);
@@ -390,7 +390,7 @@ async fn secrets_stay_on_the_laptop_and_each_needs_its_own_approval() {
     call["hook_event_name"] = "PostToolUseFailure".into();
     call["is_interrupt"] = true.into();
     hook(session.command(&["report", "claude"]), &call.to_string()).await;
-    let result = session.alice.get(&id).await.expect("found").result();
+    let result = session.alice.get(&id).await.unwrap().result();
     assert_eq!(result, proto::OperationResult::Unknown);
 }
 
@@ -413,7 +413,7 @@ async fn agent_prompt_is_skipped_only_for_a_consumed_approval() {
     assert!(is_silent(&gate("dropdb test").await), "the policy allows it");
     refusal(&gate("dropdb shop").await);
     alice.approve(&alice.listed().await[0].id).await;
-    let output: Value = serde_json::from_str(&gate("dropdb shop").await.out).expect("JSON");
+    let output: Value = serde_json::from_str(&gate("dropdb shop").await.out).unwrap();
     assert_eq!(output["hookSpecificOutput"]["permissionDecision"], "allow");
     refusal(&gate("dropdb shop").await);
 }

@@ -34,8 +34,8 @@ pub async fn pending(server: &TestServer, workspace: &str) -> Approval {
 }
 
 pub async fn asked(server: &TestServer, request: RequireApprovalRequest) -> Approval {
-    let answer = server.caller("backend").await.ask(request).await.expect("an answer");
-    answer.approval.expect("an approval")
+    let answer = server.caller("backend").await.ask(request).await.unwrap();
+    answer.approval.unwrap()
 }
 
 /// The end of an id.

@@ -33,8 +33,8 @@ async fn json_output_follows_the_proto_schema() {
 
     for command in [&["pending"][..], &["list"]] {
         let listed = alice.runs(&[command, &["-o", "json"]].concat()).await;
-        let listed: serde_json::Value = serde_json::from_str(&listed.out).expect("JSON");
-        let shown: serde_json::Value = serde_json::from_str(&shown.out).expect("JSON");
+        let listed: serde_json::Value = serde_json::from_str(&listed.out).unwrap();
+        let shown: serde_json::Value = serde_json::from_str(&shown.out).unwrap();
         assert_eq!(listed["approvals"], serde_json::json!([shown["approval"]]));
         assert!(listed["watchCursor"].is_string() && listed.get("nextPageToken").is_none());
     }
@@ -111,11 +111,11 @@ async fn times_are_in_the_time_zone_of_the_reader() {
     let Fixture { server, .. } = Fixture::new().await;
     let approval = pending(&server, "w1").await;
     let alice = Person::of("alice", server.address);
-    let created = approval.create_time.expect("a time").seconds;
+    let created = approval.create_time.unwrap().seconds;
     for (zone, hours) in [("UTC", 0), ("<+05>-5", 5), ("Asia/Tokyo", 9)] {
         let mut command = alice.command(&["list"]);
         command.env("TZ", zone);
-        let time = jiff::Timestamp::from_second(created + hours * 3600).expect("a time");
+        let time = jiff::Timestamp::from_second(created + hours * 3600).unwrap();
         let expected = time.strftime("requested %-d %b %H:%M by").to_string();
         let listed = run(command).await.out;
         assert!(listed.contains(&expected), "{zone}: {expected} in {listed}");
@@ -134,7 +134,7 @@ async fn all_pages_of_a_list_are_read() {
             context: Some(context(&[("number", f64::from(number))])),
             ..request(&workspace, "delete_workspace")
         };
-        asking.spawn(async move { backend.ask(asked).await.expect("an answer") });
+        asking.spawn(async move { backend.ask(asked).await.unwrap() });
     }
     asking.join_all().await;
     let alice = Person::of("alice", server.address);
@@ -145,8 +145,8 @@ async fn all_pages_of_a_list_are_read() {
 
     // None is denied, so `lift-denial` looks among the newest of all.
     let listed = alice.runs(&["list", "--output", "json"]).await.out;
-    let listed: serde_json::Value = serde_json::from_str(&listed).expect("JSON");
-    let id = |at: usize| listed["approvals"][at]["id"].as_str().expect("an id")[28..].to_owned();
+    let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
+    let id = |at: usize| listed["approvals"][at]["id"].as_str().unwrap()[28..].to_owned();
     let found = alice.runs(&["lift-denial", &id(0), "--reason", "x"]).await;
     assert!(found.err.contains("it is pending"), "{found:?}");
     let too_old = alice.runs(&["lift-denial", &id(509), "--reason", "x"]).await;
@@ -177,7 +177,7 @@ async fn high_severity_request_is_listed_first_and_labelled() {
     asked(&server, request("prod", "drop_database")).await;
     let alice = Person::of("alice", server.address);
     let listed = alice.runs(&["pending"]).await.out;
-    let (first, second) = listed.split_once('\n').expect("two lines");
+    let (first, second) = listed.split_once('\n').unwrap();
     assert!(first.contains(HIGH_SEVERITY_LINE) && !second.contains("SEVERITY"), "{listed}");
     assert!(alice.runs(&["show", "prod"]).await.out.starts_with(HIGH_SEVERITY_LINE));
     alice.types(&["approve", "prod"]).shows(&format!("Approve: {HIGH_SEVERITY_LINE}")).await;

@@ -20,7 +20,7 @@ async fn tls_verifies_the_server_and_may_authenticate_the_person() {
     let server =
         ServerBuilder::new(&database.url).certificates(&shown, &people, viewer).spawn().await;
 
-    let own = tempfile::tempdir().expect("a directory");
+    let own = tempfile::tempdir().unwrap();
     let file = |name: &str| own.path().join(name).display().to_string();
     std::fs::write(file("ca.pem"), servers.pem()).unwrap();
     let carla = people.certify(&["carla.test"]);
@@ -65,7 +65,7 @@ async fn usual_mistakes_with_tls_have_advice() {
     let server =
         ServerBuilder::new(&database.url).certificates(&shown, &servers, viewer).spawn().await;
     let token = Token::of("alice");
-    let ca = tempfile::NamedTempFile::new().expect("a file");
+    let ca = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(ca.path(), servers.pem()).unwrap();
     for (scheme, advice) in
         [("https", "basicConstraints=CA:FALSE"), ("http", "start its URL with https://")]
@@ -84,7 +84,7 @@ async fn usual_mistakes_with_tls_have_advice() {
 
 #[tokio::test]
 async fn a_token_is_not_sent_over_the_network_in_plaintext() {
-    let alice = Person::of("alice", "10.255.255.1:1".parse().expect("an address"));
+    let alice = Person::of("alice", "10.255.255.1:1".parse().unwrap());
     let mut command = alice.command(&["pending"]);
     command.args(["--ca", "/nowhere"]);
     assert_eq!(run(command).await.code, Some(2));

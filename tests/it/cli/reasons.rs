@@ -79,8 +79,8 @@ async fn each_error_reason_has_its_exit_code() {
     let Fixture { database, server, backend, alice, .. } =
         Fixture::spawn_with(|server| server.policy(&policy).config(limits)).await;
     let ask = async |request: RequireApprovalRequest| {
-        let answer = backend.ask(request).await.expect("an answer");
-        answer.approval.expect("an approval")
+        let answer = backend.ask(request).await.unwrap();
+        answer.approval.unwrap()
     };
     let mut runs = Runner { server: server.address, met: BTreeSet::new() };
 
@@ -127,7 +127,7 @@ async fn each_error_reason_has_its_exit_code() {
     ])
     .await;
     runs.run_cases(&[(Reason::NotTheRequester, 5, "alice", &settle, "only the requester")]).await;
-    backend.report(&one.id, proto::OperationResult::Succeeded, "").await.expect("reported");
+    backend.report(&one.id, proto::OperationResult::Succeeded, "").await.unwrap();
     let spent = ["require", "w1", "delete_workspace", "--idempotency-key", "attempt"];
     runs.run_cases(&[
         (Reason::IdempotencyKeySpent, 6, "backend", &spent, "key is spent"),
@@ -135,7 +135,7 @@ async fn each_error_reason_has_its_exit_code() {
     ])
     .await;
 
-    let mut stream = alice.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
+    let mut stream = alice.watch(watch::from(WatchStart::Oldest)).await.unwrap();
     let mut others = Vec::new();
     while others.len() < 7 {
         // Calls that have just finished may still count against the limit.
@@ -157,11 +157,11 @@ async fn each_error_reason_has_its_exit_code() {
     let owner = database.connect().await;
     let cut = "DELETE FROM approval_authority.events WHERE revision <= 2;
         UPDATE approval_authority.logs SET floor_revision = 2";
-    owner.batch_execute(cut).await.expect("cut");
+    owner.batch_execute(cut).await.unwrap();
     let expired = ["watch", "--after", &first.cursor];
     runs.run_cases(&[(Reason::CursorExpired, 6, "carol", &expired, "has expired")]).await;
     let new_history = "UPDATE approval_authority.logs SET epoch = gen_random_uuid()";
-    owner.batch_execute(new_history).await.expect("another history");
+    owner.batch_execute(new_history).await.unwrap();
     let changed = ["watch", "--after", &second.cursor];
     runs.run_cases(&[(Reason::HistoryChanged, 6, "viewer", &changed, "history has changed")]).await;
 
@@ -177,7 +177,7 @@ async fn each_error_reason_has_its_exit_code() {
     runs.run_cases(&[(Reason::StoppedAfterUse, 5, "backend", &spent, "may have run")]).await;
 
     let broken = "ALTER TABLE approval_authority.approvals RENAME TO lost";
-    owner.batch_execute(broken).await.expect("renamed");
+    owner.batch_execute(broken).await.unwrap();
     let show = ["show", &own.id];
     runs.run_cases(&[(Reason::Internal, 7, "bob", &show, "internal error")]).await;
 

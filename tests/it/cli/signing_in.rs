@@ -44,28 +44,28 @@ async fn serve(database: &Database) -> (Process, String, Arc<Provider>) {
 /// pages.
 async fn browse(address: &str) -> Vec<String> {
     let browser = Client::builder().redirect(redirect::Policy::none()).no_proxy().build();
-    let browser = browser.expect("a client");
-    let mut url = Url::parse(address).expect("a URL");
+    let browser = browser.unwrap();
+    let mut url = Url::parse(address).unwrap();
     let mut cookie = String::new();
     let mut pages = Vec::new();
     loop {
         let request = browser.get(url.clone()).header(header::COOKIE, &cookie);
-        let response = request.send().await.expect("a response");
-        let value = |name| response.headers().get(name).map(|value| value.to_str().expect("text"));
+        let response = request.send().await.unwrap();
+        let value = |name| response.headers().get(name).map(|value| value.to_str().unwrap());
         if let Some(set) = value(header::SET_COOKIE) {
-            cookie = set.split(';').next().expect("a cookie").to_owned();
+            cookie = set.split(';').next().unwrap().to_owned();
         }
         if let Some(next) = value(header::LOCATION) {
-            url = url.join(next).expect("a URL");
+            url = url.join(next).unwrap();
             continue;
         }
-        let page = response.text().await.expect("a page");
+        let page = response.text().await.unwrap();
         let mut links = page.split("href=\"").filter_map(|part| part.split('"').next());
         let link = links.find(|link| link.ends_with("name=alice") || link.contains("/?code="));
         let next = link.map(|link| url.join(&link.replace("&#38;", "&").replace("&amp;", "&")));
         pages.push(page);
         match next {
-            Some(next) => url = next.expect("a URL"),
+            Some(next) => url = next.unwrap(),
             None => return pages,
         }
     }
@@ -86,13 +86,13 @@ struct LoggedIn {
 impl Home {
     /// The browser of this user only repeats the address that it is asked to open.
     fn new() -> Self {
-        let home = Self(tempfile::tempdir().expect("a directory"));
+        let home = Self(tempfile::tempdir().unwrap());
         let script = format!("#!/bin/sh\nprintf %s \"$1\" >'{}'\n", home.file("opened").display());
         std::fs::write(home.file("xdg-open"), script).unwrap();
         let mode = PermissionsExt::from_mode(0o700);
-        std::fs::set_permissions(home.file("xdg-open"), mode).expect("set");
+        std::fs::set_permissions(home.file("xdg-open"), mode).unwrap();
         let made = std::process::Command::new("mkfifo").arg(home.file("opened")).status();
-        assert!(made.expect("mkfifo").success());
+        assert!(made.unwrap().success());
         home
     }
 
@@ -114,14 +114,14 @@ impl Home {
     /// one.
     async fn logs_in(&self, arguments: &[&str], elsewhere: impl Fn(&Url) -> String) -> LoggedIn {
         let mut command = self.command(&[&["login"], arguments].concat());
-        let path = std::env::var("PATH").expect("a PATH");
+        let path = std::env::var("PATH").unwrap();
         command.env("DISPLAY", ":0").env("PATH", format!("{}:{path}", self.0.path().display()));
         command.env("APPROVAL_AUTHORITY_TOKEN_FILE", "another");
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        let opened = tokio::fs::read_to_string(self.file("opened")).await.expect("an address");
-        let pages = browse(&elsewhere(&Url::parse(&opened).expect("a URL"))).await;
-        let ran = child.expect("the program").wait_with_output().await.expect("ended");
-        let text = |bytes| String::from_utf8(bytes).expect("text");
+        let opened = tokio::fs::read_to_string(self.file("opened")).await.unwrap();
+        let pages = browse(&elsewhere(&Url::parse(&opened).unwrap())).await;
+        let ran = child.unwrap().wait_with_output().await.unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
         let out = text(ran.stdout);
         let err = text(ran.stderr);
         LoggedIn { address: opened, pages, code: ran.status.code(), out, err }
@@ -139,7 +139,7 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
     let home = Home::new();
     let server_address = server.address.to_string();
     let approve = async |workspace: &str| {
-        let all = server.caller("viewer").await.list(Default::default()).await.expect("a list");
+        let all = server.caller("viewer").await.list(Default::default()).await.unwrap();
         let mut all = all.approvals.into_iter();
         let hash = all.find(|one| one.workspace_id == workspace).unwrap().request_hash;
         let arguments =
@@ -156,14 +156,14 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
     let LoggedIn { address, pages, code, out, err } = login;
     assert_eq!(code, Some(0), "{out} {err}");
     assert!(out.contains(&format!("\n\n{address}\n\n")), "it can be copied: {out}");
-    let (_, letters) = out.split_once("these letters: ").expect("letters");
-    let letters = format!("<strong>{}</strong>", letters.lines().next().expect("a line"));
+    let (_, letters) = out.split_once("these letters: ").unwrap();
+    let letters = format!("<strong>{}</strong>", letters.lines().next().unwrap());
     assert!(pages.iter().any(|page| page.contains(&letters)), "{letters} in {pages:#?}");
-    assert!(pages.last().expect("a page").contains("You can close this window"), "{pages:#?}");
+    assert!(pages.last().unwrap().contains("You can close this window"), "{pages:#?}");
     assert!(out.contains("\nYou are logged in until to"), "today or tomorrow: {out}");
     assert!(err.contains("APPROVAL_AUTHORITY_TOKEN_FILE is set"), "{err}");
     for (file, expected) in [(home.token(), 0o600), (home.file("approval-authority"), 0o700)] {
-        let mode = std::fs::metadata(file).expect("there").permissions().mode();
+        let mode = std::fs::metadata(file).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, expected);
     }
     let approved = approve("delete_workspace").await;
@@ -206,7 +206,7 @@ async fn cli_rejects_a_login_that_it_did_not_start() {
     let (mut server, page, _provider) = serve(&database).await;
     let home = Home::new();
     let port = |url: &Url| {
-        let (_, port) = url.query_pairs().find(|(name, _)| name == "port").expect("a port");
+        let (_, port) = url.query_pairs().find(|(name, _)| name == "port").unwrap();
         port.into_owned()
     };
     let foreign = encoded(Sha256::digest("the verifier of somebody else"));
@@ -217,7 +217,7 @@ async fn cli_rejects_a_login_that_it_did_not_start() {
     let why = "login failed: corp answered 400 Bad Request: invalid_grant";
     assert!(login.err.contains(why), "{}", login.err);
 
-    server.child.kill().await.expect("killed");
+    server.child.kill().await.unwrap();
     let to_the_terminal = |url: &Url| format!("http://127.0.0.1:{}/?code=x", port(url));
     let login = home.logs_in(&[&page], to_the_terminal).await;
     assert_eq!(login.code, Some(7), "{}", login.err);

@@ -15,7 +15,7 @@ use crate::{
     database::Database,
     documents::recipe,
     fixture::Fixture,
-    harness::{Caller, id},
+    harness::Caller,
     program::Person,
     samples::{budgets::refund, history::fill},
     server::{ServerBuilder, policy_text},
@@ -52,7 +52,7 @@ async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
 #[tokio::test]
 async fn unknown_results_have_their_own_column() {
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
-    let used = alice.approve(&id(&backend.require("w1", "secret_write").await)).await;
+    let used = alice.approve(&backend.require_pending_id("w1", "secret_write").await).await;
     backend.require("w1", "secret_write").await;
     backend.report(&used.id, OperationResult::Unknown, "").await.unwrap();
     let table = Person::of("viewer", server.address).runs(&["stats"]).await.out;
@@ -85,7 +85,7 @@ async fn count_that_runs_out_of_time_says_where_it_begins() {
     let counted = store
         .stats(&namespace, &Selection::All, period, Duration::ZERO, || async {})
         .await
-        .expect("counted");
+        .unwrap();
     let since = counted.stats.period.start;
     let counted_requests = i64::from(counted.stats.total.requests());
     let later =
@@ -142,10 +142,10 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
     for n in 0..3 + days_ago % 4 {
         let workspace = format!("w{days_ago}-{n}");
         let action = if n % 2 == 0 { "delete_workspace" } else { "secret_write" };
-        requests.push((id(&backend.require(&workspace, action).await), workspace, action));
+        requests.push((backend.require_pending_id(&workspace, action).await, workspace, action));
     }
     for _ in 0..days_ago % 3 {
-        backend.ask(refund("w1", 5.0)).await.expect("allowed");
+        backend.require_not_gated(refund("w1", 5.0)).await;
     }
     database.move_clock(&format!("{} seconds", -86_400 * days_ago + 7 * days_ago)).await;
     for (n, (approval_id, workspace, action)) in (0..).zip(requests) {
@@ -158,7 +158,7 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
             1 => drop(alice.deny(&approval_id).await),
             2 | 4 => {
                 let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
-                requester.withdraw_approval(withdraw).await.expect("withdrawn");
+                requester.withdraw_approval(withdraw).await.unwrap();
             }
             3 => {
                 let stop = StopRequest {
@@ -166,17 +166,16 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
                     reason: reason.clone(),
                     ..Default::default()
                 };
-                let stop_id =
-                    approver.stop(stop).await.expect("stopped").into_inner().stop.unwrap().id;
+                let stop_id = approver.stop(stop).await.unwrap().into_inner().stop.unwrap().id;
                 let resume = ResumeRequest { stop_id, reason, ..Default::default() };
-                approver.resume(resume).await.expect("resumed");
+                approver.resume(resume).await.unwrap();
                 // The sweep runs in the background. If the clock jumped to the next day first, the
                 // request would expire instead of being cancelled.
                 database.until_swept().await;
             }
             5 => {
                 let revoke = RevokeApprovalRequest { approval_id, reason, ..Default::default() };
-                approver.revoke_approval(revoke).await.expect("revoked");
+                approver.revoke_approval(revoke).await.unwrap();
             }
             6 | 7 => {
                 backend.require(&workspace, action).await;
@@ -187,7 +186,7 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
                     result: result.into(),
                     ..Default::default()
                 };
-                requester.report_result(report).await.expect("reported");
+                requester.report_result(report).await.unwrap();
             }
             // It expires, undecided or unused.
             _ => {}
@@ -198,7 +197,7 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
 fn from_the_export(csv: &str) -> Counts {
     let mut counts = Counts::new();
     for row in csv::Reader::from_reader(csv.as_bytes()).deserialize() {
-        let row: BTreeMap<String, String> = row.expect("a row");
+        let row: BTreeMap<String, String> = row.unwrap();
         let outcome = &*row["outcome"];
         let is_decided = !row["decided_utc"].is_empty();
         let is_closed = ["expired", "withdrawn", "revoked", "cancelled"].contains(&outcome);
@@ -254,11 +253,11 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
         viewer.runs(&[command, "--since", &since, "--until", &until, "--output", format]).await
     };
     let exported = from_the_export(&run("list", "csv").await.out);
-    let stats: Value = serde_json::from_str(&run("stats", "json").await.out).expect("JSON");
+    let stats: Value = serde_json::from_str(&run("stats", "json").await.out).unwrap();
     let mut groups = BTreeMap::from([("total", &stats["total"])]);
     for (list, key) in [("days", "date"), ("actions", "action")] {
-        let list = stats[list].as_array().expect("a list");
-        groups.extend(list.iter().map(|one| (one[key].as_str().expect("a key"), &one["stats"])));
+        let list = stats[list].as_array().unwrap();
+        groups.extend(list.iter().map(|one| (one[key].as_str().unwrap(), &one["stats"])));
     }
     let counts = |stats: &Value| FIELDS.map(|field| stats[field].as_i64().unwrap_or(0));
     let mut counted: Counts =
@@ -266,7 +265,7 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     counted.retain(|_, counts| *counts != [0; 11]);
 
     let mut logged = Counts::new();
-    for row in database.connect().await.query(FROM_THE_LOG, &[]).await.expect("counted") {
+    for row in database.connect().await.query(FROM_THE_LOG, &[]).await.unwrap() {
         let key: &str = row.get(0);
         let counts: Vec<i64> = row.get(1);
         let seconds: Option<Vec<i64>> = row.get(2);
@@ -281,10 +280,10 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     assert_eq!(exported, logged);
 
     let namespace = Namespace::default_namespace();
-    database.store().prune_log(&namespace, SignedDuration::from_hours(10 * 24)).await.expect("cut");
+    database.store().prune_log(&namespace, SignedDuration::from_hours(10 * 24)).await.unwrap();
     assert!(viewer.runs(&["stats"]).await.err.contains("retention has deleted"));
     let start_time = Some(std::time::SystemTime::now().into());
     let recent =
         alice.reports.clone().get_stats(GetStatsRequest { start_time, ..Default::default() }).await;
-    assert_eq!(recent.expect("counted").into_inner().deleted_until_time, None);
+    assert_eq!(recent.unwrap().into_inner().deleted_until_time, None);
 }

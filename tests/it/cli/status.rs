@@ -21,12 +21,12 @@ async fn status_shows_the_server_the_caller_and_what_is_pending_or_stopped() {
     let Fixture { server, bob, .. } = Fixture::new().await;
     pending(&server, "w1").await;
     server.caller("backend-2").await.require("w2", "delete_workspace").await;
-    let stop_id = bob.stop("w3", "").await.expect("stopped");
+    let stop_id = bob.stop("w3", "").await.unwrap();
 
     let ran = Person::of("alice", server.address).runs(&["status"]).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
-    let (before, token_file) = ran.out.split_once("the token in ").expect("its source");
-    let (_, after) = token_file.split_once('\n').expect("more lines");
+    let (before, token_file) = ran.out.split_once("the token in ").unwrap();
+    let (_, after) = token_file.split_once('\n').unwrap();
     let before = before.replace(env!("CARGO_PKG_VERSION"), "VERSION");
     assert_snapshot!("status", format!("{before}the token in FILE\n{after}"));
     assert!(ran.out.contains(&stop_id[28..]), "{ran:?}");
@@ -39,7 +39,7 @@ async fn requester_sees_only_the_stops_that_refuse_its_calls() {
     let policy = policy_text() + &binding("requester", "stranger", "workspaces = [\"team\"]");
     let Fixture { server, alice, admin, .. } = Fixture::with_policy(&policy).await;
     for (workspace, parent) in [("org", ""), ("team", "org"), ("app", "team"), ("other", "org")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     let mut expected = Vec::new();
     for (workspace, requester, applies) in [
@@ -49,11 +49,11 @@ async fn requester_sees_only_the_stops_that_refuse_its_calls() {
         ("", "tokens:stranger", true),
         ("", "tokens:backend", false),
     ] {
-        let id = alice.stop(workspace, requester).await.expect("stopped");
+        let id = alice.stop(workspace, requester).await.unwrap();
         expected.extend(applies.then_some(id));
     }
     let status = status_json("stranger", &server).await;
-    let stops = status["stops"].as_array().expect("stops").iter();
+    let stops = status["stops"].as_array().unwrap().iter();
     assert_eq!(stops.filter_map(|stop| stop["id"].as_str()).collect::<Vec<_>>(), expected);
     assert_eq!(status["roles"], json!([{"role": "requester", "workspaceIds": ["team"]}]));
 }
@@ -63,7 +63,7 @@ async fn requester_sees_only_the_stops_that_refuse_its_calls() {
 async fn status_says_what_to_do_about_a_problem() {
     let Fixture { server, alice, .. } = Fixture::new().await;
     pending(&server, "w1").await;
-    alice.stop("w2", "").await.expect("stopped");
+    alice.stop("w2", "").await.unwrap();
     let address = server.address.to_string();
     let with_token = async |token: &str, server: &str| {
         let mut command = bare(&["status", "--server", server]);
@@ -105,15 +105,15 @@ async fn advice_names_the_workspaces_the_token_file_and_the_stopped_service() {
     let ran = stranger.runs(&["require", "taem", "delete_workspace"]).await;
     assert!(ran.code == Some(5) && ran.err.contains("can request in team"), "{ran:?}");
 
-    let installation = tempfile::tempdir().expect("a directory");
+    let installation = tempfile::tempdir().unwrap();
     std::fs::write(installation.path().join("viewer.token"), "").unwrap();
     let mut command = bare(&["status"]);
     command.current_dir(installation.path());
     let ran = run(command).await;
     assert!(ran.err.contains("--token-file viewer.token"), "{ran:?}");
 
-    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = proxy.local_addr().expect("an address");
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = proxy.local_addr().unwrap();
     let no_upstream = axum::Router::new().fallback(async || axum::http::StatusCode::BAD_GATEWAY);
     tokio::spawn(async move { axum::serve(proxy, no_upstream).await });
     let ran = Person::of("alice", address).runs(&["status"]).await;

@@ -76,7 +76,7 @@ async fn long_wait_survives_outages_before_and_after_its_request() {
     job.shows("retrying: ").await;
     let mut crashing = serve().await;
     job.shows("waiting: ").await;
-    crashing.child.kill().await.expect("killed");
+    crashing.child.kill().await.unwrap();
 
     let server = serve().await;
     let alice = server.caller("alice").await;
@@ -94,7 +94,7 @@ async fn long_wait_spans_calls_with_one_key_and_one_approval() {
         move |asked| {
             calls += 1;
             let mut response = approved_response(asked);
-            let approval = response.approval.as_mut().expect("an approval");
+            let approval = response.approval.as_mut().unwrap();
             let wait_seconds = asked.wait.map_or(0, |wait| wait.seconds);
             if calls > 1 && (asked.approval_id != approval.id || wait_seconds > 0) {
                 return Err(Status::invalid_argument("it must name its approval, and not wait"));
@@ -122,7 +122,7 @@ async fn long_wait_pauses_between_calls_if_it_cannot_read_the_approval() {
     let fake = Fake::with_streams(
         |asked| {
             let mut response = approved_response(asked);
-            response.approval.as_mut().expect("an approval").set_state(ApprovalState::Pending);
+            response.approval.as_mut().unwrap().set_state(ApprovalState::Pending);
             response.set_outcome(Outcome::Pending);
             Ok(response)
         },

@@ -10,7 +10,6 @@ use tokio::{
 
 use crate::{
     fixture::Fixture,
-    harness::id,
     port::unused_address,
     program::{Person, Terminal},
     requests::with_reason,
@@ -30,21 +29,21 @@ impl Watcher {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .expect("the program");
-        let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+            .unwrap();
+        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         Self { child, lines }
     }
 
     async fn line(&mut self) -> String {
         let line = tokio::time::timeout(Duration::from_secs(30), self.lines.next_line());
-        line.await.expect("in time").expect("output").expect("a line")
+        line.await.unwrap().unwrap().unwrap()
     }
 
     /// The next message with an approval's event, of a watch that prints JSON.
     async fn event(&mut self) -> serde_json::Value {
         loop {
             let line = self.line().await;
-            let message: serde_json::Value = serde_json::from_str(&line).expect("JSON");
+            let message: serde_json::Value = serde_json::from_str(&line).unwrap();
             if message["event"].get("approval").is_some() {
                 return message;
             }
@@ -56,7 +55,7 @@ impl Watcher {
 async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
     let Fixture { database, mut server, backend, .. } = Fixture::spawn().await;
     let address = server.address;
-    let before = id(&backend.require("w1", "delete_workspace").await);
+    let before = backend.require_pending_id("w1", "delete_workspace").await;
     let viewer = Person::of("viewer", address);
     let mut text = Watcher::start(&viewer, &[]);
     let mut json = Watcher::start(&viewer, &["--from", "oldest", "--output", "json"]);
@@ -66,12 +65,12 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
     assert!(first.contains("  pending          ") && first.contains(&short(&before)), "{first}");
     assert!(first.contains("by tokens:backend: \"because\", 24 h left"), "{first}");
 
-    let during = id(&backend.require("w2", "delete_workspace").await);
+    let during = backend.require_pending_id("w2", "delete_workspace").await;
     let second = text.line().await;
     assert!(second.contains("requested") && second.contains(&short(&during)), "{second}");
 
     server.signal(Signal::SIGKILL);
-    server.child.wait().await.expect("killed");
+    server.child.wait().await.unwrap();
     let lost = until(&mut log_lines, "retrying").await;
     assert!(!lost.join("\n").contains("status:"), "plain words: {lost:?}");
     let listen = address.to_string();
@@ -103,7 +102,7 @@ async fn a_watch_has_colours_escapes_text_and_resumes_after_a_cursor() {
         "\u{1b}[2J\u{202e}\n",
         crate::harness::request("w1\u{200d}", "delete_workspace"),
     );
-    let one = id(&backend.ask(hostile).await.expect("an answer"));
+    let one = backend.require_pending(hostile).await.id;
     let viewer = Person::of("viewer", server.address);
     let mut terminal = Terminal::start(viewer.command(&["watch", "--from", "oldest"]));
     terminal
@@ -116,7 +115,7 @@ async fn a_watch_has_colours_escapes_text_and_resumes_after_a_cursor() {
     let first = json.event().await;
     assert_eq!(first["event"]["approval"]["id"], one.as_str());
     server.caller("alice").await.approve(&one).await;
-    let mut after = Watcher::start(&viewer, &["--after", first["cursor"].as_str().expect("one")]);
+    let mut after = Watcher::start(&viewer, &["--after", first["cursor"].as_str().unwrap()]);
     let next = after.line().await;
     assert!(
         next.contains("approved") && next.contains("by tokens:alice: \"as discussed\""),

@@ -61,7 +61,7 @@ async fn put_and_list_read_every_page() {
     database.execute(fill).await;
 
     assert_eq!(succeeds(&admin, "put w1999").await, "unchanged: w1999 (Name) under team\n");
-    let listed: Value = succeeds(&admin, "list --output json").await.parse().expect("JSON");
+    let listed: Value = succeeds(&admin, "list --output json").await.parse().unwrap();
     assert_eq!(listed["workspaces"].as_array().map(Vec::len), Some(1001));
 }
 
@@ -91,7 +91,7 @@ async fn admin_of_a_subtree_manages_only_that_subtree() {
     let Fixture { server, admin, .. } = Fixture::with_policy(&policy).await;
     for (id, parent) in [("org", ""), ("other", "org"), ("tree", "org"), ("a", "tree"), ("b", "a")]
     {
-        admin.put_workspace(id, parent).await.expect("put");
+        admin.put_workspace(id, parent).await.unwrap();
     }
     let local_admin = Person::of("stranger", server.address);
     let approver = Person::of("tree-approver", server.address);

@@ -27,11 +27,11 @@ async fn cross_origin_form_changes_nothing() {
     let mut browser = Browser::new(PHONE).await;
     let site = OidcInbox::new().await;
     let id = site.request("w1", "delete_workspace").await;
-    let hash = site.backend.get(&id).await.expect("the approval").request_hash;
+    let hash = site.backend.get(&id).await.unwrap().request_hash;
     site.log_in(&mut browser, "alice", "/").await;
     // On the same host, so that the browser sends the cookie.
-    let listener = TcpListener::bind(SocketAddr::new(site.address.ip(), 0)).await.expect("a port");
-    let evil = format!("http://{}/", listener.local_addr().expect("an address"));
+    let listener = TcpListener::bind(SocketAddr::new(site.address.ip(), 0)).await.unwrap();
+    let evil = format!("http://{}/", listener.local_addr().unwrap());
     let form = format!(
         "<form method=post action=\"{}\"><input name=approval value=\"{id} {hash}\"><input name=decision value=approve>\
          <button>Win a prize</button></form>",
@@ -51,7 +51,7 @@ async fn form_with_a_doubled_field_changes_nothing() {
     let site = OidcInbox::new().await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let id = site.request("w1", "delete_workspace").await;
-    let hash = site.backend.get(&id).await.expect("the approval").request_hash;
+    let hash = site.backend.get(&id).await.unwrap().request_hash;
     let post = async |path: &str, fields: &str| {
         let form = format!("approval={id}+{hash}&reason=checked&{fields}");
         alice.send(alice.client.post(site.url(path)).body(form)).await
@@ -93,12 +93,12 @@ async fn link_with_a_doubled_field_is_refused() {
 
 /// How many ports a process listens on, from the kernel's table of sockets (proc(5)).
 fn ports(process: &Process) -> usize {
-    let dir = format!("/proc/{}", process.child.id().expect("running"));
-    let table = std::fs::read_to_string(format!("{dir}/net/tcp")).expect("a table");
+    let dir = format!("/proc/{}", process.child.id().unwrap());
+    let table = std::fs::read_to_string(format!("{dir}/net/tcp")).unwrap();
     let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<&str>>());
     let listening = rows.filter(|row| row[3] == "0A").map(|row| format!("socket:[{}]", row[9]));
     let listening: Vec<String> = listening.collect();
-    let files = std::fs::read_dir(format!("{dir}/fd")).expect("its files");
+    let files = std::fs::read_dir(format!("{dir}/fd")).unwrap();
     let files = files.filter_map(|file| std::fs::read_link(file.ok()?.path()).ok());
     files.filter(|file| listening.iter().any(|socket| file.as_os_str() == &socket[..])).count()
 }
@@ -120,10 +120,10 @@ async fn cookies_belong_to_one_host_and_never_leave_over_plaintext() {
     let database = Database::new().await;
     let process = ServerBuilder::new(&database.url).config(&config).spawn().await;
     process.write("client-secret", &format!("{SECRET}\n"));
-    let client = Client::builder().redirect(Policy::none()).no_proxy().build().expect("a client");
+    let client = Client::builder().redirect(Policy::none()).no_proxy().build().unwrap();
     let login = client.get(format!("{local}/login")).header(header::HOST, "approvals.example.com");
-    let answer = login.send().await.expect("an answer");
-    let cookie = answer.headers()[header::SET_COOKIE].to_str().expect("text");
+    let answer = login.send().await.unwrap();
+    let cookie = answer.headers()[header::SET_COOKIE].to_str().unwrap();
     assert!(cookie.starts_with("__Host-login-") && cookie.contains("; Secure"), "{cookie}");
     assert!(cookie.contains("; Path=/;") && !cookie.contains("Domain="), "{cookie}");
 }
@@ -131,10 +131,10 @@ async fn cookies_belong_to_one_host_and_never_leave_over_plaintext() {
 #[tokio::test]
 async fn inbox_checks_the_host_and_sets_security_headers() {
     let site = OidcInbox::new().await;
-    let client = Client::builder().redirect(Policy::none()).no_proxy().build().expect("a client");
+    let client = Client::builder().redirect(Policy::none()).no_proxy().build().unwrap();
     let get = |path: &str, host: &str| client.get(site.url(path)).header(header::HOST, host).send();
     let own = site.address.to_string();
-    let answer = get("/", &own).await.expect("an answer");
+    let answer = get("/", &own).await.unwrap();
     let headers = answer.headers();
     for (name, value) in [
         ("refresh", "0;url=/login?next=%2F"),
@@ -151,36 +151,33 @@ async fn inbox_checks_the_host_and_sets_security_headers() {
     }
     for host in ["evil.example", "evil.example:8080", "127.0.0.1"] {
         assert_eq!(
-            get("/inbox.css", host).await.expect("an answer").status(),
+            get("/inbox.css", host).await.unwrap().status(),
             StatusCode::MISDIRECTED_REQUEST
         );
     }
     // Links change nothing: previews of chats follow them.
     for path in ["/decide", "/change", "/logout"] {
-        assert_eq!(
-            get(path, &own).await.expect("an answer").status(),
-            StatusCode::METHOD_NOT_ALLOWED
-        );
+        assert_eq!(get(path, &own).await.unwrap().status(), StatusCode::METHOD_NOT_ALLOWED);
     }
     let posted = client.post(site.url("/decide")).body("decision=approve").send().await;
-    assert_eq!(posted.expect("an answer").status(), StatusCode::UNAUTHORIZED);
+    assert_eq!(posted.unwrap().status(), StatusCode::UNAUTHORIZED);
 }
 
 /// Each thread costs memory, so anybody could otherwise exhaust a container's limit.
 #[tokio::test]
 async fn flood_of_anonymous_requests_starts_few_threads() {
     let site = OidcInbox::new().await;
-    let tasks = format!("/proc/{}/task", site.process.child.id().expect("running"));
-    let threads = || std::fs::read_dir(&tasks).expect("its threads").count();
+    let tasks = format!("/proc/{}/task", site.process.child.id().unwrap());
+    let threads = || std::fs::read_dir(&tasks).unwrap().count();
     let threads_before = threads();
 
     let request = format!("GET / HTTP/1.1\r\nHost: {}\r\n", site.address);
     let pipeline = format!("{request}\r\n").repeat(19) + &request + "Connection: close\r\n\r\n";
     let send_pipeline = async |_| {
-        let mut connection = TcpStream::connect(site.address).await.expect("a connection");
-        connection.write_all(pipeline.as_bytes()).await.expect("sent");
+        let mut connection = TcpStream::connect(site.address).await.unwrap();
+        connection.write_all(pipeline.as_bytes()).await.unwrap();
         let mut responses = String::new();
-        connection.read_to_string(&mut responses).await.expect("responses");
+        connection.read_to_string(&mut responses).await.unwrap();
         assert_eq!(responses.matches("HTTP/1.1 200 OK").count(), 20);
     };
     join_all((0..400).map(send_pipeline)).await;
@@ -194,15 +191,15 @@ async fn flood_of_anonymous_requests_starts_few_threads() {
 #[tokio::test]
 async fn form_cannot_cause_a_much_larger_response() {
     let site = OidcInbox::new().await;
-    let client = Client::builder().no_proxy().build().expect("a client");
+    let client = Client::builder().no_proxy().build().unwrap();
     for (form, status) in [
         (["a"; 1_000].join("&"), StatusCode::UNAUTHORIZED),
         (["a"; 1_001].join("&"), StatusCode::PAYLOAD_TOO_LARGE),
         ("%22".repeat(27_000), StatusCode::UNAUTHORIZED),
         ("\"".repeat(28_000), StatusCode::PAYLOAD_TOO_LARGE),
     ] {
-        let response = client.post(site.url("/decide")).body(form).send().await.expect("an answer");
+        let response = client.post(site.url("/decide")).body(form).send().await.unwrap();
         assert_eq!(response.status(), status);
-        assert!(response.bytes().await.expect("a body").len() < 160 * 1024);
+        assert!(response.bytes().await.unwrap().len() < 160 * 1024);
     }
 }

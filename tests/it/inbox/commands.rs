@@ -28,7 +28,7 @@ async fn page_and_terminal_name_and_mark_the_dangerous_commands() {
     let site = OidcInbox::with_policy(POLICY).await;
     let held = site.ask(run("cd prod && terraform destroy -auto-approve; dropdb a; ls")).await;
     let title = "\"cd prod && terraform destroy -auto-approve; dropdb a; ls\", for w1";
-    assert_eq!(held.approval.as_ref().expect("pending").title, title);
+    assert_eq!(held.approval.as_ref().unwrap().title, title);
     let warnings = [
         "Destroys infrastructure: terraform destroy -auto-approve",
         "Drops or empties a database or a table: dropdb a",
@@ -73,7 +73,7 @@ async fn insights_count_commands_by_rule() {
         execute(&site.backend, &bob, run(command)).await;
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    bob.deny(&id(&site.ask(run("rm -r d")).await)).await;
+    bob.deny(&site.backend.require_pending(run("rm -r d")).await.id).await;
     let rows = [
         "Deletes files (delete-files)",
         "3 requests, 2 approved",
@@ -87,12 +87,12 @@ async fn insights_count_commands_by_rule() {
 #[tokio::test]
 async fn question_about_another_command_says_so() {
     let site = OidcInbox::with_policy(POLICY).await;
-    let denied = site.ask(run("dropdb shop")).await.approval.expect("held");
+    let denied = site.backend.require_pending(run("dropdb shop")).await;
     let deny = ["deny", &denied.id, "--request-hash", &denied.request_hash];
     let deny = [&deny[..], &["--allow-retry", "--reason", "back it up"]].concat();
     assert_eq!(Person::of("bob", site.process.address).runs(&deny).await.code, Some(0));
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let page = format!("/approvals/{}", id(&site.ask(run("dropdb test")).await));
+    let page = format!("/approvals/{}", site.backend.require_pending(run("dropdb test")).await.id);
     check(&alice.read(&page).await, &["a different request", &denied.id, "back it up"], &[]);
 }
 

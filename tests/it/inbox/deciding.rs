@@ -54,9 +54,9 @@ async fn approval_that_cannot_count_is_not_offered() {
 #[tokio::test]
 async fn request_offers_both_stops_and_each_lists_what_it_ends() {
     let site = OidcInbox::with_policy("[actions.run_command]").await;
-    let page = format!("/approvals/{}", id(&site.ask(for_sam("w1")).await));
-    let other_bot = site.process.caller("backend-2").await.ask(for_sam("w2")).await;
-    site.process.caller("bob").await.approve(&id(&other_bot.expect("held"))).await;
+    let page = format!("/approvals/{}", site.backend.require_pending(for_sam("w1")).await.id);
+    let other_bot = site.process.caller("backend-2").await.require_pending(for_sam("w2")).await;
+    site.process.caller("bob").await.approve(&other_bot.id).await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let links = ["requester=tokens%3Abackend\">Stop <bdi>backend", "requester=sam\">Stop <bdi>sam"];
     check(&alice.read(&page).await, &links, &[]);
@@ -84,7 +84,8 @@ async fn search_finds_titles_and_parameters_but_no_hidden_values() {
     let site = OidcInbox::new().await;
     let hash = "0123456789abcdef".repeat(2);
     let context = json!({ "plan": { "table": "Invoices" }, "pin": format!("hidden {hash}") });
-    let approval = id(&site.ask(request_with("w1", "secret_write", context)).await);
+    let approval =
+        site.backend.require_pending(request_with("w1", "secret_write", context)).await.id;
     let other = site.request("w2", "delete_workspace").await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     for list in ["/", "/history"] {
@@ -109,7 +110,7 @@ async fn approver_asks_for_a_change_to_their_own_request() {
 "#;
     let site = OidcInbox::with_policy(rules).await;
     let asked = for_person("alice", request("w1", "run"));
-    let first = id(&site.ask(asked.clone()).await);
+    let first = site.backend.require_pending(asked.clone()).await.id;
     site.log_in(&mut phone, "alice", &format!("/approvals/{first}")).await;
     phone.start_denial("").await;
     phone.press("button", "Too risky").await;
@@ -143,7 +144,7 @@ async fn approver_asks_for_a_change_to_their_own_request() {
         &["asked for a change to this operation", "Too risky", "[y/N]"],
         &[],
     );
-    assert_eq!(again.approval.expect("held").previous_denial_reason, "Too risky");
+    assert_eq!(again.approval.unwrap().previous_denial_reason, "Too risky");
 }
 
 #[tokio::test]
@@ -157,7 +158,7 @@ async fn lists_tell_equal_titles_apart_and_show_what_you_approved() {
     let mut ids = Vec::new();
     for role in ["reader", "<admin>"] {
         let context = json!({ "account": "same", "role": role });
-        ids.push(id(&site.ask(request_with("w1", "grant", context)).await));
+        ids.push(site.backend.require_pending(request_with("w1", "grant", context)).await.id);
     }
     bob.approve(&ids[0]).await;
     let terminal = Person::of("bob", site.process.address).runs(&["pending"]).await;
@@ -195,7 +196,7 @@ async fn group_says_how_many_you_approved_and_the_requester_sees_the_progress() 
     for role in ["reader", "writer", "admin"] {
         let grant = request_with("w1", "grant", json!({ "role": role }));
         let asked = for_person("sam", grant);
-        let approval = site.ask(asked).await.approval.expect("held");
+        let approval = site.backend.require_pending(asked).await;
         pages.push((format!("/approvals/{}", approval.id), approval));
     }
     check(&alice.read("/").await, &["3 requests from"], &["You approved"]);

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     export::rows,
-    harness::{id, request_with},
+    harness::{request, request_with},
     program::Person,
     samples::series::execute,
 };
@@ -67,7 +67,7 @@ async fn only_open_requests_have_a_severity() {
     for view in views(&site, &used).await {
         check(&view.to_lowercase(), &[], &["high severity"]);
     }
-    for view in views(&site, &id(&site.ask(call).await)).await {
+    for view in views(&site, &site.backend.require_pending(call).await.id).await {
         check(&view.to_lowercase(), &["high severity"], &[]);
     }
 }
@@ -84,7 +84,7 @@ async fn line_that_the_requester_calls_unchanged_is_shown_with_a_warning() {
     };
     execute(&site.backend, &site.process.caller("bob").await, edit("a\nb", "a\nc")).await;
     let claimed = format!("a\n{0}open the vault\n{0}c", "# a comment\n".repeat(10));
-    let held = id(&site.ask(edit(&claimed, &format!("{claimed}\nd"))).await);
+    let held = site.backend.require_pending(edit(&claimed, &format!("{claimed}\nd"))).await.id;
     for view in views(&site, &held).await {
         let shown =
             ["differs from the last approved", "open the vault", "Compared with", "open the vault"];
@@ -104,7 +104,7 @@ async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
         );
         let (site, mut chat, _endpoint) = with_chat(&rules, "REQUESTED").await;
         let pay = request_with("w1", "pay", json!({ "invoice": 7 }));
-        let approval_id = id(&site.ask(pay.clone()).await);
+        let approval_id = site.backend.require_pending(pay.clone()).await.id;
         check(&chat.next().await.json().to_string(), &["Pay in w1"], &["already ran"]);
         site.process.caller("bob").await.approve(&approval_id).await;
         check(&chat.next().await.json().to_string(), &["Approved: Pay in w1"], &[]);
@@ -112,9 +112,9 @@ async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
         site.backend
             .report(&approval_id, OperationResult::Failed, "the bank is closed")
             .await
-            .expect("reported");
+            .unwrap();
 
-        let again = id(&site.ask(pay).await);
+        let again = site.backend.require_pending(pay).await.id;
         let [page, terminal] = views(&site, &again).await;
         for view in [page, terminal, chat.next().await.json()["text"].to_string()] {
             check(&view, &["This operation already ran at", " and failed."], &[]);
@@ -131,7 +131,7 @@ async fn title_of_a_results_message_has_the_result() {
     let (site, mut chat, _endpoint) = with_chat("[actions.pay]", "RESULT_REPORTED").await;
     let used = site.request("w1", "pay").await;
     site.process.caller("bob").await.approve(&used).await;
-    site.request("w1", "pay").await;
+    site.backend.require_approved(request("w1", "pay")).await;
     site.backend.report(&used, OperationResult::Failed, "the bank is closed").await.unwrap();
     check(&chat.next().await.json().to_string(), &["Failed: Pay in w1"], &["Result reported"]);
 }
@@ -140,13 +140,13 @@ async fn title_of_a_results_message_has_the_result() {
 async fn erased_approval_says_so_and_shows_no_placeholders() {
     let site = OidcInbox::with_policy("[actions.pay]").await;
     let pay = request_with("w1", "pay", json!({ "invoice": 7 }));
-    let used = id(&site.ask(pay.clone()).await);
+    let used = site.backend.require_pending(pay.clone()).await.id;
     site.process.caller("bob").await.approve(&used).await;
     site.ask(pay).await;
     let owner = site.database.owners_store();
     let namespace = Namespace::default_namespace();
-    let erased = owner.erase(&namespace, used.parse().expect("an id")).await;
-    assert_eq!(erased.expect("an answer"), Ok(()));
+    let erased = owner.erase(&namespace, used.parse().unwrap()).await;
+    assert_eq!(erased.unwrap(), Ok(()));
 
     let misleading = ["no parameters", "No reason", "erased:", "<bdi>1</bdi>", &"0".repeat(64)];
     for view in views(&site, &used).await {
@@ -166,7 +166,7 @@ async fn operation_that_already_ran_is_not_compared_with_another() {
     for order in [1, 2] {
         execute(&site.backend, &bob, pay(order)).await;
     }
-    for view in views(&site, &id(&site.ask(pay(1)).await)).await {
+    for view in views(&site, &site.backend.require_pending(pay(1)).await.id).await {
         check(&view, &["already ran"], &["Compared with"]);
     }
 }

@@ -35,7 +35,7 @@ fields = { key = "string" }
 const GROUP: &str = "Delete workspace 183 requests from cleanup-agent";
 
 async fn ask(site: &OidcInbox, agent: &str, reason: &str, asked: RequireApprovalRequest) -> String {
-    id(&site.ask(for_person(agent, with_reason(reason, asked))).await)
+    site.backend.require_pending(for_person(agent, with_reason(reason, asked))).await.id
 }
 
 async fn clean_up(site: &OidcInbox, workspace: &str) -> String {
@@ -111,7 +111,7 @@ async fn position(browser: &mut Browser, locator: &str) -> [f64; 3] {
     let script = format!(
         "const box = await page.{locator}.first().boundingBox(); return [box.y, box.x, box.y + box.height]"
     );
-    serde_json::from_value(browser.run(&script).await).expect("three numbers")
+    serde_json::from_value(browser.run(&script).await).unwrap()
 }
 
 async fn count(site: &OidcInbox, state: &str) -> i64 {
@@ -307,7 +307,7 @@ async fn select_all_skips_large_amounts_and_amounts_that_the_title_cuts_off() {
     let mut ids = Vec::new();
     for amount in ["10.00", "11.00", "12.00", "90000.00", &padded] {
         let context = json!({ "amount": amount, "currency": "EUR" });
-        ids.push(id(&site.ask(request_with("w1", "refund", context)).await));
+        ids.push(site.backend.require_pending(request_with("w1", "refund", context)).await.id);
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read("/?action=refund&requester=tokens:backend&select=all").await;

@@ -13,7 +13,6 @@ use crate::{
     browser::{Browser, PHONE},
     evidence::{config_with_key_in, new_key},
     export::orders,
-    harness::id,
     poll::eventually,
     program::Person,
     samples::orders::{REFUNDS, refund, use_budget, uses},
@@ -29,13 +28,13 @@ workspaces = ["w2"]
 #[tokio::test]
 #[ignore = "slow"]
 async fn history_and_export_show_the_uses_that_the_person_may_see() {
-    let keys = tempfile::tempdir().expect("a directory");
+    let keys = tempfile::tempdir().unwrap();
     new_key(keys.path()).await;
     let config = config_with_key_in(keys.path());
     let site = OidcInbox::with(&format!("{REFUNDS}{CAROL}"), &config).await;
     let approver = site.process.caller("alice").await;
     use_budget(&site.backend, refund("w1", "<A-1>", 15)).await;
-    approver.deny(&id(&site.ask(refund("w1", "A-2", 500)).await)).await;
+    approver.deny(&site.backend.require_pending(refund("w1", "A-2", 500)).await.id).await;
     use_budget(&site.backend, refund("w2", "A-3", 5)).await;
     site.ask(refund("w1", "A-4", 500)).await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
@@ -67,7 +66,7 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
 
     site.database.move_clock("3 days").await;
     let day = SignedDuration::from_hours(24);
-    site.database.store().prune_log(&Namespace::default_namespace(), day).await.expect("cut");
+    site.database.store().prune_log(&Namespace::default_namespace(), day).await.unwrap();
     site.database.move_clock("0 days").await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     check(&alice.read("/history").await, &["This period is incomplete"], &["A-1"]);
@@ -112,7 +111,7 @@ async fn browser_groups_the_history_by_the_readers_days() {
         ("w2", first.at(23, 30, 0, 0)),
         ("w3", second.at(12, 0, 0, 0)),
     ] {
-        let time = TimeZone::UTC.to_timestamp(time).expect("a time");
+        let time = TimeZone::UTC.to_timestamp(time).unwrap();
         let seconds = time.duration_since(Timestamp::now()).as_secs();
         site.database.move_clock(&format!("{seconds} seconds")).await;
         bob.deny(&site.request(workspace, "delete_workspace").await).await;

@@ -7,7 +7,7 @@ use super::{
     OidcInbox,
     reading::{Reader, check},
 };
-use crate::harness::{id, request_with};
+use crate::harness::request_with;
 
 const GROUP_PAGE: &str = "/?action=delete_workspace&requester=tokens:backend";
 
@@ -45,7 +45,8 @@ async fn search_covers_long_lists_and_fields_beyond_the_limit() {
     let site = OidcInbox::new().await;
     let body = json!({ "ids": [vec![1; 1_000], { "path": "C:\\Payments" }] }).to_string();
     let context = json!({ "a": fields(MAX_FIELDS), "request": { "body": body } });
-    let held = id(&site.ask(request_with("w1", "delete_workspace", context)).await);
+    let held =
+        site.backend.require_pending(request_with("w1", "delete_workspace", context)).await.id;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     check(&alice.read("/?words=request.body.ids+c:%5Cpayments").await, &[&held], &[]);
     check(&alice.read("/?words=c:%5Corders").await, &[], &[&held]);

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     browser::{Browser, PHONE},
     documents::recipe,
-    harness::{id, request_with},
+    harness::request_with,
     program::{Person, bare, run},
     samples::series::execute,
 };
@@ -74,7 +74,8 @@ async fn long_diff_shows_what_each_change_belongs_to() {
             ["Allow", "DeleteObject", "Effect: Deny"],
         ),
     ] {
-        for view in views(&site, &id(&site.ask(apply(before, after)).await)).await {
+        for view in views(&site, &site.backend.require_pending(apply(before, after)).await.id).await
+        {
             check(&view, &shown, &["unchanged lines"]);
         }
     }
@@ -83,7 +84,7 @@ async fn long_diff_shows_what_each_change_belongs_to() {
 #[tokio::test]
 async fn terminal_prints_the_changes_after_the_reader_quits_the_pager() {
     let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
-    let held = id(&site.ask(apply(settings(8), settings(0))).await);
+    let held = site.backend.require_pending(apply(settings(8), settings(0))).await.id;
     check(&show(&site, &[&held]).await, &["   63 | [production]", "+ 124 | workers = 0"], &[]);
     let alice = Person::of("alice", site.process.address);
     for command in ["show", "approve"] {
@@ -107,7 +108,8 @@ async fn terminal_prints_the_changes_after_the_reader_quits_the_pager() {
 #[tokio::test]
 async fn summary_of_a_diff_says_that_the_old_value_is_a_claim() {
     let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
-    let [page, _] = views(&site, &id(&site.ask(apply(settings(8), settings(0))).await)).await;
+    let [page, _] =
+        views(&site, &site.backend.require_pending(apply(settings(8), settings(0))).await.id).await;
     let (_, summary) = page.split_once("change-summary").unwrap();
     let (summary, _) = summary.split_once("</div>").unwrap();
     check(summary, &["is not verified"], &[]);
@@ -117,7 +119,7 @@ async fn summary_of_a_diff_says_that_the_old_value_is_a_claim() {
 async fn unrelated_migration_is_shown_only_on_demand() {
     let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     execute(&site.backend, &site.process.caller("bob").await, long_migration()).await;
-    let held = id(&site.ask(migrate("ANALYZE visits;")).await);
+    let held = site.backend.require_pending(migrate("ANALYZE visits;")).await.id;
     let [page, terminal] = views(&site, &held).await;
     let collapsed = ["<details class=\"comparison\"", "Differs in sql", "</summary>", "consents"];
     check(&page, &collapsed, &["lines removed"]);
@@ -146,7 +148,7 @@ async fn migration_of_300_lines_can_be_read_on_a_phone() {
     let mut phone = Browser::new(PHONE).await;
     let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
     execute(&site.backend, &site.process.caller("bob").await, long_migration()).await;
-    let held = id(&site.ask(long_migration()).await);
+    let held = site.backend.require_pending(long_migration()).await.id;
     site.log_in(&mut phone, "alice", &format!("/approvals/{held}")).await;
     assert_eq!(phone.run("return await page.locator('.code-line:visible').count()").await, 300);
     let counts = ["\"DELETE FROM\" in 1 line", "\"DROP TABLE\" in 1 line", "\"DROP\" in 25 lines"];
@@ -187,7 +189,7 @@ async fn largest_contexts_leave_the_pages_usable() {
             2 => json!(vec![1; 32_000 - number]),
             _ => json!("DROP\n".repeat(10_500 - number)),
         };
-        ids.push(id(&site.ask(migrate(sql)).await));
+        ids.push(site.backend.require_pending(migrate(sql)).await.id);
     }
     let review = format!("/review?approval={}", ids.join("&approval="));
     site.log_in(&mut phone, "alice", &review).await;

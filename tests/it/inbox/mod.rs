@@ -35,7 +35,7 @@ use approval_client::proto::{RequireApprovalRequest, RequireApprovalResponse};
 use crate::{
     browser::Browser,
     database::Database,
-    harness::{Caller, id},
+    harness::Caller,
     port::unused_host,
     provider::{Provider, SECRET},
     server::{Process, ServerBuilder, policy_text},
@@ -93,11 +93,11 @@ impl OidcInbox {
 
     /// The backend asks for something. Returns the approval's id.
     async fn request(&self, workspace: &str, action: &str) -> String {
-        id(&self.backend.require(workspace, action).await)
+        self.backend.require_pending_id(workspace, action).await
     }
 
     async fn ask(&self, asked: RequireApprovalRequest) -> RequireApprovalResponse {
-        self.backend.ask(asked).await.expect("an answer of the gate's")
+        self.backend.ask(asked).await.unwrap()
     }
 
     /// Opens a page, and logs in on the way.

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
-    harness::{id, request},
+    harness::request,
     poll::eventually,
     requests::{for_person, in_namespace, with_reason},
 };
@@ -50,7 +50,7 @@ severity = "high"
 "#;
 
 fn with(workspace: &str, action: &str, context: &Value) -> RequireApprovalRequest {
-    let context = object(&Context::from_canonical(&context.to_string())).expect("JSON");
+    let context = object(&Context::from_canonical(&context.to_string())).unwrap();
     RequireApprovalRequest { context: Some(context), ..request(workspace, action) }
 }
 
@@ -79,7 +79,7 @@ fn migration() -> Value {
 /// Fills a site, and returns the pages of some requests.
 async fn bad_night(site: &OidcInbox) -> Vec<String> {
     let ask = async |asked: RequireApprovalRequest| {
-        format!("/approvals/{}", id(&site.backend.ask(asked).await.expect("held")))
+        format!("/approvals/{}", site.backend.require_pending(asked).await.id)
     };
     let refund = |workspace, amount| {
         let context = json!({ "amount": amount, "currency": "EUR" });
@@ -121,7 +121,7 @@ async fn bad_night(site: &OidcInbox) -> Vec<String> {
     }
     let alice = site.process.caller("alice").await;
     for (workspace_id, requester) in [("legacy", ""), ("", "infra-bot")] {
-        alice.stop(workspace_id, requester).await.expect("stopped");
+        alice.stop(workspace_id, requester).await.unwrap();
     }
     pages
 }
@@ -224,7 +224,7 @@ async fn request_page_shows_the_summary_before_the_details() {
     );
 
     let id = pages[2].trim_start_matches("/approvals/");
-    let approval = site.backend.get(id).await.expect("there");
+    let approval = site.backend.get(id).await.unwrap();
     let mut form = form_urlencoded::Serializer::new("decision=approve".to_owned());
     form.append_pair("approval", &format!("{id} {}", approval.request_hash));
     alice.send(alice.client.post(site.url("/decide")).body(form.finish())).await;
@@ -304,7 +304,7 @@ async fn stop_targets_the_requester_shown_in_the_form() {
     let mut phone = Browser::new(PHONE).await;
     let site = OidcInbox::new().await;
     let for_bot = for_person("infra-bot", request("w1", "delete_workspace"));
-    let own = id(&site.ask(for_bot.clone()).await);
+    let own = site.backend.require_pending(for_bot.clone()).await.id;
     let other = site.request("w2", "delete_workspace").await;
     site.log_in(&mut phone, "alice", "/stop").await;
     phone.run("await page.getByLabel('Requester').fill('infra-bot')").await;
@@ -315,7 +315,7 @@ async fn stop_targets_the_requester_shown_in_the_form() {
     phone.press("button", "Stop infra-bot").await;
     phone.see("No other stops are active").await;
     check(&phone.text().await, &["Stop something else"], &["Reason for stopping"]);
-    site.backend.ask(for_bot).await.expect_err("stopped");
+    site.backend.ask(for_bot).await.unwrap_err();
     let state = async |id: &str| site.backend.state(id).await;
     eventually("the stop has cancelled the request", async || {
         state(&own).await != ApprovalState::Pending

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     browser::Browser,
     edit::Edit,
-    harness::{id, request, request_with},
+    harness::{request, request_with},
     program::Person,
     requests::{for_person, with_reason},
     samples::series::execute,
@@ -68,7 +68,11 @@ async fn short_request_fits_on_a_phone_with_its_buttons() {
         ("refund", refund(), "backend ·", json!([])),
         ("deletion", request("w1", "delete_workspace"), "w1", json!([])),
     ] {
-        phone.open(&site.url(&format!("/approvals/{}", id(&site.ask(asked).await)))).await;
+        phone
+            .open(
+                &site.url(&format!("/approvals/{}", site.backend.require_pending(asked).await.id)),
+            )
+            .await;
         phone.picture(&format!("one-screen-{name}")).await;
         let layout = "const box = (selector) => page.locator(selector).boundingBox();
             const [content, approve] = [await box('.operation'), await box('button.yes')];
@@ -106,7 +110,11 @@ async fn short_request_fits_on_a_phone_with_its_buttons() {
 #[tokio::test]
 async fn title_with_its_own_wording_stays_the_heading() {
     let site = OidcInbox::with_policy(POLICY).await;
-    let held = id(&site.ask(request_with("w1", "as_root", json!({ "command": "dropdb a" }))).await);
+    let held = site
+        .backend
+        .require_pending(request_with("w1", "as_root", json!({ "command": "dropdb a" })))
+        .await
+        .id;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read(&format!("/approvals/{held}")).await;
     check(&page, &["<h1", "As root on all hosts", "</h1>", "Drops or empties"], &[]);
@@ -115,8 +123,8 @@ async fn title_with_its_own_wording_stays_the_heading() {
 #[tokio::test]
 async fn requests_of_the_readers_own_agent_come_first_with_commands_as_code() {
     let site = OidcInbox::with_policy(POLICY).await;
-    let older = id(&site.ask(run("dropdb a", "bob")).await);
-    let own = id(&site.ask(run("dropdb \"b\"", "alice")).await);
+    let older = site.backend.require_pending(run("dropdb a", "bob")).await.id;
+    let own = site.backend.require_pending(run("dropdb \"b\"", "alice")).await.id;
     let list = Reader::new(&site, "alice", &["approvers"]).await.read("/").await;
     assert!(list.find(&own).unwrap() < list.find(&older).unwrap());
     check(&list, &["<code class=\"command\"><bdi>dropdb &quot;b&quot;</bdi></code>"], &[]);
@@ -130,10 +138,10 @@ async fn large_requests_push_no_other_out_of_the_inbox_or_its_search() {
     let mut last = String::new();
     for number in 0..40 {
         let context = json!({ "name": format!("file-{number}"), "data": "x".repeat(60_000) });
-        last = id(&site.ask(request_with("w1", "upload", context)).await);
+        last = site.backend.require_pending(request_with("w1", "upload", context)).await.id;
     }
     let medium = request_with("w2", "secret_write", json!({ "data": "x".repeat(5_000) }));
-    let medium = id(&site.ask(medium).await);
+    let medium = site.backend.require_pending(medium).await.id;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     check(
         &alice.read("/").await,
@@ -154,7 +162,7 @@ async fn large_requests_push_no_other_out_of_the_inbox_or_its_search() {
 #[tokio::test]
 async fn change_of_money_does_not_rewrite_what_was_approved() {
     let mut site = OidcInbox::with_policy(POLICY).await;
-    let approved = id(&site.ask(refund()).await);
+    let approved = site.backend.require_pending(refund()).await.id;
     site.process.caller("bob").await.approve(&approved).await;
     let policy = std::fs::read_to_string(site.process.file("policy.toml")).unwrap();
     let unrelated = policy.set("defaults.max_pending", 99);
@@ -179,7 +187,7 @@ async fn change_of_money_does_not_rewrite_what_was_approved() {
 #[tokio::test]
 async fn note_is_no_condition_and_reaches_the_requester() {
     let site = OidcInbox::new().await;
-    let held = site.ask(request("w1", "delete_workspace")).await.approval.unwrap();
+    let held = site.backend.require_pending(request("w1", "delete_workspace")).await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     check(&alice.read(&format!("/approvals/{}", held.id)).await, &["not a condition"], &[]);
     let approve =

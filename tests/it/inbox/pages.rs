@@ -10,7 +10,7 @@ use super::OidcInbox;
 use crate::{
     browser::{Browser, DESKTOP, PHONE},
     evidence::{config_with_key_in, new_key},
-    harness::{context, id, request},
+    harness::{context, request},
     requests::with_reason,
 };
 
@@ -24,7 +24,7 @@ async fn an_approver_decides_on_a_phone() {
         on_behalf_of: "agent-7".to_owned(),
         ..with_reason("Nobody has used it since May.", request("w1", "delete_workspace"))
     };
-    let approval = id(&site.ask(asked.clone()).await);
+    let approval = site.backend.require_pending(asked.clone()).await.id;
     site.log_in(&mut phone, "alice", &format!("/approvals/{approval}")).await;
     let text = phone.text().await;
     for shown in [
@@ -44,12 +44,12 @@ async fn an_approver_decides_on_a_phone() {
     assert_eq!(phone.run(times).await, json!(true));
     phone.press("button", "Approve once").await;
     phone.see("Approved, not used yet").await;
-    let decided = site.backend.get(&approval).await.expect("the approval");
+    let decided = site.backend.get(&approval).await.unwrap();
     assert_eq!(decided.verdicts[0].approver, "corp:alice", "as with a bearer token of that issuer");
     assert_eq!(site.ask(asked.clone()).await.outcome(), Outcome::Approved);
     // The next request shows what is different now.
     let changed = RequireApprovalRequest { context: Some(context(&[("replicas", 4.0)])), ..asked };
-    let next = id(&site.ask(changed).await);
+    let next = site.backend.require_pending(changed).await.id;
     phone.open(&site.url(&format!("/approvals/{next}"))).await;
     phone.see("Compared with the last approved request").await;
     let changes = "return await page.locator('.comparison :is(del, ins)').allInnerTexts()";
@@ -149,7 +149,7 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
         .await;
     browser.run("await page.keyboard.press('Enter')").await;
     browser.see("Denied by alice").await;
-    let denied = site.backend.get(&approval).await.expect("the approval");
+    let denied = site.backend.get(&approval).await.unwrap();
     assert_eq!(denied.close_reason, "we still need it");
     // Another approver decides first, and no script updates the page.
     let approval = site.request("w2", "delete_workspace").await;
@@ -178,7 +178,7 @@ async fn the_history_says_who_decided_what_when_and_why() {
     let site = OidcInbox::new().await;
     let bob = site.process.caller("bob").await;
     let denied = site.request("w1", "delete_workspace").await;
-    bob.decide(&denied, Decision::Deny).await.expect("denied");
+    bob.decide(&denied, Decision::Deny).await.unwrap();
     bob.approve(&site.request("w2", "secret_write").await).await;
     site.log_in(&mut browser, "alice", "/history").await;
     let text = browser.text().await;
@@ -207,7 +207,7 @@ async fn approver_revokes_an_approval() {
     browser.run("await page.getByLabel('Reason').fill('the wrong one')").await;
     browser.press("button", "Revoke").await;
     browser.see("Revoked by alice").await;
-    let revoked = site.backend.get(&approval).await.expect("the approval");
+    let revoked = site.backend.get(&approval).await.unwrap();
     assert_eq!(
         (revoked.state(), &revoked.close_reason[..]),
         (ApprovalState::Revoked, "the wrong one")
@@ -233,7 +233,7 @@ async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
     site.process.caller("bob").await.approve(&approval).await;
     let used = site.backend.require("w1", "delete_workspace").await;
     assert_eq!(used.outcome(), Outcome::Approved);
-    site.backend.report(&approval, OperationResult::Unknown, "").await.expect("reported");
+    site.backend.report(&approval, OperationResult::Unknown, "").await.unwrap();
     browser.open(&site.url(&format!("/approvals/{approval}"))).await;
     // Two clicks within a second would count as one.
     browser
@@ -243,7 +243,7 @@ async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
     browser.check().await;
     browser.press("button", "It failed").await;
     browser.see("Reported by").await;
-    let settled = site.backend.get(&approval).await.expect("the approval");
+    let settled = site.backend.get(&approval).await.unwrap();
     assert_eq!(settled.result(), OperationResult::Failed);
 }
 
@@ -259,9 +259,9 @@ async fn every_page_is_accessible() {
             context: Some(context(&[("a", 1.0)])),
             ..request("w1", "delete_workspace")
         };
-        bob.approve(&id(&site.ask(old.clone()).await)).await;
+        bob.approve(&site.backend.require_pending(old.clone()).await.id).await;
         let new = RequireApprovalRequest { context: Some(context(&[("a", 2.0)])), ..old };
-        let first = id(&site.ask(new).await);
+        let first = site.backend.require_pending(new).await.id;
         let second = site.request("w2", "org_token_mint").await;
         bob.approve(&second).await;
         site.log_in(&mut browser, "alice", "/").await;
@@ -279,7 +279,7 @@ async fn every_page_is_accessible() {
 #[ignore = "needs Chromium"]
 async fn a_person_downloads_the_receipt_of_an_approval() {
     let mut browser = Browser::new(DESKTOP).await;
-    let key = tempfile::tempdir().expect("a directory");
+    let key = tempfile::tempdir().unwrap();
     new_key(key.path()).await;
     let site = OidcInbox::with("", &config_with_key_in(key.path())).await;
     let approval = site.request("w1", "delete_workspace").await;
@@ -312,13 +312,13 @@ async fn approver_stops_and_resumes_everything() {
     phone.press("button", "Stop everything").await;
     phone.see("Resume everything").await;
     phone.check().await;
-    let refused = site.backend.ask(request("w1", "unlisted")).await.expect_err("stopped");
+    let refused = site.backend.ask(request("w1", "unlisted")).await.unwrap_err();
     assert!(refused.message().contains("corp:alice: an agent runs wild"), "{refused:?}");
 
     // Every page says so, also one that is open when it ends.
     let approval = site.database.connect().await;
     let approval = approval.query_one("SELECT id::text FROM approval_authority.approvals", &[]);
-    let approval: String = approval.await.expect("one").get(0);
+    let approval: String = approval.await.unwrap().get(0);
     phone.open(&site.url("/history")).await;
     phone.see("an agent runs wild").await;
     phone.open(&site.url(&format!("/approvals/{approval}"))).await;
@@ -329,7 +329,7 @@ async fn approver_stops_and_resumes_everything() {
     desk.press("button", "Resume everything").await;
     desk.run("await page.getByText('Resume everything').waitFor({ state: 'detached' })").await;
     phone.run("await page.getByText('Stopped: ').waitFor({ state: 'detached' })").await;
-    site.backend.ask(request("w1", "unlisted")).await.expect("it goes on");
+    site.backend.ask(request("w1", "unlisted")).await.unwrap();
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use crate::{
     documents::recipe,
     edit::Edit,
     envoy::Envoy,
-    harness::{id, request_with},
+    harness::request_with,
     program::{Person, bare, run},
     samples::series::{HEADING, deploy, execute},
 };
@@ -41,7 +41,7 @@ fn migration() -> RequireApprovalRequest {
 }
 
 fn terraform_plan() -> RequireApprovalRequest {
-    let plan: Value = serde_json::from_str(include_str!("fixtures/plan.json")).expect("JSON");
+    let plan: Value = serde_json::from_str(include_str!("fixtures/plan.json")).unwrap();
     request_with("prod", "terraform_apply", json!({ "changes": plan["resource_changes"] }))
 }
 
@@ -92,7 +92,7 @@ async fn dangerous_line_is_visible_without_a_tap() {
             browser.run(&screen).await;
             browser.picture(&format!("{name}-{width}-{scheme}")).await;
             let (lines, overflow): (Vec<String>, i64) =
-                serde_json::from_value(browser.run(VISIBLE_LINES).await).expect("lines");
+                serde_json::from_value(browser.run(VISIBLE_LINES).await).unwrap();
             assert!(dangerous.iter().all(|line| lines.contains(&line.to_string())), "{lines:#?}");
             assert_eq!(overflow, 0, "{name}");
             browser.check().await;
@@ -106,10 +106,10 @@ async fn dangerous_line_is_visible_without_a_tap() {
 #[ignore = "slow"]
 async fn highlights_are_counted_on_the_page_in_the_terminal_and_in_messages() {
     let (site, mut chat, _endpoint) = with_chat(&recipe(DIFFS), "REQUESTED").await;
-    let held = id(&site.ask(migration()).await);
+    let held = site.backend.require_pending(migration()).await.id;
     let message = chat.next().await.json();
     let warning = "Contains \"DROP TABLE\": 1 match; \"DROP\": 1 match";
-    check(message["text"].as_str().expect("text"), &[warning, "Requested by"], &["customers"]);
+    check(message["text"].as_str().unwrap(), &[warning, "Requested by"], &["customers"]);
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let count = ": 1 match;";
@@ -123,14 +123,14 @@ async fn highlights_are_counted_on_the_page_in_the_terminal_and_in_messages() {
 
     let marked = "\n            !| drop table customers;\n";
     check(&show(&site, &[&held]).await, &[warning, "  | BEGIN;", marked], &[]);
-    let plan = id(&site.ask(terraform_plan()).await);
+    let plan = site.backend.require_pending(terraform_plan()).await.id;
     check(&show(&site, &[&plan]).await, &["app[\"web\"]", " !      • delete"], &["@@"]);
 }
 
 #[tokio::test]
 async fn diff_is_only_a_view_of_both_values() {
     let mut site = OidcInbox::with_policy(&recipe(DIFFS)).await;
-    let held = site.ask(scale_to(0)).await.approval.expect("held");
+    let held = site.backend.require_pending(scale_to(0)).await;
     let changes = ["requester's claim", "|   replicas: 12", "|   replicas: 0", "readinessProbe"];
     check(&show(&site, &[&held.id]).await, &changes, &[]);
 
@@ -140,14 +140,14 @@ async fn diff_is_only_a_view_of_both_values() {
     let other_claim = site.ask(request_with("prod", "apply_manifest", other_claim)).await;
     assert_eq!(other_claim.outcome(), Outcome::Pending);
 
-    let policy = std::fs::read_to_string(site.process.file("policy.toml")).expect("the policy");
+    let policy = std::fs::read_to_string(site.process.file("policy.toml")).unwrap();
     site.process.write("policy.toml", &policy.must_replace("diff = ", "# diff = "));
     site.process.signal(nix::sys::signal::Signal::SIGHUP);
     site.process.logs("reloaded the policy").await;
     check(&show(&site, &[&held.id]).await, &["after:", "before:"], &["claim"]);
     let used = site.ask(scale_to(0)).await;
     assert_eq!(used.outcome(), Outcome::Approved);
-    assert_eq!(used.approval.expect("consumed").request_hash, held.request_hash);
+    assert_eq!(used.approval.unwrap().request_hash, held.request_hash);
 }
 
 #[tokio::test]
@@ -162,7 +162,7 @@ async fn request_is_compared_with_its_last_run_or_the_last_approved_request() {
     let bob = site.process.caller("bob").await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let views = async |asked| {
-        let held = id(&site.ask(asked).await);
+        let held = site.backend.require_pending(asked).await.id;
         [alice.read(&format!("/approvals/{held}")).await, show(&site, &[&held]).await]
     };
     execute(&site.backend, &bob, deploy("api", 41)).await;
@@ -203,7 +203,10 @@ async fn terminal_compares_with_the_last_approved_request_but_in_a_series_only_w
     let bob = site.process.caller("bob").await;
     for (action, expected) in [("run", [true, true]), ("resize", [false, false])] {
         let hold = async |size: u32| {
-            id(&site.ask(request_with("w1", action, json!({ "size": size }))).await)
+            site.backend
+                .require_pending(request_with("w1", action, json!({ "size": size })))
+                .await
+                .id
         };
         let earlier = hold(1).await;
         check(&show(&site, &[&earlier]).await, &["size: 1"], &["Compared with"]);
@@ -217,9 +220,9 @@ async fn terminal_compares_with_the_last_approved_request_but_in_a_series_only_w
 #[tokio::test]
 async fn gate_response_omits_highlights() {
     let site = OidcInbox::with_policy(&recipe(DIFFS)).await;
-    let held = site.ask(migration()).await.approval.expect("an approval");
+    let held = site.backend.require_pending(migration()).await;
     assert_eq!(held.highlights(), []);
-    assert_eq!(site.backend.get(&held.id).await.expect("held").highlights().len(), 2);
+    assert_eq!(site.backend.get(&held.id).await.unwrap().highlights().len(), 2);
 }
 
 #[tokio::test]
@@ -237,7 +240,7 @@ async fn highlight_in_a_diff_is_counted_on_each_side() {
     ] {
         let role =
             json!({ "before": vec!["delete"; 3], "after": vec!["delete"; after], "note": note });
-        let held = id(&site.ask(request_with("w1", "role", role)).await);
+        let held = site.backend.require_pending(request_with("w1", "role", role)).await.id;
         check(&show(&site, &[&held]).await, &["warning", warning], &[]);
     }
 }
@@ -255,7 +258,7 @@ request = "PUT /configs/{workspace_id}"
 action = "configure"
 redact = ["body:/before/password", "body:/after/password"]
 "#;
-    let key = tempfile::NamedTempFile::new().expect("a file");
+    let key = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&key, "k".repeat(32)).unwrap();
     let config = format!(
         r#"
@@ -272,7 +275,7 @@ redact = ["body:/before/password", "body:/after/password"]
     let json = [("content-type", "application/json")];
     let held = envoy.send("PUT /configs/w1", &json, &body.to_string()).await.id();
 
-    assert_eq!(site.backend.get(&held).await.expect("held").highlights(), []);
+    assert_eq!(site.backend.get(&held).await.unwrap().highlights(), []);
     let page =
         Reader::new(&site, "alice", &["approvers"]).await.read(&format!("/approvals/{held}")).await;
     for view in [page, show(&site, &[&held]).await] {
@@ -290,7 +293,7 @@ async fn money_has_the_declared_scale_everywhere() {
     for _ in 0..3 {
         assert_eq!(site.ask(refund(1_600, "EUR")).await.outcome(), Outcome::NotRequired);
     }
-    let held = id(&site.ask(refund(1_499, "EUR")).await);
+    let held = site.backend.require_pending(refund(1_499, "EUR")).await.id;
     let title = "Refund 14.99 EUR in ";
     let over = "Over budget: 14.99 EUR requested, 2.00 of 50.00 left.";
     let message = chat.next().await.json().to_string();
@@ -300,7 +303,7 @@ async fn money_has_the_declared_scale_everywhere() {
     }
     check(&message, &[title, over], &[]);
     for (currency, title) in [("jpy", "1499 JPY"), ("ISK", "1499 minor units of ISK")] {
-        let held = site.ask(refund(1_499, currency)).await.approval.expect("held");
+        let held = site.backend.require_pending(refund(1_499, currency)).await;
         assert_eq!(held.title, format!("Refund {title} in shop"));
     }
 

@@ -7,7 +7,7 @@ use super::OidcInbox;
 use crate::{
     browser::{Browser, PHONE},
     documents::recipe,
-    harness::{id, refusal, request},
+    harness::{refusal, request},
     notify::{Endpoint, until_followed},
     receiver::Receiver,
     requests::with_reason,
@@ -38,7 +38,7 @@ async fn page_says_first_that_a_request_is_stale_or_over_budget() {
     let mut browser = Browser::with(PHONE, json!({ "javaScriptEnabled": false })).await;
     let (site, mut chat, _endpoint) =
         with_chat(&(recipe(HEADING) + &recipe("Budgets")), "MARKED_STALE").await;
-    let older = id(&site.ask(deploy("api", 41)).await);
+    let older = site.backend.require_pending(deploy("api", 41)).await.id;
     site.log_in(&mut browser, "bob", &format!("/approvals/{older}")).await;
     execute(&site.backend, &site.process.caller("alice").await, deploy("api", 42)).await;
     let message = chat.next().await.json().to_string();
@@ -63,7 +63,7 @@ async fn page_says_first_that_a_request_is_stale_or_over_budget() {
 async fn page_that_refreshes_itself_does_not_confirm_a_run_for_the_approver() {
     let mut browser = Browser::new(PHONE).await;
     let site = OidcInbox::with(&recipe(HEADING), "").await;
-    let older = id(&site.ask(deploy("api", 41)).await);
+    let older = site.backend.require_pending(deploy("api", 41)).await.id;
     site.log_in(&mut browser, "bob", &format!("/approvals/{older}")).await;
     execute(&site.backend, &site.process.caller("alice").await, deploy("api", 42)).await;
     browser.see(WARNING).await;
@@ -79,7 +79,7 @@ async fn message_about_a_fresh_request_says_that_the_last_run_failed() {
     let (site, mut chat, _endpoint) = with_chat(&recipe(HEADING), "REQUESTED").await;
     let alice = site.process.caller("alice").await;
     let approval_id = execute(&site.backend, &alice, deploy("api", 42)).await;
-    site.backend.report(&approval_id, OperationResult::Failed, "").await.expect("reported");
+    site.backend.report(&approval_id, OperationResult::Failed, "").await.unwrap();
     site.ask(deploy("api", 7)).await;
     let message = loop {
         let message = chat.next().await.json().to_string();
@@ -101,13 +101,10 @@ async fn break_glass_approval_is_visible_to_everybody() {
         context: deploy("api", 42).context,
         ..with_reason(reason, request("prod", "emergency_deploy"))
     };
-    assert_eq!(
-        refusal(&site.backend.ask(asked("")).await.expect_err("no reason")).1,
-        "FIELD_INVALID"
-    );
-    let held = id(&site.ask(asked("checkout is down")).await);
+    assert_eq!(refusal(&site.backend.ask(asked("")).await.unwrap_err()).1, "FIELD_INVALID");
+    let held = site.backend.require_pending(asked("checkout is down")).await.id;
     let by_token = site.process.caller("alice").await.decide(&held, Decision::Approve).await;
-    assert_eq!(refusal(&by_token.expect_err("no login")).1, "LOGIN_REQUIRED");
+    assert_eq!(refusal(&by_token.unwrap_err()).1, "LOGIN_REQUIRED");
     site.log_in(&mut browser, "alice", "/").await;
     browser.open(&site.url(&format!("/approvals/{held}"))).await;
     browser.see("High severity").await;

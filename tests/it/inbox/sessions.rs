@@ -15,7 +15,7 @@ use crate::{
     browser::{Browser, PHONE},
     documents::read,
     edit::Edit,
-    harness::{Caller, context, id, refusal, request},
+    harness::{Caller, assert_error, context, request},
     issuer::encoded,
     metrics::until_failing,
     program::Dev,
@@ -75,7 +75,7 @@ async fn on_behalf_of_person_sees_only_the_state() {
             context,
             ..with_reason("secret", request(workspace, "wipe"))
         };
-        id(&site.ask(asked).await)
+        site.backend.require_pending(asked).await.id
     };
     let own = for_name("w1", "nobody").await;
     browser.open(&site.url(&format!("/approvals/{own}"))).await;
@@ -134,8 +134,8 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
         .await
         .decide(&first, approval_client::proto::Decision::Deny)
         .await;
-    let refused = refused.expect_err("a token shows no login");
-    assert_eq!(refusal(&refused), (Code::PermissionDenied, "LOGIN_REQUIRED".to_owned()));
+    let refused = refused;
+    assert_error(refused, Code::PermissionDenied, "LOGIN_REQUIRED");
     site.log_in(&mut browser, "alice", "/").await;
     browser.press("link", "Wipe in w1").await;
     browser.press("link", "Sign in again to decide").await;
@@ -154,7 +154,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
     browser.see("Sign in again to decide").await;
     // A denial needs a login, too.
     let own = for_person("alice", request("w5", "wipe"));
-    let own = id(&site.ask(own).await);
+    let own = site.backend.require_pending(own).await.id;
     browser.open(&site.url(&format!("/approvals/{own}"))).await;
     browser.press("link", "Sign in again to deny").await;
     browser.press("link", "Log in as alice").await;
@@ -182,7 +182,7 @@ async fn login_with_invalid_id_token_claims_is_rejected() {
         browser.see("Sign-in failed").await;
         let cookies = "return (await context.cookies()).map((one) => one.name)";
         let cookies = browser.run(cookies).await;
-        let mut names = cookies.as_array().expect("a list").iter().filter_map(|name| name.as_str());
+        let mut names = cookies.as_array().unwrap().iter().filter_map(|name| name.as_str());
         assert!(names.all(|name| name.starts_with("login-")), "{forged}: {cookies}");
     }
 }
@@ -204,15 +204,15 @@ async fn a_client_secret_that_the_provider_refuses_raises_an_alert() {
 #[ignore = "slow"]
 async fn the_link_of_dev_signs_in_once() {
     let dev = Dev::start_fresh().await;
-    let link = dev.output.lines().find_map(|line| line.strip_prefix("inbox ")).expect("a link");
-    let client = Client::builder().redirect(Policy::none()).no_proxy().build().expect("a client");
-    let opened = client.get(link).send().await.expect("an answer");
-    let cookie = opened.headers()[header::SET_COOKIE].to_str().expect("text");
-    let (session, _) = cookie.split_once(';').expect("its attributes");
-    let list = Url::parse(link).and_then(|link| link.join("/")).expect("a URL");
-    let list = client.get(list).header(header::COOKIE, session).send().await.expect("an answer");
-    assert!(list.text().await.expect("a page").contains("alice"));
-    let again = client.get(link).send().await.expect("an answer");
+    let link = dev.output.lines().find_map(|line| line.strip_prefix("inbox ")).unwrap();
+    let client = Client::builder().redirect(Policy::none()).no_proxy().build().unwrap();
+    let opened = client.get(link).send().await.unwrap();
+    let cookie = opened.headers()[header::SET_COOKIE].to_str().unwrap();
+    let (session, _) = cookie.split_once(';').unwrap();
+    let list = Url::parse(link).and_then(|link| link.join("/")).unwrap();
+    let list = client.get(list).header(header::COOKIE, session).send().await.unwrap();
+    assert!(list.text().await.unwrap().contains("alice"));
+    let again = client.get(link).send().await.unwrap();
     assert_eq!(again.status(), StatusCode::UNAUTHORIZED);
     assert!(!again.headers().contains_key(header::SET_COOKIE));
 }
@@ -268,18 +268,18 @@ async fn a_terminal_gets_a_token_only_after_the_person_has_agreed() {
     browser.press("link", "Log in as alice").await;
     browser.see("Sign in your terminal?").await;
     let link = browser.run("return await page.getByRole('link').getAttribute('href')").await;
-    let link = Url::parse(link.as_str().expect("a link")).expect("a URL");
+    let link = Url::parse(link.as_str().unwrap()).unwrap();
     assert_eq!((link.host_str(), link.port()), (Some("127.0.0.1"), Some(9)));
-    let (_, code) = link.query_pairs().next().expect("a code");
+    let (_, code) = link.query_pairs().next().unwrap();
     // The code is in the address of the page, and so in logs. The seal is only in the link.
-    let (seen_in_logs, _) = code.rsplit_once('.').expect("a seal");
-    let client = Client::builder().no_proxy().build().expect("a client");
+    let (seen_in_logs, _) = code.rsplit_once('.').unwrap();
+    let client = Client::builder().no_proxy().build().unwrap();
     let token = async |code: &str, verifier: &str| {
         let form = form_urlencoded::Serializer::new(String::new())
             .extend_pairs([("code", code), ("verifier", verifier)])
             .finish();
-        let answer = client.post(site.url("/token")).body(form).send().await.expect("an answer");
-        (answer.status(), answer.text().await.expect("text"))
+        let answer = client.post(site.url("/token")).body(form).send().await.unwrap();
+        (answer.status(), answer.text().await.unwrap())
     };
     assert_eq!(token(seen_in_logs, verifier).await.0, StatusCode::BAD_GATEWAY);
     let (status, token) = token(&code, verifier).await;
@@ -299,7 +299,7 @@ async fn failed_form_submission_keeps_the_typed_reason() {
     let database = site.database.connect().await;
     let rename = async |from: &str, to: &str| {
         let rename = format!("ALTER TABLE approval_authority.{from} RENAME TO {to}");
-        database.batch_execute(&rename).await.expect("renamed");
+        database.batch_execute(&rename).await.unwrap();
     };
     rename("sessions", "away").await;
     phone.start_denial("w1 has the only backup").await;
@@ -307,7 +307,7 @@ async fn failed_form_submission_keeps_the_typed_reason() {
     phone.see("Try again to deny").await;
     phone.check().await;
     rename("away", "sessions").await;
-    database.batch_execute("DELETE FROM approval_authority.sessions").await.expect("ended");
+    database.batch_execute("DELETE FROM approval_authority.sessions").await.unwrap();
     phone.press("button", "Try again to deny").await;
     phone.see("Your session has expired").await;
     let log_in = "
@@ -319,7 +319,7 @@ async fn failed_form_submission_keeps_the_typed_reason() {
     // The page ignores a second click within a second. It always accepts a key.
     phone.run("await page.getByRole('button', { name: 'Try again to deny' }).press('Enter')").await;
     phone.see("Denied by alice").await;
-    let denied = site.backend.get(&approval).await.expect("there");
+    let denied = site.backend.get(&approval).await.unwrap();
     assert_eq!(denied.close_reason, "w1 has the only backup");
 }
 

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     browser::{Browser, PHONE},
-    harness::{id, request, request_with},
+    harness::{request, request_with},
     requests::with_reason,
 };
 
@@ -92,7 +92,7 @@ async fn select_all_leaves_out_requests_with_a_diff() {
     let mut ids = Vec::new();
     for after in 2..5 {
         let context = json!({ "before": 1, "after": after });
-        ids.push(id(&site.ask(request_with(PAYMENTS, "scale", context)).await));
+        ids.push(site.backend.require_pending(request_with(PAYMENTS, "scale", context)).await.id);
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read("/?action=scale&requester=tokens:backend&select=all").await;
@@ -112,7 +112,7 @@ async fn shortened_id_is_not_taken_for_a_cut_amount() {
     let mut ids = Vec::new();
     for amount in ["10", "11", "12", &padded] {
         let context = json!({ "amount": amount });
-        ids.push(id(&site.ask(request_with(PAYMENTS, "refund", context)).await));
+        ids.push(site.backend.require_pending(request_with(PAYMENTS, "refund", context)).await.id);
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read("/?action=refund&requester=tokens:backend&select=all").await;
@@ -127,7 +127,11 @@ async fn heading_with_a_uuid_takes_two_lines_of_a_phone() {
     let site = OidcInbox::new().await;
     name(&site, PAYMENTS, "Payments").await;
     let reason = "Its services have moved to the new cluster.";
-    let held = id(&site.ask(with_reason(reason, request(PAYMENTS, "delete_workspace"))).await);
+    let held = site
+        .backend
+        .require_pending(with_reason(reason, request(PAYMENTS, "delete_workspace")))
+        .await
+        .id;
     site.log_in(&mut phone, "alice", &format!("/approvals/{held}")).await;
     phone.see("#5c21d8a4 (Payments)").await;
     phone.picture("uuid-390").await;

@@ -184,7 +184,7 @@ impl Scene {
         let bob = Person::of("bob", self.site.process.address);
         let terminal = bob.types(&["approve", "w1"]);
         let ended = tokio::time::timeout(Duration::from_secs(30), terminal.ends()).await;
-        let (code, screen) = ended.expect("no prompt");
+        let (code, screen) = ended.unwrap();
         assert_eq!((code, self.approval().await.version), (Some(exit_code), before), "{screen}");
         self.record("approve", screen.lines());
     }

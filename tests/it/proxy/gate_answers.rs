@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::observe::{check_with, enforcing, outcome};
 use crate::{
     fixture::Fixture,
-    harness::{Caller, refusal},
+    harness::{Caller, assert_error},
 };
 
 const PENDING: &str = "pending_approval";
@@ -38,7 +38,7 @@ async fn approval_lets_only_a_consuming_check_pass() {
             assert_eq!(answer(&proxy, &line, &[]).await, PENDING);
             let id = alice.newest().await.id;
             if state == ApprovalState::Denied {
-                alice.decide(&id, Decision::Deny).await.expect("denied");
+                alice.decide(&id, Decision::Deny).await.unwrap();
             } else if state != ApprovalState::Pending {
                 alice.approve(&id).await;
             }
@@ -95,6 +95,6 @@ async fn replay_passes_only_if_the_proxy_repeats_its_own_consuming_check() {
 #[tokio::test]
 async fn check_fails_with_a_reason_if_the_policy_has_no_routes() {
     let fixture = Fixture::new().await;
-    let error = fixture.backend.check_http(Default::default()).await.unwrap_err();
-    assert_eq!(refusal(&error), (Code::FailedPrecondition, "NO_ROUTES".to_owned()));
+    let error = fixture.backend.check_http(Default::default()).await;
+    assert_error(error, Code::FailedPrecondition, "NO_ROUTES");
 }

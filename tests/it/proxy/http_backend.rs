@@ -25,13 +25,13 @@ pub struct Backend {
 
 impl Backend {
     pub async fn start(tls: Option<TlsAcceptor>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
         let executed = Executed::default();
         let log = executed.clone();
         let serving = AbortOnDropHandle::new(tokio::spawn(async move {
             loop {
-                let (socket, _) = listener.accept().await.expect("a connection");
+                let (socket, _) = listener.accept().await.unwrap();
                 match &tls {
                     None => drop(tokio::spawn(execute(socket, log.clone()))),
                     Some(tls) => {
@@ -45,7 +45,7 @@ impl Backend {
     }
 
     pub fn last(&self) -> Request<Bytes> {
-        self.executed.lock().last().expect("a request").clone()
+        self.executed.lock().last().unwrap().clone()
     }
 
     /// The method and the target of each request.
@@ -72,7 +72,7 @@ async fn execute(stream: impl AsyncRead + AsyncWrite + Unpin, log: Executed) {
             log.lock().push(Request::from_parts(head, body.to_bytes()));
             let response = Response::builder().status(last.parse::<u16>().unwrap_or(200));
             let response = response.header("location", "/moved").header("set-cookie", "session=1");
-            let response = response.body("done".to_owned()).expect("a response");
+            let response = response.body("done".to_owned()).unwrap();
             if last == "broken" { Err("broken") } else { Ok(response) }
         }
     });

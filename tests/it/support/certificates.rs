@@ -24,8 +24,8 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key");
-        Self(CertifiedIssuer::self_signed(params, key).expect("signed"))
+        let key = KeyPair::generate().unwrap();
+        Self(CertifiedIssuer::self_signed(params, key).unwrap())
     }
 
     pub fn pem(&self) -> String {
@@ -47,15 +47,15 @@ impl Authority {
             .iter()
             .map(|name| {
                 if name.contains(':') {
-                    SanType::URI((*name).try_into().expect("ASCII"))
+                    SanType::URI((*name).try_into().unwrap())
                 } else {
-                    SanType::DnsName((*name).try_into().expect("ASCII"))
+                    SanType::DnsName((*name).try_into().unwrap())
                 }
             })
             .collect();
         change(&mut params);
-        let key = KeyPair::generate().expect("a key");
-        let cert = params.signed_by(&key, &self.0).expect("signed");
+        let key = KeyPair::generate().unwrap();
+        let cert = params.signed_by(&key, &self.0).unwrap();
         Certified { cert: cert.pem(), key: key.serialize_pem() }
     }
 }
@@ -70,7 +70,7 @@ impl Certified {
 
 /// Makes a certificate valid until some time from now.
 pub fn ending_in(left: Duration) -> impl FnOnce(&mut CertificateParams) {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     move |params| params.not_after = date_time_ymd(1970, 1, 1) + now + left
 }
 

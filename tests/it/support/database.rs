@@ -48,7 +48,7 @@ impl Database {
     }
 
     async fn create(options: &str) -> Self {
-        let cluster = tokio::task::spawn_blocking(SharedCluster::get).await.expect("a cluster");
+        let cluster = tokio::task::spawn_blocking(SharedCluster::get).await.unwrap();
         let name = cluster.new_database_name();
         let client = connect(&cluster.url("postgres")).await;
         // A copy of the files is faster in memory. On a disk, it waits for two checkpoints.
@@ -82,10 +82,10 @@ impl Database {
         let admin = connect(&SharedCluster::get().url("postgres")).await;
         let allow = |is_open| format!("ALTER DATABASE {} ALLOW_CONNECTIONS {is_open}", self.name);
         // Servers connect again at once.
-        admin.batch_execute(&allow(false)).await.expect("closed");
-        admin.execute(end, &[&self.name]).await.expect("disconnected");
+        admin.batch_execute(&allow(false)).await.unwrap();
+        admin.execute(end, &[&self.name]).await.unwrap();
         let copy = Self::from(&self.name).await;
-        admin.batch_execute(&allow(true)).await.expect("opened");
+        admin.batch_execute(&allow(true)).await.unwrap();
         copy
     }
 
@@ -99,8 +99,8 @@ impl Database {
             let rename = format!("ALTER DATABASE {from} RENAME TO {to}");
             // Servers connect again at once.
             let close = format!("ALTER DATABASE {from} ALLOW_CONNECTIONS false");
-            admin.batch_execute(&close).await.expect("closed");
-            admin.execute(end, &[from]).await.expect("disconnected");
+            admin.batch_execute(&close).await.unwrap();
+            admin.execute(end, &[from]).await.unwrap();
             eventually("the database is renamed", async || {
                 admin.batch_execute(&rename).await.is_ok()
             })
@@ -108,7 +108,7 @@ impl Database {
             admin
                 .batch_execute(&format!("ALTER DATABASE {to} ALLOW_CONNECTIONS true"))
                 .await
-                .expect("opened");
+                .unwrap();
         }
     }
 
@@ -123,13 +123,13 @@ impl Database {
         let mut command = tokio::process::Command::new("sh");
         command.args(["-c", "\"$1/pg_dump\" -Fc -d \"$2\" | \"$1/pg_restore\" -e -d \"$3\"", "sh"]);
         command.arg(installation().bin()).args([&self.owner_url, &restored.owner_url]);
-        assert!(command.status().await.expect("a shell").success());
+        assert!(command.status().await.unwrap().success());
         restored
     }
 
     /// The first column of the first row.
     pub async fn count(&self, query: &str) -> i64 {
-        let row = self.connect().await.query_one(query, &[]).await.expect("a count");
+        let row = self.connect().await.query_one(query, &[]).await.unwrap();
         row.get(0)
     }
 
@@ -156,8 +156,8 @@ impl Database {
     /// The log file of its PostgreSQL.
     pub async fn server_log(&self) -> PathBuf {
         let row = self.connect().await.query_one("SHOW data_directory", &[]).await;
-        let data = PathBuf::from(row.expect("a directory").get::<_, String>(0));
-        data.parent().expect("the cluster's").join("postgres.log")
+        let data = PathBuf::from(row.unwrap().get::<_, String>(0));
+        data.parent().unwrap().join("postgres.log")
     }
 
     /// Offsets the database's clock, the service's only time source, by an SQL interval.
@@ -202,8 +202,8 @@ impl Database {
 /// Makes a database with the schema on a cluster of a test's own; returns how the service connects
 /// to it.
 pub async fn deploy(cluster: &Cluster, name: &str) -> String {
-    cluster.create_database(name).await.expect("a database");
-    store(&cluster.url(name)).migrate().await.expect("migrated");
+    cluster.create_database(name).await.unwrap();
+    store(&cluster.url(name)).migrate().await.unwrap();
     cluster.add_login(SERVICE, ROLE).await.expect("the service's login");
     service_url(cluster, name)
 }
@@ -215,26 +215,26 @@ pub fn service_url(cluster: &Cluster, name: &str) -> String {
 
 /// A connection that is driven in the background.
 pub async fn connect(url: &str) -> Client {
-    let (client, driver) = tokio_postgres::connect(url, NoTls).await.expect("a connection");
+    let (client, driver) = tokio_postgres::connect(url, NoTls).await.unwrap();
     tokio::spawn(driver);
     client
 }
 
 pub fn store(url: &str) -> Store {
     let config = StoreConfig::new(url.to_owned(), 8);
-    Store::new(&config).expect("a store")
+    Store::new(&config).unwrap()
 }
 
 /// The PostgreSQL that the tests run on.
 pub fn installation() -> Installation {
     let (pg_bin, path) = postgres_search_paths();
-    Installation::find(pg_bin, &path).expect("a PostgreSQL")
+    Installation::find(pg_bin, &path).unwrap()
 }
 
 /// A directory for a cluster, short enough for a socket's path, that nothing else uses. The cluster
 /// removes it.
 pub fn cluster_dir() -> PathBuf {
-    let dir = tempfile::Builder::new().prefix("aa-test-").tempdir().expect("a directory");
+    let dir = tempfile::Builder::new().prefix("aa-test-").tempdir().unwrap();
     dir.keep()
 }
 

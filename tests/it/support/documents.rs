@@ -15,16 +15,16 @@ pub fn read(path: &str) -> String {
 
 /// All files in a directory and its subdirectories.
 pub fn files(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).expect("a directory");
-    let paths = entries.map(|entry| entry.expect("an entry").path());
+    let entries = fs::read_dir(dir).unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path());
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
 fn pages() -> Vec<PathBuf> {
     let docs = files(&root().join("docs")).into_iter();
     let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
-    let clients = fs::read_dir(root().join("clients")).expect("a directory");
-    let clients = clients.map(|client| client.expect("a client").path().join("README.md"));
+    let clients = fs::read_dir(root().join("clients")).unwrap();
+    let clients = clients.map(|client| client.unwrap().path().join("README.md"));
     // Not every directory has a README.
     let clients = clients.filter(|page| page.exists());
     let others = ["README.md", "SECURITY.md", "CHANGELOG.md", "CONTRIBUTING.md"]
@@ -35,17 +35,17 @@ fn pages() -> Vec<PathBuf> {
 /// The text below a heading, from the first page that has it.
 pub fn section(heading: &str) -> String {
     let heading = format!("\n## {heading}\n");
-    let texts = pages().into_iter().map(|page| fs::read_to_string(page).expect("a page"));
+    let texts = pages().into_iter().map(|page| fs::read_to_string(page).unwrap());
     let text = texts.into_iter().find(|text| text.contains(&heading)).expect(&heading);
-    let (_, below) = text.split_once(&heading).expect("found above");
-    below.split("\n## ").next().expect("the text").to_owned()
+    let (_, below) = text.split_once(&heading).unwrap();
+    below.split("\n## ").next().unwrap().to_owned()
 }
 
 /// The first TOML block below a heading.
 pub fn recipe(heading: &str) -> String {
     let section = section(heading);
-    let (_, block) = section.split_once("```toml").expect("a block");
-    block.split("```").next().expect("its text").to_owned()
+    let (_, block) = section.split_once("```toml").unwrap();
+    block.split("```").next().unwrap().to_owned()
 }
 
 /// The contents of all files below a directory.

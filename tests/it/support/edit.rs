@@ -57,7 +57,7 @@ pub fn inline(toml: &str) -> Value {
 
 /// Calls `change` with the table that holds the path's last key, and with that key.
 fn edit_table(toml: &str, path: &str, change: impl FnOnce(&mut dyn TableLike, &str)) -> String {
-    let mut document: DocumentMut = toml.parse().expect("valid TOML");
+    let mut document: DocumentMut = toml.parse().unwrap();
     let mut segments = path.split('.');
     let key = segments.next_back().unwrap();
     let mut item = document.as_item_mut();

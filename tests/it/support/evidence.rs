@@ -20,7 +20,7 @@ pub async fn new_key(dir: &Path) -> String {
     let _ = std::fs::remove_file(dir.join("evidence.key"));
     let mut new = program();
     new.current_dir(dir).args(["key", "new", "approvals.example.com", "evidence.key"]);
-    let made = new.output().await.expect("the program");
+    let made = new.output().await.unwrap();
     assert!(made.status.success(), "{made:?}");
-    String::from_utf8(made.stdout).expect("text").trim().to_owned()
+    String::from_utf8(made.stdout).unwrap().trim().to_owned()
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 /// The rows of an export, each by column name.
 pub fn rows(csv: &str) -> Vec<BTreeMap<String, String>> {
     let mut reader = csv::Reader::from_reader(csv.as_bytes());
-    reader.deserialize().map(|row| row.expect("a row")).collect()
+    reader.deserialize().map(|row| row.unwrap()).collect()
 }
 
 pub fn order(title: &str) -> String {
-    title.split(' ').nth(2).expect("an order number").to_owned()
+    title.split(' ').nth(2).unwrap().to_owned()
 }
 
 /// The order number of each row.

@@ -9,7 +9,7 @@ use crate::program::Token;
 /// A gate to some servers, which it tries in this order.
 pub fn to(servers: &[SocketAddr], token: &Token) -> Builder {
     let urls: Vec<String> = servers.iter().map(|address| format!("http://{address}")).collect();
-    let (first, others) = urls.split_first().expect("a server");
+    let (first, others) = urls.split_first().unwrap();
     others
         .iter()
         .fold(Gate::builder(first).token_file(token.path()).keep_order(), Builder::endpoint)
@@ -22,5 +22,5 @@ pub async fn gate_of(
     change: impl FnOnce(Builder) -> Builder,
 ) -> Gate {
     let token = Token::of(subject);
-    change(to(servers, &token)).connect().await.expect("a gate")
+    change(to(servers, &token)).connect().await.unwrap()
 }

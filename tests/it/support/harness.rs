@@ -141,12 +141,12 @@ impl Caller {
     }
 
     pub async fn with_token(address: SocketAddr, token: &str) -> Self {
-        Self::with(address, Some(format!("Bearer {token}").parse().expect("ASCII"))).await
+        Self::with(address, Some(format!("Bearer {token}").parse().unwrap())).await
     }
 
     /// One of `SUBJECTS`, on a lazy connection, so the server need not be running.
     pub fn lazy(address: SocketAddr, subject: &str) -> Self {
-        let token = format!("Bearer {subject}-token-for-tests").parse().expect("ASCII");
+        let token = format!("Bearer {subject}-token-for-tests").parse().unwrap();
         Self::over(endpoint(address).connect_lazy(), Some(token))
     }
 
@@ -154,16 +154,16 @@ impl Caller {
     /// 6.9.2).
     pub async fn with_min_windows(address: SocketAddr, subject: &str) -> Self {
         const MIN_WINDOW_BYTES: u32 = 65_535;
-        let token = format!("Bearer {subject}-token-for-tests").parse().expect("ASCII");
+        let token = format!("Bearer {subject}-token-for-tests").parse().unwrap();
         let endpoint = endpoint(address)
             .initial_stream_window_size(MIN_WINDOW_BYTES)
             .initial_connection_window_size(MIN_WINDOW_BYTES);
-        let channel = endpoint.connect().await.expect("a server there");
+        let channel = endpoint.connect().await.unwrap();
         Self::over(channel, Some(token))
     }
 
     async fn with(address: SocketAddr, credential: Option<MetadataValue<Ascii>>) -> Self {
-        let channel = endpoint(address).connect().await.expect("a server there");
+        let channel = endpoint(address).connect().await.unwrap();
         Self::over(channel, credential)
     }
 
@@ -186,15 +186,20 @@ impl Caller {
         Self { namespace: namespace.to_owned(), ..self.clone() }
     }
 
-    /// Asks for an action in a workspace, with no context.
+    /// Calls the gate for an action with no context. Accepts any outcome, but no error.
     pub async fn require(&self, workspace: &str, action: &str) -> RequireApprovalResponse {
         let request = in_namespace(&self.namespace, request(workspace, action));
-        self.ask(request).await.expect("an answer of the gate's")
+        self.ask(request).await.unwrap()
     }
 
     /// Calls the gate, asserts that it holds the operation, and returns the pending request.
     pub async fn require_pending(&self, call: RequireApprovalRequest) -> proto::Approval {
         self.require_outcome(call, Outcome::Pending).await.approval.unwrap()
+    }
+
+    /// Like [`Self::require_pending`], for an action with no context. Returns the request's id.
+    pub async fn require_pending_id(&self, workspace: &str, action: &str) -> String {
+        self.require_pending(request(workspace, action)).await.id
     }
 
     /// Calls the gate, asserts that it allows the operation, and returns the consumed approval.
@@ -212,7 +217,8 @@ impl Caller {
         self.require_outcome(call, Outcome::NotRequired).await;
     }
 
-    async fn require_outcome(
+    /// Calls the gate, asserts its outcome, and returns the whole response.
+    pub async fn require_outcome(
         &self,
         mut call: RequireApprovalRequest,
         expected: Outcome,
@@ -256,15 +262,15 @@ impl Caller {
             ..Default::default()
         };
         let decided = self.approvals.clone().decide(request).await?.into_inner();
-        Ok(decided.approval.expect("the approval"))
+        Ok(decided.approval.unwrap())
     }
 
     pub async fn approve(&self, id: &str) -> proto::Approval {
-        self.decide(id, Decision::Approve).await.expect("approved")
+        self.decide(id, Decision::Approve).await.unwrap()
     }
 
     pub async fn deny(&self, id: &str) -> proto::Approval {
-        self.decide(id, Decision::Deny).await.expect("denied")
+        self.decide(id, Decision::Deny).await.unwrap()
     }
 
     /// Denies without a cooldown.
@@ -296,7 +302,7 @@ impl Caller {
             reason: String::new(),
         };
         let answer = self.approvals.clone().withdraw_approval(request).await?.into_inner();
-        Ok(answer.approval.expect("the approval"))
+        Ok(answer.approval.unwrap())
     }
 
     pub async fn revoke(&self, id: &str, reason: &str) -> Result<proto::Approval, Status> {
@@ -306,7 +312,7 @@ impl Caller {
             reason: reason.to_owned(),
         };
         let answer = self.approvals.clone().revoke_approval(request).await?.into_inner();
-        Ok(answer.approval.expect("the approval"))
+        Ok(answer.approval.unwrap())
     }
 
     pub async fn report(
@@ -322,7 +328,7 @@ impl Caller {
             detail: detail.to_owned(),
         };
         let answer = self.approvals.clone().report_result(request).await?.into_inner();
-        Ok(answer.approval.expect("the approval"))
+        Ok(answer.approval.unwrap())
     }
 
     /// Stops a workspace and a requester. Empty names stand for all. Returns the id.
@@ -334,7 +340,7 @@ impl Caller {
             reason: "an agent runs wild".to_owned(),
         };
         let stopped = self.approvals.clone().stop(request).await?.into_inner();
-        Ok(stopped.stop.expect("the stop").id)
+        Ok(stopped.stop.unwrap().id)
     }
 
     pub async fn resume(&self, stop_id: &str) -> Result<(), Status> {
@@ -349,29 +355,29 @@ impl Caller {
     pub async fn stops(&self) -> Vec<proto::Stop> {
         let namespace = self.namespace.clone();
         let request = proto::ListStopsRequest { namespace, ..Default::default() };
-        self.approvals.clone().list_stops(request).await.expect("a list").into_inner().stops
+        self.approvals.clone().list_stops(request).await.unwrap().into_inner().stops
     }
 
     pub async fn get(&self, id: &str) -> Result<proto::Approval, Status> {
         let namespace = self.namespace.clone();
         let request = proto::GetApprovalRequest { namespace, approval_id: id.to_owned() };
         let got = self.approvals.clone().get_approval(request).await?.into_inner();
-        Ok(got.approval.expect("the approval"))
+        Ok(got.approval.unwrap())
     }
 
     pub async fn state(&self, id: &str) -> ApprovalState {
-        self.get(id).await.expect("the approval").state()
+        self.get(id).await.unwrap().state()
     }
 
     pub async fn until_state(&self, id: &str, state: ApprovalState) -> proto::Approval {
         eventually(&format!("{id} is {state:?}"), async || self.state(id).await == state).await;
-        self.get(id).await.expect("the approval")
+        self.get(id).await.unwrap()
     }
 
     /// Waits until an approval has a result.
     pub async fn until_reported(&self, id: &str) -> proto::OperationResult {
         until_some("the result is reported", async || {
-            let result = self.get(id).await.expect("the approval").result();
+            let result = self.get(id).await.unwrap().result();
             (result != proto::OperationResult::Unspecified).then_some(result)
         })
         .await
@@ -394,7 +400,7 @@ impl Caller {
     pub async fn listed(&self) -> Vec<proto::Approval> {
         let namespace = self.namespace.clone();
         let request = proto::ListApprovalsRequest { namespace, ..Default::default() };
-        self.list(request).await.expect("a list").approvals
+        self.list(request).await.unwrap().approvals
     }
 
     pub async fn newest(&self) -> proto::Approval {
@@ -428,7 +434,7 @@ impl Caller {
     /// Returns the display name as it was stored.
     pub async fn put_named(&self, id: &str, parent: &str, name: &str) -> String {
         let named = Workspace { display_name: name.to_owned(), ..Default::default() };
-        self.put(id, parent, named).await.expect("stored").display_name
+        self.put(id, parent, named).await.unwrap().display_name
     }
 
     async fn put(&self, id: &str, parent: &str, rest: Workspace) -> Result<Workspace, Status> {
@@ -437,12 +443,12 @@ impl Caller {
             Some(Workspace { namespace, id: id.to_owned(), parent_id: parent.to_owned(), ..rest });
         let put =
             self.workspaces.clone().put_workspace(proto::PutWorkspaceRequest { workspace }).await;
-        Ok(put?.into_inner().workspace.expect("the workspace"))
+        Ok(put?.into_inner().workspace.unwrap())
     }
 }
 
 fn endpoint(address: SocketAddr) -> Endpoint {
-    Endpoint::from_shared(format!("http://{address}")).expect("an address")
+    Endpoint::from_shared(format!("http://{address}")).unwrap()
 }
 
 /// A call to the gate with no context.
@@ -461,9 +467,9 @@ pub fn request_with(
     action: &str,
     context: serde_json::Value,
 ) -> RequireApprovalRequest {
-    let members = context.as_object().expect("an object").clone();
-    let context = approval_api::digest::Context::new(members).expect("a context");
-    let context = proto::context::object(&context).expect("JSON");
+    let members = context.as_object().unwrap().clone();
+    let context = approval_api::digest::Context::new(members).unwrap();
+    let context = proto::context::object(&context).unwrap();
     RequireApprovalRequest { context: Some(context), ..request(workspace, action) }
 }
 
@@ -478,12 +484,12 @@ pub fn context(members: &[(&str, f64)]) -> proto::Struct {
 
 /// The id in a gate's answer.
 pub fn id(answer: &RequireApprovalResponse) -> String {
-    answer.approval.as_ref().expect("an approval").id.clone()
+    answer.approval.as_ref().unwrap().id.clone()
 }
 
 /// The answer's outcome and the state of its approval.
 pub fn outcome_and_state(answer: &RequireApprovalResponse) -> (Outcome, ApprovalState) {
-    let approval = answer.approval.as_ref().expect("an approval");
+    let approval = answer.approval.as_ref().unwrap();
     (answer.outcome(), approval.state())
 }
 
@@ -506,7 +512,7 @@ pub fn assert_error<T: Debug>(result: Result<T, Status>, code: Code, reason: &st
 }
 
 pub fn is_stopped<T: Debug>(answer: Result<T, Status>) {
-    let refused = answer.expect_err("stopped");
-    assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
+    let refused = answer;
+    let refused = assert_error(refused, Code::FailedPrecondition, "STOPPED");
     assert!(refused.message().contains("tokens:alice: an agent runs wild"), "{refused:?}");
 }

@@ -20,8 +20,8 @@ pub const TEAM_RULES: &str = concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/cli/
 /// The actions as `docs/guides/coding-agents.md` defines them.
 pub fn actions() -> String {
     let page = read("docs/guides/coding-agents.md");
-    let start = page.find("[actions.run_command]").expect("the actions");
-    page[start..].split("[[bindings]]").next().expect("a part").to_owned()
+    let start = page.find("[actions.run_command]").unwrap();
+    page[start..].split("[[bindings]]").next().unwrap().to_owned()
 }
 
 /// A call as Claude Code and Codex write it.
@@ -36,7 +36,7 @@ pub fn tool_call(tool: &str, input: Value) -> Value {
 }
 
 pub fn stdin(input: &str) -> File {
-    let mut file = tempfile::tempfile().expect("a file");
+    let mut file = tempfile::tempfile().unwrap();
     file.write_all(input.as_bytes()).unwrap();
     file.rewind().expect("at its beginning");
     file

@@ -11,14 +11,14 @@ use crate::poll::eventually;
 
 /// Gets a page. Returns the status and the body.
 pub async fn get(admin: SocketAddr, path: &str) -> (u16, String) {
-    let mut socket = TcpStream::connect(admin).await.expect("somebody listens");
+    let mut socket = TcpStream::connect(admin).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: {admin}\r\nconnection: close\r\n\r\n");
-    socket.write_all(request.as_bytes()).await.expect("sent");
+    socket.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
-    socket.read_to_string(&mut answer).await.expect("an answer");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+    socket.read_to_string(&mut answer).await.unwrap();
+    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-    (status.expect("a status"), body.to_owned())
+    (status.unwrap(), body.to_owned())
 }
 
 /// Every number on the metrics page, by its name and labels.
@@ -28,8 +28,8 @@ pub async fn numbers(admin: SocketAddr) -> BTreeMap<String, f64> {
     let lines = page.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
     lines
         .map(|line| {
-            let (name, number) = line.rsplit_once(' ').expect("a number");
-            (name.to_owned(), number.parse().expect("a number"))
+            let (name, number) = line.rsplit_once(' ').unwrap();
+            (name.to_owned(), number.parse().unwrap())
         })
         .collect()
 }

@@ -36,7 +36,7 @@ pub struct Endpoint {
 impl Endpoint {
     /// `more` is the rest of the section.
     pub fn new(name: &str, kind: &str, url: &str, more: &str) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("url"), format!("{url}\n")).unwrap();
         std::fs::write(dir.path().join("keys"), KEYS.join("\n")).unwrap();
         let file = |name: &str| toml::Value::from(path(&dir.path().join(name)));
@@ -94,7 +94,7 @@ impl Endpoint {
 }
 
 fn path(path: &Path) -> String {
-    path.to_str().expect("text").to_owned()
+    path.to_str().unwrap().to_owned()
 }
 
 /// Returns once a server has begun to notify an endpoint. Earlier events are not for it.

@@ -9,10 +9,10 @@ use tokio::process::Child;
 
 /// The processes of a cluster, the postmaster first, so that it does not see its children go.
 pub fn processes(cluster: &Cluster) -> Vec<i32> {
-    let postmaster = cluster.pid().expect("running");
+    let postmaster = cluster.pid().unwrap();
     let children = format!("/proc/{postmaster}/task/{postmaster}/children");
-    let children = std::fs::read_to_string(children).expect("a process");
-    let children = children.split_whitespace().map(|pid| pid.parse().expect("a number"));
+    let children = std::fs::read_to_string(children).unwrap();
+    let children = children.split_whitespace().map(|pid| pid.parse().unwrap());
     [postmaster].into_iter().chain(children).collect()
 }
 
@@ -33,7 +33,7 @@ fn is_running(pid: &i32) -> bool {
 
 /// Whether no thread of a process is running, or waits for a processor.
 pub fn is_idle(child: &Child) -> bool {
-    let threads = std::fs::read_dir(format!("/proc/{}/task", child.id().expect("running")));
+    let threads = std::fs::read_dir(format!("/proc/{}/task", child.id().unwrap()));
     let mut ids = threads.unwrap().map(|thread| thread.unwrap().file_name());
     ids.all(|id| process_state(id.to_str().unwrap().parse().unwrap()) != Some('R'))
 }
@@ -68,5 +68,5 @@ impl Drop for FrozenCluster {
 }
 
 pub fn send_signal(child: &Child, signal: Signal) {
-    kill(Pid::from_raw(child.id().expect("running").cast_signed()), signal).expect("signalled");
+    kill(Pid::from_raw(child.id().unwrap().cast_signed()), signal).unwrap();
 }

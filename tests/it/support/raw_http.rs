@@ -31,12 +31,12 @@ impl Answer {
     }
 
     pub fn id(&self) -> String {
-        self.json()["approval_id"].as_str().expect("an approval").to_owned()
+        self.json()["approval_id"].as_str().unwrap().to_owned()
     }
 }
 
 pub async fn send(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
-    exchange(TcpStream::connect(address).await.expect("a proxy"), line, headers, body).await
+    exchange(TcpStream::connect(address).await.unwrap(), line, headers, body).await
 }
 
 /// Sends a request exactly as it is written, and reads the response.
@@ -57,12 +57,12 @@ pub async fn exchange(
     // One byte for each character, so that tests can send bytes that are not UTF-8.
     let mut bytes: Vec<u8> = request.chars().map(|c| c as u8).collect();
     bytes.extend(format!("\r\n{body}").bytes());
-    connection.write_all(&bytes).await.expect("sent");
+    connection.write_all(&bytes).await.unwrap();
     let mut answer = Vec::new();
-    connection.read_to_end(&mut answer).await.expect("an answer");
-    let answer = String::from_utf8(answer).expect("text");
+    connection.read_to_end(&mut answer).await.unwrap();
+    let answer = String::from_utf8(answer).unwrap();
     let (head, body) =
         answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{line}: {answer:?}"));
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
+    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap();
     Answer { status, headers: head.to_ascii_lowercase(), body: body.to_owned() }
 }

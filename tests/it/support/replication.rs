@@ -28,8 +28,8 @@ impl Pair {
         let pair = Self::start_asynchronous().await;
         let admin = connect(&pair.primary.url("postgres")).await;
         let synchronous = "ALTER SYSTEM SET synchronous_standby_names = '*'";
-        admin.batch_execute(synchronous).await.expect("set");
-        admin.batch_execute("SELECT pg_reload_conf()").await.expect("reloaded");
+        admin.batch_execute(synchronous).await.unwrap();
+        admin.batch_execute("SELECT pg_reload_conf()").await.unwrap();
         let follows = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'";
         until_positive(&admin, follows).await;
         pair
@@ -37,15 +37,13 @@ impl Pair {
 
     pub async fn start_asynchronous() -> Self {
         let dir = cluster_dir();
-        let primary =
-            Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");
+        let primary = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.unwrap();
         deploy(&primary, "approvals").await;
 
         // Within the primary's directory, and so removed with it.
         let standby_dir = dir.join("standby");
         base_backup(&dir, &standby_dir);
-        let standby =
-            Cluster::start(&installation(), &standby_dir, &[], Keep::Data).await.expect("started");
+        let standby = Cluster::start(&installation(), &standby_dir, &[], Keep::Data).await.unwrap();
         Self { primary, standby, standby_dir }
     }
 
@@ -74,17 +72,16 @@ impl Pair {
     pub async fn promote(self) -> (Cluster, Cluster) {
         signal(&processes(&self.standby), Signal::SIGKILL);
         drop(self.standby);
-        let promoted = Cluster::start(&installation(), &self.standby_dir, &[], Keep::Data)
-            .await
-            .expect("started");
+        let promoted =
+            Cluster::start(&installation(), &self.standby_dir, &[], Keep::Data).await.unwrap();
         let admin = connect(&promoted.url("postgres")).await;
-        admin.batch_execute("SELECT pg_promote()").await.expect("promoted");
+        admin.batch_execute("SELECT pg_promote()").await.unwrap();
         (self.primary, promoted)
     }
 }
 
 fn base_backup(primary: &Path, standby: &Path) {
-    let owner = std::fs::metadata(primary).expect("a directory");
+    let owner = std::fs::metadata(primary).unwrap();
     let mut command = Command::new(installation().bin().join("pg_basebackup"));
     command.arg("-h").arg(primary.join("socket")).args([
         "-U",
@@ -98,13 +95,13 @@ fn base_backup(primary: &Path, standby: &Path) {
     if nix::unistd::geteuid().is_root() {
         command.uid(owner.uid()).gid(owner.gid());
     }
-    let output = command.output().expect("pg_basebackup");
+    let output = command.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 pub async fn until_positive(client: &Client, query: &str) {
     eventually(&format!("this is positive: {query}"), async || {
-        client.query_one(query, &[]).await.expect("a count").get::<_, i64>(0) > 0
+        client.query_one(query, &[]).await.unwrap().get::<_, i64>(0) > 0
     })
     .await;
 }

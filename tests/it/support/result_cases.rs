@@ -14,7 +14,7 @@ pub struct ResultCase {
 }
 
 pub fn all() -> Vec<ResultCase> {
-    serde_json::from_str(&read("clients/conformance/results.json")).expect("valid cases")
+    serde_json::from_str(&read("clients/conformance/results.json")).unwrap()
 }
 
 /// Asserts an approval's result, and that any report gives the status as its evidence.
@@ -23,7 +23,7 @@ pub fn assert_result(approval: Approval, status: u16, expected: &str) {
     assert_eq!(result, format!("OPERATION_RESULT_{expected}"), "HTTP {status}");
 
     if expected != "UNSPECIFIED" {
-        let detail = approval.follow_up.expect("a report").note;
+        let detail = approval.follow_up.unwrap().note;
         assert!(detail.starts_with(&format!("HTTP {status}")), "{detail}");
     }
 }

@@ -74,7 +74,7 @@ pub fn policy_text() -> String {
 /// The tokens of the tests' subjects.
 pub fn tokens_text() -> String {
     let entries = SUBJECTS.iter().map(|(subject, groups)| {
-        tokens::entry(subject, &format!("{subject}-token-for-tests"), groups).expect("a subject")
+        tokens::entry(subject, &format!("{subject}-token-for-tests"), groups).unwrap()
     });
     entries.collect::<Vec<String>>().join("\n")
 }
@@ -140,9 +140,8 @@ impl ServerBuilder {
 
     /// For `start`: notifies the endpoints in these `[[notify]]` sections.
     pub fn notify(self, toml: &str, notify_delays: Delays) -> Self {
-        let sections: toml::Table = toml.parse().expect("TOML");
-        let endpoints: Vec<NotifyConfig> =
-            sections["notify"].clone().try_into().expect("endpoints");
+        let sections: toml::Table = toml.parse().unwrap();
+        let endpoints: Vec<NotifyConfig> = sections["notify"].clone().try_into().unwrap();
         let notify = endpoints.iter().map(|one| EndpointGroup::read(one).unwrap()).collect();
         Self { notify, notify_delays, ..self }
     }
@@ -217,8 +216,8 @@ impl ServerBuilder {
         let settings = Settings { limits, ..settings(&self.url, receiver) };
         let Self { notify, notify_delays, .. } = self;
         let extensions = Extensions { inbox, notify, notify_delays, ..Extensions::default() };
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
         let stop = CancellationToken::new();
         let stopped = stop.clone().cancelled_owned();
         let kept_sender = sender.clone();
@@ -243,7 +242,7 @@ impl ServerBuilder {
         assert!(!needs_start, "an option needs `start`");
         let ProcessOptions { config, bindings, mut files, variables, max_memory_mib } =
             self.process;
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         write_deployment(dir.path(), &self.url, &config);
         files.extend([("policy.toml", self.policy + &bindings), ("tokens.toml", self.tokens)]);
         for (name, text) in files {
@@ -276,11 +275,10 @@ pub async fn bare_server(url: &str) -> (Server, SignIn) {
 }
 
 async fn closed_inbox() -> inbox::Settings {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let public_url =
-        PublicUrl::try_from("https://approvals.example.com".to_owned()).expect("a URL");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let public_url = PublicUrl::try_from("https://approvals.example.com".to_owned()).unwrap();
     let (link, _) = OneTimeLink::new(String::new(), Duration::ZERO);
-    let handler_pool = inbox::HandlerPool::start().expect("threads");
+    let handler_pool = inbox::HandlerPool::start().unwrap();
     inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link), handler_pool }
 }
 
@@ -305,8 +303,8 @@ pub struct TestServer {
 }
 
 fn access(policy: &str, tokens: &str, issuers: Issuers) -> Arc<Access> {
-    let tokens = Tokens::parse(tokens).expect("tokens");
-    let policy = Arc::new(file::parse(policy).expect("a policy"));
+    let tokens = Tokens::parse(tokens).unwrap();
+    let policy = Arc::new(file::parse(policy).unwrap());
     Arc::new(Access::new(tokens, issuers, None, policy))
 }
 
@@ -334,7 +332,7 @@ impl TestServer {
     /// Asks the server to stop and waits until it has drained.
     pub async fn drain(self) -> Drained {
         self.stop.cancel();
-        self.running.await.expect("drained")
+        self.running.await.unwrap()
     }
 }
 
@@ -396,17 +394,17 @@ impl Process {
     }
 
     fn memory_kib(&self, key: &str) -> i64 {
-        let pid = self.child.id().expect("running");
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("a process");
-        let line = status.lines().find(|line| line.starts_with(key)).expect("its memory");
-        line.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).expect("a number")
+        let pid = self.child.id().unwrap();
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+        let line = status.lines().find(|line| line.starts_with(key)).unwrap();
+        line.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).unwrap()
     }
 
     /// Stops it gracefully, and returns the rest of its log.
     pub async fn stop(mut self) -> Vec<String> {
         self.signal(nix::sys::signal::Signal::SIGTERM);
         let ended = tokio::time::timeout(Duration::from_secs(30), self.child.wait()).await;
-        assert!(ended.expect("it ends").expect("it was running").success());
+        assert!(ended.unwrap().unwrap().success());
         let mut log = Vec::new();
         while let Some(line) = self.log.recv().await {
             log.push(line);
@@ -437,21 +435,21 @@ pub async fn run_as_owner(owner_url: &str, arguments: &[&str]) -> String {
 
 /// Starts a server and waits until it says where it listens.
 pub async fn start(mut command: Command) -> (Child, SocketAddr) {
-    let mut child = command.stdout(Stdio::piped()).spawn().expect("the program");
-    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     loop {
-        let line = lines.next_line().await.expect("output").expect("it listens before it ends");
+        let line = lines.next_line().await.unwrap().expect("it listens before it ends");
         if let Some(address) = line.strip_prefix("listening on ") {
             // Discard further output, so that the process never blocks on the pipe.
             tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
-            return (child, address.parse().expect("an address"));
+            return (child, address.parse().unwrap());
         }
     }
 }
 
 /// Buffers a process's log lines until the test reads them.
 pub fn log_of(child: &mut Child) -> mpsc::UnboundedReceiver<String> {
-    let mut lines = BufReader::new(child.stderr.take().expect("piped")).lines();
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
     let (sender, log) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Ok(Some(line)) = lines.next_line().await {
@@ -465,10 +463,10 @@ pub fn log_of(child: &mut Child) -> mpsc::UnboundedReceiver<String> {
 /// Reads the admin listener's address from the startup log.
 pub async fn admin_of(log: &mut mpsc::UnboundedReceiver<String>) -> SocketAddr {
     let lines = until(log, "readiness on http://").await;
-    let (_, address) = lines.last().and_then(|line| line.split_once("http://")).expect("there");
+    let (_, address) = lines.last().and_then(|line| line.split_once("http://")).unwrap();
     // In a JSON log, more fields follow.
     let address = address.split('"').next().expect("the first part");
-    address.trim().parse().expect("an address")
+    address.trim().parse().unwrap()
 }
 
 /// The lines of a log up to one with these words, which is the last of them.

@@ -37,7 +37,7 @@ pub struct Service {
 
 /// The principal of a token.
 pub fn principal(subject: &str) -> Principal {
-    Principal::parse(format!("tokens:{subject}")).expect("a name")
+    Principal::parse(format!("tokens:{subject}")).unwrap()
 }
 
 /// A call of the backend's to delete "w1", under the tests' policy.
@@ -47,9 +47,9 @@ pub fn call() -> Require {
 
 /// A call of the backend's in "w1". `context` is canonical JSON.
 pub fn call_under(policy: &str, action: &str, context: &str) -> Require {
-    let policy = file::parse(policy).expect("a policy");
-    let action = Action::parse(action).expect("a name");
-    let workspace = WorkspaceId::parse("w1").expect("a name");
+    let policy = file::parse(policy).unwrap();
+    let action = Action::parse(action).unwrap();
+    let workspace = WorkspaceId::parse("w1").unwrap();
     let context = Context::from_canonical(context);
     let operation = Operation::new(workspace, action, context, principal("backend"), None);
     let reason = Text::empty();
@@ -138,7 +138,7 @@ impl Service {
     }
 
     pub async fn hold(&self, call: Require) -> Uuid {
-        match self.require(call).await.expect("an answer") {
+        match self.require(call).await.unwrap() {
             GateOutcome::Pending { approval, .. } => approval.id(),
             other => panic!("{other:?}"),
         }

@@ -50,7 +50,7 @@ pub enum EventCoverage {
 
 /// The revision of the cursor in a response.
 fn cursor_revision(response: &WatchApprovalsResponse) -> Option<i64> {
-    match response.message.as_ref().expect("a message") {
+    match response.message.as_ref().unwrap() {
         Message::Event(event) => Some(event.revision),
         Message::Bookmark(bookmark) => Some(bookmark.revision),
         Message::PendingApproval(_) => None,
@@ -61,7 +61,7 @@ fn cursor_revision(response: &WatchApprovalsResponse) -> Option<i64> {
 pub fn entries(history: &[WatchApprovalsResponse]) -> Vec<Entry> {
     let events = history.iter().filter_map(event);
     let entries = events.map(|event| {
-        let approval = event.approval().expect("an approval");
+        let approval = event.approval().unwrap();
         Entry {
             revision: event.revision,
             kind: event.r#type(),
@@ -80,7 +80,7 @@ pub fn check_stream(history: &[WatchApprovalsResponse], asked: EventCoverage) ->
     let mut reached = None;
     let mut pending_is_over = false;
     for response in history {
-        match response.message.as_ref().expect("a message") {
+        match response.message.as_ref().unwrap() {
             Message::Event(Event { revision, .. }) => {
                 let revision = *revision;
                 match (last_event, reached) {
@@ -156,12 +156,12 @@ pub async fn log(url: &str) -> Vec<Entry> {
     let read = "SELECT revision, type, workspace_id, approval_id::text, version
         FROM approval_authority.events WHERE namespace = 'default' AND approval_id IS NOT NULL
         ORDER BY revision";
-    let rows = connect(url).await.query(read, &[]).await.expect("the log");
+    let rows = connect(url).await.query(read, &[]).await.unwrap();
     let entries = rows.iter().map(|row| {
         let kind = format!("EVENT_TYPE_{}", row.get::<_, &str>(1));
         Entry {
             revision: row.get(0),
-            kind: EventType::from_str_name(&kind).expect("a type"),
+            kind: EventType::from_str_name(&kind).unwrap(),
             workspace: row.get(2),
             approval: row.get(3),
             version: row.get(4),

@@ -26,10 +26,10 @@ pub fn tool(name: &str) -> String {
 
 /// Starts a server, and waits until it accepts connections. It is killed when it is dropped.
 pub async fn listening(command: &mut tokio::process::Command, address: SocketAddr) -> Child {
-    let mut child = command.kill_on_drop(true).spawn().expect("started");
+    let mut child = command.kill_on_drop(true).spawn().unwrap();
     let wait = Wait::until("the program listens");
     while TcpStream::connect(address).await.is_err() {
-        assert_eq!(child.try_wait().expect("a child"), None, "{command:?} has ended");
+        assert_eq!(child.try_wait().unwrap(), None, "{command:?} has ended");
         wait.pause().await;
     }
     child

@@ -9,7 +9,7 @@ use crate::harness::Caller;
 
 /// The first events about approvals. Streams never go idle, so the timeout covers all of them.
 pub async fn events(caller: &Caller, request: WatchApprovalsRequest, count: usize) -> Vec<Event> {
-    let mut stream = caller.watch(request).await.expect("a stream");
+    let mut stream = caller.watch(request).await.unwrap();
     let mut events = Vec::new();
     let all = async {
         while events.len() < count {
@@ -34,11 +34,11 @@ pub fn after(cursor: &str) -> WatchApprovalsRequest {
 }
 
 pub async fn next(stream: &mut tonic::Streaming<WatchApprovalsResponse>) -> WatchApprovalsResponse {
-    stream.message().await.expect("a message").expect("no end")
+    stream.message().await.unwrap().unwrap()
 }
 
 pub fn revision(response: &WatchApprovalsResponse) -> i64 {
-    match response.message.as_ref().expect("a message") {
+    match response.message.as_ref().unwrap() {
         Message::Event(event) => event.revision,
         Message::Bookmark(bookmark) => bookmark.revision,
         Message::PendingApproval(_) => panic!("a pending approval has no revision"),

@@ -69,7 +69,7 @@ mod tests {
         policy
             .backends()
             .get(Some("cloud"))
-            .expect("the backend")
+            .unwrap()
             .decide(&request, &settings)
             .decision
             .to_treatment()
@@ -86,13 +86,13 @@ mod tests {
 
     #[test]
     fn draft_allows_queries_and_holds_mutations() {
-        let backend = BackendName::parse("cloud").expect("valid");
+        let backend = BackendName::parse("cloud").unwrap();
         let options = draft::Options { backend, workspace: None, self_approval: false };
-        let text = draft::for_graphql("/api/graphql", &options).expect("a draft").text;
+        let text = draft::for_graphql("/api/graphql", &options).unwrap().text;
         let delete = "mutation { volumeDelete(volumeId: \"a\") }";
         assert_eq!(outcome(post(&text, "{ volumes }")), "allowed");
         assert_eq!(outcome(post(&text, delete)), "held as cloud_mutation");
-        let (_, example) = text.split_once("cases:\n").expect("an example");
+        let (_, example) = text.split_once("cases:\n").unwrap();
         let uncommented = text.replace(example, &example.replace("# ", ""));
         assert_eq!(outcome(post(&uncommented, delete)), "held as cloud_volume_delete");
         assert!(draft::for_graphql("graphql", &options).is_err());

@@ -93,15 +93,15 @@ mod tests {
     use super::*;
 
     fn draft() -> Draft {
-        let backend = BackendName::parse("shop").expect("a name");
+        let backend = BackendName::parse("shop").unwrap();
         let options = Options { backend, workspace: None, self_approval: false };
-        let descriptors = Descriptors::parse(&SHOP).expect("valid");
-        from_descriptors(&descriptors, "shop.binpb", &options).expect("a draft")
+        let descriptors = Descriptors::parse(&SHOP).unwrap();
+        from_descriptors(&descriptors, "shop.binpb", &options).unwrap()
     }
 
     /// `allowed`, `refused`, or the title.
     fn outcome(policy: &str, method: &str) -> String {
-        let policy = file::parse_with(policy, &|_: &str| Ok(SHOP.clone())).expect("a policy");
+        let policy = file::parse_with(policy, &|_: &str| Ok(SHOP.clone())).unwrap();
         let request = HttpRequest {
             method: "POST",
             target: &format!("/shop.v1.Orders/{method}"),
@@ -109,12 +109,12 @@ mod tests {
             body: &frame(0, &order("id: '1'")),
             ..HttpRequest::default()
         };
-        let backend = policy.backends().get(Some("shop")).expect("drafted");
+        let backend = policy.backends().get(Some("shop")).unwrap();
         match backend.decide(&request, &Settings::default()).decision.to_treatment() {
             Treatment::Ungated => "allowed".to_owned(),
             Treatment::Refused(_) => "refused".to_owned(),
             Treatment::Gated(gated) => {
-                let requester = approval_api::names::Principal::parse("tokens:a").expect("valid");
+                let requester = approval_api::names::Principal::parse("tokens:a").unwrap();
                 policy.title(&gated.operation(requester, None))
             }
         }

@@ -85,10 +85,10 @@ mod tests {
 
     #[test]
     fn head_is_read_from_a_repository_or_worktree() {
-        let root = tempfile::tempdir().expect("a directory");
+        let root = tempfile::tempdir().unwrap();
         let path = |name: &str| root.path().join(name);
         for directory in [".git/objects", ".git/refs", ".git/worktrees/fix", "fix"] {
-            fs::create_dir_all(path(directory)).expect("created");
+            fs::create_dir_all(path(directory)).unwrap();
         }
         assert_eq!(head(root.path()), None);
         for (content, expected) in [
@@ -111,7 +111,7 @@ mod tests {
         fs::write(path(".git/HEAD"), "ref: refs/heads/.invalid\n").unwrap();
         let [before, after] = ["1.ref\n", "1.ref\n2.ref\n"].map(|tables| {
             fs::write(path(".git/reftable/tables.list"), tables).unwrap();
-            head(root.path()).expect("a state")
+            head(root.path()).unwrap()
         });
         assert_ne!(before, after);
     }

@@ -102,42 +102,42 @@ mod tests {
 
     fn sent(command: &str, state_dir: Option<&Path>) -> Result<String, CommandFailure> {
         let call = ToolCall::example("Bash", json!({ "command": command }));
-        mask(&call, state_dir).map(|masked| masked.command.expect("a command"))
+        mask(&call, state_dir).map(|masked| masked.command.unwrap())
     }
 
     #[test]
     fn concurrent_hooks_share_one_private_key() {
-        let home = tempfile::tempdir().expect("a directory");
+        let home = tempfile::tempdir().unwrap();
         let one = home.path().join("one");
         let other = home.path().join("other");
         let lines = thread::scope(|scope| {
-            let hooks = [(); 8].map(|()| scope.spawn(|| sent(SECRET, Some(&one)).expect("masked")));
-            hooks.map(|hook| hook.join().expect("no panic"))
+            let hooks = [(); 8].map(|()| scope.spawn(|| sent(SECRET, Some(&one)).unwrap()));
+            hooks.map(|hook| hook.join().unwrap())
         });
         assert!(lines.iter().all(|line| *line == lines[0]) && has_placeholder(&lines[0]));
-        assert_ne!(sent(SECRET, Some(&other)).expect("masked"), lines[0]);
-        assert_eq!(fs::read_dir(&one).expect("created").count(), 1);
-        let mode = fs::metadata(one.join(KEY_FILE)).expect("created").permissions().mode();
+        assert_ne!(sent(SECRET, Some(&other)).unwrap(), lines[0]);
+        assert_eq!(fs::read_dir(&one).unwrap().count(), 1);
+        let mode = fs::metadata(one.join(KEY_FILE)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
     }
 
     #[test]
     fn only_a_secret_needs_the_key() {
-        let state = tempfile::tempdir().expect("a directory");
+        let state = tempfile::tempdir().unwrap();
         fs::write(state.path().join(KEY_FILE), "").unwrap();
         for (state_dir, problem) in [(None, "HOME"), (Some(state.path()), "damaged")] {
-            assert_eq!(sent("terraform apply", state_dir).expect("unchanged"), "terraform apply");
-            let failure = sent(SECRET, state_dir).expect_err("no key");
+            assert_eq!(sent("terraform apply", state_dir).unwrap(), "terraform apply");
+            let failure = sent(SECRET, state_dir).unwrap_err();
             assert!(failure.message().contains(problem), "{failure:?}");
         }
     }
 
     #[test]
     fn powershell_stays_visible_but_its_description_is_masked() {
-        let state = tempfile::tempdir().expect("a directory");
+        let state = tempfile::tempdir().unwrap();
         let input = json!({ "command": SECRET, "description": "Use API_TOKEN=hunter22" });
         let masked = mask(&ToolCall::example("PowerShell", input), Some(state.path()));
-        let masked = masked.expect("masked");
+        let masked = masked.unwrap();
         assert_eq!(masked.command.as_deref(), Some(SECRET));
         assert!(has_placeholder(&masked.description) && !masked.description.contains("hunter22"));
     }

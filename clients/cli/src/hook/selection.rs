@@ -185,16 +185,16 @@ mod tests {
 
     fn holds(selection: &Selection, tool: &str, input: Value) -> bool {
         let call = ToolCall::example(tool, input);
-        selection.holds(&call, call.command.as_deref().expect("a shell tool")).expect("valid")
+        selection.holds(&call, call.command.as_deref().unwrap()).unwrap()
     }
 
     #[test]
     fn options_add_to_the_built_in_rules_or_turn_them_off() {
         let built_in = Selection::default();
-        let file = tempfile::NamedTempFile::new().expect("a file");
+        let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, "[[rule]]\nid = 'a'\nmessage = 'A'\ncommands = ['echo two']").unwrap();
         let added = Selection { rules: Some(file.path().to_owned()), ..Selection::default() };
-        let skipped = vec![parse_rule("git-discard").expect("a rule")];
+        let skipped = vec![parse_rule("git-discard").unwrap()];
         let reduced = Selection { skipped, ..Selection::default() };
         let all = Selection { all: true, ..Selection::default() };
         for (command, expected) in [
@@ -208,16 +208,16 @@ mod tests {
             let selections = [&built_in, &added, &reduced, &all];
             let held = selections.map(|one| holds(one, "Bash", json!({ "command": command })));
             assert_eq!(held, expected, "{command}");
-            let explained = selections.map(|one| one.reasons(command, "/srv").expect("valid"));
+            let explained = selections.map(|one| one.reasons(command, "/srv").unwrap());
             assert_eq!(explained.map(|reasons| !reasons.is_empty()), expected, "{command}");
         }
     }
 
     #[test]
     fn source_file_may_be_removed_only_from_a_repository() {
-        let root = tempfile::tempdir().expect("a directory");
+        let root = tempfile::tempdir().unwrap();
         let directory = format!("{}/web", root.path().display());
-        let reasons = || Selection::default().reasons("rm a.py", &directory).expect("valid");
+        let reasons = || Selection::default().reasons("rm a.py", &directory).unwrap();
         assert_eq!(reasons().len(), 1);
         fs::create_dir(root.path().join(".git")).unwrap();
         assert_eq!(reasons().len(), 0);

@@ -171,7 +171,7 @@ mod tests {
         let first = complete("a\r");
         let last = complete("c");
         for expected in [first, complete(&longest), Line::TooLong, Line::TooLong, last, Line::End] {
-            assert!(next_line(&mut input).await.expect("read") == expected);
+            assert!(next_line(&mut input).await.unwrap() == expected);
         }
     }
 }

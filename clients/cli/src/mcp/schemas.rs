@@ -151,8 +151,8 @@ mod tests {
         let schema = json!({ "properties": properties, "$defs": { "Edit": edit } });
         let tools = json!([{ "name": "edit", "inputSchema": schema }]).to_string();
         let mut schemas = Schemas::default();
-        schemas.extend(serde_json::from_str(&tools).expect("tools"));
-        let warning = schemas.warning(tool, &to_raw_value(arguments).expect("JSON"));
+        schemas.extend(serde_json::from_str(&tools).unwrap());
+        let warning = schemas.warning(tool, &to_raw_value(arguments).unwrap());
         warning.map(String::from).unwrap_or_default()
     }
 

@@ -319,7 +319,7 @@ mod tests {
             let on_behalf_of = "sam".to_owned();
             let approval = Approval { self_approval, on_behalf_of, ..Default::default() };
             let shown = full(&approval, &ActionPolicy::default(), None, ComparisonDetail::Folded)
-                .expect("readable")
+                .unwrap()
                 .body;
             assert_eq!(shown.contains("allows self-approval"), self_approval);
         }
@@ -335,9 +335,8 @@ mod tests {
         };
         let view = proto::ReaderView { notices: vec![notice], ..Default::default() };
         let approval = Approval { reader_view: Some(view), ..Default::default() };
-        let shown = full(&approval, &ActionPolicy::default(), None, ComparisonDetail::Folded)
-            .expect("readable")
-            .body;
+        let shown =
+            full(&approval, &ActionPolicy::default(), None, ComparisonDetail::Folded).unwrap().body;
         assert!(shown.contains(r"New\u{1b}") && shown.contains(r"no\u{1b}"), "{shown}");
     }
 
@@ -350,7 +349,7 @@ mod tests {
                 on_behalf_of: on_behalf_of.to_owned(),
                 ..Default::default()
             };
-            question(&approval, &ActionPolicy::default()).expect("readable")
+            question(&approval, &ActionPolicy::default()).unwrap()
         };
         let delete = "Delete workspace w1";
         assert_eq!(asked(delete, ""), "Delete workspace w1, requested by tokens:backend");

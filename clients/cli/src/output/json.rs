@@ -93,17 +93,17 @@ mod tests {
     #[test]
     fn control_characters_are_escaped_without_changing_the_json() {
         let text = "\u{1b}[2J\u{9b}\u{7f}\u{202e}\u{e0041}\n é";
-        let json = serde_json::to_string_pretty(&[text]).expect("JSON");
+        let json = serde_json::to_string_pretty(&[text]).unwrap();
         let escaped = escaped(&json);
         assert_eq!(escaped, "[\n  \"\\u001b[2J\\u009b\\u007f\\u202e\\udb40\\udc41\\n é\"\n]");
-        assert_eq!(serde_json::from_str::<[String; 1]>(&escaped).expect("JSON"), [text]);
+        assert_eq!(serde_json::from_str::<[String; 1]>(&escaped).unwrap(), [text]);
     }
 
     #[test]
     fn fields_are_named_and_numbers_quoted_as_protobuf_json_requires() {
         let event = Event { revision: 1 << 60, workspace_id: "w".into(), ..Default::default() };
         assert_eq!(
-            line(&event).expect("JSON"),
+            line(&event).unwrap(),
             r#"{"revision":"1152921504606846976","workspaceId":"w"}"#
         );
     }

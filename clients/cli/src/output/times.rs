@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn times_are_local_and_near_days_have_names() {
-        let now: ZonedDateTime = "2027-01-01T00:30[Europe/Berlin]".parse().expect("a time");
+        let now: ZonedDateTime = "2027-01-01T00:30[Europe/Berlin]".parse().unwrap();
         for (time, moment, date) in [
             ("2026-12-31T23:59:59Z", "today 00:59", "1 Jan 00:59"),
             ("2026-12-31T22:59:59Z", "yesterday 23:59", "31 Dec 2026 23:59"),
@@ -64,7 +64,7 @@ mod tests {
             ("2027-02-01T12:00:00Z", "1 Feb 13:00", "1 Feb 13:00"),
             ("2027-07-01T12:00:00Z", "1 Jul 14:00", "1 Jul 14:00"),
         ] {
-            let time = time.parse().expect("a time");
+            let time = time.parse().unwrap();
             assert_eq!((near(time, &now).as_str(), dated(time, &now).as_str()), (moment, date));
         }
     }

@@ -158,8 +158,8 @@ mod tests {
     #[test]
     fn json_without_duplicates_is_parsed_unchanged() {
         let text = r#"{"a":[null,true,-1,18446744073709551615,0.1,"x\n",{"a":{"a":[]}}],"b":{}}"#;
-        let value = parse(text.as_bytes()).expect("JSON");
-        assert_eq!(value, serde_json::from_str::<Value>(text).expect("JSON"));
+        let value = parse(text.as_bytes()).unwrap();
+        assert_eq!(value, serde_json::from_str::<Value>(text).unwrap());
         assert_eq!(value.to_string(), text);
     }
 

@@ -72,13 +72,13 @@ mod tests {
     use super::*;
 
     fn certificate(uris: &[&str], dns_names: &[&str]) -> Certificate {
-        let names = uris.iter().map(|uri| SanType::URI((*uri).try_into().expect("ASCII")));
-        let dns_names = dns_names.iter().map(|n| SanType::DnsName((*n).try_into().expect("ASCII")));
+        let names = uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap()));
+        let dns_names = dns_names.iter().map(|n| SanType::DnsName((*n).try_into().unwrap()));
         let mut params = CertificateParams::default();
         params.subject_alt_names = names.chain(dns_names).collect();
         params.not_after = rcgen::date_time_ymd(2030, 1, 1);
-        let signed = params.self_signed(&KeyPair::generate().expect("a key")).expect("signed");
-        Certificate::read(signed.der()).expect("readable")
+        let signed = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        Certificate::read(signed.der()).unwrap()
     }
 
     fn named(subject: SubjectKind, uris: &[&str], dns_names: &[&str]) -> Option<String> {
@@ -113,10 +113,10 @@ mod tests {
     fn certificate_is_valid_until_it_expires() {
         let certificate = certificate(&["urn:a"], &[]);
         let at = |time: &str| {
-            SubjectKind::Uri.holder(&certificate, time.parse().expect("a time")).map(|i| i.expires)
+            SubjectKind::Uri.holder(&certificate, time.parse().unwrap()).map(|i| i.expires)
         };
-        let end = "2030-01-01T00:00:00Z".parse().expect("a time");
-        assert_eq!(at("2029-12-31T23:59:59Z").expect("good"), Some(end));
+        let end = "2030-01-01T00:00:00Z".parse().unwrap();
+        assert_eq!(at("2029-12-31T23:59:59Z").unwrap(), Some(end));
         assert!(matches!(at("2030-01-01T00:00:00Z"), Err(Error::CertificateExpired)));
     }
 

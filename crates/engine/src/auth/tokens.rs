@@ -182,15 +182,14 @@ mod tests {
     use super::*;
 
     fn at(time: &str) -> Timestamp {
-        time.parse().expect("a time")
+        time.parse().unwrap()
     }
 
     #[test]
     fn token_authenticates_but_its_hash_does_not() {
         let token = new_token();
-        let tokens =
-            Tokens::parse(&entry("ci \"x\"", &token, &["a"]).expect("ok")).expect("parses");
-        let identity = holder(&tokens, &token, "2026-01-01T00:00:00Z").expect("known");
+        let tokens = Tokens::parse(&entry("ci \"x\"", &token, &["a"]).unwrap()).unwrap();
+        let identity = holder(&tokens, &token, "2026-01-01T00:00:00Z").unwrap();
         assert_eq!(identity.principal.as_str(), "tokens:ci \"x\"");
         assert_eq!(identity.groups[0].as_str(), "tokens:a");
         let hash = sha256_hex(&token);
@@ -206,28 +205,28 @@ mod tests {
     fn a_token_expires() {
         let text = format!(
             "{}expires = 2026-06-01T00:00:00Z\n",
-            entry("ci", "a secret of some length", &[]).expect("well-formed")
+            entry("ci", "a secret of some length", &[]).unwrap()
         );
-        let tokens = Tokens::parse(&text).expect("parses");
+        let tokens = Tokens::parse(&text).unwrap();
         assert!(holder(&tokens, "a secret of some length", "2026-05-31T23:59:59Z").is_ok());
         assert!(holder(&tokens, "a secret of some length", "2026-06-01T00:00:00Z").is_err());
     }
 
     #[test]
     fn empty_token_is_refused_even_if_listed() {
-        let tokens = Tokens::parse(&entry("ci", "", &[]).expect("well-formed")).expect("parses");
+        let tokens = Tokens::parse(&entry("ci", "", &[]).unwrap()).unwrap();
         assert!(holder(&tokens, "", "2026-01-01T00:00:00Z").is_err());
     }
 
     #[test]
     fn all_validation_errors_are_reported_with_their_lines() {
-        let twice = entry("a", "t", &[]).expect("well-formed");
+        let twice = entry("a", "t", &[]).unwrap();
         let hash = "a".repeat(64);
         let text = format!(
             "{twice}{twice}\n[[tokens]]\nsubject = \"\"\nsha256 = \"aa_secret\"\n\
              [[tokens]]\nsubject = \"b\"\nsha256 = \"{hash}\"\nexpires = 2026-06-01\n"
         );
-        let errors = Tokens::parse(&text).expect_err("faults");
+        let errors = Tokens::parse(&text).unwrap_err();
         let reported: Vec<String> = errors.iter().map(FileError::to_string).collect();
         let expected = [
             "line 5: another entry has the same sha256",
@@ -241,9 +240,9 @@ mod tests {
     #[test]
     fn a_token_cannot_be_printed() {
         let token = new_token();
-        let entry = entry("ci", &token, &[]).expect("well-formed");
-        let tokens = Tokens::parse(&entry).expect("parses");
-        let credential = crate::auth::Credential::Token(TokenHash::of(&token).expect("long"));
+        let entry = entry("ci", &token, &[]).unwrap();
+        let tokens = Tokens::parse(&entry).unwrap();
+        let credential = crate::auth::Credential::Token(TokenHash::of(&token).unwrap());
         let printed = format!("{tokens:?} {credential:?}");
         assert!(printed.contains("tokens:ci") && printed.contains("Token"), "{printed}");
         let hash: [u8; 32] = Sha256::digest(&token).into();
@@ -277,7 +276,7 @@ mod tests {
     #[test]
     fn invalid_entries_and_unknown_keys_are_refused() {
         assert!(Tokens::parse("[[tokens]]\nsubject = \"a\"\nsha256 = \"00\"\n").is_err());
-        let entry = entry("a", "t", &[]).expect("well-formed");
+        let entry = entry("a", "t", &[]).unwrap();
         assert!(Tokens::parse(&format!("{entry}admin = true\n")).is_err());
         assert!(Tokens::parse(&format!("{entry}{entry}")).is_err());
         assert!(Tokens::parse(&format!("{entry}expires = 2026-06-01\n")).is_err());

@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn each_lane_has_one_worker_that_takes_jobs_in_order() {
         let queues = Queues::default();
-        let a = Namespace::parse("a").expect("ok");
+        let a = Namespace::parse("a").unwrap();
         let own = Lane::Of(a);
         assert!(queues.push(&Lane::Shared, vec![1]));
         assert!(!queues.push(&Lane::Shared, vec![2]));

@@ -56,11 +56,11 @@ mod tests {
         lag.observe(log(), Some(at(3)), at(3));
         assert_eq!(since(&lag), None, "it is at the end");
         lag.observe(log(), Some(at(3)), at(5));
-        let first = since(&lag).expect("behind");
+        let first = since(&lag).unwrap();
         lag.observe(log(), Some(at(4)), at(9));
         assert_eq!(since(&lag), Some(first), "it has not come to 5");
         lag.observe(log(), Some(at(5)), at(12));
-        assert!(since(&lag).expect("behind again") > first, "it keeps up with a busy log");
+        assert!(since(&lag).unwrap() > first, "it keeps up with a busy log");
         lag.observe(log(), None, at(12));
         assert!(since(&lag).is_some(), "it has yet to begin");
         lag.observe(log(), Some(at(1)), at(1));

@@ -6,11 +6,11 @@ use super::*;
 /// Verdicts need a signature from the 30th second on.
 fn audit_error(events: &[Event]) -> String {
     let stored = events.iter().zip(2..).map(|(event, revision)| {
-        let texts = Texts::of(&event.clone().into(), Uuid::nil(), &[0; 32]).expect("texts");
+        let texts = Texts::of(&event.clone().into(), Uuid::nil(), &[0; 32]).unwrap();
         StoredEvent {
             revision,
-            leaf: serde_json::from_str(&texts.leaf).expect("a leaf"),
-            private: serde_json::from_str(&texts.private.expect("a private part")).expect("JSON"),
+            leaf: serde_json::from_str(&texts.leaf).unwrap(),
+            private: serde_json::from_str(&texts.private.unwrap()).unwrap(),
             private_hash: None,
             leaf_hash: None,
         }
@@ -26,7 +26,7 @@ fn audit_error(events: &[Event]) -> String {
     };
     let mut audit = Audit::new(log.into(), requirements.into());
     audit.check(events.last().map(|event| &event.approval), &mut stored);
-    audit.end().expect_err("altered").to_string()
+    audit.end().unwrap_err().to_string()
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
         (690, &roots[..], newest, "revision 1 to 700 was"),
         (690, &roots[..], &both, "revision 281 to 700 was"),
     ] {
-        let why = audit(Some(leaf), roots, checkpoints).expect_err("altered");
+        let why = audit(Some(leaf), roots, checkpoints).unwrap_err();
         assert!(why.contains(expected), "{why}");
     }
 }

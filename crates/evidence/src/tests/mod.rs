@@ -37,24 +37,24 @@ const VECTORS: &str = include_str!("../../../../examples/receipts.json");
 const EVENT_INDICES: [u64; 4] = [3, 255, 256, 698];
 
 fn principal(name: &str) -> Principal {
-    Principal::parse(name).expect("a principal")
+    Principal::parse(name).unwrap()
 }
 
 fn text(text: &str) -> Text {
-    Text::parse(text).expect("a text")
+    Text::parse(text).unwrap()
 }
 
 fn at(seconds: i64) -> Timestamp {
-    Timestamp::from_microsecond(1_766_000_000_123_456 + seconds * 1_000_000).expect("a time")
+    Timestamp::from_microsecond(1_766_000_000_123_456 + seconds * 1_000_000).unwrap()
 }
 
 /// An approval that was requested, approved, consumed and reported.
 fn events() -> Vec<Event> {
-    let workspace_id = WorkspaceId::parse("payments-staging").expect("a name");
+    let workspace_id = WorkspaceId::parse("payments-staging").unwrap();
     let context = json!({"with_backups": true, "name": "L\u{f6}we \"\\\n"});
-    let context = Context::new(context.as_object().expect("an object").clone()).expect("a context");
-    let person = OnBehalfOf::parse("sam@example.com").expect("a name");
-    let action = Action::parse("delete_workspace").expect("an action");
+    let context = Context::new(context.as_object().unwrap().clone()).unwrap();
+    let person = OnBehalfOf::parse("sam@example.com").unwrap();
+    let action = Action::parse("delete_workspace").unwrap();
     let request = Request {
         id: Uuid::from_u128(0x0198_0000_0000_7000_8000_0000_0000_0001),
         namespace: Namespace::default_namespace(),
@@ -144,8 +144,7 @@ fn log() -> TestLog {
 
 fn log_of(events: Vec<Event>, format: u32) -> TestLog {
     let texts = events.into_iter().zip(1..).map(|(event, n)| {
-        let texts =
-            Texts::of(&event.into(), Uuid::from_u128(u128::from(n)), &[n; 32]).expect("texts");
+        let texts = Texts::of(&event.into(), Uuid::from_u128(u128::from(n)), &[n; 32]).unwrap();
         let leaf = texts.leaf.replacen("\"format\":1", &format!("\"format\":{format}"), 1);
         Texts { leaf, ..texts }
     });
@@ -156,7 +155,7 @@ fn log_of(events: Vec<Event>, format: u32) -> TestLog {
     }
     let mut frontier = Frontier::default();
     let tiles = frontier.append(leaves.iter().copied());
-    let (key, _) = PrivateKey::new("approvals.example.com", &[7; 32]).expect("a key");
+    let (key, _) = PrivateKey::new("approvals.example.com", &[7; 32]).unwrap();
     let checkpoint = Checkpoint {
         origin: origin(key.public().name(), "default", Uuid::nil()),
         size: 700,
@@ -179,8 +178,8 @@ impl TestLog {
 /// The test vectors: a receipt, and the expected results for it and for altered copies.
 fn vectors() -> Value {
     let log = log();
-    let good = serde_json::to_value(log.receipt()).expect("JSON");
-    let (stranger, _) = PrivateKey::new("approvals.example.com", &[8; 32]).expect("a key");
+    let good = serde_json::to_value(log.receipt()).unwrap();
+    let (stranger, _) = PrivateKey::new("approvals.example.com", &[8; 32]).unwrap();
     let strangers = TestLog { key: stranger, ..self::log() }.receipt();
     let mut of_another_log = self::log();
     of_another_log.checkpoint.origin = origin("approvals.example.com/eu", "default", Uuid::nil());
@@ -192,27 +191,26 @@ fn vectors() -> Value {
     };
     let edit = |entry: usize, part: &'static str, from: &'static str, to: &'static str| {
         with(&move |receipt| {
-            let text = receipt["events"][entry][part].as_str().expect("a text");
+            let text = receipt["events"][entry][part].as_str().unwrap();
             assert!(text.contains(from), "{from}");
             receipt["events"][entry][part] = text.replacen(from, to, 1).into();
         })
     };
     let remove = |entry: usize| {
-        with(&move |receipt| drop(receipt["events"].as_array_mut().expect("a list").remove(entry)))
+        with(&move |receipt| drop(receipt["events"].as_array_mut().unwrap().remove(entry)))
     };
     let mut of_two_approvals = events();
     Arc::make_mut(&mut of_two_approvals[0].approval.request).id = Uuid::from_u128(2);
-    let of_two_approvals =
-        serde_json::to_value(log_of(of_two_approvals, 1).receipt()).expect("JSON");
+    let of_two_approvals = serde_json::to_value(log_of(of_two_approvals, 1).receipt()).unwrap();
     // That log has the same later events, under another root.
     let of_two_checkpoints =
         with(&|receipt| receipt["events"][1] = of_two_approvals["events"][1].clone());
     let cosigned = with(&|receipt| {
-        let (witness, _) = PrivateKey::new("witness.example.com", &[9; 32]).expect("a key");
+        let (witness, _) = PrivateKey::new("witness.example.com", &[9; 32]).unwrap();
         let note = witness.sign(&log.checkpoint.to_string());
-        let (_, signature) = note.split_once("\n\n").expect("a signature");
+        let (_, signature) = note.split_once("\n\n").unwrap();
         let proof = &mut receipt["events"][1]["proof"];
-        *proof = format!("{}{signature}", proof.as_str().expect("a text")).into();
+        *proof = format!("{}{signature}", proof.as_str().unwrap()).into();
     });
     let cases = [
         ("unchanged", 0, good.clone()),
@@ -228,12 +226,8 @@ fn vectors() -> Value {
         ("the first event is missing", 1, remove(0)),
         ("an event is missing", 1, remove(1)),
         ("no events", 2, with(&|receipt| receipt["events"] = json!([]))),
-        ("signed by a key of the same name", 2, serde_json::to_value(strangers).expect("JSON")),
-        (
-            "signed by the key of another log",
-            2,
-            serde_json::to_value(of_another_log).expect("JSON"),
-        ),
+        ("signed by a key of the same name", 2, serde_json::to_value(strangers).unwrap()),
+        ("signed by the key of another log", 2, serde_json::to_value(of_another_log).unwrap()),
         ("an index below zero", 1, edit(0, "proof", "index 3", "index -697")),
         ("a member that nobody knows", 2, with(&|receipt| receipt["verified"] = true.into())),
         ("a leaf that is no text", 2, with(&|receipt| receipt["events"][0]["leaf"] = 1.into())),
@@ -245,7 +239,7 @@ fn vectors() -> Value {
         (
             "leaves of another format",
             2,
-            serde_json::to_value(log_of(events(), 2).receipt()).expect("JSON"),
+            serde_json::to_value(log_of(events(), 2).receipt()).unwrap(),
         ),
         ("events of two approvals", 1, of_two_approvals),
         ("proofs of two checkpoints", 1, of_two_checkpoints),
@@ -268,18 +262,18 @@ fn exit(checked: Result<impl Sized, VerifyError>) -> u8 {
 /// verify any more.
 #[test]
 fn receipts_are_written_and_checked_as_in_the_vectors() {
-    let known: Value = serde_json::from_str(VECTORS).expect("JSON");
+    let known: Value = serde_json::from_str(VECTORS).unwrap();
     let made = vectors();
     if made["key"] != known["key"] || made["cases"] != known["cases"] {
         let file = tempfile::env::temp_dir().join("receipts.json");
-        std::fs::write(&file, serde_json::to_string_pretty(&made).expect("JSON") + "\n").unwrap();
+        std::fs::write(&file, serde_json::to_string_pretty(&made).unwrap() + "\n").unwrap();
         panic!(
             "examples/receipts.json is not what the code makes; compare it with {}",
             file.display()
         );
     }
-    let key = PublicKey::parse(known["key"].as_str().expect("a key")).expect("a key");
-    for case in known["cases"].as_array().expect("cases") {
+    let key = PublicKey::parse(known["key"].as_str().unwrap()).unwrap();
+    for case in known["cases"].as_array().unwrap() {
         let checked =
             Receipt::check(&case["receipt"].to_string(), std::slice::from_ref(&key), None);
         assert_eq!(Value::from(exit(checked)), case["exit"], "{}", case["name"]);
@@ -291,12 +285,12 @@ fn receipts_are_written_and_checked_as_in_the_vectors() {
 #[test]
 fn a_receipt_says_that_it_lacks_names() {
     let log = log();
-    let mut receipt: Value = serde_json::from_str(&log.receipt().text().expect("text")).unwrap();
-    for event in receipt["events"].as_array_mut().expect("a list") {
+    let mut receipt: Value = serde_json::from_str(&log.receipt().text().unwrap()).unwrap();
+    for event in receipt["events"].as_array_mut().unwrap() {
         event["private"] = Value::Null;
     }
     let story = Receipt::check(&receipt.to_string(), &[log.key.public().clone()], None);
-    let story = story.expect("verified").to_string();
+    let story = story.unwrap().to_string();
     assert!(story.contains("someone (the name is not in this file) approved"), "{story}");
     assert!(!story.contains("erased"), "{story}");
 }
@@ -309,9 +303,9 @@ fn decision_in_a_receipt_needs_its_actors_verdict() {
     of_another[1].actor = Some(principal("passkeys:bob"));
     for events in [without_verdict, of_another] {
         let log = log_of(events, 1);
-        let receipt = log.receipt().text().expect("text");
+        let receipt = log.receipt().text().unwrap();
         let checked = Receipt::check(&receipt, &[log.key.public().clone()], None);
-        let why = checked.expect_err("altered").to_string();
+        let why = checked.unwrap_err().to_string();
         assert!(why.contains("lacks its actor's verdict"), "{why}");
     }
 }
@@ -320,9 +314,9 @@ fn decision_in_a_receipt_needs_its_actors_verdict() {
 #[ignore = "slow"]
 fn no_bit_of_a_receipt_can_be_flipped() {
     let log = log();
-    let receipt = log.receipt().text().expect("text");
+    let receipt = log.receipt().text().unwrap();
     let keys = [log.key.public().clone()];
-    let story = Receipt::check(&receipt, &keys, None).expect("verified").to_string();
+    let story = Receipt::check(&receipt, &keys, None).unwrap().to_string();
     assert!(story.contains("corp:alice approved; the quorum was reached: as discussed"), "{story}");
     assert!(
         story.contains("reported that the operation succeeded") && !story.contains('\u{1b}'),
@@ -340,11 +334,11 @@ fn no_bit_of_a_receipt_can_be_flipped() {
 fn other_implementations_agree() {
     let log = log();
     let note = log.key.sign(&log.checkpoint.to_string());
-    let verifier = StandardVerifier::new(&log.key.public().to_string()).expect("a key");
+    let verifier = StandardVerifier::new(&log.key.public().to_string()).unwrap();
     let verifiers = VerifierList::new(vec![Box::new(verifier)]);
-    let parsed = Note::from_bytes(note.as_bytes()).expect("a note");
-    assert_eq!(parsed.verify(&verifiers).expect("signed").0.len(), 1);
-    let checkpoint = tlog_tiles::Checkpoint::from_bytes(parsed.text()).expect("a checkpoint");
+    let parsed = Note::from_bytes(note.as_bytes()).unwrap();
+    assert_eq!(parsed.verify(&verifiers).unwrap().0.len(), 1);
+    let checkpoint = tlog_tiles::Checkpoint::from_bytes(parsed.text()).unwrap();
     assert_eq!(
         (checkpoint.origin(), checkpoint.size(), checkpoint.hash().0),
         (&*log.checkpoint.origin, 700, log.checkpoint.root)
@@ -353,7 +347,7 @@ fn other_implementations_agree() {
         let path = log.tiles.proof(index, 700).expect("all tiles are there");
         let path = path.into_iter().map(tlog_tiles::Hash).collect();
         let leaf = tlog_tiles::Hash(log.leaves[index as usize]);
-        tlog_tiles::check_record(&path, 700, *checkpoint.hash(), index, leaf).expect("a proof");
+        tlog_tiles::check_record(&path, 700, *checkpoint.hash(), index, leaf).unwrap();
     }
 }
 

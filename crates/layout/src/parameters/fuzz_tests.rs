@@ -180,7 +180,7 @@ proptest! {
     ) {
         let after = edit(&before, &mut choices.into_iter(), &other).unwrap_or(other);
         let rule = rule(&["DROP "]);
-        let shown = |value| Parameters::new(&context(&value), &rule).diff.expect("a diff").block;
+        let shown = |value| Parameters::new(&context(&value), &rule).diff.unwrap().block;
         let mut old: Tokens = shown(json!({ "before": before })).lines.iter().flat_map(tokens).collect();
         prop_assert_eq!(read(&mut old.clone(), 0), Some(before.clone()));
 

@@ -167,7 +167,7 @@ fn final_newline_is_no_line_but_changing_it_is_a_change() {
 #[test]
 fn changed_words_are_marked() {
     let both = json!({ "before": "spec:\n  replicas: 12", "after": "spec:\n  replicas: 0" });
-    let block = Parameters::new(&context(&both), &rule(&[])).diff.expect("a diff").block;
+    let block = Parameters::new(&context(&both), &rule(&[])).diff.unwrap().block;
     let marked: Vec<&str> =
         block.lines.iter().map(|line| &line.text[line.emphasis.clone()]).collect();
     assert_eq!(marked, ["", "12", "0"]);
@@ -187,9 +187,7 @@ fn highlight_names_its_object() {
 fn missing_side_of_a_diff_is_named() {
     let note = |value| Parameters::new(&context(&value), &rule(&[])).diff.map(|diff| diff.note);
     assert_eq!(note(json!({"after": 1})).as_deref(), Some("The requester sent no \"before\""));
-    assert!(
-        note(json!({"before": null, "after": 1})).expect("a diff").contains("requester's claim")
-    );
+    assert!(note(json!({"before": null, "after": 1})).unwrap().contains("requester's claim"));
     assert_eq!(note(json!({"other": 1})), None);
     assert_eq!(diff(json!(null), json!("")), ["- null", "+ \"\""]);
 }

@@ -273,10 +273,10 @@ mod tests {
 
     fn holds(condition: &str, context: Json, path: Option<&[&str]>) -> Option<bool> {
         let condition = Condition::parse(condition, &fields()).expect(condition);
-        let id = |id: &&str| WorkspaceId::parse(*id).expect("a name");
-        let tags = [Tag::parse("eu").expect("a tag")].into();
+        let id = |id: &&str| WorkspaceId::parse(*id).unwrap();
+        let tags = [Tag::parse("eu").unwrap()].into();
         let placement = path.map(|path| Placement { path: path.iter().map(id).collect(), tags });
-        let context = context.as_object().cloned().expect("an object");
+        let context = context.as_object().cloned().unwrap();
         let inputs = ConditionInputs {
             workspace: &id(&"w1"),
             placement: placement.as_ref(),

@@ -243,7 +243,7 @@ fn final_star_ignores_or_hides_every_name_with_the_prefix() {
     ));
     let headers = [("x-mesh-id", "1"), ("x-meshes", "1"), ("x-pin-a", "hunter2")];
     let shown = bound(&policy, ("DELETE /a/w1?utm_a=1&utm=2&pin2=hunter2", &headers, ""));
-    let names: Vec<&String> = shown["headers"].as_object().expect("headers").keys().collect();
+    let names: Vec<&String> = shown["headers"].as_object().unwrap().keys().collect();
     assert_eq!(names, ["x-meshes", "x-pin-a"]);
     assert!(shown["query"].to_string().starts_with("\"utm=2&pin*=hidden "), "{shown}");
     assert!(!shown.to_string().contains("hunter2"), "{shown}");

@@ -38,14 +38,14 @@ workspace_id = "store"
 "#;
 
 fn policy(text: &str) -> Policy {
-    parse_routes(text).expect("a policy")
+    parse_routes(text).unwrap()
 }
 
 fn delete(backend: &str, target: &str) -> Treatment {
     let headers = &[("x-attempt", "1"), ("x-hop", "1")];
     let request = HttpRequest { method: "DELETE", target, headers, ..HttpRequest::default() };
     let policy = policy(POLICY);
-    let backend = policy.backends().get(Some(backend)).expect("a backend");
+    let backend = policy.backends().get(Some(backend)).unwrap();
     backend.routes.gating(&request, &Settings::default()).0
 }
 
@@ -57,7 +57,7 @@ fn held(backend: &str) -> GatedRequest {
 }
 
 fn request_field(backend: &str, name: &str) -> Value {
-    let context: Value = held(backend).context.as_str().parse().expect("JSON");
+    let context: Value = held(backend).context.as_str().parse().unwrap();
     context["request"][name].clone()
 }
 
@@ -93,8 +93,8 @@ fn namespace_defaults_to_the_backends() {
         ("store", "globex", [true, false, true]),
     ] {
         assert_eq!(held(name).namespace.as_str(), gated);
-        let backend = policy.backends().get(Some(name)).expect("a backend");
-        let serves = |namespace| backend.serves(&Namespace::parse(namespace).expect("a name"));
+        let backend = policy.backends().get(Some(name)).unwrap();
+        let serves = |namespace| backend.serves(&Namespace::parse(namespace).unwrap());
         assert_eq!(["default", "acme", "globex"].map(serves), served, "{name:?}");
     }
 }
@@ -155,7 +155,7 @@ fn mcp_path_applies_to_its_own_backend() {
         + "[backends.files]\nmcp.path = '/c'\n[[backends.files.tools]]\ntool = '*'\nallow = true\n";
     let policy = policy(&text);
     let opens_stream = |name, target| {
-        let backend = policy.backends().get(Some(name)).expect("a backend");
+        let backend = policy.backends().get(Some(name)).unwrap();
         let request = HttpRequest { method: "GET", target, ..HttpRequest::default() };
         backend.decide(&request, &Settings::default()).decision.to_treatment() == Treatment::Ungated
     };

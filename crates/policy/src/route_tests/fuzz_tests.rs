@@ -232,7 +232,7 @@ workspace_id = "w1"
 
 /// The treatment under the policy's only backend. A request that passes counts as ungated.
 fn treatment(policy: &Policy, request: &HttpRequest<'_>) -> Treatment {
-    let backend = policy.backends().iter().next().expect("a backend");
+    let backend = policy.backends().iter().next().unwrap();
     let routed = backend.decide(request, &Settings::default());
     if routed.decision.is_waived() { Treatment::Ungated } else { routed.decision.to_treatment() }
 }
@@ -250,7 +250,7 @@ fn no_observed_backend_deletes_an_unapproved_workspace() {
 }
 
 fn check_deletions(text: &str) {
-    let policy = file::tests::parse_routes(text).expect("a policy");
+    let policy = file::tests::parse_routes(text).unwrap();
     let paths = vec(select(PIECES), 1..9).prop_map(|pieces| format!("/{}", pieces.concat()));
     let plain =
         select(&["/v1/workspaces/w1", "/v1/workspaces/w1/", "/en/v1/workspaces/w1", "/x"][..]);
@@ -403,7 +403,7 @@ fn escaped_paths() -> impl Strategy<Value = String> {
 #[test]
 #[ignore = "slow"]
 fn no_reading_of_an_escaped_path_runs_another_operation() {
-    let policy = file::tests::parse_routes(ESCAPES_POLICY).expect("a policy");
+    let policy = file::tests::parse_routes(ESCAPES_POLICY).unwrap();
     let outcomes = ["allowed", "allowed with escapes", "held", "held with two readings", "refused"];
     fuzz::run("escaped paths", &outcomes, escaped_paths(), |target| {
         let request = HttpRequest { method: "POST", target: &target, ..HttpRequest::default() };

@@ -81,11 +81,11 @@ fn decide(policy: &str, request: &HttpRequest<'_>) -> Routed {
     let policy = file::parse(policy).unwrap_or_else(|why| panic!("{why:?}"));
     let redaction_key = Some(hmac::Key::new(hmac::HMAC_SHA256, b"key"));
     let settings = Settings { max_body_bytes: 1 << 20, redaction_key, ..Settings::default() };
-    policy.backends().get(Some("cloud")).expect("the backend").decide(request, &settings)
+    policy.backends().get(Some("cloud")).unwrap().decide(request, &settings)
 }
 
 fn send(policy: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Routed {
-    let (method, target) = line.split_once(' ').expect("a request line");
+    let (method, target) = line.split_once(' ').unwrap();
     let body = body.as_bytes();
     decide(policy, &HttpRequest { method, target, headers, body, ..HttpRequest::default() })
 }
@@ -112,10 +112,10 @@ fn held(document: &str, variables: Value) -> GatedRequest {
 }
 
 fn document(gated: &GatedRequest) -> String {
-    let context: Value = serde_json::from_str(gated.context.as_str()).expect("JSON");
-    let rest = context["request"][GRAPHQL_FIELD].as_str().expect("a string");
-    let rest: Value = serde_json::from_str(rest).expect("JSON");
-    rest["document"].as_str().expect("a string").to_owned()
+    let context: Value = serde_json::from_str(gated.context.as_str()).unwrap();
+    let rest = context["request"][GRAPHQL_FIELD].as_str().unwrap();
+    let rest: Value = serde_json::from_str(rest).unwrap();
+    rest["document"].as_str().unwrap().to_owned()
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn approvers_see_the_field_its_arguments_and_the_document() {
     let text = "mutation ($id: ID!, $force: Boolean = true, $n: Int) \
                 { volumeDelete(id: $id, force: $force) { logs(last: $n) } }";
     let gated = held(text, json!({ "id": "vol_1", "n": 3 }));
-    let context: Value = serde_json::from_str(gated.context.as_str()).expect("JSON");
+    let context: Value = serde_json::from_str(gated.context.as_str()).unwrap();
     assert_eq!(context["id"], "vol_1");
     assert_eq!(context["request"]["field"], "mutation volumeDelete");
     assert_eq!(context["request"]["arguments"], r#"{"force":true}"#);
@@ -203,7 +203,7 @@ fn approvers_see_the_field_its_arguments_and_the_document() {
     assert_eq!(gated.reason.as_str(), "cloud: POST /api/graphql: mutation volumeDelete");
 
     let padded = held(&format!("mutation {{ other(id: 7) }} #{}", "a".repeat(250_000)), json!({}));
-    let context: Value = serde_json::from_str(padded.context.as_str()).expect("JSON");
+    let context: Value = serde_json::from_str(padded.context.as_str()).unwrap();
     assert_eq!(context["request"]["arguments"], r#"{"id":7}"#);
     assert!(context["request"]["graphql_sha256"].is_string());
 }
@@ -226,7 +226,7 @@ fn secret_is_covered_but_shown_nowhere() {
         (r##"mutation { set(name: "KEY") } fragment F on M { set(input: { value: "#" }) }"##, "{}"),
     ] {
         let [one, other] = ["hunter1", "hunter2"].map(|secret| {
-            let variables = serde_json::from_str(&variables.replace('#', secret)).expect("JSON");
+            let variables = serde_json::from_str(&variables.replace('#', secret)).unwrap();
             held(&text.replace('#', secret), variables).context
         });
         let shown = one.as_str();
@@ -288,14 +288,11 @@ fn denial_covers_every_layout_but_an_approval_only_one() {
 
 #[test]
 fn case_applies_only_if_it_accounts_for_every_input() {
-    let policy = file::parse(POLICY).expect("valid");
+    let policy = file::parse(POLICY).unwrap();
     let approvals = |id: &str, rest: &str| {
         let gated = held(&format!("mutation {{ volumeDelete(id: \"{id}\"{rest} }}"), json!({}));
-        let operation = gated.operation(Principal::parse("tokens:proxy").expect("valid"), None);
-        match policy
-            .requirement(&operation, Some(&gated.proxied()), &gated.reason, None)
-            .expect("valid")
-        {
+        let operation = gated.operation(Principal::parse("tokens:proxy").unwrap(), None);
+        match policy.requirement(&operation, Some(&gated.proxied()), &gated.reason, None).unwrap() {
             Requirement::Exempt => 0,
             Requirement::Gated(terms) if terms.refusal.is_some() => panic!("{terms:?}"),
             Requirement::Gated(terms) => terms.approvals_required,

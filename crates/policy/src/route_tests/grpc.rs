@@ -67,7 +67,7 @@ fn settings() -> Settings {
 }
 
 fn shop(policy: &Policy) -> &Backend {
-    policy.backends().get(Some("shop")).expect("the backend")
+    policy.backends().get(Some("shop")).unwrap()
 }
 
 fn send(policy: &Policy, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Routed {
@@ -92,14 +92,14 @@ fn delete(message: &[u8]) -> GatedRequest {
 }
 
 fn context(gated: &GatedRequest) -> Value {
-    serde_json::from_str(gated.context.as_str()).expect("JSON")
+    serde_json::from_str(gated.context.as_str()).unwrap()
 }
 
 /// The index of the case that applies.
 fn case(message: &[u8]) -> Option<usize> {
     let policy = policy(POLICY);
     let gated = delete(message);
-    let operation = gated.operation(Principal::parse("tokens:a").expect("valid"), None);
+    let operation = gated.operation(Principal::parse("tokens:a").unwrap(), None);
     let rule = policy.rule(&operation.action);
     let (_, case) = rule.case(&operation, Some(&gated.proxied()), None);
     rule.cases.iter().position(|listed| Some(listed) == case)
@@ -259,7 +259,7 @@ fn counts_keep_the_names_of_services_and_methods() {
 #[test]
 fn descriptors_count_in_the_digest() {
     let other = [SHOP.clone(), varint(99, 1)].concat();
-    let changed = file::parse_with(POLICY, &|_: &str| Ok(other.clone())).expect("valid");
+    let changed = file::parse_with(POLICY, &|_: &str| Ok(other.clone())).unwrap();
     assert_eq!(policy(POLICY).digest(), policy(POLICY).digest());
     assert_ne!(policy(POLICY).digest(), changed.digest());
     assert_eq!(file::named_files(&format!("typo = 1\n{POLICY}")), ["shop.binpb"]);
@@ -269,7 +269,7 @@ fn descriptors_count_in_the_digest() {
 fn policy_is_refused_if_it_does_not_match_its_descriptors() {
     let errors = |text: &str, bytes: Option<&[u8]>| {
         let read = |_: &str| bytes.map(<[u8]>::to_vec).ok_or(io::Error::other("no such file"));
-        format!("{:?}", file::parse_with(text, &read).expect_err("invalid"))
+        format!("{:?}", file::parse_with(text, &read).unwrap_err())
     };
     assert!(errors(POLICY, None).contains("cannot be read: no such file"));
     assert!(errors(POLICY, Some(b"syntax = 'proto3';")).contains("not a binary descriptor set"));

@@ -74,7 +74,7 @@ fn policy(text: &str) -> Policy {
 type Sent<'a> = (&'a str, &'a [(&'a str, &'a str)], &'a str);
 
 fn full(policy: &Policy, (line, headers, body): Sent<'_>) -> (Treatment, Option<ClientRequest>) {
-    let (method, target) = line.split_once(' ').expect("a method and a target");
+    let (method, target) = line.split_once(' ').unwrap();
     let length = body.len().to_string();
     let mut headers = headers.to_vec();
     let is_grpc = headers.contains(&("content-type", "application/grpc"));
@@ -112,7 +112,7 @@ fn brief(policy: &Policy, sent: Sent<'_>) -> String {
 }
 
 fn context(policy: &Policy, sent: Sent<'_>) -> Value {
-    serde_json::from_str(gated(policy, sent).context.as_str()).expect("JSON")
+    serde_json::from_str(gated(policy, sent).context.as_str()).unwrap()
 }
 
 const JSON: (&str, &str) = ("content-type", "application/json");

@@ -99,7 +99,7 @@ backends.api.routes = [
 when = "workspace == 'prod'"
 reason = "never"
 "#;
-    let policy = file::tests::parse_routes(text).expect("a policy");
+    let policy = file::tests::parse_routes(text).unwrap();
     for (line, expected) in [
         ("POST /shops/prod/refund", "refund in prod"),
         ("POST /shops/prod/refund.json", "403"),

@@ -41,17 +41,17 @@ const MULTIPART: (&str, &str) = ("content-type", "multipart/form-data; boundary=
 /// The `request` field of the context, or why the request is refused.
 fn request_under(policy_text: &str, (line, headers, body): Sent<'_>) -> Result<Value, Refusal> {
     let policy = policy(policy_text);
-    let (method, target) = line.split_once(' ').expect("a method and a target");
+    let (method, target) = line.split_once(' ').unwrap();
     let length = body.len().to_string();
     let headers = [headers, &[("content-length", length.as_str())]].concat();
     let body = body.as_bytes();
     let request = HttpRequest { method, target, headers: &headers, body, ..HttpRequest::default() };
     let redaction_key = Some(hmac::Key::new(hmac::HMAC_SHA256, b"key"));
     let settings = Settings { redaction_key, ..Settings::default() };
-    let backend = policy.backends().get(Some("vault")).expect("a backend");
+    let backend = policy.backends().get(Some("vault")).unwrap();
     match backend.routes.gating(&request, &settings).0 {
         Treatment::Gated(gated) => {
-            let context: Value = serde_json::from_str(gated.context.as_str()).expect("JSON");
+            let context: Value = serde_json::from_str(gated.context.as_str()).unwrap();
             Ok(context["request"].clone())
         }
         Treatment::Refused(refusal) => Err(refusal),
@@ -61,7 +61,7 @@ fn request_under(policy_text: &str, (line, headers, body): Sent<'_>) -> Result<V
 
 /// A field as approvers see it, with a space in place of each hidden value.
 fn shown(field: &str, sent: Sent<'_>) -> String {
-    let request = request_under(POLICY, sent).expect("a gated request");
+    let request = request_under(POLICY, sent).unwrap();
     without_hidden_values(request[field].as_str().expect(field))
 }
 
@@ -110,11 +110,11 @@ fn value_that_the_route_reads_stays_visible() {
 
 #[test]
 fn hidden_secret_is_covered_and_cannot_be_imitated() {
-    let body = |body: &str| request_under(POLICY, ("PUT /data", &[JSON], body)).expect("gated");
+    let body = |body: &str| request_under(POLICY, ("PUT /data", &[JSON], body)).unwrap();
     let first = body(r#"{"password":"one"}"#);
     assert_eq!(first, body(r#"{ "password": "one" }"#));
     assert_ne!(first, body(r#"{"password":"two"}"#));
-    assert_ne!(first, body(first["body"].as_str().expect("a body")));
+    assert_ne!(first, body(first["body"].as_str().unwrap()));
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn backend_can_declare_that_bodies_without_a_type_are_json() {
     let body = r#"{ "hint": { "password": "a" } }"#;
     for line in ["PUT /read", "POST /data"] {
         assert!(request_under(POLICY, (line, &[], body)).is_err(), "{line}");
-        let typed = request_under(&declared, (line, &[JSON], body)).expect("gated");
+        let typed = request_under(&declared, (line, &[JSON], body)).unwrap();
         assert_eq!(request_under(&declared, (line, &[], body)), Ok(typed));
     }
     assert!(request_under(&declared, ("POST /data", &[], "a=1")).is_err());

@@ -30,7 +30,7 @@ fn call(tool: &str) -> String {
 }
 
 fn treatment(policy: &str, line: &str) -> Treatment {
-    let policy = file::tests::parse_routes(policy).expect("a policy");
+    let policy = file::tests::parse_routes(policy).unwrap();
     let settings = Settings { max_body_bytes: 200, ..Settings::default() };
     policy.routes().gating(&HttpRequest::stdio(line.as_bytes()), &settings).0
 }

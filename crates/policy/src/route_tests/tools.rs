@@ -115,7 +115,7 @@ fn a_call_cannot_hide_in_the_json_of_another_path() {
     let policy = policy(ROUTES);
     let call = call("delete_database", 1);
     let utf16: Vec<u8> = call.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    let utf16 = String::from_utf8(utf16).expect("ASCII only");
+    let utf16 = String::from_utf8(utf16).unwrap();
     for (headers, body, expected) in [
         (&[JSON, ("content-encoding", "gzip")][..], "x", "400"),
         (&[JSON], &*utf16, "400"),

@@ -19,7 +19,7 @@ fn proxy_must_send_or_drop_a_relevant_body() {
         ("GET /workspaces/w1", &[], [true, true]),
         ("POST /open/x", &[FORM], [true, true]),
     ] {
-        let (method, target) = line.split_once(' ').expect("a method and a target");
+        let (method, target) = line.split_once(' ').unwrap();
         let headers = &[headers, &[("content-length", "0")]].concat();
         let accepted = [BodySent::HeadersOnly, BodySent::NoBody].map(|sent| {
             let request = HttpRequest { method, target, headers, sent, ..HttpRequest::default() };

@@ -321,9 +321,9 @@ mod tests {
 
     /// The title of an operation in `w1`, with and without its context fields.
     fn titles(title: &str, workspace: &str, context: &Value) -> [String; 2] {
-        let title = Title::try_from(title.to_owned()).expect("a title");
+        let title = Title::try_from(title.to_owned()).unwrap();
         let operation = Operation {
-            workspace_id: WorkspaceId::parse(workspace).expect("short"),
+            workspace_id: WorkspaceId::parse(workspace).unwrap(),
             context: Context::from_canonical(&context.to_string()),
             ..Operation::example()
         };
@@ -386,11 +386,11 @@ mod tests {
 
     #[test]
     fn request_shows_its_path_whatever_the_query() {
-        let title = Title::try_from("{request} on {workspace}".to_owned()).expect("a title");
+        let title = Title::try_from("{request} on {workspace}".to_owned()).unwrap();
         let render = |path: &str, query: &str| {
             let request = json!({"method": "DELETE", "path": path, "query": query, "body": "x"});
             let context = Context::from_canonical(&json!({"request": request}).to_string());
-            let workspace_id = WorkspaceId::parse("w1").expect("short");
+            let workspace_id = WorkspaceId::parse("w1").unwrap();
             let operation = Operation { workspace_id, context, ..Operation::example() };
             [Detail::All, Detail::Message, Detail::Workspace]
                 .map(|detail| title.render(&operation, "", None, Style::PLAIN, detail))
@@ -419,7 +419,7 @@ mod tests {
 
     #[test]
     fn named_arguments_come_first_but_stay_out_of_messages() {
-        let title = Title::try_from("{request} on {workspace}".to_owned()).expect("a title");
+        let title = Title::try_from("{request} on {workspace}".to_owned()).unwrap();
         let body = r#"{"a_id":1,"b_id":2,"c_id":3,"to":"x"}"#;
         let grpc = "application/grpc";
         for (request, expected) in [
@@ -450,7 +450,7 @@ mod tests {
 
     #[test]
     fn an_action_without_a_title_has_one_made_of_its_name() {
-        let of = |name| Title::of(&Action::parse(name).expect("a name")).0;
+        let of = |name| Title::of(&Action::parse(name).unwrap()).0;
         assert_eq!(of("rotate_keys"), "Rotate keys in {workspace}");
         assert_eq!(of("db.drop-table"), "Db.drop-table in {workspace}");
         assert_eq!(of("_"), "  in {workspace}");

@@ -19,8 +19,8 @@ fn policy(more: &str) -> Policy {
 
 fn operation(context: &Value) -> Operation {
     Operation {
-        workspace_id: WorkspaceId::parse("bob").expect("a workspace"),
-        action: Action::parse("run").expect("an action"),
+        workspace_id: WorkspaceId::parse("bob").unwrap(),
+        action: Action::parse("run").unwrap(),
         context: Context::from_canonical(&context.to_string()),
         ..Operation::example()
     }
@@ -81,7 +81,7 @@ except = ["dropdb scratch"]
     let refusal = format!("refuse = [{{ when = {when:?}, reason = 'no' }}]");
     let text = format!("shell_rules = 'rules.toml'{POLICY}{refusal}\n");
     let parse = |rules: &str| file::parse_with(&text, &|_: &str| Ok(rules.into()));
-    let policy = parse(RULES).expect("a policy");
+    let policy = parse(RULES).unwrap();
     let run = |command: &str| operation(&json!({ "command": command }));
     for (command, is_refused) in [("shopctl pay", true), ("dropdb scratch", true), ("ls", false)] {
         assert_eq!(policy.refusal(&run(command), None).is_some(), is_refused, "{command}");
@@ -90,11 +90,11 @@ except = ["dropdb scratch"]
     assert_eq!(policy.describe(&pay).shell_warnings().next().unwrap().message, "Pays merchants");
     assert_eq!(policy.message_title(&pay), "Pays merchants: shopctl pay, for bob");
 
-    let changed = parse(&RULES.replace("shopctl", "shop")).expect("a policy");
+    let changed = parse(&RULES.replace("shopctl", "shop")).unwrap();
     assert_ne!(changed.digest(), policy.digest());
     assert_eq!(file::named_files(&text), ["rules.toml"]);
     for result in [parse(""), file::parse(&text)] {
-        assert!(format!("{:?}", result.expect_err("no rules")).contains("in shell_rules"));
+        assert!(format!("{:?}", result.unwrap_err()).contains("in shell_rules"));
     }
 }
 

@@ -116,7 +116,7 @@ mod tests {
             ("consume", "no"),
             ("transport", "mcp-stdio"),
         ];
-        let error = parse(&invalid).expect_err("invalid").to_string();
+        let error = parse(&invalid).unwrap_err().to_string();
         for (key, _) in invalid {
             assert!(error.contains(&format!("{key:?} ")), "{key}: {error}");
         }

@@ -317,10 +317,10 @@ mod tests {
             key: Some(key),
         };
         let body = r#"{"b": {"x": 1.0, "id": 7}, "a": [{"x": 1}], "c": 1}"#;
-        let body = covered.json(json::written(body.as_bytes()).expect("JSON"));
+        let body = covered.json(json::written(body.as_bytes()).unwrap());
         let last = if hidden.is_empty() { "c=2;d" } else { "c=2" };
         let form = covered.form(&format!("c=1&%62=x%2F&a=%2f&C=1&{last}"));
-        (body.expect("a key").unwrap_or_default(), form.expect("a key"))
+        (body.unwrap().unwrap_or_default(), form.unwrap())
     }
 
     #[test]
@@ -374,7 +374,7 @@ mod tests {
         ];
         assert_eq!(covered.headers(&renewed, None), Ok(Map::new()));
         let others = [("stripe-account", "a"), ("x-shop-token", "t"), ("x_request_id", "1")];
-        let shown = Value::Object(covered.headers(&others, None).expect("a key"));
+        let shown = Value::Object(covered.headers(&others, None).unwrap());
         assert_eq!((&shown["stripe-account"], &shown["x_request_id"]), (&"a".into(), &"1".into()));
         assert!(shown["x-shop-token"].as_str().is_some_and(|text| text.starts_with("hidden ")));
         assert!(covered.headers(&[("x-name", "\u{fffd}")], None).is_err());

@@ -299,8 +299,8 @@ mod tests {
             let text = format!(
                 r#"{{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{{"name":"drop",{params}}}}}"#
             );
-            let body = json::written(text.as_bytes()).expect("JSON");
-            let call = call_in(Some(body), true).expect("valid").expect("a call");
+            let body = json::written(text.as_bytes()).unwrap();
+            let call = call_in(Some(body), true).unwrap().unwrap();
             let others: Vec<String> = call.others.into_keys().collect();
             (call.client.shows_pages, call.client.shown.is_some(), others.join(" "))
         };
@@ -338,8 +338,8 @@ mod tests {
             let text = format!(
                 r#"{{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{{"name":"drop","_meta":{meta}}}}}"#
             );
-            let body = json::written(text.as_bytes()).expect("JSON");
-            let call = call_in(Some(body), true).expect("valid").expect("a call");
+            let body = json::written(text.as_bytes()).unwrap();
+            let call = call_in(Some(body), true).unwrap().unwrap();
             (call.others, call.undeclared)
         };
         // `#` is replaced with the attempt's number.

@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     fn localhost_resolves_to_ipv4_only() {
-        let url = parse("host=localhost,db,::1", None).expect("well-formed");
+        let url = parse("host=localhost,db,::1", None).unwrap();
         let hosts = url.config.get_hosts().iter().enumerate();
         let addresses: Vec<_> = hosts.map(|(index, host)| url.address(index, host)).collect();
         let [v4, v6] = ["127.0.0.1", "::1"].map(|address| address.parse().ok());
@@ -266,7 +266,7 @@ mod tests {
                 assert!(refused.contains(why) && !refused.contains("secret"), "{refused}");
             }
         }
-        assert!(parse("user=u", None).expect_err("no host").contains("has no host"));
+        assert!(parse("user=u", None).unwrap_err().contains("has no host"));
     }
 
     #[test]

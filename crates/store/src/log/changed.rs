@@ -117,7 +117,7 @@ mod tests {
         changed.insert_all();
         assert_eq!(take(26), Selector::All);
         for number in 0..=MAX_CHANGED_LOGS {
-            changed.insert(&Namespace::parse(number.to_string()).expect("a name"));
+            changed.insert(&Namespace::parse(number.to_string()).unwrap());
         }
         assert_eq!(take(27), Selector::All);
     }

@@ -97,8 +97,8 @@ mod tests {
     fn longest_reason_does_not_displace_the_warning() {
         let warning = Text::parse("look twice").ok();
         let check = StdioCheck { line: String::new(), warning, wait: Duration::ZERO };
-        let reason = Text::parse("x".repeat(Text::MAX_CHARS)).expect("valid");
-        let reason = check.reason(reason).expect("a reason");
+        let reason = Text::parse("x".repeat(Text::MAX_CHARS)).unwrap();
+        let reason = check.reason(reason).unwrap();
         assert!(reason.as_str().starts_with("Warning: look twice\nxxx"));
     }
 }

@@ -513,11 +513,11 @@ mod tests {
     #[test]
     fn login_link_is_single_use_and_expires() {
         let (link, path) = OneTimeLink::new("token".to_owned(), Duration::from_secs(60));
-        let key = path.strip_prefix("/open?key=").expect("a path");
+        let key = path.strip_prefix("/open?key=").unwrap();
         assert!(!link.take("another"));
         assert!(link.take(key));
         assert!(!link.take(key));
         let (late, path) = OneTimeLink::new("token".to_owned(), Duration::ZERO);
-        assert!(!late.take(path.strip_prefix("/open?key=").expect("a path")));
+        assert!(!late.take(path.strip_prefix("/open?key=").unwrap()));
     }
 }

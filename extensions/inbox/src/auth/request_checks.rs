@@ -113,7 +113,7 @@ mod tests {
     fn only_the_public_host_is_allowed() {
         let answers = |url: &str, host: &'static str| {
             let headers = HeaderMap::from_iter([(header::HOST, HeaderValue::from_static(host))]);
-            AllowedHosts::of(&Url::parse(url).expect("a URL")).matches(&headers)
+            AllowedHosts::of(&Url::parse(url).unwrap()).matches(&headers)
         };
         assert!(answers("https://approvals.example.com", "approvals.example.com"));
         assert!(answers("https://approvals.example.com", "Approvals.example.com"));

@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn plaintext_has_to_be_allowed() {
-        let person: Mailbox = "alice@example.com".parse().expect("an address");
+        let person: Mailbox = "alice@example.com".parse().unwrap();
         let relay =
             |allow| Mailer::new("mail", "smtp://relay", person.clone(), Vec::new(), allow).is_ok();
         assert_eq!([relay(false), relay(true)], [false, true]);
@@ -218,13 +218,12 @@ mod tests {
 
     #[tokio::test]
     async fn unresponsive_mail_server_times_out() {
-        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let url = format!("smtp://{}", silent.local_addr().expect("bound"));
-        let person: Mailbox = "alice@example.com".parse().expect("an address");
-        let mailer =
-            Mailer::new("mail", &url, person.clone(), vec![person], false).expect("a mailer");
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("smtp://{}", silent.local_addr().unwrap());
+        let person: Mailbox = "alice@example.com".parse().unwrap();
+        let mailer = Mailer::new("mail", &url, person.clone(), vec![person], false).unwrap();
         let mailer = Mailer { timeout: Duration::from_millis(50), ..mailer };
-        let failure = mailer.send(&Message::test("mail")).await.expect_err("no answer");
+        let failure = mailer.send(&Message::test("mail")).await.unwrap_err();
         assert_eq!(failure.to_string(), "the mail server did not respond");
     }
 }

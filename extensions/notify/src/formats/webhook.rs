@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn signature_matches_the_standard_webhooks_example() {
         // The example from the specification's reference implementations.
-        let signed = webhook("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").expect("a key").sign(
+        let signed = webhook("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").unwrap().sign(
             "msg_p5jXN8AQM9LWM0D4loKWxJek",
             1_614_265_330,
             br#"{"test": 2432232314}"#,

@@ -238,9 +238,9 @@ mod tests {
 
     #[test]
     fn port_that_is_in_use_or_public_is_skipped() {
-        let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let port = taken.local_addr().expect("bound").port();
-        let url = passkey_url(&format!("http://localhost:{}", port + 1)).expect("a URL");
-        assert!(free_address(port, &url).expect("a free port").port() > port + 1);
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = taken.local_addr().unwrap().port();
+        let url = passkey_url(&format!("http://localhost:{}", port + 1)).unwrap();
+        assert!(free_address(port, &url).unwrap().port() > port + 1);
     }
 }

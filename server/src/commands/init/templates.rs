@@ -273,13 +273,13 @@ mod tests {
     #[test]
     fn policy_has_no_warnings_and_keeps_agents_apart_from_people() {
         let names = ["dave", "dave.miller", "agent"];
-        let text = policy(&names.map(|name| Approver::parse(name).expect("a name")));
-        let policy = file::parse(&text).expect("valid");
+        let text = policy(&names.map(|name| Approver::parse(name).unwrap()));
+        let policy = file::parse(&text).unwrap();
         assert_eq!(file::warnings(&text, &policy), []);
         let principals =
             names.map(|name| [format!("passkeys:{name}"), format!("tokens:{name}-agent")]);
         let actors = principals.as_flattened().iter().map(|principal| Actor {
-            principal: Principal::parse(principal).expect("a principal"),
+            principal: Principal::parse(principal).unwrap(),
             alias: None,
         });
         assert_eq!(policy.people().count(&actors.collect::<Vec<Actor>>()), 6);

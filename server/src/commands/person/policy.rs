@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     fn name(name: &str) -> Approver {
-        Approver::parse(name).expect("a name")
+        Approver::parse(name).unwrap()
     }
 
     fn team(names: &[&str]) -> String {
@@ -224,7 +224,7 @@ mod tests {
     }
 
     fn without(text: &str, person: &str) -> Result<String> {
-        let holders = [Principal::parse("tokens:dave").expect("a principal")];
+        let holders = [Principal::parse("tokens:dave").unwrap()];
         let removed = remove(text, &name(person), &holders, &no_files)?;
         let problems: Vec<String> =
             removed.obstacle.into_iter().chain(removed.kept_permissions).collect();
@@ -253,10 +253,10 @@ mod tests {
     #[test]
     fn edited_policy_is_the_one_that_init_writes() {
         let all = team(&["alice", "bob", "carol"]);
-        assert_eq!(add(&team(&["alice", "bob"]), &name("carol"), &no_files).expect("added"), all);
-        assert_eq!(without(&all, "alice").expect("removed"), team(&["bob", "carol"]));
-        assert_eq!(without(&all, "bob").expect("removed"), team(&["alice", "carol"]));
-        assert_eq!(without(&all, "carol").expect("removed"), team(&["alice", "bob"]));
+        assert_eq!(add(&team(&["alice", "bob"]), &name("carol"), &no_files).unwrap(), all);
+        assert_eq!(without(&all, "alice").unwrap(), team(&["bob", "carol"]));
+        assert_eq!(without(&all, "bob").unwrap(), team(&["alice", "carol"]));
+        assert_eq!(without(&all, "carol").unwrap(), team(&["alice", "bob"]));
     }
 
     #[test]
@@ -265,7 +265,7 @@ mod tests {
         let text = team(&["alice", "bob"])
             .replace("[\"passkeys:alice\", \"passkeys:bob\"]", list)
             .replace("[[people]]\nname = \"bob\"", "# Contractors\n\n[[people]]\nname = \"bob\"");
-        let text = without(&text, "bob").expect("removed");
+        let text = without(&text, "bob").unwrap();
         assert!(text.contains("# on call") && text.contains("# Contractors"), "{text}");
         assert!(!text.contains("bob"), "{text}");
     }
@@ -274,7 +274,7 @@ mod tests {
     fn principal_without_a_passkey_is_distrusted() {
         let listed = "[\"passkeys:bob\", \"corp:b\", \"tokens:b\"]";
         let text = team(&["alice", "bob"]).replace("[\"passkeys:bob\"]", listed);
-        let policy = parse(&without(&text, "bob").expect("removed"), &no_files).expect("valid");
+        let policy = parse(&without(&text, "bob").unwrap(), &no_files).unwrap();
         assert_eq!(policy.people().distrusted.len(), 2);
     }
 
@@ -283,7 +283,7 @@ mod tests {
         let approvers = "\"passkeys:alice\", \"passkeys:bob\"";
         let text = team(&["alice", "bob"])
             .replace(approvers, &format!("{approvers}, \"tokens:bob-agent\""));
-        let policy = parse(&without(&text, "bob").expect("removed"), &no_files).expect("valid");
+        let policy = parse(&without(&text, "bob").unwrap(), &no_files).unwrap();
         assert_eq!(policy.people().distrusted.len(), 1);
     }
 

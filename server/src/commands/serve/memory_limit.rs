@@ -63,10 +63,10 @@ mod tests {
 
     /// The limit of a process that sees these files.
     fn allowed(files: &[(&str, &str)]) -> Option<usize> {
-        let root = tempfile::tempdir().expect("a directory");
+        let root = tempfile::tempdir().unwrap();
         for (name, text) in files {
             let file = root.path().join(name);
-            fs::create_dir_all(file.parent().expect("a directory")).expect("made");
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, text).unwrap();
         }
         allowed_below(root.path())

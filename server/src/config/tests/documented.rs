@@ -9,13 +9,13 @@ use approval_policy::parse::document::FileError;
 use super::*;
 
 fn page(path: impl AsRef<Path>) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_WORKSPACE_DIR")).join(path)).expect("a page")
+    fs::read_to_string(Path::new(env!("CARGO_WORKSPACE_DIR")).join(path)).unwrap()
 }
 
 /// All files in a directory and its subdirectories.
 fn files(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).expect("a directory");
-    let paths = entries.map(|entry| entry.expect("an entry").path());
+    let entries = fs::read_dir(dir).unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path());
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
@@ -36,7 +36,7 @@ fn offered(error: &str) -> Vec<&str> {
 
 /// All keys of the configuration that begin with a section, such as `server.`.
 fn keys_below(section: &str) -> Vec<String> {
-    let error = read(&format!("{section}surely_none = 1\n"), &[]).expect_err("an unknown key");
+    let error = read(&format!("{section}surely_none = 1\n"), &[]).unwrap_err();
     let keys = offered(&error).into_iter().map(|key| format!("{section}{key}"));
     keys.flat_map(|key| match keys_below(&format!("{key}.")) {
         none if none.is_empty() => vec![key],
@@ -58,7 +58,7 @@ fn every_key_is_documented() {
         );
     }
 
-    let error = read("[[notify]]\nsurely_none = 1\n", &[]).expect_err("an unknown key");
+    let error = read("[[notify]]\nsurely_none = 1\n", &[]).unwrap_err();
     let keys = offered(&error);
     assert!(keys.len() > 5, "{error}");
     for key in keys {
@@ -68,7 +68,7 @@ fn every_key_is_documented() {
     let documented = page("docs/reference/policy.md");
     for section in ["", "[defaults]\n", "[actions.deploy]\n", "[[bindings]]\n", "[backends.a]\n"] {
         let text = format!("{section}surely_none = 1\n");
-        let error = join_errors(policy::file::parse(&text).expect_err("an unknown key"));
+        let error = join_errors(policy::file::parse(&text).unwrap_err());
         let keys = offered(&error);
         assert!(!keys.is_empty(), "{error}");
         for key in keys {
@@ -81,7 +81,7 @@ fn every_key_is_documented() {
 fn parse_policy(text: &str) -> Result<policy::Policy, Vec<FileError>> {
     let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy");
     policy::file::parse_with(text, &|_: &str| {
-        let set = protox::compile(["etcd.proto"], [&example]).expect("a valid proto");
+        let set = protox::compile(["etcd.proto"], [&example]).unwrap();
         Ok(prost::Message::encode_to_vec(&set))
     })
 }
@@ -116,8 +116,8 @@ fn every_example_is_valid() {
     let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
     for path in docs.chain([PathBuf::from("README.md")]) {
         for block in page(&path).split("```toml").skip(1) {
-            let (mark, text) = block.split_once('\n').expect("a block");
-            let (text, _) = text.split_once("```").expect("its end");
+            let (mark, text) = block.split_once('\n').unwrap();
+            let (text, _) = text.split_once("```").unwrap();
             // Only approvalctl reads policy tests: see clients/cli/tests/policy_test.rs.
             if text.starts_with("[[tests]]") {
                 continue;

@@ -8,7 +8,7 @@ const MINIMAL_CONFIG: &str = "[database]\nurl = \"postgres://u:secret@h/d\"\n\
      [policy]\nfile = \"p.toml\"\n[auth.tokens]\nfile = \"t.toml\"\n";
 
 fn read(text: &str, overrides: &[(&str, &str)]) -> Result<Config, String> {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a.toml");
     std::fs::write(&file, text).unwrap();
     // The examples refer to this file.
@@ -19,7 +19,7 @@ fn read(text: &str, overrides: &[(&str, &str)]) -> Result<Config, String> {
 
 #[test]
 fn minimal_config_uses_defaults() {
-    let config = read(MINIMAL_CONFIG, &[]).expect("enough");
+    let config = read(MINIMAL_CONFIG, &[]).unwrap();
     assert_eq!(config.server.listen.to_string(), "127.0.0.1:50051");
     assert_eq!(config.database.pool_size, 8);
     let tokens = config.auth.tokens.expect("as in the file");
@@ -29,7 +29,7 @@ fn minimal_config_uses_defaults() {
 #[test]
 fn unknown_keys_are_rejected_and_missing_keys_are_named() {
     assert!(read(&format!("{MINIMAL_CONFIG}[server]\nlissten = \"x\"\n"), &[]).is_err());
-    let missing = read("[auth.tokens]\nfile = \"t\"\n", &[]).expect_err("no database");
+    let missing = read("[auth.tokens]\nfile = \"t\"\n", &[]).unwrap_err();
     assert!(missing.contains("database"), "{missing}");
     for nobody in ["", "[auth]\n", "[auth.jwt]\n"] {
         let error =
@@ -41,7 +41,7 @@ fn unknown_keys_are_rejected_and_missing_keys_are_named() {
 #[test]
 fn policy_file_is_required() {
     let text = MINIMAL_CONFIG.replace("[policy]\nfile = \"p.toml\"\n", "");
-    let error = read(&text, &[]).expect_err("no policy");
+    let error = read(&text, &[]).unwrap_err();
     assert!(error.ends_with("set policy.file"), "{error}");
     assert!(read(&text, &[("POLICY__FILE", "p.toml")]).is_ok());
 }
@@ -52,12 +52,12 @@ fn jwks_file_is_relative_to_the_config() {
          [auth.jwt.corp]\nissuer = \"https://a\"\naudience = \"b\"\n";
     let keys = |jwks: &str, overrides: &[_]| {
         let mut config = read(&format!("{issuer}jwks = \"{jwks}\"\n"), overrides)?;
-        Ok::<_, String>(config.auth.jwt.remove("corp").expect("given").jwks)
+        Ok::<_, String>(config.auth.jwt.remove("corp").unwrap().jwks)
     };
     assert!(matches!(keys("keys.json", &[]), Ok(JwksSource::File(file)) if file.is_absolute()));
     let elsewhere = [("AUTH__JWT__CORP__JWKS", "https://a/keys")];
     assert!(matches!(keys("keys.json", &elsewhere), Ok(JwksSource::Url(_))));
-    let plaintext = keys("http://a.example/keys", &[]).expect_err("anybody's keys");
+    let plaintext = keys("http://a.example/keys", &[]).unwrap_err();
     assert!(plaintext.contains("https"), "{plaintext}");
     let unknown = read(&format!("{issuer}jwks = \"k\"\nleeway = \"1h\"\n"), &[]);
     assert!(unknown.is_err());
@@ -69,10 +69,10 @@ fn jwks_file_is_relative_to_the_config() {
 fn a_policy_that_hides_values_needs_a_key() {
     let text = "[actions.secret_write]\n[[backends.vault.routes]]\nrequest = \"POST /w/{workspace_id}\"\naction = \"secret_write\"\n";
     let missing = |keys: &str, proxy: &str| {
-        let policy = approval_policy::file::parse(&format!("{text}{keys}")).expect("a policy");
+        let policy = approval_policy::file::parse(&format!("{text}{keys}")).unwrap();
         let config =
             read(&format!("{MINIMAL_CONFIG}[proxy]\non_behalf_of = \"nobody\"\n{proxy}"), &[]);
-        let config = config.expect("a configuration");
+        let config = config.unwrap();
         config.proxy.missing_settings(policy.backends())
     };
     let hide = "redact = [\"body:/value\"]\n";
@@ -80,7 +80,7 @@ fn a_policy_that_hides_values_needs_a_key() {
     assert_eq!(missing(hide, "redaction_key_file = \"key\"\n"), [] as [&str; 0]);
     assert_eq!(missing("", ""), [] as [&str; 0]);
 
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("key");
     let proxy = ProxyConfig { redaction_key_file: Some(file.clone()), ..ProxyConfig::default() };
     for (key, is_long) in [("short", false), (&*"x".repeat(32), true)] {
@@ -99,14 +99,14 @@ fn environment_value_is_parsed_as_toml_or_as_a_string() {
     };
     assert_eq!(audience("https://us"), Ok("https://us".to_owned()));
     assert_eq!(audience("'123'"), Ok("123".to_owned()));
-    let error = audience("123").expect_err("a number");
+    let error = audience("123").unwrap_err();
     assert!(error.ends_with("a.toml: auth.jwt.corp.audience: expected a string"), "{error}");
 }
 
 #[test]
 fn the_environment_overrides_the_file() {
     let overrides = [("SERVER__DRAIN_GRACE", "3s"), ("DATABASE__POOL_SIZE", "2")];
-    let config = read(MINIMAL_CONFIG, &overrides).expect("well-formed");
+    let config = read(MINIMAL_CONFIG, &overrides).unwrap();
     assert_eq!(config.server.drain_grace, SignedDuration::from_secs(3));
     assert_eq!(config.database.pool_size, 2);
     let unknown = read(MINIMAL_CONFIG, &[("SERVER__LISSTEN", "x")]);
@@ -117,8 +117,8 @@ fn the_environment_overrides_the_file() {
 fn short_retention_and_zero_limits_are_rejected() {
     let days = |days: i64| SignedDuration::from_hours(24 * days);
     let kept = |text: &str| read(&format!("{MINIMAL_CONFIG}[retention]\n{text}"), &[]);
-    assert_eq!(kept("").expect("defaults").retention.events, days(120));
-    assert_eq!(kept("events = \"2d\"\n").expect("well-formed").retention.events, days(2));
+    assert_eq!(kept("").unwrap().retention.events, days(120));
+    assert_eq!(kept("events = \"2d\"\n").unwrap().retention.events, days(2));
     for wrong in ["events = \"23h\"\n", "events = \"0s\"\n", "events = \"1y\"\n"] {
         assert!(kept(wrong).is_err(), "{wrong}");
     }
@@ -147,7 +147,7 @@ fn file_errors_do_not_include_values() {
         "[database]\nurl = [\"postgres://u:secret@h/d\"]\n[auth.tokens]\nfile = \"t\"\n",
         "[database]\nurl = \"x\"\npool_size = \"secret\"\n[auth.tokens]\nfile = \"t\"\n",
     ] {
-        let error = read(text, &[]).expect_err("a fault");
+        let error = read(text, &[]).unwrap_err();
         assert!(!error.contains("secret"), "{error}");
     }
 }
@@ -161,7 +161,7 @@ fn plaintext_stays_on_this_machine_unless_allowed() {
 
 #[test]
 fn no_password_is_printed() {
-    let config = read(MINIMAL_CONFIG, &[]).expect("enough");
+    let config = read(MINIMAL_CONFIG, &[]).unwrap();
     assert!(!format!("{config:?}").contains("secret"));
 }
 

@@ -15,7 +15,7 @@ use super::{
     },
 };
 use crate::{
-    harness::{Caller, TestServer, refusal},
+    harness::{Caller, TestServer, assert_error, refusal},
     poll::eventually,
     requests::large_request,
     server::LIMITS,
@@ -32,7 +32,7 @@ async fn server(write_timeout: Duration) -> TestServer {
 /// Creates a request of about 60 KB.
 async fn record(server: &TestServer) {
     let large = large_request("w1", "delete_workspace", 60_000);
-    server.caller("backend").await.ask(large).await.expect("recorded");
+    server.caller("backend").await.ask(large).await.unwrap();
 }
 
 async fn list(caller: &Caller) -> Result<(), tonic::Status> {
@@ -95,10 +95,10 @@ async fn stalled_subscriber_is_reset_and_its_connection_stays_open() {
     for number in 0..40 {
         backend.require(&format!("w{number}"), "delete_workspace").await;
     }
-    assert_eq!(peer.read_to(RST_STREAM).await.expect("a reset").code(), CANCEL);
+    assert_eq!(peer.read_to(RST_STREAM).await.unwrap().code(), CANCEL);
     // The second bookmark comes after the time for which a reset stream may keep its bytes.
     peer.call(3, "WatchApprovals", "viewer").await;
-    peer.send(&frame(WINDOW_UPDATE, 0, 3, &10_000_u32.to_be_bytes())).await.expect("sent");
+    peer.send(&frame(WINDOW_UPDATE, 0, 3, &10_000_u32.to_be_bytes())).await.unwrap();
     let start = Instant::now();
     while start.elapsed() < Duration::from_secs(12) {
         peer.read_to(DATA).await.expect("the connection stays open");
@@ -111,11 +111,11 @@ async fn stalled_subscriber_is_reset_and_its_connection_stays_open() {
 async fn stream_that_is_read_outlives_the_write_timeout() {
     let server = server(Duration::from_millis(200)).await;
     let viewer = server.caller("viewer").await;
-    let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.expect("a stream");
-    stream.message().await.expect("a message").expect("a bookmark");
+    let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.unwrap();
+    stream.message().await.unwrap().unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     server.caller("backend").await.require("w1", "delete_workspace").await;
-    stream.message().await.expect("a message").expect("an event");
+    stream.message().await.unwrap().unwrap();
 }
 
 /// A peer that never reads its socket is disconnected, although its TCP connection is alive.
@@ -138,8 +138,8 @@ async fn a_peer_that_reads_nothing_is_closed() {
 #[tokio::test]
 async fn unauthenticated_requests_have_a_small_size_limit() {
     let server = server(LIMITS.write_timeout).await;
-    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
-    let mut health = HealthClient::new(endpoint.connect().await.expect("connected"));
+    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
+    let mut health = HealthClient::new(endpoint.connect().await.unwrap());
     let mut check = async |bytes| {
         let service = "x".repeat(bytes);
         health.check(HealthCheckRequest { service }).await.expect_err("no such service").code()
@@ -154,23 +154,23 @@ async fn unauthenticated_calls_are_limited_per_connection() {
     const STREAMS: usize = 16;
     const REFLECTION_CALLS: usize = 32;
     let server = server(LIMITS.write_timeout).await;
-    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
-    let mut health = HealthClient::new(endpoint.connect().await.expect("connected"));
+    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
+    let mut health = HealthClient::new(endpoint.connect().await.unwrap());
     let mut streams = Vec::new();
     for _ in 0..STREAMS {
-        let mut stream = health.watch(HealthCheckRequest::default()).await.expect("a stream");
-        stream.get_mut().message().await.expect("a message").expect("the status");
+        let mut stream = health.watch(HealthCheckRequest::default()).await.unwrap();
+        stream.get_mut().message().await.unwrap().unwrap();
         streams.push(stream);
     }
-    let refused = health.watch(HealthCheckRequest::default()).await.expect_err("one more");
-    assert_eq!(refusal(&refused), (Code::ResourceExhausted, "TOO_MANY_CALLS".to_owned()));
+    let refused = health.watch(HealthCheckRequest::default()).await;
+    assert_error(refused, Code::ResourceExhausted, "TOO_MANY_CALLS");
     assert_others_are_served(server.address).await;
     drop(streams);
     let mut peer = Peer::new(server.address, &[]).await;
     for stream in (1..).step_by(2).take(REFLECTION_CALLS + 1) {
         let path = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
         let block = headers(path, None);
-        peer.send(&frame(HEADERS, END_HEADERS, stream, &block)).await.expect("sent");
+        peer.send(&frame(HEADERS, END_HEADERS, stream, &block)).await.unwrap();
     }
     // The other calls start to get responses.
     let mut ended = async || loop {
@@ -182,9 +182,9 @@ async fn unauthenticated_calls_are_limited_per_connection() {
     assert_eq!(ended().await, 65);
     // Behind a load balancer, health checks share the connection with reflection.
     let check = frame(HEADERS, END_HEADERS, 67, &headers("/grpc.health.v1.Health/Check", None));
-    peer.send(&[check, frame(DATA, END_STREAM, 67, &EMPTY_MESSAGE)].concat()).await.expect("sent");
+    peer.send(&[check, frame(DATA, END_STREAM, 67, &EMPTY_MESSAGE)].concat()).await.unwrap();
     let answer = loop {
-        let answer = peer.read_to(HEADERS).await.expect("a response");
+        let answer = peer.read_to(HEADERS).await.unwrap();
         if answer.stream == 67 {
             break answer;
         }

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, id, refusal, request},
+    harness::{Caller, TestServer, assert_error, refusal, request},
     metrics::until_waiting,
     poll::eventually,
     server::{LIMITS, ServerBuilder},
@@ -43,7 +43,7 @@ async fn fill_call_slots(server: &TestServer, limit: u32, subject: &str) -> Peer
     for call in 0..=limit {
         peer.begin(2 * call + 1, "RequireApproval", subject).await;
     }
-    let answer = peer.read_to(HEADERS).await.expect("an answer");
+    let answer = peer.read_to(HEADERS).await.unwrap();
     assert_eq!((answer.stream, answer.flags & END_STREAM), (2 * limit + 1, END_STREAM));
     peer
 }
@@ -55,7 +55,7 @@ async fn per_principal_call_limit_does_not_affect_others() {
     let server = server(limits).await;
     let flood = fill_call_slots(&server, CALLS_PER_PRINCIPAL, "backend").await;
     let backend = server.caller("backend").await;
-    assert_has_retry_delay(&ask(&backend).await.expect_err("one more"), Code::ResourceExhausted);
+    assert_has_retry_delay(&ask(&backend).await.unwrap_err(), Code::ResourceExhausted);
     assert_others_are_served(server.address).await;
     drop(flood);
     eventually("its share is free", async || ask(&backend).await.is_ok()).await;
@@ -71,7 +71,7 @@ async fn total_call_limit_applies_across_principals() {
     ];
     let alice = server.caller("alice").await;
     let list = async || alice.list(ListApprovalsRequest::default()).await;
-    assert_has_retry_delay(&list().await.expect_err("one more"), Code::Unavailable);
+    assert_has_retry_delay(&list().await.unwrap_err(), Code::Unavailable);
     super::check_health(server.address).await;
     drop(flood);
     eventually("places are free", async || list().await.is_ok()).await;
@@ -94,7 +94,7 @@ async fn call_beyond_the_waiting_quota_is_answered_without_a_wait() {
     }
     let alice = server.caller("alice").await;
     for workspace in ["w1", "w2", "w3"] {
-        alice.approve(&id(&backend.require(workspace, "delete_workspace").await)).await;
+        alice.approve(&backend.require_pending_id(workspace, "delete_workspace").await).await;
     }
     assert_eq!(calls.join_next().await.unwrap().unwrap().unwrap().outcome(), Outcome::Approved);
 }
@@ -134,7 +134,7 @@ async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     let session = database.connect().await;
     let lock = "BEGIN; LOCK TABLE approval_authority.approvals IN ACCESS EXCLUSIVE MODE";
-    session.batch_execute(lock).await.expect("locked");
+    session.batch_execute(lock).await.unwrap();
     let mut peer = Peer::new(server.address, &[]).await;
     for stream in (1..).step_by(2).take(CALLS_PER_PRINCIPAL as usize) {
         peer.call(stream, "ListApprovals", "viewer").await;
@@ -148,14 +148,14 @@ async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
     }
     // The next call succeeds, because the others have been cancelled.
     peer.call(2 * CALLS_PER_PRINCIPAL + 1, "ListApprovals", "viewer").await;
-    peer.read_to(HEADERS).await.expect("an answer");
+    peer.read_to(HEADERS).await.unwrap();
     let viewer = server.caller("viewer").await;
     let list = async || viewer.list(ListApprovalsRequest::default()).await;
     assert_has_retry_delay(
         &list().await.expect_err("they are still there"),
         Code::ResourceExhausted,
     );
-    session.batch_execute("ROLLBACK").await.expect("unlocked");
+    session.batch_execute("ROLLBACK").await.unwrap();
     eventually("their work is done", async || list().await.is_ok()).await;
 }
 
@@ -167,7 +167,7 @@ async fn call_whose_request_never_arrives_releases_its_slot() {
     let mut peer = fill_call_slots(&server, 1, "backend").await;
     let backend = server.caller("backend").await;
     ask(&backend).await.expect_err("its place is in use");
-    peer.read_to(HEADERS).await.expect("an answer, in the end");
+    peer.read_to(HEADERS).await.unwrap();
     eventually("its place is free", async || ask(&backend).await.is_ok()).await;
 }
 
@@ -184,9 +184,8 @@ async fn request_that_arrives_too_late_may_be_retried() {
     call.metadata_mut().insert("authorization", "Bearer backend-token-for-tests".parse().unwrap());
     let path = PathAndQuery::from_static("/approvals.v1.ApprovalService/RequireApproval");
     let codec = ProstCodec::<(), ()>::default();
-    let status = client.client_streaming(call, path, codec).await.unwrap_err();
-
-    assert_eq!(refusal(&status), (Code::Unavailable, "REQUEST_INCOMPLETE".to_owned()));
+    let status = client.client_streaming(call, path, codec).await;
+    let status = assert_error(status, Code::Unavailable, "REQUEST_INCOMPLETE");
     assert!(status.get_details_retry_info().is_some(), "{status:?}");
 }
 
@@ -199,9 +198,8 @@ async fn oversized_request_is_refused_with_a_reason() {
             reason: "x".repeat(600 * 1024),
             ..request("w1", "delete_workspace")
         })
-        .await
-        .expect_err("too long");
-    assert_eq!(refusal(&refused), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
+        .await;
+    let refused = assert_error(refused, Code::InvalidArgument, "FIELD_INVALID");
     assert!(refused.message().contains("is longer than"), "{refused:?}");
     ask(&backend).await.expect("the connection goes on");
 }
@@ -219,10 +217,10 @@ async fn unauthenticated_callers_use_no_call_slot() {
         }
     }
     for _ in 0..500 {
-        peer.read_to(HEADERS).await.expect("an answer to each");
+        peer.read_to(HEADERS).await.unwrap();
     }
     tokio::time::timeout(Duration::from_secs(30), ask(&server.caller("backend").await))
         .await
-        .expect("in time")
-        .expect("served");
+        .unwrap()
+        .unwrap();
 }

@@ -35,7 +35,7 @@ fn is_open(socket: &TcpStream) -> bool {
 }
 
 async fn connect(address: SocketAddr) -> TcpStream {
-    TcpStream::connect(address).await.expect("accepted")
+    TcpStream::connect(address).await.unwrap()
 }
 
 #[tokio::test]
@@ -45,12 +45,12 @@ async fn connections_without_a_complete_request_are_closed() {
     let mut sockets = Vec::new();
     for sent in ["", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r", "PR"] {
         let mut socket = connect(server.address).await;
-        socket.write_all(sent.as_bytes()).await.expect("sent");
+        socket.write_all(sent.as_bytes()).await.unwrap();
         sockets.push(socket);
     }
     assert_others_are_served(server.address).await;
     for mut socket in sockets {
-        let end = timeout(TEST_TIMEOUT, socket.read(&mut [0])).await.expect("it is closed");
+        let end = timeout(TEST_TIMEOUT, socket.read(&mut [0])).await.unwrap();
         assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
     }
 }
@@ -70,11 +70,11 @@ async fn connections_without_a_ping_response_are_closed() {
     }
     let alive = async {
         for _ in 0..3 {
-            quiet.read_to(PING).await.expect("still there");
+            quiet.read_to(PING).await.unwrap();
         }
     };
     let closed = async { while gone.read_silently().await.is_some() {} };
-    timeout(TEST_TIMEOUT, async { tokio::join!(alive, closed) }).await.expect("closed");
+    timeout(TEST_TIMEOUT, async { tokio::join!(alive, closed) }).await.unwrap();
 }
 
 /// Connections that send nothing, and HTTP/2 connections without a credential.
@@ -83,8 +83,8 @@ async fn idle_connections_are_evicted_for_new_ones() {
     const MAX_CONNECTIONS: usize = 10;
     let server = server(MAX_CONNECTIONS).await;
     let viewer = server.caller("viewer").await;
-    let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.expect("a stream");
-    stream.message().await.expect("a message").expect("a bookmark");
+    let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.unwrap();
+    stream.message().await.unwrap().unwrap();
     let idle = server.caller("backend").await;
     idle.require("w1", "delete_workspace").await;
     let mut flood = Vec::new();
@@ -107,7 +107,7 @@ async fn idle_connections_are_evicted_for_new_ones() {
     .await;
     // Connections that never made a call did not evict those with a current or earlier call.
     idle.require("w2", "delete_workspace").await;
-    let event = stream.message().await.expect("a message").expect("no end");
+    let event = stream.message().await.unwrap().unwrap();
     assert!(event.message.is_some());
 }
 
@@ -128,8 +128,7 @@ async fn a_new_connection_is_refused_if_all_others_are_in_use() {
     let end = timeout(Duration::from_secs(5), one_more.read(&mut [0])).await;
     assert!(matches!(end, Ok(Ok(0) | Err(_))), "it is not left waiting: {end:?}");
     let asked = RequireApprovalRequest { wait, ..request("w1", "delete_workspace") };
-    let endpoint =
-        Endpoint::from_shared(format!("http://{}", server.address)).expect("well-formed");
+    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
     let refused = match endpoint.connect().await {
         Ok(channel) => Caller::over(channel, None).ask(asked).await.is_err(),
         Err(_) => true,
@@ -160,7 +159,7 @@ async fn probe(endpoint: &Endpoint) -> bool {
 async fn a_server_survives_running_out_of_file_descriptors() {
     const MAX_OPEN_FILES: usize = 100;
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let config = write_deployment(dir.path(), &database.url, "");
     let mut command = Command::new("sh");
     command

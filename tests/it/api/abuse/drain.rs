@@ -20,8 +20,8 @@ const DRAIN_GRACE: (&str, &str) = ("SERVER__DRAIN_GRACE", "2s");
 
 async fn ends(process: &mut Process) {
     process.signal(Signal::SIGTERM);
-    let exited = timeout(TEST_TIMEOUT, process.child.wait()).await.expect("it ends");
-    assert_eq!(exited.expect("exited").code(), Some(0));
+    let exited = timeout(TEST_TIMEOUT, process.child.wait()).await.unwrap();
+    assert_eq!(exited.unwrap().code(), Some(0));
 }
 
 #[tokio::test]
@@ -29,7 +29,7 @@ async fn ends(process: &mut Process) {
 async fn drain_finishes_despite_silent_and_stalled_peers() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).settings(&[DRAIN_GRACE]).spawn().await;
-    let _silent = TcpStream::connect(process.address).await.expect("accepted");
+    let _silent = TcpStream::connect(process.address).await.unwrap();
     let mut reads_nothing = Peer::new(process.address, &[]).await;
     let pings = frame(PING, 0, 0, &[0; 8]).repeat(10_000);
     while let Ok(sent) = timeout(Duration::from_millis(500), reads_nothing.send(&pings)).await {
@@ -49,7 +49,7 @@ async fn drain_finishes_despite_silent_and_stalled_peers() {
 #[tokio::test]
 async fn drain_finishes_despite_an_unfinished_handshake() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let tls = r#"
         [server.tls]
         cert = "server.pem"
@@ -58,7 +58,7 @@ async fn drain_finishes_despite_an_unfinished_handshake() {
     write_deployment(dir.path(), &database.url, tls);
     Authority::new("servers").certify(&["authority.test"]).write(dir.path());
     let mut process = Process::of(dir).await;
-    let mut begins = TcpStream::connect(process.address).await.expect("accepted");
+    let mut begins = TcpStream::connect(process.address).await.unwrap();
     begins.write_all(&[0x16, 0x03, 0x01, 0x02, 0x00, 0x01]).await.unwrap();
     ends(&mut process).await;
 }
@@ -68,7 +68,7 @@ async fn drain_finishes_despite_an_unfinished_handshake() {
 async fn drain_does_not_wait_for_connections_without_a_preface() {
     use approval_service::server::Drained;
     let Fixture { server, .. } = Fixture::new().await;
-    let _silent = TcpStream::connect(server.address).await.expect("accepted");
+    let _silent = TcpStream::connect(server.address).await.unwrap();
     super::assert_others_are_served(server.address).await;
     assert_eq!(server.drain().await, Drained::Completely);
 }

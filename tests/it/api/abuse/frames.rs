@@ -51,7 +51,7 @@ async fn flood(bytes: impl Fn(u32) -> Vec<u8> + Clone + Send + 'static, most: us
     let mut peers = Vec::new();
     while let Some(peer) = flooding.join_next().await {
         assert_others_are_served(server.address).await;
-        peers.push(peer.expect("no panic"));
+        peers.push(peer.unwrap());
     }
     assert_others_are_served(server.address).await;
     let cost = server.resident_kib() - before;
@@ -84,7 +84,7 @@ async fn server_survives_a_rapid_reset_flood() {
 async fn a_client_that_cancels_calls_at_once_is_disconnected() {
     let Fixture { server, .. } = Fixture::new().await;
     let mut peer = Peer::new(server.address, &[]).await;
-    peer.read_to(SETTINGS).await.expect("the server's settings");
+    peer.read_to(SETTINGS).await.unwrap();
     let block = headers(&approvals("RequireApproval"), Some(&token("backend")));
     let mut bytes = Vec::new();
     for stream in (1..).step_by(2).take(1_000) {
@@ -108,7 +108,7 @@ async fn a_client_that_makes_the_server_reset_calls_is_disconnected() {
     let block = headers(&approvals("RequireApproval"), Some(&token("backend")));
     for (calls, calm) in [(MALFORMED_CALLS, true), (MALFORMED_CALLS + 1, false)] {
         let mut peer = Peer::new(server.address, &[]).await;
-        peer.read_to(SETTINGS).await.expect("the server's settings");
+        peer.read_to(SETTINGS).await.unwrap();
         let mut bytes = Vec::new();
         for stream in (1..).step_by(2).take(calls) {
             bytes.extend(frame(HEADERS, END_HEADERS, stream, &block));
@@ -119,7 +119,7 @@ async fn a_client_that_makes_the_server_reset_calls_is_disconnected() {
         // It may be closed before all of it is sent.
         let _ = peer.send(&bytes).await;
         let received = loop {
-            let frame = peer.read().await.expect("an answer");
+            let frame = peer.read().await.unwrap();
             if let PING | GOAWAY = frame.kind {
                 break frame;
             }
@@ -188,10 +188,10 @@ async fn requests_on_a_blocked_stream_are_limited() {
     let Fixture { server, .. } = Fixture::new().await;
     let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, 0)]).await;
     // The server's settings apply only after the peer has acknowledged them.
-    peer.read_to(SETTINGS).await.expect("the server's settings");
-    peer.send(&frame(SETTINGS, ACK, 0, &[])).await.expect("sent");
+    peer.read_to(SETTINGS).await.unwrap();
+    peer.send(&frame(SETTINGS, ACK, 0, &[])).await.unwrap();
     let reflection = headers("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", None);
-    peer.send(&frame(HEADERS, END_HEADERS, 1, &reflection)).await.expect("sent");
+    peer.send(&frame(HEADERS, END_HEADERS, 1, &reflection)).await.unwrap();
     // Asks for the list of services, as often as fits into 300 bytes.
     let asks = [0, 0, 0, 0, 3, 0x3a, 1, b'*'].repeat(37);
     for _ in 0..230 {
@@ -199,7 +199,7 @@ async fn requests_on_a_blocked_stream_are_limited() {
         let _ = peer.send(&frame(DATA, 0, 1, &asks)).await;
     }
     let received = loop {
-        let frame = peer.read().await.expect("a word before the end");
+        let frame = peer.read().await.unwrap();
         if [GOAWAY, RST_STREAM].contains(&frame.kind) {
             break frame;
         }
@@ -213,7 +213,7 @@ async fn requests_on_a_blocked_stream_are_limited() {
 async fn headers_and_streams_are_limited_by_the_settings() {
     let Fixture { server, .. } = Fixture::new().await;
     let mut peer = Peer::new(server.address, &[]).await;
-    let received = peer.read_to(SETTINGS).await.expect("the server's settings").settings();
+    let received = peer.read_to(SETTINGS).await.unwrap().settings();
     assert!(received.contains(&(MAX_CONCURRENT_STREAMS, 1024)), "{received:?}");
     assert!(received.contains(&(MAX_HEADER_LIST_SIZE, 16 * 1024)), "{received:?}");
 
@@ -223,8 +223,8 @@ async fn headers_and_streams_are_limited_by_the_settings() {
     let first = frame(HEADERS, END_STREAM, 1, &block);
     let mut more = Vec::new();
     literal(&mut more, "x", &"y".repeat(12_000));
-    peer.send(&[first, frame(CONTINUATION, END_HEADERS, 1, &more)].concat()).await.expect("sent");
-    let refused = peer.read_to(HEADERS).await.expect("an answer");
+    peer.send(&[first, frame(CONTINUATION, END_HEADERS, 1, &more)].concat()).await.unwrap();
+    let refused = peer.read_to(HEADERS).await.unwrap();
     assert_eq!((refused.stream, refused.flags & END_STREAM), (1, END_STREAM));
 
     for stream in (3..).step_by(2).take(1_024) {
@@ -232,7 +232,7 @@ async fn headers_and_streams_are_limited_by_the_settings() {
     }
     let one_more = 3 + 2 * 1_024;
     peer.begin(one_more, "RequireApproval", "backend").await;
-    let refused = peer.read_to(RST_STREAM).await.expect("refused");
+    let refused = peer.read_to(RST_STREAM).await.unwrap();
     assert_eq!((refused.stream, refused.code()), (one_more, REFUSED_STREAM));
     assert_others_are_served(server.address).await;
 }

@@ -42,7 +42,7 @@ async fn works_during<T>(server: &Process, attack: &str, attacking: impl Future<
                 states: vec![ApprovalState::Pending.into()],
                 ..Default::default()
             };
-            let listed = alice.list(pending).await.expect("a list").approvals;
+            let listed = alice.list(pending).await.unwrap().approvals;
             assert_eq!(listed[0].id, id(&asked));
             alice.approve(&id(&asked)).await;
         }
@@ -67,7 +67,7 @@ struct UnreadCall<'a> {
 async fn never_read(server: &Process, unread: UnreadCall<'_>) -> Vec<Peer> {
     let UnreadCall { path, subject, body, connections, calls } = unread;
     let block = headers(path, subject.map(token).as_deref());
-    let length = u32::try_from(body.len()).expect("short").to_be_bytes();
+    let length = u32::try_from(body.len()).unwrap().to_be_bytes();
     let body = [&[0], &length[..], body].concat();
     // Reflection answers one request after another on a stream.
     let end = if path.contains("reflection") { 0 } else { END_STREAM };
@@ -97,7 +97,7 @@ fn small_objects(count: usize) -> Struct {
 /// A field of a protobuf message.
 fn delimited(number: u8, content: &[u8]) -> Vec<u8> {
     let mut field = vec![number << 3 | 2];
-    prost::encode_length_delimiter(content.len(), &mut field).expect("room");
+    prost::encode_length_delimiter(content.len(), &mut field).unwrap();
     field.extend(content);
     field
 }
@@ -120,17 +120,17 @@ async fn server_with_256_mib_survives_worst_case_callers() {
     let backend = server.caller("backend").await;
     for number in 0..20 {
         let hostile = ask(format!("objects-{number}"), small_objects(8_000));
-        backend.ask(hostile).await.expect("held");
+        backend.require_pending(hostile).await;
     }
     let people = join_all((0..4).map(|_| async {
         let page = server.caller("viewer").await.list(ListApprovalsRequest::default()).await;
-        assert!(!page.expect("a page").next_page_token.is_empty(), "20 do not fit on a page");
+        assert!(!page.unwrap().next_page_token.is_empty(), "20 do not fit on a page");
     }));
     works_during(&server, "people list", people).await;
 
     let mut last = String::new();
     for number in 0..20 {
-        last = id(&backend.ask(ask(format!("text-{number}"), text(64_000))).await.expect("held"));
+        last = backend.require_pending(ask(format!("text-{number}"), text(64_000))).await.id;
     }
     let get = GetApprovalRequest { approval_id: last, ..Default::default() }.encode_to_vec();
     let reflect = delimited(4, b"approvals.v1.ApprovalService");
@@ -167,7 +167,7 @@ async fn server_with_256_mib_survives_worst_case_callers() {
     for refused in works_during(&server, "refused", refused).await {
         // Its principal holds most of the memory, so the server may refuse to read it, or close the
         // connection.
-        refused.expect_err("too long");
+        refused.unwrap_err();
     }
     let peak = server.peak_kib() / 1024;
     println!("{peak} MiB at most");

@@ -36,9 +36,9 @@ async fn assert_others_are_served(address: SocketAddr) {
 
 /// Uses a new connection, as a probe does.
 async fn check_health(address: SocketAddr) {
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
-    let channel = endpoint.connect().await.expect("a connection");
-    HealthClient::new(channel).check(HealthCheckRequest::default()).await.expect("healthy");
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+    let channel = endpoint.connect().await.unwrap();
+    HealthClient::new(channel).check(HealthCheckRequest::default()).await.unwrap();
 }
 
 async fn server(limits: Limits) -> TestServer {

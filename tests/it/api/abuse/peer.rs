@@ -53,15 +53,15 @@ impl Frame {
     /// The code of a RST_STREAM or a GOAWAY, at the end of the frame.
     pub fn code(&self) -> u32 {
         let at = if self.kind == GOAWAY { 4 } else { 0 };
-        u32::from_be_bytes(self.payload[at..at + 4].try_into().expect("four bytes"))
+        u32::from_be_bytes(self.payload[at..at + 4].try_into().unwrap())
     }
 
     /// The values of a SETTINGS.
     pub fn settings(&self) -> Vec<(u16, u32)> {
         let settings = self.payload.chunks_exact(6).map(|setting| {
             let (name, value) = setting.split_at(2);
-            let name = u16::from_be_bytes(name.try_into().expect("two bytes"));
-            (name, u32::from_be_bytes(value.try_into().expect("four bytes")))
+            let name = u16::from_be_bytes(name.try_into().unwrap());
+            (name, u32::from_be_bytes(value.try_into().unwrap()))
         });
         settings.collect()
     }
@@ -69,7 +69,7 @@ impl Frame {
 
 /// A frame as it is sent.
 pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(payload.len()).expect("short").to_be_bytes();
+    let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
     let mut bytes = length[1..].to_vec();
     bytes.extend([kind, flags]);
     bytes.extend(stream.to_be_bytes());
@@ -103,14 +103,14 @@ pub fn literal(block: &mut Vec<u8>, name: &str, value: &str) {
     for text in [name, value] {
         // A number with a prefix of seven bits (RFC 7541 section 5.1).
         match text.len().checked_sub(127) {
-            None => block.push(u8::try_from(text.len()).expect("below 127")),
+            None => block.push(u8::try_from(text.len()).unwrap()),
             Some(mut rest) => {
                 block.push(127);
                 while rest >= 128 {
-                    block.push(u8::try_from(rest % 128).expect("seven bits") | 128);
+                    block.push(u8::try_from(rest % 128).unwrap() | 128);
                     rest /= 128;
                 }
-                block.push(u8::try_from(rest).expect("seven bits"));
+                block.push(u8::try_from(rest).unwrap());
             }
         }
         block.extend(text.as_bytes());
@@ -130,14 +130,14 @@ pub fn token(subject: &str) -> String {
 impl Peer {
     /// A connection that has sent its preface and these settings.
     pub async fn new(address: SocketAddr, settings: &[(u16, u32)]) -> Self {
-        let mut peer = Self { socket: TcpStream::connect(address).await.expect("accepted") };
+        let mut peer = Self { socket: TcpStream::connect(address).await.unwrap() };
         let mut payload = Vec::new();
         for (name, value) in settings {
             payload.extend(name.to_be_bytes());
             payload.extend(value.to_be_bytes());
         }
-        peer.send(PREFACE).await.expect("sent");
-        peer.send(&frame(SETTINGS, 0, 0, &payload)).await.expect("sent");
+        peer.send(PREFACE).await.unwrap();
+        peer.send(&frame(SETTINGS, 0, 0, &payload)).await.unwrap();
         peer
     }
 
@@ -148,17 +148,17 @@ impl Peer {
     /// Starts a call without its request.
     pub async fn begin(&mut self, stream: u32, call: &str, subject: &str) {
         let block = headers(&approvals(call), Some(&token(subject)));
-        self.send(&frame(HEADERS, END_HEADERS, stream, &block)).await.expect("sent");
+        self.send(&frame(HEADERS, END_HEADERS, stream, &block)).await.unwrap();
     }
 
     /// Makes a call with an empty request.
     pub async fn call(&mut self, stream: u32, call: &str, subject: &str) {
         self.begin(stream, call, subject).await;
-        self.send(&frame(DATA, END_STREAM, stream, &EMPTY_MESSAGE)).await.expect("sent");
+        self.send(&frame(DATA, END_STREAM, stream, &EMPTY_MESSAGE)).await.unwrap();
     }
 
     pub async fn cancel_call(&mut self, stream: u32) {
-        self.send(&frame(RST_STREAM, 0, stream, &CANCEL.to_be_bytes())).await.expect("sent");
+        self.send(&frame(RST_STREAM, 0, stream, &CANCEL.to_be_bytes())).await.unwrap();
     }
 
     /// The next frame, or `None` once the connection is closed. Answers pings to keep it alive.
@@ -182,7 +182,7 @@ impl Peer {
             self.socket.read_exact(&mut payload).await?;
             io::Result::Ok(Frame { kind: head[3], flags: head[4], stream, payload })
         });
-        read.await.expect("a frame or an end").ok()
+        read.await.unwrap().ok()
     }
 
     /// Reads up to a frame of a kind; none if the connection ends before.

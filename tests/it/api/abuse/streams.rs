@@ -6,7 +6,7 @@ use tonic::{Status, Streaming};
 
 use super::server;
 use crate::{
-    harness::{Caller, id, refusal},
+    harness::{Caller, refusal},
     server::LIMITS,
     watch,
 };
@@ -30,7 +30,7 @@ async fn principals_at_their_stream_limit_can_still_ask_and_decide() {
         }
         assert_eq!(refusal(&open(caller).await.unwrap_err()).1, "TOO_MANY_CALLS");
     }
-    alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
+    alice.approve(&backend.require_pending_id("w1", "delete_workspace").await).await;
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use super::{CLASSES, start};
 use crate::{
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, binding, id, refusal},
+    harness::{Caller, binding, refusal},
     poll::eventually,
     raw_http,
     requests::{in_namespace, large_request, with_wait},
@@ -108,8 +108,8 @@ async fn forward_auth_check_takes_a_turn_only_if_it_is_large() {
 #[tokio::test]
 async fn denial_revocation_and_stop_commit_without_a_turn() {
     let (Fixture { backend, alice, bob, .. }, turns) = start().await;
-    let denied = id(&backend.require("w1", "delete_workspace").await);
-    let revoked = id(&backend.require("w2", "delete_workspace").await);
+    let denied = backend.require_pending_id("w1", "delete_workspace").await;
+    let revoked = backend.require_pending_id("w2", "delete_workspace").await;
     bob.approve(&revoked).await;
 
     let _held = turns.hold(&CLASSES).await;

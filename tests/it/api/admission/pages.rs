@@ -22,7 +22,7 @@ use tokio::{
 use super::{AliceTurns, CLASSES, start};
 use crate::{
     fixture::Fixture,
-    harness::{SUBJECTS, id, request_with},
+    harness::{SUBJECTS, request_with},
     poll::eventually,
     relay::Relay,
     samples::history::fill,
@@ -95,7 +95,7 @@ async fn read_status(connection: &mut TcpStream) -> String {
 async fn every_page_waits_only_for_its_persons_turns_of_its_class() {
     let (fixture, turns) = start().await;
     let site = Site::of(&fixture).await;
-    let id = id(&fixture.backend.require("w1", "delete_workspace").await);
+    let id = fixture.backend.require_pending_id("w1", "delete_workspace").await;
 
     // The forms lack their reason, so their responses are pages.
     let form = format!("approval={id}+hash&decision=deny&change=revoke");
@@ -138,7 +138,7 @@ async fn person_with_too_many_requests_can_still_deny_revoke_and_stop() {
     let site = Site::of(&fixture).await;
     let Fixture { backend, bob, .. } = &fixture;
     let denied = backend.require("w1", "delete_workspace").await.approval.unwrap();
-    let revoked = bob.approve(&id(&backend.require("w2", "delete_workspace").await)).await;
+    let revoked = bob.approve(&backend.require_pending_id("w2", "delete_workspace").await).await;
 
     let held = turns.hold(&[Read]).await;
     let mut flood = Vec::new();
@@ -235,7 +235,7 @@ async fn group_form_does_not_keep_large_contexts_for_its_page() {
 async fn form_reads_the_banner_and_refused_approvals_only_in_its_turn() {
     let (fixture, _) = start().await;
     let denied = fixture.backend.require("w1", "delete_workspace").await.approval.unwrap();
-    let other = id(&fixture.backend.require("w2", "delete_workspace").await);
+    let other = fixture.backend.require_pending_id("w2", "delete_workspace").await;
     let relay = Relay::to_database(&fixture.database.url).await;
     let server = ServerBuilder::new(&relay.url).inbox().start().await;
     let turns = AliceTurns(server.service().await);
@@ -269,7 +269,7 @@ async fn form_reads_the_banner_and_refused_approvals_only_in_its_turn() {
 #[tokio::test]
 async fn queued_page_is_not_served_after_a_logout() {
     let (fixture, turns) = start().await;
-    let id = id(&fixture.backend.require("w1", "delete_workspace").await);
+    let id = fixture.backend.require_pending_id("w1", "delete_workspace").await;
     let without_reason = format!("approval={id}+hash&decision=deny");
 
     for (path, form, status) in [("/", None, 200), ("/decide", Some(without_reason.as_str()), 303)]
@@ -374,7 +374,7 @@ async fn anonymous_connections_do_not_close_an_open_page() {
     }
 
     fixture.backend.require("w1", "delete_workspace").await;
-    while !stream.chunk().await.unwrap().expect("still open").ends_with(b"data: 1\n\n") {}
+    while !stream.chunk().await.unwrap().unwrap().ends_with(b"data: 1\n\n") {}
 }
 
 #[tokio::test]
@@ -388,7 +388,7 @@ async fn unread_pages_hold_no_turn_and_at_most_32_mib() {
         ids = json!([ids]);
     }
     let request = request_with("w1", "delete_workspace", json!({ "ids": ids }));
-    let path = format!("/approvals/{}", id(&fixture.backend.ask(request).await.unwrap()));
+    let path = format!("/approvals/{}", fixture.backend.require_pending(request).await.id);
     let page_bytes = site.send("bob", &path, None).await.bytes().await.unwrap().len();
     let fitting = 32 * 1024 * 1024 / page_bytes;
 

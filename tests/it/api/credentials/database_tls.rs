@@ -49,16 +49,16 @@ impl TlsDatabase {
         let dir = cluster_dir();
         let listen = format!("listen_addresses={address}");
         let cluster = Cluster::start(&installation(), &dir, &[&listen], Keep::Nothing).await;
-        let cluster = cluster.expect("a cluster");
-        cluster.create_database("approvals").await.expect("a database");
+        let cluster = cluster.unwrap();
+        cluster.create_database("approvals").await.unwrap();
         let authority = Authority::new("databases");
         let data = dir.join("data");
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("ca.pem"), authority.pem()).unwrap();
         let secured = Self { cluster, data, address, authority, dir };
         secured.write("pg_hba.conf", HBA);
         let password = format!("ALTER ROLE authority PASSWORD '{PASSWORD}'");
-        secured.admin().await.batch_execute(&password).await.expect("set");
+        secured.admin().await.batch_execute(&password).await.unwrap();
         secured
     }
 
@@ -71,9 +71,9 @@ impl TlsDatabase {
     fn write(&self, file: &str, text: &str) {
         let path = self.data.join(file);
         fs::write(&path, text).unwrap();
-        fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).expect("set");
-        let owner = fs::metadata(&self.data).expect("there").uid();
-        chown(&path, Some(owner), None).expect("given");
+        fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
+        let owner = fs::metadata(&self.data).unwrap().uid();
+        chown(&path, Some(owner), None).unwrap();
     }
 
     /// Installs or replaces the server's certificate.
@@ -85,12 +85,12 @@ impl TlsDatabase {
         let admin = self.admin().await;
         for (setting, value) in [("ssl", "on"), ("application_name", &mark)] {
             let alter = format!("ALTER SYSTEM SET {setting} = '{value}'");
-            admin.batch_execute(&alter).await.expect("set");
+            admin.batch_execute(&alter).await.unwrap();
         }
-        admin.batch_execute("SELECT pg_reload_conf()").await.expect("told");
+        admin.batch_execute("SELECT pg_reload_conf()").await.unwrap();
         loop {
             let session = self.admin().await.query_one("SHOW application_name", &[]).await;
-            if session.expect("a row").get::<_, &str>(0) == mark {
+            if session.unwrap().get::<_, &str>(0) == mark {
                 return;
             }
         }
@@ -111,7 +111,7 @@ impl TlsDatabase {
 
     /// A store that trusts this authority.
     fn store(&self, name: &str, options: &str) -> Store {
-        opens(&self.url(name, options), Some(self.ca())).expect("a store")
+        opens(&self.url(name, options), Some(self.ca())).unwrap()
     }
 }
 
@@ -135,7 +135,7 @@ async fn only_a_database_with_a_valid_certificate_is_used() {
 
     secured.show(&secured.authority.certify(&[NAME])).await;
     for options in ["", "sslmode=require", "channel_binding=require"] {
-        secured.store(NAME, options).schema_status().await.expect("reached");
+        secured.store(NAME, options).schema_status().await.unwrap();
     }
 
     let options =
@@ -150,7 +150,7 @@ async fn only_a_database_with_a_valid_certificate_is_used() {
         assert!(other_name.contains("not valid for name"), "{other_name}");
         assert!(other_name.contains("add hostaddr"), "{other_name}");
         let other_authority = opens(&secured.url(NAME, options), Some(others.clone()));
-        let other_authority = refused(other_authority.expect("a store")).await;
+        let other_authority = refused(other_authority.unwrap()).await;
         assert!(other_authority.contains("set database.ca"), "{other_authority}");
     }
     // The system's trust store, if there is one, lacks this CA.
@@ -174,20 +174,20 @@ async fn only_a_database_with_a_valid_certificate_is_used() {
 async fn a_server_works_with_a_database_that_requires_tls() {
     let secured = TlsDatabase::new().await;
     secured.show(&secured.authority.certify(&[NAME])).await;
-    secured.store(NAME, "").migrate().await.expect("migrated");
-    let dir = tempfile::tempdir().expect("a directory");
+    secured.store(NAME, "").migrate().await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("ca.pem"), secured.authority.pem()).unwrap();
     let url =
         format!("postgres://authority:{PASSWORD}@{NAME}/approvals?hostaddr={}", secured.address);
     let config = write_deployment(dir.path(), &url, "");
-    let text = fs::read_to_string(&config).expect("text");
+    let text = fs::read_to_string(&config).unwrap();
     let trusting = text.add_key("database.ca", "ca.pem");
     fs::write(&config, trusting).unwrap();
     let process = Process::of(dir).await;
     process.caller("backend").await.require("w1", "secret_write").await;
     let sessions = "SELECT count(*) FILTER (WHERE s.ssl), count(*) FILTER (WHERE NOT s.ssl)
         FROM pg_stat_ssl AS s JOIN pg_stat_activity AS a USING (pid) WHERE a.client_addr IS NOT NULL";
-    let sessions = secured.admin().await.query_one(sessions, &[]).await.expect("a row");
+    let sessions = secured.admin().await.query_one(sessions, &[]).await.unwrap();
     assert!(sessions.get::<_, i64>(0) >= 1, "over TLS");
     assert_eq!(sessions.get::<_, i64>(1), 0, "without");
 }
@@ -231,10 +231,9 @@ async fn new_connections_use_the_rotated_password_and_ca_or_the_last_good_ones()
 
 #[test]
 fn an_unreadable_ca_file_is_an_error() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let ca = dir.path().join("ca.pem");
-    let problem =
-        || format!("{:?}", opens("host=db.test", Some(ca.clone())).err().expect("a problem"));
+    let problem = || format!("{:?}", opens("host=db.test", Some(ca.clone())).err().unwrap());
     assert!(problem().contains("ca.pem cannot be read"), "{}", problem());
     fs::write(&ca, "nothing").unwrap();
     assert!(problem().contains("contains no certificate"), "{}", problem());
@@ -245,7 +244,7 @@ fn an_unreadable_ca_file_is_an_error() {
 async fn backup_and_restore_verify_the_certificate_and_hide_the_password() {
     let secured = TlsDatabase::new().await;
     secured.show(&secured.authority.certify(&[NAME])).await;
-    secured.store(NAME, "").migrate().await.expect("migrated");
+    secured.store(NAME, "").migrate().await.unwrap();
     let dir = secured.dir.path();
     let bin = installation().bin().to_owned();
     write_deployment(dir, &secured.url(NAME, "sslmode=require"), "");
@@ -258,9 +257,9 @@ async fn backup_and_restore_verify_the_certificate_and_hide_the_password() {
     assert_eq!(saved.code, Some(0), "{saved:?}");
     let owner = connect(&secured.cluster.url("approvals")).await;
     let replace = "DROP SCHEMA approval_authority CASCADE; CREATE TABLE unrelated ()";
-    owner.batch_execute(replace).await.expect("replaced");
+    owner.batch_execute(replace).await.unwrap();
     assert!(run_with(&bin, "restore").await.err.contains("not empty"));
-    owner.batch_execute("DROP TABLE unrelated").await.expect("dropped");
+    owner.batch_execute("DROP TABLE unrelated").await.unwrap();
     let restored = run_with(&bin, "restore").await;
     assert_eq!(restored.code, Some(0), "{restored:?}");
 
@@ -270,7 +269,7 @@ async fn backup_and_restore_verify_the_certificate_and_hide_the_password() {
         bin.display()
     );
     fs::write(dir.join("pg_dump"), script).unwrap();
-    fs::set_permissions(dir.join("pg_dump"), PermissionsExt::from_mode(0o755)).expect("set");
+    fs::set_permissions(dir.join("pg_dump"), PermissionsExt::from_mode(0o755)).unwrap();
     let refused = run_with(dir, "backup").await;
     assert!(refused.err.contains("does not match host name"), "{refused:?}");
     assert!(refused.err.contains("--dbname") && !refused.err.contains(PASSWORD), "{refused:?}");

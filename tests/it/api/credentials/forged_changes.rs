@@ -7,7 +7,6 @@ use crate::{
     database::{Database, connect},
     edit::Edit,
     fixture::Fixture,
-    harness::id,
 };
 
 /// A thief of the service's password, and three requests of `tokens:backend`: w1 needs two
@@ -21,8 +20,8 @@ impl Thief {
     async fn new() -> Self {
         let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
         backend.require("w1", "org_token_mint").await;
-        alice.approve(&id(&backend.require("w2", "org_token_mint").await)).await;
-        alice.approve(&id(&backend.require("w3", "delete_workspace").await)).await;
+        alice.approve(&backend.require_pending_id("w2", "org_token_mint").await).await;
+        alice.approve(&backend.require_pending_id("w3", "delete_workspace").await).await;
         server.drain().await;
         Self { client: connect(&database.url).await, database }
     }
@@ -31,7 +30,7 @@ impl Thief {
     async fn refusal(&self, statement: &str) -> Option<String> {
         let result = self.client.batch_execute(&format!("BEGIN; {statement}")).await;
         self.client.batch_execute("ROLLBACK").await.unwrap();
-        result.err().map(|error| error.as_db_error().expect("a refusal").message().to_owned())
+        result.err().map(|error| error.as_db_error().unwrap().message().to_owned())
     }
 
     async fn assert_accepted(&self, statement: &str) {

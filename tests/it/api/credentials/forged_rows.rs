@@ -16,7 +16,7 @@ use crate::{
     database::{Database, connect},
     documents::recipe,
     fixture::Fixture,
-    harness::{TestServer, id, refusal, request},
+    harness::{TestServer, refusal, request},
     program::RESUME_RESTORE,
     requests::with_key,
     samples::budgets::refund,
@@ -37,7 +37,7 @@ struct StoppedDeployment {
 impl StoppedDeployment {
     async fn new() -> Self {
         let Fixture { database, server, backend, .. } = Fixture::new().await;
-        let pending = id(&backend.require("w1", "delete_workspace").await);
+        let pending = backend.require_pending_id("w1", "delete_workspace").await;
         server.drain().await;
         let dir = TempDir::new().unwrap();
         write_deployment(dir.path(), &database.owner_url, "");
@@ -126,7 +126,7 @@ impl StoppedDeployment {
         let backend = server.caller("backend").await;
         let alice = server.caller("alice").await;
         assert_eq!(alice.state(&self.pending).await, ApprovalState::Cancelled);
-        alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
+        alice.approve(&backend.require_pending_id("w1", "delete_workspace").await).await;
         assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
         alice.stop("", "").await.unwrap();
     }
@@ -292,7 +292,7 @@ async fn postdated_request_ends_no_keys_after_a_new_history() {
     stop_and_resume(&server).await;
     let backend = server.caller("backend").await;
     let call = with_key("attempt", request("w3", "delete_workspace"));
-    server.caller("alice").await.approve(&id(&backend.ask(call.clone()).await.unwrap())).await;
+    server.caller("alice").await.approve(&backend.require_pending(call.clone()).await.id).await;
     for _attempt in 0..2 {
         assert_eq!(backend.ask(call.clone()).await.unwrap().outcome(), Outcome::Approved);
     }

@@ -15,21 +15,21 @@ use crate::{
     database::Database,
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{Caller, binding, id, refusal, request, request_with},
+    harness::{Caller, assert_error, binding, id, refusal, request, request_with},
     requests::with_wait,
     server::{LIMITS, ServerBuilder, policy_text, tokens_text},
 };
 
 async fn watch(caller: &Caller) -> Result<Streaming<WatchApprovalsResponse>, Status> {
     let mut stream = caller.watch(WatchApprovalsRequest::default()).await?;
-    stream.message().await?.expect("a bookmark");
+    stream.message().await?.unwrap();
     Ok(stream)
 }
 
 /// The workspace of the next event.
 async fn next(stream: &mut Streaming<WatchApprovalsResponse>) -> Result<String, Status> {
     loop {
-        if let Some(Message::Event(event)) = stream.message().await?.expect("no end").message
+        if let Some(Message::Event(event)) = stream.message().await?.unwrap().message
             && event.approval().is_some()
         {
             return Ok(event.workspace_id);
@@ -49,28 +49,28 @@ fn without(principal: &str) -> String {
 #[tokio::test]
 async fn stream_ends_as_soon_as_its_permission_is_removed() {
     let Fixture { server, backend, alice, viewer, admin, .. } = Fixture::new().await;
-    let mut loses_its_role = watch(&viewer).await.expect("one");
-    let mut goes_on = watch(&alice).await.expect("one");
-    let mut loses_its_token = watch(&admin).await.expect("one");
+    let mut loses_its_role = watch(&viewer).await.unwrap();
+    let mut goes_on = watch(&alice).await.unwrap();
+    let mut loses_its_token = watch(&admin).await.unwrap();
 
     let without_the_admins =
         tokens_text().must_replace("subject = \"admin\"", "subject = \"nobody\"");
     server.reload(&without("tokens:viewer"), &without_the_admins).await;
-    let ended = next(&mut loses_its_role).await.expect_err("no role");
-    assert_eq!(refusal(&ended), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
+    let ended = next(&mut loses_its_role).await;
+    let ended = assert_error(ended, Code::PermissionDenied, "ROLE_MISSING");
     assert!(ended.message().contains("you are tokens:viewer"), "{ended:?}");
-    let ended = next(&mut loses_its_token).await.expect_err("another's token");
-    assert_eq!(refusal(&ended), (Code::Unauthenticated, "UNAUTHENTICATED".to_owned()));
+    let ended = next(&mut loses_its_token).await;
+    assert_error(ended, Code::Unauthenticated, "UNAUTHENTICATED");
     backend.require("w1", "delete_workspace").await;
-    assert_eq!(next(&mut goes_on).await.expect("an event"), "w1");
+    assert_eq!(next(&mut goes_on).await.unwrap(), "w1");
 }
 
 #[tokio::test]
 async fn stream_is_filtered_by_the_subscribers_current_permissions() {
     let Fixture { server, backend, viewer, .. } = Fixture::new().await;
-    let mut stream = watch(&viewer).await.expect("one");
+    let mut stream = watch(&viewer).await.unwrap();
     backend.require("before", "delete_workspace").await;
-    assert_eq!(next(&mut stream).await.expect("an event"), "before");
+    assert_eq!(next(&mut stream).await.unwrap(), "before");
     let only_one = r#"
         [[bindings]]
         role = "viewer"
@@ -80,7 +80,7 @@ async fn stream_is_filtered_by_the_subscribers_current_permissions() {
     server.reload(&(without("tokens:viewer") + only_one), &tokens_text()).await;
     backend.require("hidden", "delete_workspace").await;
     backend.require("mine", "delete_workspace").await;
-    assert_eq!(next(&mut stream).await.expect("an event"), "mine");
+    assert_eq!(next(&mut stream).await.unwrap(), "mine");
 }
 
 #[tokio::test]
@@ -105,21 +105,21 @@ async fn reload_that_changes_the_scope_during_the_pending_approvals_ends_the_str
 #[tokio::test]
 async fn a_distrusted_principal_neither_decides_nor_revokes() {
     let Fixture { server, backend, alice, bob, .. } = Fixture::new().await;
-    let held = id(&backend.require("w1", "delete_workspace").await);
+    let held = backend.require_pending_id("w1", "delete_workspace").await;
     let distrusted = policy_text().add_key("distrusted", inline("['tokens:alice']"));
     server.reload(&distrusted, &tokens_text()).await;
-    let refused = alice.decide(&held, Decision::Approve).await.expect_err("distrusted");
-    assert_eq!(refusal(&refused), (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
+    let refused = alice.decide(&held, Decision::Approve).await;
+    assert_error(refused, Code::PermissionDenied, "NOT_AN_APPROVER");
     bob.approve(&held).await;
-    let refused = alice.revoke(&held, "it was not me").await.expect_err("distrusted");
-    assert_eq!(refusal(&refused), (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
+    let refused = alice.revoke(&held, "it was not me").await;
+    assert_error(refused, Code::PermissionDenied, "NOT_AN_APPROVER");
 }
 
 /// An authenticated call about "w1" that is waiting, and its approval.
 async fn waiting(
     backend: &Caller,
 ) -> (String, JoinHandle<Result<RequireApprovalResponse, Status>>) {
-    let held = id(&backend.require("w1", "delete_workspace").await);
+    let held = backend.require_pending_id("w1", "delete_workspace").await;
     let call = with_wait(60, request("w1", "delete_workspace"));
     let waiting = backend.clone();
     let call = tokio::spawn(async move { waiting.ask(call).await });
@@ -136,9 +136,9 @@ async fn waiting_call_that_loses_its_permission_is_not_allowed() {
     let (held, call) = waiting(&backend).await;
     server.reload(&without("tokens:backend"), &tokens_text()).await;
     alice.approve(&held).await;
-    let ended = tokio::time::timeout(Duration::from_secs(30), call).await.expect("woken");
-    let refused = ended.expect("no panic").expect_err("not let through");
-    assert_eq!(refusal(&refused), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
+    let ended = tokio::time::timeout(Duration::from_secs(30), call).await.unwrap();
+    let refused = ended.unwrap();
+    assert_error(refused, Code::PermissionDenied, "ROLE_MISSING");
     assert_eq!(alice.state(&held).await, ApprovalState::Approved);
     server.reload(&policy_text(), &tokens_text()).await;
     let through = server.caller("backend").await.require("w1", "delete_workspace").await;
@@ -152,12 +152,12 @@ async fn streams_are_counted_for_each_principal_and_for_all() {
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     let alice = server.caller("alice").await;
     let bob = server.caller("bob").await;
-    let first = watch(&alice).await.expect("one");
-    let _second = watch(&alice).await.expect("two");
+    let first = watch(&alice).await.unwrap();
+    let _second = watch(&alice).await.unwrap();
     let too_many = (Code::ResourceExhausted, "TOO_MANY_CALLS".to_owned());
     let too_many_in_all = (Code::Unavailable, "OVERLOADED".to_owned());
-    assert_eq!(refusal(&watch(&alice).await.expect_err("three of hers")), too_many);
-    let _third = watch(&bob).await.expect("one of his");
+    assert_eq!(refusal(&watch(&alice).await.unwrap_err()), too_many);
+    let _third = watch(&bob).await.unwrap();
     assert_eq!(refusal(&watch(&bob).await.expect_err("the last is for others")), too_many_in_all);
     drop(first);
     let until = std::time::Instant::now() + Duration::from_secs(30);
@@ -185,7 +185,7 @@ async fn waiting_call_is_reevaluated_under_the_new_policy() {
             states: vec![ApprovalState::Pending.into()],
             ..Default::default()
         };
-        let listed = alice.list(pending).await.expect("a list").approvals;
+        let listed = alice.list(pending).await.unwrap().approvals;
         if let Some(anew) = listed.into_iter().next() {
             break anew;
         }

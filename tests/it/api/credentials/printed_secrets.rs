@@ -29,7 +29,7 @@ use crate::{
     collector::Collector,
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, context, id, request},
+    harness::{Caller, context, request},
     issuer::{Key, published},
     metrics::get,
     program::approvalctl,
@@ -50,7 +50,7 @@ impl Transcript {
 
     /// The complete status, including its details.
     fn add_refusal<T: std::fmt::Debug>(&self, answer: Result<T, Status>, code: Code) {
-        let status = answer.expect_err("refused");
+        let status = answer.unwrap_err();
         assert_eq!(status.code(), code, "{status:?}");
         self.add(&format!("{status:?} {}", String::from_utf8_lossy(status.details())));
     }
@@ -98,7 +98,7 @@ const CONTEXT: &str = "what-is-written-for-tests";
 
 impl Deployment {
     async fn new() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let database = TlsDatabase::new().await;
         database.show(&database.authority.certify(&[database_tls::NAME])).await;
         let authority = Authority::new("servers");
@@ -174,7 +174,7 @@ impl Deployment {
 
     /// Runs a command to its end.
     async fn run(&self, mut command: Command, succeeds: bool) {
-        let output = command.output().await.expect("the program");
+        let output = command.output().await.unwrap();
         for printed in [&output.stdout, &output.stderr] {
             self.transcript.add(&String::from_utf8_lossy(printed));
         }
@@ -210,8 +210,8 @@ impl Deployment {
         ] {
             self.run(self.command(arguments, &self.file(file)), false).await;
         }
-        let entry = tokens::entry("ci", RAW_TOKEN, &[]).expect("a subject");
-        let hash = entry.split('"').find(|text| text.len() == 64).expect("a hash");
+        let entry = tokens::entry("ci", RAW_TOKEN, &[]).unwrap();
+        let hash = entry.split('"').find(|text| text.len() == 64).unwrap();
         fs::write(self.file("tokens.toml"), entry.must_replace(hash, RAW_TOKEN)).unwrap();
         self.run(self.command(&["serve", "--config"], &config), false).await;
         fs::write(self.file("tokens.toml"), tokens_text()).unwrap();
@@ -225,13 +225,13 @@ impl Deployment {
             tls = tls.identity(Identity::from_pem(cert, key));
         }
         let endpoint = Endpoint::from_shared(format!("https://127.0.0.1:{port}"));
-        let endpoint = endpoint.expect("an address").tls_config(tls).expect("certificates");
+        let endpoint = endpoint.unwrap().tls_config(tls).unwrap();
         endpoint.connect().await.map_err(|error| Status::from_error(error.into()))
     }
 
     /// Successful and failing calls.
     async fn calls(&mut self, port: u16) {
-        let plain = self.channel(port, None).await.expect("connected");
+        let plain = self.channel(port, None).await.unwrap();
         let with = |authorization: &[u8]| {
             let value = http_value(authorization);
             Caller::over(plain.clone(), Some(value))
@@ -241,11 +241,11 @@ impl Deployment {
         let mut ask = request("w1", "secret_write");
         ask.context = Some(context(&[(CONTEXT, 1.0)]));
         ask.reason = CONTEXT.to_owned();
-        let held = id(&backend.ask(ask.clone()).await.expect("held"));
+        let held = backend.require_pending(ask.clone()).await.id;
         alice.approve(&held).await;
-        backend.ask(ask.clone()).await.expect("let through");
-        let mut stream = alice.watch(WatchApprovalsRequest::default()).await.expect("a stream");
-        stream.message().await.expect("a message").expect("a bookmark");
+        backend.require_approved(ask.clone()).await;
+        let mut stream = alice.watch(WatchApprovalsRequest::default()).await.unwrap();
+        stream.message().await.unwrap().unwrap();
         self.transcript.add_refusal(alice.ask(ask.clone()).await, Code::PermissionDenied);
         let misplaced = request(VALID_TOKEN, VALID_TOKEN.to_uppercase().as_str());
         self.transcript.add_refusal(backend.ask(misplaced).await, Code::InvalidArgument);
@@ -279,13 +279,13 @@ impl Deployment {
             self.transcript.add_refusal(answer, Code::Unauthenticated);
         }
         for jwt in [good].into_iter().chain(jwts) {
-            let signature = jwt.rsplit('.').next().expect("parts").trim_end_matches('=').to_owned();
+            let signature = jwt.rsplit('.').next().unwrap().trim_end_matches('=').to_owned();
             self.secrets.extend([("a JWT", jwt), ("a JWT's signature", signature)]);
         }
 
         // Two credentials; a certificate without a principal; no TLS.
         let certified = self.clients.certify(&["spiffe://test/backend"]);
-        let channel = self.channel(port, Some(&certified)).await.expect("connected");
+        let channel = self.channel(port, Some(&certified)).await.unwrap();
         let two =
             Caller::over(channel, Some(http_value(format!("Bearer {VALID_TOKEN}").as_bytes())));
         self.transcript.add_refusal(two.ask(ask.clone()).await, Code::Unauthenticated);
@@ -294,9 +294,9 @@ impl Deployment {
             let answer = Caller::over(channel, None).ask(ask).await;
             answer.expect_err("its handshake fails");
         }
-        let mut socket = TcpStream::connect(("127.0.0.1", port)).await.expect("connected");
+        let mut socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
         let plain = format!("GET / HTTP/1.1\r\nauthorization: Bearer {VALID_TOKEN}\r\n\r\n");
-        socket.write_all(plain.as_bytes()).await.expect("sent");
+        socket.write_all(plain.as_bytes()).await.unwrap();
     }
 
     /// Files that become invalid while the server runs.
@@ -315,11 +315,11 @@ impl Deployment {
         for (index, line) in wrong.iter().enumerate() {
             let text = entry(&line.must_replace("RAW", RAW_TOKEN));
             fs::write(self.file("tokens.toml"), text).unwrap();
-            kill(server, Signal::SIGHUP).expect("signalled");
+            kill(server, Signal::SIGHUP).unwrap();
             self.transcript.until(stay, index + 1).await;
         }
         fs::write(self.file("tokens.toml"), tokens_text()).unwrap();
-        kill(server, Signal::SIGHUP).expect("signalled");
+        kill(server, Signal::SIGHUP).unwrap();
         self.transcript.until("reloaded the policy and the tokens", 1).await;
         let Certified { cert, key } = &self.shown;
         let stay = "kept the old certificates";
@@ -331,10 +331,10 @@ impl Deployment {
 
     /// Everything that other users of the machine or the database can see of a running service.
     async fn titles(&self, server: &Child) {
-        let pid = server.id().expect("running").to_string();
+        let pid = server.id().unwrap().to_string();
         let activity = "SELECT pid, application_name || ' ' || query FROM pg_stat_activity
             WHERE application_name = 'approval-authority'";
-        let sessions = self.database.admin().await.query(activity, &[]).await.expect("rows");
+        let sessions = self.database.admin().await.query(activity, &[]).await.unwrap();
         assert!(!sessions.is_empty(), "it has sessions");
         let mut pids = vec![pid];
         for session in sessions {
@@ -351,7 +351,7 @@ impl Deployment {
 }
 
 fn http_value(bytes: &[u8]) -> tonic::metadata::MetadataValue<tonic::metadata::Ascii> {
-    tonic::metadata::MetadataValue::try_from(bytes).expect("a header")
+    tonic::metadata::MetadataValue::try_from(bytes).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -364,27 +364,27 @@ async fn nothing_secret_is_printed_in_a_whole_run() {
 
     let mut server = deployment.command(&["serve", "--config"], &config);
     server.env("OTEL_EXPORTER_OTLP_HEADERS", format!("authorization=Bearer%20{COLLECTOR_TOKEN}"));
-    let mut server = server.spawn().expect("the program");
-    deployment.transcript.follow(server.stdout.take().expect("piped"));
-    deployment.transcript.follow(server.stderr.take().expect("piped"));
+    let mut server = server.spawn().unwrap();
+    deployment.transcript.follow(server.stdout.take().unwrap());
+    deployment.transcript.follow(server.stderr.take().unwrap());
     deployment.transcript.until("listening on ", 1).await;
     let port = {
         let transcript = deployment.transcript.0.borrow();
-        let (_, after) = transcript.split_once("listening on 127.0.0.1:").expect("an address");
-        after.lines().next().and_then(|port| port.trim().parse().ok()).expect("a port")
+        let (_, after) = transcript.split_once("listening on 127.0.0.1:").unwrap();
+        after.lines().next().and_then(|port| port.trim().parse().ok()).unwrap()
     };
-    let pid = Pid::from_raw(server.id().expect("running").cast_signed());
+    let pid = Pid::from_raw(server.id().unwrap().cast_signed());
     deployment.calls(port).await;
     deployment.reloads(pid).await;
     deployment.titles(&server).await;
     let admin = {
         let transcript = deployment.transcript.0.borrow();
-        let (_, after) = transcript.rsplit_once("readiness on http://").expect("an address");
-        after.lines().next().and_then(|address| address.trim().parse().ok()).expect("an address")
+        let (_, after) = transcript.rsplit_once("readiness on http://").unwrap();
+        after.lines().next().and_then(|address| address.trim().parse().ok()).unwrap()
     };
     deployment.transcript.add(&get(admin, "/metrics").await.1);
-    kill(pid, Signal::SIGTERM).expect("signalled");
-    server.wait().await.expect("exited");
+    kill(pid, Signal::SIGTERM).unwrap();
+    server.wait().await.unwrap();
     deployment.transcript.until("drained", 1).await;
     deployment.transcript.add(&String::from_utf8_lossy(&deployment.collector.bytes()));
 
@@ -423,9 +423,9 @@ async fn names_from_callers_are_escaped_in_the_log() {
     let Fixture { server: mut process, admin, .. } = Fixture::spawn().await;
     let root = "root\u{202e}toor";
     let leaf = "leaf\u{200b}\u{3164}";
-    admin.put_workspace(root, "").await.expect("put");
-    admin.put_workspace(leaf, root).await.expect("put");
-    admin.delete_workspace(leaf, false).await.expect("deleted");
+    admin.put_workspace(root, "").await.unwrap();
+    admin.put_workspace(leaf, root).await.unwrap();
+    admin.delete_workspace(leaf, false).await.unwrap();
     let log = process.logs("workspace deleted").await.join("\n");
     for (name, times) in [("root\\u{202e}toor", 2), ("leaf\\u{200b}\\u{3164}", 2)] {
         assert_eq!(log.matches(name).count(), times, "{log}");

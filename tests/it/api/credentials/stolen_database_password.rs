@@ -16,7 +16,6 @@ use crate::{
     database::{Database, cluster_dir, connect, installation, store},
     edit::Edit,
     fixture::Fixture,
-    harness::id,
     program::refuses,
     server::{ServerBuilder, program, write_deployment},
     service::{Service, call},
@@ -159,8 +158,8 @@ SELECT g.grantee::regrole::text, string_agg(g.line, '; ' ORDER BY g.line COLLATE
 
 async fn one_approved() -> (Database, Client) {
     let Fixture { database, server, backend, alice, admin, .. } = Fixture::new().await;
-    alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
-    admin.put_workspace("w1", "").await.expect("put");
+    alice.approve(&backend.require_pending_id("w1", "delete_workspace").await).await;
+    admin.put_workspace("w1", "").await.unwrap();
     server.drain().await;
     let thief = connect(&database.url).await;
     (database, thief)
@@ -174,7 +173,7 @@ async fn the_services_password_cannot_change_events() {
         assert_eq!(error.code(), Some(&SqlState::INSUFFICIENT_PRIVILEGE), "{statement}: {error:?}");
     }
     let lock = "UPDATE approval_authority.log_locks SET lockable = false";
-    let error = thief.batch_execute(lock).await.expect_err("says nothing");
+    let error = thief.batch_execute(lock).await.unwrap_err();
     assert_eq!(error.code(), Some(&SqlState::CHECK_VIOLATION));
 }
 
@@ -240,14 +239,14 @@ async fn service_password_cannot_approve_without_an_event() {
     let Fixture { database, backend, alice, admin, .. } = Fixture::new().await;
     backend.require("w1", "org_token_mint").await;
     for workspace in ["w2", "w3"] {
-        alice.approve(&id(&backend.require(workspace, "delete_workspace").await)).await;
+        alice.approve(&backend.require_pending_id(workspace, "delete_workspace").await).await;
     }
     backend.require("w3", "delete_workspace").await;
-    alice.deny(&id(&backend.require("w4", "delete_workspace").await)).await;
+    alice.deny(&backend.require_pending_id("w4", "delete_workspace").await).await;
     for workspace in ["team", "w1"] {
-        admin.put_workspace(workspace, "").await.expect("put");
+        admin.put_workspace(workspace, "").await.unwrap();
     }
-    alice.stop("", "nobody").await.expect("stopped");
+    alice.stop("", "nobody").await.unwrap();
     let thief = connect(&database.url).await;
     for statement in UNLOGGED_CHANGES {
         for constraints in ["DEFERRED", "IMMEDIATE"] {
@@ -269,7 +268,7 @@ async fn only_the_role_has_privileges_and_only_those_in_grants_sql() {
 }
 
 async fn assert_granted(owner: &Client) {
-    let rows = owner.query(GRANTS, &[]).await.expect("grants");
+    let rows = owner.query(GRANTS, &[]).await.unwrap();
     let granted: Vec<(String, String)> = rows.iter().map(|row| (row.get(0), row.get(1))).collect();
     let expected = GRANTED.split_whitespace().collect::<Vec<&str>>().join(" ");
     assert_eq!(granted, [(ROLE.to_owned(), expected)]);
@@ -288,13 +287,13 @@ async fn functions_that_run_as_their_owner_have_a_search_path_of_their_own() {
 #[tokio::test]
 async fn a_login_needs_the_role_and_extra_privileges_are_reported() {
     let database = Database::new().await;
-    assert_eq!(database.store().privileges().await.expect("asked"), LogPrivileges::Append);
-    let owners = database.owners_store().privileges().await.expect("asked");
+    assert_eq!(database.store().privileges().await.unwrap(), LogPrivileges::Append);
+    let owners = database.owners_store().privileges().await.unwrap();
     assert_eq!(owners, LogPrivileges::Rewrite("authority".to_owned()));
     let create = "CREATE ROLE stranger LOGIN";
     database.execute(create).await;
     let stranger = store(&database.url.must_replace("user=service", "user=stranger"));
-    let status = stranger.schema_status().await.expect("a status");
+    let status = stranger.schema_status().await.unwrap();
     assert_eq!(status, SchemaStatus::NotGranted("stranger".to_owned()));
 }
 
@@ -313,12 +312,12 @@ async fn migrate_revokes_other_privileges() {
             false,
         ),
     ] {
-        owner.batch_execute(change).await.expect("changed");
-        let rewrites = service.privileges().await.expect("asked")
-            == LogPrivileges::Rewrite("service".to_owned());
+        owner.batch_execute(change).await.unwrap();
+        let rewrites =
+            service.privileges().await.unwrap() == LogPrivileges::Rewrite("service".to_owned());
         assert_eq!(rewrites, can_rewrite, "{change}");
-        database.owners_store().migrate().await.expect("migrated");
-        assert_eq!(service.privileges().await.expect("asked"), LogPrivileges::Append);
+        database.owners_store().migrate().await.unwrap();
+        assert_eq!(service.privileges().await.unwrap(), LogPrivileges::Append);
         assert_granted(&owner).await;
     }
 }
@@ -327,7 +326,7 @@ async fn migrate_revokes_other_privileges() {
 async fn recent_and_open_approvals_cannot_be_deleted() {
     let service = Service::new().await;
     let used = service.pending().await;
-    service.decide(used, Decision::Approve).await.expect("approved");
+    service.decide(used, Decision::Approve).await.unwrap();
     assert!(matches!(service.require(call()).await, Ok(GateOutcome::Approved { .. })));
     service.pending().await;
     let thief = connect(&service.database.url).await;
@@ -349,14 +348,14 @@ async fn recent_and_open_approvals_cannot_be_deleted() {
         assert_eq!(error.code(), Some(&SqlState::INSUFFICIENT_PRIVILEGE), "{age}: {error:?}");
     }
     for age in ["86400000", "NULL"] {
-        assert_eq!(cut(age, 1000).await.expect("answered").unwrap_or_default(), 0, "{age}");
+        assert_eq!(cut(age, 1000).await.unwrap().unwrap_or_default(), 0, "{age}");
     }
     assert_eq!(left().await, (2, 4));
 
     service.database.move_clock("25 hours").await;
     let day = "86400000";
     for (chunk, deleted, approvals) in [(2, 2, 2), (1000, 1, 1), (1000, 0, 1)] {
-        assert_eq!(cut(day, chunk).await.expect("answered"), Some(deleted));
+        assert_eq!(cut(day, chunk).await.unwrap(), Some(deleted));
         assert_eq!(left().await.0, approvals, "it goes with its last event");
     }
     assert_eq!(
@@ -375,7 +374,7 @@ async fn serve_reports_what_is_wrong_with_its_database_login() {
 
     let create = "CREATE ROLE newcomer LOGIN";
     database.execute(create).await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     write_deployment(dir.path(), &database.url.must_replace("user=service", "user=newcomer"), "");
     let why = refuses(dir.path()).await;
     assert!(why.contains("GRANT approval_authority_service TO newcomer"), "{why}");
@@ -383,7 +382,7 @@ async fn serve_reports_what_is_wrong_with_its_database_login() {
     let older = "DELETE FROM approval_authority.schema_compatibility";
     database.execute(older).await;
     let config = write_deployment(dir.path(), &database.url, "");
-    let text = std::fs::read_to_string(&config).expect("text");
+    let text = std::fs::read_to_string(&config).unwrap();
     let migrating = text.add_key("database.migrate_on_start", true);
     std::fs::write(&config, migrating).unwrap();
     let why = refuses(dir.path()).await;
@@ -396,10 +395,10 @@ async fn serve_reports_what_is_wrong_with_its_database_login() {
 async fn migrate_makes_the_role_or_says_what_to_run() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await;
-    let cluster = cluster.expect("a cluster");
+    let cluster = cluster.unwrap();
     let administrator = connect(&cluster.url("postgres")).await;
     for statement in ["CREATE ROLE owner LOGIN", "CREATE DATABASE approvals OWNER owner"] {
-        administrator.batch_execute(statement).await.expect("prepared");
+        administrator.batch_execute(statement).await.unwrap();
     }
     let owner = store(&cluster.url_as("owner", "approvals"));
     let files = tempfile::tempdir().unwrap();
@@ -410,17 +409,17 @@ async fn migrate_makes_the_role_or_says_what_to_run() {
     assert!(why.contains("CREATE ROLE approval_authority_service NOLOGIN"), "{why}");
     let schemas = "SELECT count(*) FROM pg_namespace WHERE nspname = 'approval_authority'";
     let there = connect(&cluster.url("approvals")).await.query_one(schemas, &[]).await;
-    assert_eq!(there.expect("a count").get::<_, i64>(0), 0, "nothing is done by halves");
+    assert_eq!(there.unwrap().get::<_, i64>(0), 0, "nothing is done by halves");
 
     let databases = ["one", "two", "three", "four"];
     for database in databases {
-        cluster.create_database(database).await.expect("a database");
+        cluster.create_database(database).await.unwrap();
     }
     let at_once = databases.map(|database| store(&cluster.url(database)));
     try_join_all(at_once.iter().map(Store::migrate)).await.expect("all make one role");
 
-    owner.migrate().await.expect("migrated");
-    cluster.add_login("service", ROLE).await.expect("a login");
+    owner.migrate().await.unwrap();
+    cluster.add_login("service", ROLE).await.unwrap();
     let service = store(&cluster.url_as("service", "approvals"));
-    assert_eq!(service.privileges().await.expect("asked"), LogPrivileges::Append);
+    assert_eq!(service.privileges().await.unwrap(), LogPrivileges::Append);
 }

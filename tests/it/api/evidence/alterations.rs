@@ -51,7 +51,7 @@ pub(super) fn another(column: &str, kind: &str) -> String {
 pub(super) async fn columns(client: &Client, table: &str) -> Vec<(String, String)> {
     let columns = "SELECT column_name::text, data_type::text FROM information_schema.columns
         WHERE table_schema = 'approval_authority' AND table_name = $1 ORDER BY ordinal_position";
-    let rows = client.query(columns, &[&table]).await.expect("columns");
+    let rows = client.query(columns, &[&table]).await.unwrap();
     rows.iter().map(|row| (row.get(0), row.get(1))).collect()
 }
 
@@ -65,7 +65,7 @@ async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
     drop(server);
     let store = site.database.store();
     let owner = site.database.connect().await;
-    owner.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
+    owner.batch_execute(DISABLE_PROTECTIONS).await.unwrap();
     let unchanged = site.audit(&store, &tree).await.expect("nothing is altered yet");
     assert_eq!((unchanged.verified, unchanged.is_complete()), (4, true));
 
@@ -73,7 +73,7 @@ async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
     for (table, rows) in [("events", 4), ("approvals", 1)] {
         let copy =
             format!("CREATE TABLE {table}_before AS SELECT * FROM approval_authority.{table}");
-        owner.batch_execute(&copy).await.expect("copied");
+        owner.batch_execute(&copy).await.unwrap();
         for (column, kind) in columns(&owner, table).await {
             // It is not part of the recorded history.
             if column == "erase_time" {
@@ -103,7 +103,7 @@ async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
                     }
                     _ => restore,
                 };
-                owner.batch_execute(&restore).await.expect("restored");
+                owner.batch_execute(&restore).await.unwrap();
                 altered += 1;
             }
         }
@@ -156,7 +156,7 @@ async fn an_audit_names_a_column_that_does_not_belong_in_its_event() {
     let admin = server.caller("admin").await;
     // A new root has no event, so the first event is about "w1".
     for (workspace, parent) in [("team", ""), ("w1", "team")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
@@ -198,7 +198,7 @@ async fn an_audit_checks_who_moved_a_workspace() {
     let server = site.server().await;
     let admin = server.caller("admin").await;
     for (workspace, parent) in [("team", ""), ("w1", "team")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     reports_each(
         &site,
@@ -221,7 +221,7 @@ async fn an_audit_checks_who_moved_a_workspace() {
 async fn an_audit_checks_who_stopped_what() {
     let site = SigningDeployment::new().await;
     let server = site.server().await;
-    server.caller("alice").await.stop("", "sam").await.expect("stopped");
+    server.caller("alice").await.stop("", "sam").await.unwrap();
     reports_each(
         &site,
         server,
@@ -245,8 +245,7 @@ async fn a_log_that_was_emptied_is_noticed() {
     one_operation(&server, "w1").await;
     site.until_signed().await;
     until_checkpoint(&server, " 4 ").await;
-    std::fs::copy(server.file("evidence.checkpoints"), site.file("evidence.checkpoints"))
-        .expect("copied");
+    std::fs::copy(server.file("evidence.checkpoints"), site.file("evidence.checkpoints")).unwrap();
     drop(server);
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(0));
     let empty = "TRUNCATE approval_authority.events, approval_authority.approvals CASCADE";
@@ -284,7 +283,7 @@ async fn an_audit_finds_an_approval_that_was_consumed_and_that_nobody_approved()
         site.database.execute(&consume).await;
         let _server = site.server().await;
         let tree = site.until_signed().await;
-        let found = site.audit(&site.database.store(), &tree).await.expect_err("false events");
+        let found = site.audit(&site.database.store(), &tree).await.unwrap_err();
         assert!(found.to_string().contains(expected), "{found}");
     }
 }
@@ -312,7 +311,7 @@ async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
         ("NULL", true),
     ] {
         let alter = format!("UPDATE approval_authority.approvals AS a SET escalate_time = {time}");
-        owner.batch_execute(&alter).await.expect("altered");
+        owner.batch_execute(&alter).await.unwrap();
         assert_eq!(site.audit(&store, &tree).await.is_ok(), is_right, "{time}");
     }
 }
@@ -325,7 +324,7 @@ async fn flipping_any_bit_of_a_checkpoint_is_detected() {
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
     let store = site.database.store();
-    let (size, head) = tree.signed.clone().expect("a head");
+    let (size, head) = tree.signed.clone().unwrap();
     for at in 0..head.len() {
         let mut bytes = head.clone().into_bytes();
         bytes[at] ^= 1 << (at % 8);
@@ -345,7 +344,7 @@ async fn audit_covers_budgets_and_stale_requests() {
     let alice = server.caller("alice").await;
     use_190(&backend).await;
     for asked in [refund("w1", 15.0), deploy("api", 41)] {
-        backend.ask(asked).await.expect("held");
+        backend.require_pending(asked).await;
     }
     execute(&backend, &alice, deploy("api", 42)).await;
     let tree = site.until_signed().await;
@@ -370,9 +369,9 @@ async fn an_audit_compares_the_tags_of_workspaces_with_their_events() {
     let admin = server.caller("admin").await;
     for (workspace, tags) in [("plain", &[][..]), ("w1", &["a"]), ("w1", &["b"]), ("gone", &["a"])]
     {
-        admin.put_tagged(workspace, "", tags).await.expect("put");
+        admin.put_tagged(workspace, "", tags).await.unwrap();
     }
-    admin.delete_workspace("gone", false).await.expect("deleted");
+    admin.delete_workspace("gone", false).await.unwrap();
     let tree = site.until_signed().await;
     drop(server);
     site.audit(&site.database.store(), &tree).await.expect("nothing is altered yet");

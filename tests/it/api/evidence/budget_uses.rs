@@ -24,9 +24,9 @@ async fn receipt(site: &SigningDeployment, id: &str, file: &str) -> String {
     assert!(checked.status.success(), "{checked:?}");
     let mut python = tokio::process::Command::new("python3");
     python.arg(concat!(env!("CARGO_WORKSPACE_DIR"), "examples/check_receipt.py"));
-    let example = python.arg(site.file(file)).arg(&site.key).output().await.expect("python3");
+    let example = python.arg(site.file(file)).arg(&site.key).output().await.unwrap();
     assert!(String::from_utf8_lossy(&example.stdout).contains("amount: '20'"), "{example:?}");
-    String::from_utf8(checked.stdout).expect("text")
+    String::from_utf8(checked.stdout).unwrap()
 }
 
 #[tokio::test]
@@ -44,7 +44,7 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     let before = receipt(&site, &used.id, "before.json").await;
     let public = ["budget refunds allowed refund in w1", "amount 20", "key-1", &used.policy_digest];
     assert!(PRIVATE_TEXTS.iter().chain(&public).all(|text| before.contains(text)), "{before}");
-    let file = std::fs::read_to_string(site.file("before.json")).expect("a receipt");
+    let file = std::fs::read_to_string(site.file("before.json")).unwrap();
     for (old, new) in [("A-17", "A-18"), ("refunds", "rebates")] {
         std::fs::write(site.file("forged.json"), file.must_replace(old, new)).unwrap();
         let checked = site.verify(&["forged.json", "--key", &site.key]).await;
@@ -67,15 +67,15 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     let after = receipt(&site, &used.id, "after.json").await;
     assert!(public.iter().all(|text| after.contains(text)), "{after}");
     assert!(after.contains("not in this file") && !after.contains("A-17"), "{after}");
-    let counts = site.audit(&site.database.store(), &tree).await.expect("verified");
+    let counts = site.audit(&site.database.store(), &tree).await.unwrap();
     assert_eq!((counts.verified, counts.erased), (1, 1));
     assert_eq!(uses(&viewer).await[0].amount, "20");
     let export = Person::of("viewer", server.address).runs(&["list", "--output", "csv"]).await;
     assert_ne!(rows(&export.out)[0]["erased_utc"], "");
 
-    assert_eq!(refusal(&backend.ask(keyed).await.expect_err("used")).1, "IDEMPOTENCY_KEY_REUSED");
+    assert_eq!(refusal(&backend.ask(keyed).await.unwrap_err()).1, "IDEMPOTENCY_KEY_REUSED");
     use_budget(&backend, refund("w1", "B-1", 20)).await;
-    let over = backend.ask(refund("w1", "B-2", 20)).await.expect("held");
+    let over = backend.require_outcome(refund("w1", "B-2", 20), Outcome::Pending).await;
     assert_eq!(over.outcome(), Outcome::Pending);
 
     // Revision 1 is erased, and revision 2 is not.
@@ -83,7 +83,7 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     let store = site.database.store();
     let owner = site.database.connect().await;
     let save = "CREATE TABLE saved AS SELECT * FROM approval_authority.events";
-    owner.batch_execute(save).await.expect("saved");
+    owner.batch_execute(save).await.unwrap();
     let columns = "budget_use, note, requester, salt, private_hash, parent_id";
     let restore = format!(
         "UPDATE approval_authority.events AS e SET ({columns}) = (SELECT {columns} FROM saved AS s WHERE s.revision = e.revision)"
@@ -103,15 +103,15 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
             let alter = format!(
                 "UPDATE approval_authority.events SET {change} WHERE revision = {revision}"
             );
-            owner.batch_execute(&alter).await.expect("altered");
+            owner.batch_execute(&alter).await.unwrap();
             let found = site.audit(&store, &tree).await;
             assert!(matches!(found, Err(VerifyError::Altered(_))), "{alter}: {found:?}");
-            owner.batch_execute(&restore).await.expect("restored");
+            owner.batch_execute(&restore).await.unwrap();
         }
     }
-    site.audit(&store, &tree).await.expect("verified again");
+    site.audit(&store, &tree).await.unwrap();
     let pretend = "UPDATE approval_authority.events SET budget_use = budget_use || jsonb_build_object('erase_time', now()) WHERE revision = 2";
-    owner.batch_execute(pretend).await.expect("altered");
+    owner.batch_execute(pretend).await.unwrap();
     assert!(matches!(site.audit(&store, &tree).await, Err(VerifyError::Altered(_))));
 }
 

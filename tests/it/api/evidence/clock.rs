@@ -1,7 +1,7 @@
 //! Honest histories with unusual times still verify.
 
 use super::SigningDeployment;
-use crate::{harness::id, server::Process};
+use crate::server::Process;
 
 /// The hours from the request to its next escalation. The policy has steps after 1 and 4 hours.
 const NEXT_STEP: &str = "SELECT extract(hour FROM escalate_time - create_time)::bigint
@@ -33,7 +33,7 @@ async fn request_for_a_change_is_not_lifted_after_the_clock_steps_back() {
     let site = SigningDeployment::new().await;
     let server = site.server().await;
     let alice = server.caller("alice").await;
-    let request = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+    let request = server.caller("backend").await.require_pending_id("w1", "delete_workspace").await;
     let denied = alice.ask_for_change(&request, "why?").await;
 
     site.database.move_clock("-30 minutes").await;

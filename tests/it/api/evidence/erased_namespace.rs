@@ -10,7 +10,7 @@ use jiff::SignedDuration;
 use super::{SigningDeployment, one_operation};
 use crate::{
     database::{FAIL_UPDATES, connect},
-    harness::{id, refusal, request},
+    harness::{refusal, request},
     poll::eventually,
     program::RESUME_RESTORE,
     requests::in_namespace,
@@ -55,9 +55,9 @@ impl Tenant {
         site.stop_and_resume_with_aliases().await;
         use_budget(&backend, refund("w1", "order-1", 20)).await;
         one_operation(&server, "w1").await;
-        let denied = id(&backend.ask(refund("w1", "order-2", 500)).await.unwrap());
+        let denied = backend.require_pending(refund("w1", "order-2", 500)).await.id;
         alice.deny(&denied).await;
-        let open = id(&backend.ask(refund("w1", "order-3", 500)).await.unwrap());
+        let open = backend.require_pending(refund("w1", "order-3", 500)).await.id;
 
         let owner = site.database.connect().await;
         let rename =
@@ -154,7 +154,7 @@ async fn erasure_needs_the_owner_and_the_name() {
     }
     let owner = site.database.owners_store();
     let namespace = Namespace::default_namespace();
-    owner.erase_namespace(&namespace, |_| {}).await.expect_err("it is not stopped");
+    owner.erase_namespace(&namespace, |_| {}).await.unwrap_err();
     let ordinary = owner.active_stops_in(&namespace).await.unwrap().remove(0);
     let forged = Stop { id: Stop::PERMANENT_ID, requester: None, ..ordinary };
     site.database.store().stop(forged).await.expect_err("the service's login cannot");

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::SigningDeployment;
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
-    harness::{Caller, id, request_with},
+    harness::{Caller, request_with},
     server::ServerBuilder,
 };
 
@@ -65,7 +65,7 @@ async fn request_that_a_denial_has_cancelled_is_audited_and_erased_like_any_othe
     let ask = async |person: &str, reason: &str| {
         let [on_behalf_of, reason] = [person, reason].map(str::to_owned);
         let call = RequireApprovalRequest { on_behalf_of, reason, ..call.clone() };
-        id(&backend.ask(call).await.unwrap())
+        backend.require_pending(call).await.id
     };
     ask("kim", "first").await;
     let duplicate = ask("kim", "second").await;

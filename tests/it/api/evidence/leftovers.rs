@@ -46,7 +46,7 @@ async fn add_requests(server: &Process, tenant: &str) {
         ..refund(tenant, &format!("{tenant}-order-{amount}"), amount)
     };
     let mut decide = async |amount, decision: Decision| {
-        let approval_id = id(&backend.ask(call(amount)).await.unwrap());
+        let approval_id = backend.require_pending(call(amount)).await.id;
         let verdict = proto::DecideRequest {
             namespace: tenant.to_owned(),
             approval_id: approval_id.clone(),
@@ -252,7 +252,7 @@ async fn cooldown_that_holds_back_retention_is_logged() {
             .policy(&policy().set("actions.refund.deny_cooldown", "300d"))
     };
     let server = builder().start().await;
-    let denied = id(&server.caller("backend").await.ask(refund("w1", "A-17", 500)).await.unwrap());
+    let denied = server.caller("backend").await.require_pending(refund("w1", "A-17", 500)).await.id;
     server.caller("alice").await.deny(&denied).await;
     let too_early = database.store().blocking_denial(&Namespace::default_namespace(), DAY).await;
     assert!(too_early.unwrap().is_none());

@@ -29,7 +29,7 @@ use tempfile::TempDir;
 use crate::{
     database::Database,
     evidence::{CONFIG, new_key},
-    harness::{id, request},
+    harness::request,
     poll::{eventually, until_some},
     program::approvalctl,
     server::{Process, program, write_deployment},
@@ -49,7 +49,7 @@ impl SigningDeployment {
     }
 
     async fn on(database: Database) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         write_deployment(dir.path(), &database.url, CONFIG);
         let site = Self { database, dir, key: String::new() };
         Self { key: new_key(site.dir.path()).await, ..site }
@@ -63,14 +63,14 @@ impl SigningDeployment {
     async fn run(&self, arguments: &[&str]) -> Output {
         let mut command = program();
         command.current_dir(self.dir.path()).args(arguments);
-        command.output().await.expect("the program")
+        command.output().await.unwrap()
     }
 
     /// Runs `approvalctl verify` in the deployment's directory.
     async fn verify(&self, arguments: &[&str]) -> Output {
         let mut command = approvalctl();
         command.current_dir(self.dir.path()).arg("verify").args(arguments);
-        command.output().await.expect("the program")
+        command.output().await.unwrap()
     }
 
     /// A server with the deployment's files, in a directory of its own.
@@ -79,12 +79,12 @@ impl SigningDeployment {
     }
 
     async fn server_with(&self, policy: &str) -> Process {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         write_deployment(dir.path(), &self.database.url, CONFIG);
         std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
         for name in ["evidence.key", "evidence.checkpoints"] {
             if self.file(name).exists() {
-                std::fs::copy(self.file(name), dir.path().join(name)).expect("copied");
+                std::fs::copy(self.file(name), dir.path().join(name)).unwrap();
             }
         }
         Process::of(dir).await
@@ -118,8 +118,8 @@ impl SigningDeployment {
 
     /// Audits the log in this process.
     async fn audit(&self, store: &Store, tree: &Tree) -> Result<Counts, VerifyError> {
-        let keys = [PublicKey::parse(&self.key).expect("a key")];
-        let head = Checkpoint::verify(&tree.signed.as_ref().expect("a head").1, &keys)?;
+        let keys = [PublicKey::parse(&self.key).unwrap()];
+        let head = Checkpoint::verify(&tree.signed.as_ref().unwrap().1, &keys)?;
         Auditor::new(store)
             .audit(tree, &[head], Default::default())
             .await
@@ -131,7 +131,7 @@ impl SigningDeployment {
         let copy = self.database.copy().await;
         assert!(self.audit(&copy.store(), tree).await.is_ok(), "the copy verifies");
         let owner = copy.connect().await;
-        owner.batch_execute("SET session_replication_role = replica").await.expect("set");
+        owner.batch_execute("SET session_replication_role = replica").await.unwrap();
         owner.batch_execute(alter).await.expect(alter);
         let found = self.audit(&copy.store(), tree).await;
         copy.remove();
@@ -148,10 +148,10 @@ async fn one_operation(server: &Process, workspace: &str) -> String {
         on_behalf_of: "sam@example.com".to_owned(),
         ..request(workspace, "delete_workspace")
     };
-    let approval_id = id(&backend.ask(ask.clone()).await.expect("held"));
+    let approval_id = backend.require_pending(ask.clone()).await.id;
     alice.approve(&approval_id).await;
-    backend.ask(ask).await.expect("approved");
-    backend.report(&approval_id, OperationResult::Succeeded, "").await.expect("reported");
+    backend.require_approved(ask).await;
+    backend.report(&approval_id, OperationResult::Succeeded, "").await.unwrap();
     approval_id
 }
 

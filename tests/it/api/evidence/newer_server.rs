@@ -7,7 +7,7 @@ use tonic::Code;
 
 use super::SigningDeployment;
 use crate::{
-    harness::{id, refusal, request},
+    harness::{refusal, request},
     watch::{events, from},
 };
 
@@ -21,9 +21,9 @@ async fn cancel_for_newer_cause(site: &SigningDeployment) -> (String, String) {
     let admin = server.caller("admin").await;
     admin.put_workspace("parent", "").await.unwrap();
     admin.put_workspace("w1", "").await.unwrap();
-    let cancelled = id(&backend.require("w1", "delete_workspace").await);
+    let cancelled = backend.require_pending_id("w1", "delete_workspace").await;
     admin.put_workspace("w1", "parent").await.unwrap();
-    let pending = id(&backend.require("w2", "delete_workspace").await);
+    let pending = backend.require_pending_id("w2", "delete_workspace").await;
     site.until_signed().await;
     let replace = format!(
         "SET session_replication_role = replica;
@@ -91,7 +91,7 @@ async fn unknown_state_fails_closed() {
     let site = SigningDeployment::new().await;
     let server = site.server().await;
     let backend = server.caller("backend").await;
-    let approved = id(&backend.require("w1", "delete_workspace").await);
+    let approved = backend.require_pending_id("w1", "delete_workspace").await;
     server.caller("alice").await.approve(&approved).await;
     let suspend = "SET session_replication_role = replica;
         DO $$ DECLARE name text; BEGIN

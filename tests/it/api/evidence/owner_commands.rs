@@ -13,7 +13,7 @@ use crate::{
     database::Database,
     documents::{recipe, section},
     edit::Edit,
-    harness::{Caller, is_stopped, refusal, request},
+    harness::{Caller, assert_error, is_stopped, refusal, request},
     poll::eventually,
     requests::{for_person, in_namespace},
     samples::budgets::{refund, use_190},
@@ -39,21 +39,21 @@ impl SigningDeployment {
         let mut shell = tokio::process::Command::new("sh");
         shell.args(["-c", &command, crate::program::SERVER]);
         shell.current_dir(self.dir.path()).kill_on_drop(true);
-        shell.output().await.expect("a shell")
+        shell.output().await.unwrap()
     }
 
     /// Runs `migrate` with an option from the runbook. Returns its output.
     async fn migrate(&self, option: &str) -> String {
         let ran = self.run_runbook("Restore", option, str::to_owned).await;
         assert!(ran.status.success(), "{ran:?}");
-        String::from_utf8(ran.stdout).expect("UTF-8")
+        String::from_utf8(ran.stdout).unwrap()
     }
 
     /// Checks that every event in every log has a valid proof. A server must be running.
     async fn assert_verified(&self) {
         let store = self.database.store();
         let is_signed = async || {
-            let trees = store.trees(None).await.expect("trees");
+            let trees = store.trees(None).await.unwrap();
             trees.iter().all(|tree| tree.signed_size() == tree.newest)
         };
         eventually("all logs are signed", async || is_signed().await).await;
@@ -70,10 +70,10 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
     let alice = server.caller("alice").await;
     let everybody = "alice bob carol admin";
     let call = for_person(everybody, request("w1", "unlisted"));
-    let stopped = alice.stop("", everybody).await.expect("stopped");
-    let other = alice.stop("w2", "").await.expect("stopped");
+    let stopped = alice.stop("", everybody).await.unwrap();
+    let other = alice.stop("w2", "").await.unwrap();
     for name in everybody.split(' ') {
-        server.caller(name).await.resume(&stopped).await.expect_err("barred");
+        server.caller(name).await.resume(&stopped).await.unwrap_err();
     }
     let force = async |id: &str| {
         let fill = |command: &str| command.must_replace(" STOP ", &format!(" '{id}' "));
@@ -92,7 +92,7 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
     let remaining: Vec<String> = alice.stops().await.into_iter().map(|stop| stop.id).collect();
     assert_eq!(remaining, [other]);
     eventually("calls are allowed again", async || backend.ask(call.clone()).await.is_ok()).await;
-    let mut stream = alice.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
+    let mut stream = alice.watch(watch::from(WatchStart::Oldest)).await.unwrap();
     let event = loop {
         match watch::next(&mut stream).await.message {
             Some(Message::Event(event)) if event.r#type() == EventType::Resumed => break event,
@@ -109,9 +109,9 @@ async fn new_history_warns_about_lost_stops_and_lists_active_ones() {
     let site = SigningDeployment::new().await;
     let server = site.server().await;
     let alice = server.caller("alice").await;
-    let kept = alice.stop("payments", "agent-7").await.expect("stopped");
-    let lifted = alice.stop("w1", "").await.expect("stopped");
-    alice.resume(&lifted).await.expect("lifted");
+    let kept = alice.stop("payments", "agent-7").await.unwrap();
+    let lifted = alice.stop("w1", "").await.unwrap();
+    alice.resume(&lifted).await.unwrap();
     server.stop().await;
 
     let printed = site.migrate("--new-history").await;
@@ -142,7 +142,12 @@ async fn a_new_history_starts_with_every_namespace_stopped() {
     let site = SigningDeployment::new().await;
     let server = site.server().await;
     // Only the database knows `beta`, only the policy names `acme`, and neither has `default`.
-    call_in("beta", &server.caller("backend").await, "delete_workspace").await.expect("held");
+    server
+        .caller("backend")
+        .await
+        .in_namespace("beta")
+        .require_pending_id("w1", "delete_workspace")
+        .await;
     server.stop().await;
     site.migrate("--new-history").await;
     let printed = site.migrate("--new-history").await;
@@ -154,8 +159,8 @@ async fn a_new_history_starts_with_every_namespace_stopped() {
         let line = format!("  {namespace}: everything, stopped by database:");
         assert_eq!(printed.matches(&line).count(), 1, "{namespace}: {printed}");
         for action in ["delete_workspace", "unlisted"] {
-            let refused = call_in(namespace, &backend, action).await.expect_err("stopped");
-            assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
+            let refused = call_in(namespace, &backend, action).await;
+            assert_error(refused, Code::FailedPrecondition, "STOPPED");
         }
     }
     let stop_id = &alice.stops().await[0].id;

@@ -10,7 +10,6 @@ use crate::{
     documents::recipe,
     edit::Edit,
     evidence::new_key,
-    harness::id,
     poll::eventually,
     program::Person,
     requests::with_reason,
@@ -23,7 +22,7 @@ use crate::{
 
 fn code_and_output(output: &Output) -> (Option<i32>, String) {
     let text = [&output.stdout[..], &output.stderr[..]].concat();
-    (output.status.code(), String::from_utf8(text).expect("text"))
+    (output.status.code(), String::from_utf8(text).unwrap())
 }
 
 impl SigningDeployment {
@@ -64,7 +63,7 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
         code_and_output(&site.run(&["receipt", &approval, "--output", "r.json"]).await);
     assert_eq!((code, &*text), (Some(0), "wrote r.json\n"));
     // Without the configuration, and so without the database.
-    std::fs::remove_file(site.file("approval-authority.toml")).expect("removed");
+    std::fs::remove_file(site.file("approval-authority.toml")).unwrap();
     let check = ["r.json", "--key", &site.key];
     let (code, text) = code_and_output(&site.verify(&check).await);
     assert_eq!(code, Some(0), "{text}");
@@ -82,13 +81,13 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
     let python = async || {
         let mut python = Command::new("python3");
         python.arg(script).arg(site.file("r.json")).arg(&site.key);
-        code_and_output(&python.output().await.expect("python3"))
+        code_and_output(&python.output().await.unwrap())
     };
     let (code, text) = python().await;
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("tokens:alice: APPROVE as discussed"), "{text}");
 
-    let receipt = std::fs::read_to_string(site.file("r.json")).expect("text");
+    let receipt = std::fs::read_to_string(site.file("r.json")).unwrap();
     let forged = receipt.must_replace("tokens:alice", "tokens:carol");
     std::fs::write(site.file("r.json"), forged).unwrap();
     assert_eq!(code_and_output(&site.verify(&check).await).0, Some(1));
@@ -99,7 +98,8 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
 async fn approval_that_was_given_back_has_a_receipt_and_passes_the_audit() {
     let site = SigningDeployment::new().await;
     let server = site.server().await;
-    let approval = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+    let approval =
+        server.caller("backend").await.require_pending_id("w1", "delete_workspace").await;
     server.caller("alice").await.approve(&approval).await;
     let withdraw = ["withdraw", &approval, "--reason", "not needed"];
     let ran = Person::of("backend", server.address).runs(&withdraw).await;
@@ -124,8 +124,8 @@ async fn receipt_names_the_stop_and_the_exceeded_budget() {
     let server = site.server_with(&(policy_text() + &recipe("Budgets"))).await;
     let backend = server.caller("backend").await;
     use_190(&backend).await;
-    let approval = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
-    server.caller("alice").await.stop("", "").await.expect("stopped");
+    let approval = backend.require_pending(refund("w1", 15.0)).await.id;
+    server.caller("alice").await.stop("", "").await.unwrap();
     site.database.until_swept().await;
     site.until_signed().await;
 
@@ -145,20 +145,20 @@ async fn receipt_names_the_stop_and_the_exceeded_budget() {
 #[ignore = "needs Python"]
 async fn the_example_in_python_passes_the_vectors() {
     let root = env!("CARGO_WORKSPACE_DIR");
-    let vectors = std::fs::read(format!("{root}/examples/receipts.json")).expect("a file");
-    let vectors: serde_json::Value = serde_json::from_slice(&vectors).expect("JSON");
-    let dir = tempfile::tempdir().expect("a directory");
+    let vectors = std::fs::read(format!("{root}/examples/receipts.json")).unwrap();
+    let vectors: serde_json::Value = serde_json::from_slice(&vectors).unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("receipt.json");
     let passkeys = dir.path().join("passkeys.json");
     std::fs::write(&passkeys, vectors["passkeys"].to_string()).unwrap();
     let check = async |with_passkeys: bool| {
         let mut python = Command::new("python3");
         python.arg(format!("{root}/examples/check_receipt.py")).arg(&file);
-        python.arg(vectors["key"].as_str().expect("a key"));
+        python.arg(vectors["key"].as_str().unwrap());
         if with_passkeys {
             python.arg("--passkeys").arg(&passkeys);
         }
-        let (code, text) = code_and_output(&python.output().await.expect("python3"));
+        let (code, text) = code_and_output(&python.output().await.unwrap());
         (serde_json::Value::from(code), text)
     };
     for case in
@@ -226,7 +226,7 @@ async fn person_with_two_verdicts_counts_once_and_passes_audits_and_erasure() {
     let site = SigningDeployment::new().await;
     let server = site.server_with(&(policy_text() + rules)).await;
     let backend = server.caller("backend").await;
-    let approval = id(&backend.require("tree", "launch").await);
+    let approval = backend.require_pending_id("tree", "launch").await;
     for (approver, progress) in [
         ("tree-approver", "1 of 3 approvals"),
         ("alice", "1 of 3 approvals"),
@@ -249,7 +249,7 @@ async fn requests_that_a_series_has_overtaken_pass_audits_and_erasure() {
     let alice = server.caller("alice").await;
     let mut overtaken = Vec::new();
     for version in [1, 2] {
-        overtaken.push(id(&backend.ask(deploy("api", version)).await.unwrap()));
+        overtaken.push(backend.require_pending(deploy("api", version)).await.id);
         backend.ask(with_reason("another reason", deploy("api", version))).await.unwrap();
     }
     alice.approve(&overtaken[1]).await;

@@ -15,7 +15,7 @@ use crate::{
     database::{Database, connect},
     edit::Edit,
     evidence::CONFIG,
-    harness::{refusal, request},
+    harness::{assert_error, request},
     metrics::until_failing,
     poll::eventually,
     program::{Person, RESUME_RESTORE, refuses},
@@ -36,10 +36,10 @@ const RECORD_CHECKPOINTS: &str = "
 
 /// Checks that there are no two checkpoints of one size.
 async fn check_published(owner: &Client) {
-    let rows = owner.query("SELECT head FROM published", &[]).await.expect("rows");
+    let rows = owner.query("SELECT head FROM published", &[]).await.unwrap();
     let mut roots = BTreeMap::new();
     for row in &rows {
-        let head = Checkpoint::of_note(row.get(0)).expect("a head");
+        let head = Checkpoint::of_note(row.get(0)).unwrap();
         assert_eq!(*roots.entry(head.size).or_insert(head.root), head.root, "size {}", head.size);
     }
     assert!(roots.len() > 1, "{roots:?}");
@@ -47,7 +47,7 @@ async fn check_published(owner: &Client) {
 
 async fn verified(site: &SigningDeployment) -> Counts {
     let tree = site.until_signed().await;
-    site.audit(&site.database.store(), &tree).await.expect("verified")
+    site.audit(&site.database.store(), &tree).await.unwrap()
 }
 
 #[tokio::test]
@@ -56,21 +56,21 @@ async fn crash_while_signing_leaves_one_checkpoint_per_size() {
     let site = SigningDeployment::new().await;
     let owner = site.database.connect().await;
     let holder = site.database.connect().await;
-    owner.batch_execute(RECORD_CHECKPOINTS).await.expect("recorded");
+    owner.batch_execute(RECORD_CHECKPOINTS).await.unwrap();
     let before_it_stores = "BEGIN; LOCK TABLE approval_authority.tree_tiles";
     let before_it_publishes = "BEGIN; SELECT pg_advisory_xact_lock(7)";
     for (place, step) in [before_it_stores, before_it_publishes].into_iter().enumerate() {
         let server = site.server().await;
         one_operation(&server, &format!("first-{place}")).await;
         site.until_signed().await;
-        holder.batch_execute(step).await.expect("locked");
+        holder.batch_execute(step).await.unwrap();
         one_operation(&server, &format!("second-{place}")).await;
         site.database.until_a_lock_is_waited_for().await;
         // The signer hangs, and approvals go on.
         one_operation(&server, &format!("third-{place}")).await;
         server.signal(Signal::SIGKILL);
         drop(server);
-        holder.batch_execute("ROLLBACK").await.expect("released");
+        holder.batch_execute("ROLLBACK").await.unwrap();
         let next = site.server().await;
         one_operation(&next, &format!("fourth-{place}")).await;
         assert_eq!(verified(&site).await.verified, 16 * (place as u64 + 1));
@@ -82,7 +82,7 @@ async fn crash_while_signing_leaves_one_checkpoint_per_size() {
 async fn two_servers_sign_one_history() {
     let site = SigningDeployment::new().await;
     let owner = site.database.connect().await;
-    owner.batch_execute(RECORD_CHECKPOINTS).await.expect("recorded");
+    owner.batch_execute(RECORD_CHECKPOINTS).await.unwrap();
     let servers = [site.server().await, site.server().await];
     for round in 0..3 {
         for (number, server) in servers.iter().enumerate() {
@@ -102,12 +102,12 @@ async fn one_server_at_a_time_appends_to_a_tree() {
     let server = site.server().await;
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
-    holder.batch_execute("BEGIN; LOCK TABLE approval_authority.tree_tiles").await.expect("locked");
+    holder.batch_execute("BEGIN; LOCK TABLE approval_authority.tree_tiles").await.unwrap();
     one_operation(&server, "w2").await;
     site.database.until_a_lock_is_waited_for().await;
-    let grown = site.database.store().grow_trees(&[(&tree, None)]).await.expect("an answer");
+    let grown = site.database.store().grow_trees(&[(&tree, None)]).await.unwrap();
     assert!(matches!(grown[..], [Growth::Skipped]), "the server holds the lock: {grown:?}");
-    holder.batch_execute("ROLLBACK").await.expect("released");
+    holder.batch_execute("ROLLBACK").await.unwrap();
     assert_eq!(verified(&site).await.verified, 8);
 }
 
@@ -126,11 +126,9 @@ async fn changed_logs_are_signed_together() {
         )
     });
     // However slow the calls are, the signer finds their events all at once.
-    holder.batch_execute("BEGIN; LOCK TABLE approval_authority.trees").await.expect("locked");
-    for response in join_all(calls.map(|call| backend.ask(call))).await {
-        response.expect("held");
-    }
-    holder.batch_execute("ROLLBACK").await.expect("released");
+    holder.batch_execute("BEGIN; LOCK TABLE approval_authority.trees").await.unwrap();
+    join_all(calls.map(|call| backend.require_pending(call))).await;
+    holder.batch_execute("ROLLBACK").await.unwrap();
     let signed = "SELECT coalesce(sum(signed_size), 0)::bigint FROM approval_authority.trees";
     site.database.until_count(signed, 150..).await;
     let transactions = "SELECT count(DISTINCT xmin::text) FROM approval_authority.trees";
@@ -151,18 +149,18 @@ async fn a_tree_that_was_altered_is_not_signed() {
     site.until_signed().await;
     let thief = connect(&site.database.url).await;
     let tiles = "approval_authority.tree_tiles";
-    let row = thief.query_one(&format!("SELECT hashes FROM {tiles}"), &[]).await.expect("a tile");
+    let row = thief.query_one(&format!("SELECT hashes FROM {tiles}"), &[]).await.unwrap();
     let alter = format!("UPDATE {tiles} SET hashes = sha256('') || substr(hashes, 33)");
-    thief.batch_execute(&alter).await.expect("altered");
+    thief.batch_execute(&alter).await.unwrap();
     one_operation(&server, "w2").await;
     server.logs("does not match its events").await;
 
     let other = in_namespace("acme", request("w1", "delete_workspace"));
-    server.caller("backend").await.ask(other).await.expect("held");
+    server.caller("backend").await.require_pending(other).await;
     let signed = "SELECT count(*) FROM approval_authority.trees WHERE namespace = 'acme' AND signed_size > 0";
     site.database.until_count(signed, 1..).await;
     let restore = format!("UPDATE {tiles} SET hashes = $1 WHERE namespace = 'default'");
-    thief.execute(&restore, &[&row.get::<_, &[u8]>(0)]).await.expect("restored");
+    thief.execute(&restore, &[&row.get::<_, &[u8]>(0)]).await.unwrap();
     eventually("the audit passes", async || {
         site.run(&["audit", "--namespace", "default"]).await.status.code() == Some(0)
     })
@@ -171,18 +169,18 @@ async fn a_tree_that_was_altered_is_not_signed() {
     // A new server remembers no checkpoint, and the thief leaves none.
     drop(server);
     let forget = format!("{alter}; UPDATE approval_authority.trees SET checkpoint = NULL");
-    thief.batch_execute(&forget).await.expect("altered");
+    thief.batch_execute(&forget).await.unwrap();
     site.server().await.logs("does not match its events").await;
 }
 
 /// Starts a new history, as the owner.
 async fn new_history(site: &SigningDeployment, database: &Database) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let config = write_deployment(dir.path(), &database.owner_url, CONFIG);
     for name in
         ["evidence.key", "evidence.checkpoints"].into_iter().filter(|it| site.file(it).exists())
     {
-        std::fs::copy(site.file(name), dir.path().join(name)).expect("copied");
+        std::fs::copy(site.file(name), dir.path().join(name)).unwrap();
     }
     for arguments in [&["migrate", "--new-history"], RESUME_RESTORE] {
         let done = program().args(arguments).arg("--config").arg(&config).output().await.unwrap();
@@ -192,8 +190,7 @@ async fn new_history(site: &SigningDeployment, database: &Database) {
 
 /// A server's remembered checkpoints survive a restart.
 fn keep_checkpoints(site: &SigningDeployment, server: &Process) {
-    std::fs::copy(server.file("evidence.checkpoints"), site.file("evidence.checkpoints"))
-        .expect("copied");
+    std::fs::copy(server.file("evidence.checkpoints"), site.file("evidence.checkpoints")).unwrap();
 }
 
 #[tokio::test]
@@ -283,7 +280,7 @@ async fn receipt_from_before_a_restore_verifies_if_no_event_was_lost() {
     site.database.move_clock("3 days").await;
     let store = site.database.store();
     let day = jiff::SignedDuration::from_hours(24);
-    store.prune_log(&Namespace::default_namespace(), day).await.expect("cut");
+    store.prune_log(&Namespace::default_namespace(), day).await.unwrap();
     let audit = audit_in_new_history().await;
     assert_eq!(audit.status.code(), Some(3), "{audit:?}");
 }
@@ -295,14 +292,14 @@ async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace()
     let backup = site.database.copy().await;
     let server = site.server().await;
     let in_new_tenant = in_namespace("newer", request("w1", "delete_workspace"));
-    server.caller("backend").await.ask(in_new_tenant).await.expect("held");
+    server.caller("backend").await.require_pending(in_new_tenant).await;
     until_checkpoint(&server, "newer ").await;
     keep_checkpoints(&site, &server);
     drop(server);
 
     site.database = backup;
     write_deployment(site.dir.path(), &site.database.url, CONFIG);
-    let elsewhere = tempfile::tempdir().expect("a directory");
+    let elsewhere = tempfile::tempdir().unwrap();
     let config = write_deployment(elsewhere.path(), &site.database.owner_url, CONFIG);
     let mut without_file = program();
     without_file.args(["migrate", "--new-history", "--config"]).arg(config);
@@ -330,8 +327,8 @@ async fn a_running_server_notices_that_its_database_was_restored() {
     site.database.replace_by(backup).await;
     server.logs("the database has lost commits").await;
     let backend = server.caller("backend").await;
-    let refused = backend.ask(request("w4", "delete_workspace")).await.expect_err("refused");
-    assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
+    let refused = backend.ask(request("w4", "delete_workspace")).await;
+    assert_error(refused, Code::Unavailable, "STORE_UNAVAILABLE");
     let status = Person::of("alice", server.address).runs(&["status"]).await;
     assert!(status.out.contains("the database has lost commits"), "{status:?}");
 }

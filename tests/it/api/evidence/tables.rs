@@ -14,7 +14,6 @@ use crate::{
     documents::recipe,
     edit::Edit,
     evidence::CONFIG,
-    harness::id,
     samples::budgets::refund,
     server::{Process, policy_text, program, write_deployment},
 };
@@ -35,13 +34,13 @@ async fn fill(site: &SigningDeployment, server: &Process, name: &str) -> String 
         let on_behalf_of = key.clone();
         let asked =
             RequireApprovalRequest { idempotency_key: key, on_behalf_of, ..refund(name, amount) };
-        backend.ask(asked).await.expect("allowed");
+        backend.require_not_gated(asked).await;
     }
     let [denied, lifted] = [
-        alice.deny(&id(&backend.require(name, "delete_workspace").await)).await.id,
-        alice.deny(&id(&backend.require(name, "secret_write").await)).await.id,
+        alice.deny(&backend.require_pending_id(name, "delete_workspace").await).await.id,
+        alice.deny(&backend.require_pending_id(name, "secret_write").await).await.id,
     ];
-    alice.lift(&lifted).await.expect("lifted");
+    alice.lift(&lifted).await.unwrap();
     alice.stop("", &format!("{name}@example.com")).await.unwrap();
     alice.resume(&alice.stop("elsewhere", "").await.unwrap()).await.unwrap();
     site.database.until_swept().await;
@@ -61,11 +60,11 @@ async fn reported(
     let save = format!(
         "SET session_replication_role = replica; CREATE TEMPORARY TABLE saved AS TABLE {name}"
     );
-    owner.batch_execute(&save).await.expect("saved");
+    owner.batch_execute(&save).await.unwrap();
     assert!(owner.execute(&alter, &[]).await.expect(&alter) > 0, "{alter}");
     let found = site.audit(&site.database.store(), tree).await;
     let restore = format!("DELETE FROM {name}; INSERT INTO {name} TABLE saved");
-    owner.batch_execute(&restore).await.expect("restored");
+    owner.batch_execute(&restore).await.unwrap();
     match found {
         Ok(_) => None,
         Err(VerifyError::Altered(why)) => Some(why),
@@ -75,7 +74,7 @@ async fn reported(
 
 async fn disable_protections(site: &SigningDeployment) {
     let owner = site.database.connect().await;
-    owner.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
+    owner.batch_execute(DISABLE_PROTECTIONS).await.unwrap();
 }
 
 #[tokio::test]
@@ -152,19 +151,19 @@ async fn audit_reports_each_altered_column_and_each_added_or_deleted_row() {
 async fn audit_reports_a_sweep_that_was_skipped() {
     let site = SigningDeployment::new().await;
     let server = server(&site).await;
-    let held = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+    let held = server.caller("backend").await.require_pending_id("w1", "delete_workspace").await;
     // The sweep waits for this lock.
     let lock = site.database.connect().await;
     lock.batch_execute("BEGIN; SELECT 1 FROM approval_authority.approvals FOR UPDATE")
         .await
-        .expect("locked");
+        .unwrap();
     server.caller("alice").await.stop("w1", "tokens:backend").await.unwrap();
     let tree = site.until_signed().await;
     drop(server);
     assert!(site.audit(&site.database.store(), &tree).await.is_ok(), "the sweep is in progress");
     let skip = "UPDATE approval_authority.stops SET is_swept = true";
     site.database.execute(skip).await;
-    let why = site.audit(&site.database.store(), &tree).await.expect_err("altered").to_string();
+    let why = site.audit(&site.database.store(), &tree).await.unwrap_err().to_string();
     assert!(why.contains(&format!("approval {held} is still open")), "{why}");
 }
 
@@ -180,10 +179,10 @@ async fn audit_reports_a_denial_that_was_erased_during_its_cooldown() {
     site.database.move_clock("1 hour").await;
     let owner = site.database.owners_store();
     let namespace = Namespace::default_namespace();
-    let erased = owner.erase(&namespace, denied.parse().expect("an id")).await;
-    assert_eq!(erased.expect("an answer"), Ok(()));
+    let erased = owner.erase(&namespace, denied.parse().unwrap()).await;
+    assert_eq!(erased.unwrap(), Ok(()));
     site.database.move_clock("0 seconds").await;
-    let why = site.audit(&site.database.store(), &tree).await.expect_err("altered").to_string();
+    let why = site.audit(&site.database.store(), &tree).await.unwrap_err().to_string();
     assert!(why.contains(&format!("approval {denied} was erased while")), "{why}");
 }
 
@@ -206,15 +205,14 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
 
     // This use belongs before the others, so their totals change.
     site.database.move_clock("-30 seconds").await;
-    running.caller("backend").await.ask(refund("w1", 7.0)).await.expect("allowed");
+    running.caller("backend").await.require_not_gated(refund("w1", 7.0)).await;
     verified(&site, "a step of the clock").await;
 
     site.database.move_clock("1 hour").await;
     let first_use = "SELECT id FROM approval_authority.budget_uses WHERE namespace <> '*' ORDER BY revision LIMIT 1";
-    let first_use =
-        site.database.connect().await.query_one(first_use, &[]).await.expect("a use").get(0);
-    for id in [denied.parse().expect("an id"), first_use] {
-        assert_eq!(owner.erase(&namespace, id).await.expect("an answer"), Ok(()));
+    let first_use = site.database.connect().await.query_one(first_use, &[]).await.unwrap().get(0);
+    for id in [denied.parse().unwrap(), first_use] {
+        assert_eq!(owner.erase(&namespace, id).await.unwrap(), Ok(()));
     }
     assert!(verified(&site, "erasure").await.erased > 0);
 
@@ -222,18 +220,18 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
     alice.resume(&outliving).await.unwrap();
     fill(&site, &running, "w2").await;
     verified(&site, "later denials").await;
-    owner.prune_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");
+    owner.prune_log(&namespace, SignedDuration::from_hours(24)).await.unwrap();
     assert!(verified(&site, "retention").await.deleted > 0);
     let tree = site.until_signed().await;
     running.stop().await;
 
     let restored = SigningDeployment::on(site.database.restore_dump().await).await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let config = write_deployment(dir.path(), &restored.database.owner_url, CONFIG);
-    std::fs::copy(restored.file("evidence.key"), dir.path().join("evidence.key")).expect("copied");
+    std::fs::copy(restored.file("evidence.key"), dir.path().join("evidence.key")).unwrap();
     let mut migrate = program();
     migrate.args(["migrate", "--new-history", "--config"]).arg(config);
-    let migrated = migrate.output().await.expect("the program");
+    let migrated = migrate.output().await.unwrap();
     assert!(migrated.status.success(), "{migrated:?}");
     let _server = server(&restored).await;
     verified(&restored, "a restore").await;

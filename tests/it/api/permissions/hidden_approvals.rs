@@ -37,12 +37,12 @@ async fn events(caller: &Caller, after_cursor: &str, last: &str) -> Vec<(String,
     let after_cursor = after_cursor.to_owned();
     let start = start.into();
     let watch = WatchApprovalsRequest { after_cursor, start, ..Default::default() };
-    let mut stream = caller.watch(watch).await.expect("a stream");
+    let mut stream = caller.watch(watch).await.unwrap();
     let mut events = Vec::new();
     loop {
-        let response = stream.message().await.expect("a message").expect("no end");
+        let response = stream.message().await.unwrap().unwrap();
         let Some(event) = event(&response) else { continue };
-        let approval = event.approval().expect("its approval");
+        let approval = event.approval().unwrap();
         events.push((approval.workspace_id.clone(), event.r#type()));
         if approval.workspace_id == last {
             return events;
@@ -54,7 +54,7 @@ async fn events(caller: &Caller, after_cursor: &str, last: &str) -> Vec<(String,
 async fn a_requester_follows_its_own_requests_and_no_others() {
     let Fixture { server, admin, .. } = with(&[]).await;
     for (workspace, parent) in [("above", ""), ("mine", "above")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     let [backend, other, alice] = [
         server.caller("backend").await,
@@ -62,9 +62,9 @@ async fn a_requester_follows_its_own_requests_and_no_others() {
         server.caller("alice").await,
     ];
     other.require("mine", "secret_write").await;
-    let own = id(&backend.require("mine", "secret_write").await);
+    let own = backend.require_pending_id("mine", "secret_write").await;
     alice.deny(&own).await;
-    let still_pending = id(&backend.require("end", "delete_workspace").await);
+    let still_pending = backend.require_pending_id("end", "delete_workspace").await;
     other.require("end", "delete_workspace").await;
 
     let on = |workspace: &str, kind| (workspace.to_owned(), kind);
@@ -74,10 +74,10 @@ async fn a_requester_follows_its_own_requests_and_no_others() {
     assert_eq!(followed, [on("mine", requested), on("mine", denied), on("end", requested)]);
 
     let watch = WatchApprovalsRequest { start: WatchStart::Pending.into(), ..Default::default() };
-    let mut stream = backend.watch(watch).await.expect("a stream");
+    let mut stream = backend.watch(watch).await.unwrap();
     let mut pending = Vec::new();
     while let Some(Message::PendingApproval(approval)) =
-        stream.message().await.expect("a message").expect("no end").message
+        stream.message().await.unwrap().unwrap().message
     {
         pending.push(approval.id);
     }
@@ -98,16 +98,16 @@ async fn a_page_token_shows_no_hidden_approval() {
         backend.require(workspace, action).await;
     }
     let one = ListApprovalsRequest { page_size: 1, ..Default::default() };
-    let first = viewer.list(one.clone()).await.expect("a page");
+    let first = viewer.list(one.clone()).await.unwrap();
     assert_eq!(listed(&first), ["hidden"]);
     let anothers = ListApprovalsRequest { page_token: first.next_page_token, ..one.clone() };
-    let next = stranger.list(anothers.clone()).await.expect("a page");
+    let next = stranger.list(anothers.clone()).await.unwrap();
     assert_eq!(listed(&next), ["mine"]);
     let again = ListApprovalsRequest { page_token: next.next_page_token, ..one };
-    let last = stranger.list(again).await.expect("a page");
+    let last = stranger.list(again).await.unwrap();
     assert_eq!((listed(&last), last.next_page_token.as_str()), (vec!["mine"], ""));
 
-    let refused = server.caller("acme-only").await.list(anothers).await.expect_err("no role");
+    let refused = server.caller("acme-only").await.list(anothers).await.unwrap_err();
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
 }
 
@@ -117,16 +117,16 @@ async fn a_page_token_shows_no_hidden_workspace() {
     let mut stranger = server.caller("stranger").await;
     for (workspace, parent) in [("above", ""), ("hidden", ""), ("mine", "above"), ("nook", "mine")]
     {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     let one = ListWorkspacesRequest { page_size: 1, ..Default::default() };
     let mut all = admin.workspaces.clone();
-    let first = all.list_workspaces(one.clone()).await.expect("a page").into_inner();
+    let first = all.list_workspaces(one.clone()).await.unwrap().into_inner();
     assert_eq!(first.workspaces[0].id, "above");
     let mut request = ListWorkspacesRequest { page_token: first.next_page_token, ..one };
     let mut seen = Vec::new();
     loop {
-        let page = stranger.workspaces.list_workspaces(request.clone()).await.expect("a page");
+        let page = stranger.workspaces.list_workspaces(request.clone()).await.unwrap();
         let page = page.into_inner();
         seen.extend(page.workspaces.into_iter().map(|workspace| workspace.id));
         if page.next_page_token.is_empty() {
@@ -141,7 +141,7 @@ async fn a_page_token_shows_no_hidden_workspace() {
 async fn a_cursor_shows_no_hidden_event() {
     let Fixture { server, backend, viewer, .. } =
         with(&[binding("viewer", "stranger", MINE)]).await;
-    let cursor = viewer.list(ListApprovalsRequest::default()).await.expect("a list").watch_cursor;
+    let cursor = viewer.list(ListApprovalsRequest::default()).await.unwrap().watch_cursor;
     for workspace in ["hidden", "mine"] {
         backend.require(workspace, "secret_write").await;
     }
@@ -167,7 +167,7 @@ async fn a_cursor_shows_no_hidden_event() {
 
 /// The complete error.
 fn error_parts<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String, Vec<u8>) {
-    let status = answer.expect_err("refused");
+    let status = answer.unwrap_err();
     (status.code(), status.message().to_owned(), status.details().to_vec())
 }
 
@@ -185,9 +185,9 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
     let Fixture { server, admin, .. } = with(&bindings).await;
     let stranger = server.caller("stranger").await;
     for workspace in ["hidden", "mine"] {
-        admin.put_workspace(workspace, "").await.expect("put");
+        admin.put_workspace(workspace, "").await.unwrap();
     }
-    let hidden = id(&server.caller("backend").await.require("hidden", "secret_write").await);
+    let hidden = server.caller("backend").await.require_pending_id("hidden", "secret_write").await;
 
     let Caller { approvals, workspaces, .. } = stranger.clone();
     for call in ["get", "decide", "withdraw", "revoke", "report"] {
@@ -232,7 +232,7 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
                 page_size,
                 ..Default::default()
             };
-            stranger.list(request).await.expect("a list")
+            stranger.list(request).await.unwrap()
         };
         assert_eq!(listed(&list("hidden").await), Vec::<&str>::new());
         assert_eq!(list("hidden").await, list("nowhere").await);
@@ -256,23 +256,22 @@ async fn a_role_in_another_namespace_withdraws_and_reports_nothing_here() {
     let everywhere = "workspaces = [\"*\"]";
     let Fixture { server, .. } = with(&[binding("requester", "stranger", everywhere)]).await;
     let stranger = server.caller("stranger").await;
-    let consumed = id(&stranger.require("w1", "secret_write").await);
+    let consumed = stranger.require_pending_id("w1", "secret_write").await;
     server.caller("alice").await.approve(&consumed).await;
     assert_eq!(stranger.require("w1", "secret_write").await.outcome(), Outcome::Approved);
-    let pending = id(&stranger.require("w1", "secret_write").await);
+    let pending = stranger.require_pending_id("w1", "secret_write").await;
 
     let moved = [
         binding("requester", "stranger", &everywhere.add_key("namespaces", inline("['acme']"))),
         binding("viewer", "stranger", everywhere),
     ];
     server.reload(&format!("{}{}", policy_text(), moved.concat()), &tokens_text()).await;
-    let seen = stranger.get(&pending).await.expect("a viewer");
-    let refused = stranger.withdraw(&pending).await.expect_err("not here");
+    let seen = stranger.get(&pending).await.unwrap();
+    let refused = stranger.withdraw(&pending).await.unwrap_err();
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    let refused =
-        stranger.report(&consumed, OperationResult::Succeeded, "").await.expect_err("not here");
+    let refused = stranger.report(&consumed, OperationResult::Succeeded, "").await.unwrap_err();
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    assert_eq!(stranger.get(&seen.id).await.expect("a viewer"), seen);
+    assert_eq!(stranger.get(&seen.id).await.unwrap(), seen);
 }
 
 /// A caller who sees an approval but did not request it can neither withdraw it nor report its
@@ -283,14 +282,13 @@ async fn only_its_requester_withdraws_a_request() {
     let bindings = ["requester", "viewer"].map(|role| binding(role, "stranger", everywhere));
     let Fixture { server, backend, .. } = with(&bindings).await;
     let stranger = server.caller("stranger").await;
-    let consumed = id(&backend.require("w1", "secret_write").await);
+    let consumed = backend.require_pending_id("w1", "secret_write").await;
     server.caller("alice").await.approve(&consumed).await;
     backend.require("w1", "secret_write").await;
     let pending = backend.require("w1", "secret_write").await.approval.unwrap();
-    let refused = stranger.withdraw(&pending.id).await.expect_err("another's");
+    let refused = stranger.withdraw(&pending.id).await.unwrap_err();
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    let refused =
-        stranger.report(&consumed, OperationResult::Failed, "").await.expect_err("another's");
+    let refused = stranger.report(&consumed, OperationResult::Failed, "").await.unwrap_err();
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
     let mut seen = stranger.get(&pending.id).await.unwrap();
     seen.reader_view = None;
@@ -302,15 +300,15 @@ async fn an_idempotency_key_is_for_its_principal_and_namespace() {
     let Fixture { server, backend, alice, .. } = with(&[]).await;
     let mut attempt = request("w1", "secret_write");
     attempt.idempotency_key = "attempt 1".to_owned();
-    let held = id(&backend.ask(attempt.clone()).await.expect("held"));
+    let held = backend.require_pending(attempt.clone()).await.id;
     alice.approve(&held).await;
-    let through = backend.ask(attempt.clone()).await.expect("let through");
+    let through = backend.require_outcome(attempt.clone(), Outcome::Approved).await;
     assert_eq!((through.outcome(), id(&through)), (Outcome::Approved, held.clone()));
     let mut elsewhere = attempt.clone();
     elsewhere.namespace = "acme".to_owned();
     let other = server.caller("backend-2").await;
     for (caller, attempt) in [(&other, &attempt), (&backend, &elsewhere)] {
-        let answer = caller.ask(attempt.clone()).await.expect("held");
+        let answer = caller.require_outcome(attempt.clone(), Outcome::Pending).await;
         assert_eq!((answer.outcome(), answer.replayed), (Outcome::Pending, false));
         assert_ne!(id(&answer), held);
     }
@@ -323,16 +321,16 @@ async fn nobody_takes_over_a_workspace_without_a_role_for_it() {
     let stranger = server.caller("stranger").await;
     for (workspace, parent) in [("hidden", ""), ("mine", ""), ("nook", "mine"), ("corner", "mine")]
     {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     stranger.put_workspace("nook", "corner").await.expect("moved within its subtree");
     for workspace in ["hidden", "not in the tree"] {
-        let approval = id(&backend.require(workspace, "secret_write").await);
+        let approval = backend.require_pending_id(workspace, "secret_write").await;
         for (child, parent) in [(workspace, "mine"), (workspace, ""), ("mine", workspace)] {
-            let refused = stranger.put_workspace(child, parent).await.expect_err("not its own");
+            let refused = stranger.put_workspace(child, parent).await.unwrap_err();
             assert_eq!(refusal(&refused), denied("ROLE_MISSING"), "{child:?} below {parent:?}");
         }
-        let unseen = stranger.get(&approval).await.expect_err("not its own");
+        let unseen = stranger.get(&approval).await.unwrap_err();
         assert_eq!(refusal(&unseen).1, "APPROVAL_NOT_FOUND");
     }
 }
@@ -344,11 +342,11 @@ async fn permissions_are_checked_again_after_a_workspace_has_moved() {
     let Fixture { database, server, admin, .. } = with(&[binding("admin", "stranger", MINE)]).await;
     let stranger = server.caller("stranger").await;
     for (workspace, parent) in [("hidden", ""), ("mine", ""), ("nook", "mine")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     let mut moving = database.connect().await;
     for delete in [false, true] {
-        let away = moving.transaction().await.expect("begun");
+        let away = moving.transaction().await.unwrap();
         let statements = "
             SELECT namespace FROM approval_authority.log_locks WHERE namespace = 'default' FOR UPDATE;
             UPDATE approval_authority.workspaces SET parent_id = 'hidden' WHERE id = 'nook'";
@@ -361,10 +359,10 @@ async fn permissions_are_checked_again_after_a_workspace_has_moved() {
             caller.delete_workspace("nook", false).await.map(|_| ())
         });
         database.until_a_lock_is_waited_for().await;
-        away.commit().await.expect("moved");
-        let refused = waits.await.expect("no panic").expect_err("it is not there any more");
+        away.commit().await.unwrap();
+        let refused = waits.await.unwrap().unwrap_err();
         assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-        admin.put_workspace("nook", "mine").await.expect("back");
+        admin.put_workspace("nook", "mine").await.unwrap();
     }
 }
 
@@ -374,17 +372,17 @@ async fn a_former_parent_cannot_see_escalated_requests() {
     let Fixture { server, backend, admin, .. } = with(&[binding("viewer", "stranger", MINE)]).await;
     let stranger = server.caller("stranger").await;
     for (workspace, parent) in [("mine", ""), ("nook", "mine")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
-    let approval = id(&backend.require("nook", "secret_write").await);
+    let approval = backend.require_pending_id("nook", "secret_write").await;
     backend.require("mine", "secret_write").await;
     let both = ["nook", "nook", "mine"].map(str::to_owned);
     let shown = async || events(&stranger, "", "mine").await.into_iter().map(|(id, _)| id);
     assert_eq!(shown().await.collect::<Vec<_>>(), both, "requested, and brought before its parent");
 
-    admin.put_workspace("nook", "").await.expect("moved away");
+    admin.put_workspace("nook", "").await.unwrap();
     stranger.get(&approval).await.expect_err("not to be seen any more");
     assert_eq!(shown().await.collect::<Vec<_>>(), ["mine"]);
-    admin.put_workspace("nook", "mine").await.expect("back");
+    admin.put_workspace("nook", "mine").await.unwrap();
     assert_eq!(shown().await.collect::<Vec<_>>(), both);
 }

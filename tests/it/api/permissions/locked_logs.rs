@@ -55,7 +55,7 @@ async fn few_connections_wait_however_many_logs_are_locked() {
         AND wait_event_type = 'Lock' AND query_start < now() - interval '500 milliseconds'";
     database.until_count(waiting, 3..).await;
     backend.require("w1", "delete_workspace").await;
-    alice.stop("", "").await.expect("a neighbour's stop");
+    alice.stop("", "").await.unwrap();
     is_stopped(backend.ask(request("w1", "ungated")).await);
     assert!(database.count(waiting).await <= 3);
 
@@ -77,11 +77,11 @@ async fn shared_batch_waits_only_once_for_a_stuck_log() {
     holder.batch_execute(LOCK).await.unwrap();
     let before = relay.statement_timeouts();
     for workspace in ["w2", "w3"] {
-        backend.ask(deletion(0, workspace)).await.expect_err("locked");
+        backend.ask(deletion(0, workspace)).await.unwrap_err();
         assert_eq!(relay.statement_timeouts() - before, 1);
     }
     drop(holder);
-    backend.ask(deletion(0, "w4")).await.expect("free again");
+    backend.ask(deletion(0, "w4")).await.unwrap();
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use crate::{
     documents::section,
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{Caller, TestServer, id, refusal, request},
+    harness::{Caller, TestServer, assert_error, id, refusal, request},
     server::{ServerBuilder, policy_text},
 };
 
@@ -32,7 +32,7 @@ fn denied(reason: &str) -> (Code, String) {
 
 /// The path of every RPC of the API, and of Envoy's.
 fn calls() -> Vec<String> {
-    let descriptors = prost_types::FileDescriptorSet::decode(DESCRIPTORS).expect("descriptors");
+    let descriptors = prost_types::FileDescriptorSet::decode(DESCRIPTORS).unwrap();
     let services = descriptors.file.into_iter().flat_map(|file| {
         let package = file.package().to_owned();
         file.service.into_iter().map(move |service| (package.clone(), service))
@@ -72,7 +72,7 @@ fn rendered() -> String {
             });
             format!("{} |", words.collect::<Vec<_>>().join(","))
         });
-        let call = path.rsplit('/').next().expect("a name");
+        let call = path.rsplit('/').next().unwrap();
         lines.push(format!("| `{call}` |{}", cells.concat()));
     }
     lines.join("\n")
@@ -91,17 +91,17 @@ fn the_table_is_documented() {
 /// Makes an empty call by its path. Returns the error.
 async fn call(server: &TestServer, subject: Option<&str>, path: &str) -> (Code, String) {
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address));
-    let channel = endpoint.expect("an address").connect().await.expect("connected");
+    let channel = endpoint.unwrap().connect().await.unwrap();
     let mut client = tonic::client::Grpc::new(channel);
-    client.ready().await.expect("ready");
+    client.ready().await.unwrap();
     let mut request = tonic::Request::new(());
     if let Some(subject) = subject {
-        let token = format!("Bearer {subject}-token-for-tests").parse().expect("ASCII");
+        let token = format!("Bearer {subject}-token-for-tests").parse().unwrap();
         request.metadata_mut().insert("authorization", token);
     }
-    let path = path.parse().expect("a path");
+    let path = path.parse().unwrap();
     let answer = client.unary(request, path, ProstCodec::<(), ()>::default()).await;
-    refusal(&answer.expect_err("refused"))
+    refusal(&answer.unwrap_err())
 }
 
 #[tokio::test]
@@ -135,12 +135,10 @@ async fn an_unknown_call_is_refused_for_everybody() {
 async fn two_tokens_are_refused() {
     let Fixture { server, .. } = Fixture::new().await;
     let mut ask = tonic::Request::new(request("w1", "delete_workspace"));
-    ask.metadata_mut()
-        .append("authorization", "Bearer backend-token-for-tests".parse().expect("ASCII"));
-    ask.metadata_mut()
-        .append("authorization", "Bearer alice-token-for-tests".parse().expect("ASCII"));
+    ask.metadata_mut().append("authorization", "Bearer backend-token-for-tests".parse().unwrap());
+    ask.metadata_mut().append("authorization", "Bearer alice-token-for-tests".parse().unwrap());
     let mut nobody = server.caller("").await;
-    let refused = nobody.approvals.require_approval(ask).await.expect_err("two");
+    let refused = nobody.approvals.require_approval(ask).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated);
 }
 
@@ -150,13 +148,13 @@ async fn a_principal_without_a_role_is_refused() {
     let held = backend.require("w1", "secret_write").await;
     let mut stranger = server.caller("stranger").await;
     let missing = denied("ROLE_MISSING");
-    let refused = stranger.ask(request("w1", "secret_write")).await.expect_err("no role");
+    let refused = stranger.ask(request("w1", "secret_write")).await.unwrap_err();
     assert_eq!(refusal(&refused), missing);
-    let refused = stranger.list(ListApprovalsRequest::default()).await.expect_err("no role");
+    let refused = stranger.list(ListApprovalsRequest::default()).await.unwrap_err();
     assert_eq!(refusal(&refused), missing);
-    let refused = stranger.get(&id(&held)).await.expect_err("no role");
+    let refused = stranger.get(&id(&held)).await.unwrap_err();
     assert_eq!(refusal(&refused), missing);
-    let refused = stranger.approvals.get_policy(GetPolicyRequest {}).await.expect_err("no role");
+    let refused = stranger.approvals.get_policy(GetPolicyRequest {}).await.unwrap_err();
     assert_eq!(refusal(&refused), missing);
 }
 
@@ -168,9 +166,9 @@ async fn missing_role_names_the_caller_and_the_roles_but_not_the_cause() {
     for (subject, place) in [("stranger", ""), ("acme-only", " in the namespace \"default\"")] {
         let caller = server.caller(subject).await;
         let start = format!("none of your roles allows this call here: you are tokens:{subject}");
-        let refused = caller.ask(request("w1", "secret_write")).await.expect_err("no role");
+        let refused = caller.ask(request("w1", "secret_write")).await.unwrap_err();
         assert_eq!(refused.message(), format!("{start}, and it needs the role requester"));
-        let refused = caller.list(ListApprovalsRequest::default()).await.expect_err("no role");
+        let refused = caller.list(ListApprovalsRequest::default()).await.unwrap_err();
         let roles = "viewer, approver or admin";
         assert_eq!(refused.message(), format!("{start}, and it needs the role {roles}{place}"));
     }
@@ -181,50 +179,50 @@ async fn a_role_allows_only_its_own_calls() {
     let Fixture { server, backend, alice, viewer, admin, .. } = Fixture::new().await;
     let held = backend.require("w1", "secret_write").await;
     backend.get(&id(&held)).await.expect("a requester reads what it requested");
-    let refused = backend.decide(&id(&held), Decision::Approve).await.expect_err("a requester");
+    let refused = backend.decide(&id(&held), Decision::Approve).await.unwrap_err();
     assert_eq!(refusal(&refused), denied("NOT_AN_APPROVER"));
-    let refused = backend.list(ListApprovalsRequest::default()).await.expect_err("a requester");
+    let refused = backend.list(ListApprovalsRequest::default()).await.unwrap_err();
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    let other = server.caller("backend-2").await.get(&id(&held)).await.expect_err("not its own");
-    assert_eq!(refusal(&other), (Code::NotFound, "APPROVAL_NOT_FOUND".to_owned()));
+    let other = server.caller("backend-2").await.get(&id(&held)).await;
+    assert_error(other, Code::NotFound, "APPROVAL_NOT_FOUND");
 
     viewer.get(&id(&held)).await.expect("a viewer reads");
-    let refused = viewer.decide(&id(&held), Decision::Approve).await.expect_err("a viewer");
+    let refused = viewer.decide(&id(&held), Decision::Approve).await.unwrap_err();
     assert_eq!(refusal(&refused), denied("NOT_AN_APPROVER"));
-    let refused = viewer.ask(request("w1", "secret_write")).await.expect_err("a viewer");
+    let refused = viewer.ask(request("w1", "secret_write")).await.unwrap_err();
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
 
-    let refused = alice.put_workspace("w1", "").await.expect_err("an approver");
+    let refused = alice.put_workspace("w1", "").await.unwrap_err();
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    admin.put_workspace("w1", "").await.expect("an admin");
-    let refused = admin.decide(&id(&held), Decision::Approve).await.expect_err("an admin");
+    admin.put_workspace("w1", "").await.unwrap();
+    let refused = admin.decide(&id(&held), Decision::Approve).await.unwrap_err();
     assert_eq!(refusal(&refused), denied("NOT_AN_APPROVER"));
 }
 
 #[tokio::test]
 async fn a_role_is_limited_to_its_namespace_workspaces_and_actions() {
     let Fixture { server, backend, admin, .. } = Fixture::new().await;
-    admin.put_workspace("tree", "").await.expect("put");
-    admin.put_workspace("branch", "tree").await.expect("put");
-    let inside = id(&backend.require("branch", "delete_workspace").await);
-    let outside = id(&backend.require("outside", "delete_workspace").await);
+    admin.put_workspace("tree", "").await.unwrap();
+    admin.put_workspace("branch", "tree").await.unwrap();
+    let inside = backend.require_pending_id("branch", "delete_workspace").await;
+    let outside = backend.require_pending_id("outside", "delete_workspace").await;
 
     let elsewhere = server.caller("acme-only").await;
-    let refused = elsewhere.decide(&inside, Decision::Approve).await.expect_err("elsewhere");
-    assert_eq!(refusal(&refused), (Code::NotFound, "APPROVAL_NOT_FOUND".to_owned()));
-    let refused = elsewhere.list(ListApprovalsRequest::default()).await.expect_err("elsewhere");
+    let refused = elsewhere.decide(&inside, Decision::Approve).await;
+    assert_error(refused, Code::NotFound, "APPROVAL_NOT_FOUND");
+    let refused = elsewhere.list(ListApprovalsRequest::default()).await.unwrap_err();
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
 
     let tree = server.caller("tree-approver").await;
-    let refused = tree.decide(&outside, Decision::Approve).await.expect_err("outside");
-    assert_eq!(refusal(&refused), (Code::NotFound, "APPROVAL_NOT_FOUND".to_owned()));
+    let refused = tree.decide(&outside, Decision::Approve).await;
+    assert_error(refused, Code::NotFound, "APPROVAL_NOT_FOUND");
     tree.decide(&inside, Decision::Approve).await.expect("in its subtree");
 
     let secrets = server.caller("secrets-approver").await;
-    let refused = secrets.decide(&outside, Decision::Approve).await.expect_err("another action");
+    let refused = secrets.decide(&outside, Decision::Approve).await.unwrap_err();
     assert_eq!(refusal(&refused), denied("NOT_AN_APPROVER"));
-    let secret = id(&backend.require("outside", "secret_write").await);
-    secrets.decide(&secret, Decision::Approve).await.expect("its action");
+    let secret = backend.require_pending_id("outside", "secret_write").await;
+    secrets.decide(&secret, Decision::Approve).await.unwrap();
 }
 
 #[tokio::test]
@@ -240,14 +238,14 @@ async fn nobody_approves_their_own_request() {
         ServerBuilder::new(&database.url).policy(&format!("{}{both}", policy_text())).start().await;
     let own = denied("SELF_APPROVAL");
     let alice = server.caller("alice").await;
-    let asked = id(&alice.require("w1", "secret_write").await);
-    let refused = alice.decide(&asked, Decision::Approve).await.expect_err("her own");
+    let asked = alice.require_pending_id("w1", "secret_write").await;
+    let refused = alice.decide(&asked, Decision::Approve).await.unwrap_err();
     assert_eq!(refusal(&refused), own);
     for name in ["alice", "tokens:alice", "Alice", "corp:alice", "alice@corp.example"] {
         let mut for_alice = request("w1", "secret_write");
         for_alice.on_behalf_of = name.to_owned();
-        let asked = id(&server.caller("backend").await.ask(for_alice).await.expect("held"));
-        let refused = alice.decide(&asked, Decision::Approve).await.expect_err("for her");
+        let asked = server.caller("backend").await.require_pending(for_alice).await.id;
+        let refused = alice.decide(&asked, Decision::Approve).await.unwrap_err();
         assert_eq!(refusal(&refused), own, "{name}");
         server.caller("bob").await.approve(&asked).await;
     }
@@ -262,15 +260,15 @@ async fn stream_ends_when_its_credential_expires() {
     let database = crate::database::Database::new().await;
     let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(10);
     let token = "brief-token-for-tests";
-    let entry = tokens::entry("viewer", token, &[]).expect("well-formed");
+    let entry = tokens::entry("viewer", token, &[]).unwrap();
     let tokens = entry.add_key("tokens.0.expires", inline(&soon.to_string()));
     let server = ServerBuilder::new(&database.url).tokens(&tokens).start().await;
     let viewer = Caller::with_token(server.address, token).await;
     let watch = proto::WatchApprovalsRequest::default();
-    let mut stream = viewer.watch(watch).await.expect("a stream");
-    stream.message().await.expect("a message").expect("a bookmark");
-    let ended = stream.message().await.expect_err("expired");
-    assert_eq!(refusal(&ended), (Code::Unauthenticated, "UNAUTHENTICATED".to_owned()));
+    let mut stream = viewer.watch(watch).await.unwrap();
+    stream.message().await.unwrap().unwrap();
+    let ended = stream.message().await;
+    assert_error(ended, Code::Unauthenticated, "UNAUTHENTICATED");
     assert!(jiff::Timestamp::now() >= soon);
 }
 mod locked_logs;

@@ -12,7 +12,7 @@ use super::matrix::{Actor, CALLS, ROUTE, attempt};
 use crate::{
     database::Database,
     edit::{Edit, inline},
-    harness::{Caller, binding, id, request},
+    harness::{Caller, binding, request},
     metrics::until_waiting,
     notify::{Endpoint, until_followed},
     receiver::Receiver,
@@ -112,7 +112,7 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
         assert!(database.waiting_for_locks().await <= MAX_BLOCKED_CONNECTIONS, "{call}");
     }
 
-    let held = id(&platform.require("w2", "delete_workspace").await);
+    let held = platform.require_pending_id("w2", "delete_workspace").await;
     let waiting = RequireApprovalRequest { wait, ..request("w2", "delete_workspace") };
     let (answer, _) = tokio::join!(platform.ask(waiting), async {
         until_waiting(metrics, MAX_WAITING_CALLS + 1).await;
@@ -120,7 +120,7 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
     });
     assert_eq!(answer.unwrap().outcome(), Outcome::Approved);
 
-    let held = id(&platform.require("w3", "delete_workspace").await);
+    let held = platform.require_pending_id("w3", "delete_workspace").await;
     let stopped = alice.stop("w3", "").await.unwrap();
     alice.until_state(&held, ApprovalState::Cancelled).await;
     platform.resume(&stopped).await.unwrap();

@@ -8,7 +8,7 @@ use tonic::Code;
 
 use crate::{
     fixture::Fixture,
-    harness::{Caller, id, refusal},
+    harness::{Caller, assert_error, refusal},
 };
 
 async fn listed(caller: &Caller, page_size: i32) -> Vec<(String, String)> {
@@ -16,7 +16,7 @@ async fn listed(caller: &Caller, page_size: i32) -> Vec<(String, String)> {
     let mut all = Vec::new();
     loop {
         let mut workspaces = caller.workspaces.clone();
-        let page = workspaces.list_workspaces(request.clone()).await.expect("a page").into_inner();
+        let page = workspaces.list_workspaces(request.clone()).await.unwrap().into_inner();
         all.extend(page.workspaces.into_iter().map(|w| (w.id, w.parent_id)));
         if page.next_page_token.is_empty() {
             return all;
@@ -33,14 +33,14 @@ fn pair(id: &str, parent: &str) -> (String, String) {
 async fn workspaces_are_put_listed_moved_and_deleted() {
     let Fixture { admin, .. } = Fixture::new().await;
     for (id, parent) in [("a", ""), ("b", "a"), ("c", "b"), ("d", "")] {
-        admin.put_workspace(id, parent).await.expect("put");
+        admin.put_workspace(id, parent).await.unwrap();
     }
     assert_eq!(
         listed(&admin, 2).await,
         [pair("a", ""), pair("b", "a"), pair("c", "b"), pair("d", "")]
     );
-    admin.put_workspace("d", "a").await.expect("moved");
-    admin.delete_workspace("b", true).await.expect("deleted");
+    admin.put_workspace("d", "a").await.unwrap();
+    admin.delete_workspace("b", true).await.unwrap();
     assert_eq!(listed(&admin, 50).await, [pair("a", ""), pair("d", "a")]);
 }
 
@@ -50,25 +50,25 @@ async fn log_records_who_moved_a_workspace_and_which_role_decided() {
     let Fixture { database, server, backend, viewer, admin, .. } = Fixture::new().await;
     let approver = server.caller("tree-approver").await;
     for (id, parent) in [("tree", ""), ("branch", "tree"), ("w1", "")] {
-        admin.put_workspace(id, parent).await.expect("put");
+        admin.put_workspace(id, parent).await.unwrap();
     }
-    let asked = id(&backend.require("w1", "delete_workspace").await);
-    let refused = approver.decide(&asked, Decision::Approve).await.expect_err("elsewhere");
+    let asked = backend.require_pending_id("w1", "delete_workspace").await;
+    let refused = approver.decide(&asked, Decision::Approve).await.unwrap_err();
     assert_eq!(refusal(&refused).1, "APPROVAL_NOT_FOUND");
-    admin.put_workspace("w1", "branch").await.expect("moved");
-    approver.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
-    admin.put_workspace("w1", "").await.expect("moved back");
-    admin.put_workspace("w1", "").await.expect("not moved");
-    admin.delete_workspace("w1", false).await.expect("deleted");
+    admin.put_workspace("w1", "branch").await.unwrap();
+    approver.approve(&backend.require_pending_id("w1", "delete_workspace").await).await;
+    admin.put_workspace("w1", "").await.unwrap();
+    admin.put_workspace("w1", "").await.unwrap();
+    admin.delete_workspace("w1", false).await.unwrap();
 
     let by_role = "SELECT count(*) FROM approval_authority.approvals
         WHERE verdicts -> 0 ->> 'role_workspace' = 'tree'";
     assert_eq!(database.count(by_role).await, 1);
     let from = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
-    let mut stream = viewer.watch(from).await.expect("a stream");
+    let mut stream = viewer.watch(from).await.unwrap();
     let mut received = Vec::new();
     while received.len() < 4 {
-        let message = stream.message().await.expect("a message").expect("no end").message;
+        let message = stream.message().await.unwrap().unwrap().message;
         if let Some(Message::Event(event)) = message
             && let Some(Subject::Workspace(workspace)) = &event.subject
         {
@@ -88,15 +88,15 @@ async fn log_records_who_moved_a_workspace_and_which_role_decided() {
 async fn a_cycle_or_an_unknown_parent_is_refused() {
     let Fixture { admin, .. } = Fixture::new().await;
     for (id, parent) in [("a", ""), ("b", "a"), ("c", "b")] {
-        admin.put_workspace(id, parent).await.expect("put");
+        admin.put_workspace(id, parent).await.unwrap();
     }
     let cycle = (Code::InvalidArgument, "WORKSPACE_CYCLE".to_owned());
     for parent in ["a", "b", "c"] {
-        let refused = admin.put_workspace("a", parent).await.expect_err("a cycle");
+        let refused = admin.put_workspace("a", parent).await.unwrap_err();
         assert_eq!(refusal(&refused), cycle, "below {parent}");
     }
-    let refused = admin.put_workspace("e", "nowhere").await.expect_err("no parent");
-    assert_eq!(refusal(&refused), (Code::FailedPrecondition, "PARENT_NOT_FOUND".to_owned()));
+    let refused = admin.put_workspace("e", "nowhere").await;
+    assert_error(refused, Code::FailedPrecondition, "PARENT_NOT_FOUND");
     let refused = admin.put_workspace("e", "e").await.expect_err("its own parent");
     assert_eq!(refusal(&refused), cycle);
 }
@@ -104,12 +104,12 @@ async fn a_cycle_or_an_unknown_parent_is_refused() {
 #[tokio::test]
 async fn a_cycle_in_the_deepest_tree_is_refused() {
     let Fixture { database, admin, .. } = Fixture::new().await;
-    admin.put_workspace("c0", "").await.expect("put");
+    admin.put_workspace("c0", "").await.unwrap();
     let chain = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
         SELECT 'default', 'c' || n, 'c' || n - 1, '' FROM generate_series(1, 99) AS n";
     database.execute(chain).await;
-    let refused = admin.put_workspace("c0", "c99").await.expect_err("a cycle");
-    assert_eq!(refusal(&refused), (Code::InvalidArgument, "WORKSPACE_CYCLE".to_owned()));
+    let refused = admin.put_workspace("c0", "c99").await;
+    assert_error(refused, Code::InvalidArgument, "WORKSPACE_CYCLE");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -118,8 +118,8 @@ async fn two_moves_at_once_make_no_cycle() {
     for run in 0..20 {
         let a = format!("a{run}");
         let b = format!("b{run}");
-        admin.put_workspace(&a, "").await.expect("put");
-        admin.put_workspace(&b, "").await.expect("put");
+        admin.put_workspace(&a, "").await.unwrap();
+        admin.put_workspace(&b, "").await.unwrap();
         let (one, two) = tokio::join!(admin.put_workspace(&a, &b), admin.put_workspace(&b, &a));
         assert_eq!([one, two].iter().filter(|put| put.is_ok()).count(), 1, "run {run}");
     }
@@ -136,15 +136,15 @@ async fn all_invalid_fields_are_named() {
         tags: Some(proto::WorkspaceTags { names: vec!["Prod".to_owned()] }),
     };
     let request = PutWorkspaceRequest { workspace: Some(workspace) };
-    let refused = admin.workspaces.put_workspace(request).await.expect_err("wrong");
+    let refused = admin.workspaces.put_workspace(request).await.unwrap_err();
     let details = tonic_types::StatusExt::get_error_details(&refused);
-    let violations = &details.bad_request().expect("violations").field_violations;
+    let violations = &details.bad_request().unwrap().field_violations;
     let fields: Vec<&str> = violations.iter().map(|v| v.field.as_str()).collect();
     assert_eq!(
         fields,
         ["workspace.namespace", "workspace.id", "workspace.parent_id", "workspace.tags"]
     );
     let nothing = proto::PutWorkspaceRequest { workspace: None };
-    let refused = admin.workspaces.put_workspace(nothing).await.expect_err("nothing");
+    let refused = admin.workspaces.put_workspace(nothing).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
 }

@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::{
     fixture::Fixture,
-    harness::{TestServer, id, request},
+    harness::{TestServer, request},
     tool::tool,
 };
 
@@ -25,7 +25,7 @@ const JSON: &str = "content-type: application/json";
 const TOKEN: &str = "backend-token-for-tests";
 
 async fn run(command: &mut Command) -> Output {
-    let output = command.output().await.expect("the program");
+    let output = command.output().await.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     output
 }
@@ -35,9 +35,9 @@ async fn curl(server: &TestServer, path: &str, arguments: &[&str]) -> (u16, Valu
     let mut curl = Command::new("curl");
     curl.args(["-sS", "-w", "\n%{http_code}", &format!("http://{}{path}", server.address)]);
     let output = run(curl.args(arguments)).await.stdout;
-    let text = String::from_utf8(output).expect("text");
-    let (body, status) = text.rsplit_once('\n').expect("a status");
-    (status.parse().expect("a number"), serde_json::from_str(body).unwrap_or_default())
+    let text = String::from_utf8(output).unwrap();
+    let (body, status) = text.rsplit_once('\n').unwrap();
+    (status.parse().unwrap(), serde_json::from_str(body).unwrap_or_default())
 }
 
 fn credential() -> String {
@@ -55,7 +55,7 @@ async fn curl_asks_and_is_allowed_once() {
     };
     let (status, held) = ask("--http1.1").await;
     assert_eq!((status, &held["outcome"]), (200, &json!("OUTCOME_PENDING")), "{held}");
-    let approval = held["approval"]["id"].as_str().expect("an id");
+    let approval = held["approval"]["id"].as_str().unwrap();
     alice.approve(approval).await;
     assert_eq!(ask("--http2-prior-knowledge").await.1["outcome"], "OUTCOME_APPROVED");
     assert_eq!(ask("--http1.1").await.1["outcome"], "OUTCOME_PENDING");
@@ -66,24 +66,24 @@ async fn curl_asks_and_is_allowed_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disconnected_client_consumes_no_approval() {
     let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
-    let approved = id(&backend.require("w1", "delete_workspace").await);
+    let approved = backend.require_pending_id("w1", "delete_workspace").await;
     alice.approve(&approved).await;
     let mut client = database.connect().await;
-    let holder = client.transaction().await.expect("begun");
+    let holder = client.transaction().await.unwrap();
     let lock = "SELECT l.namespace FROM approval_authority.log_locks AS l FOR UPDATE";
-    holder.execute(lock, &[]).await.expect("locked");
+    holder.execute(lock, &[]).await.unwrap();
     let operation = r#"{"workspaceId":"w1","action":"delete_workspace"}"#;
     let request = format!(
         "POST {REQUIRE} HTTP/1.1\r\nhost: x\r\n{}\r\n{JSON}\r\ncontent-length: {}\r\n\r\n{operation}",
         credential(),
         operation.len()
     );
-    let mut socket = TcpStream::connect(server.address).await.expect("accepted");
-    socket.write_all(request.as_bytes()).await.expect("sent");
+    let mut socket = TcpStream::connect(server.address).await.unwrap();
+    socket.write_all(request.as_bytes()).await.unwrap();
     database.until_a_lock_is_waited_for().await;
-    socket.shutdown().await.expect("ended");
-    assert_eq!(socket.read_to_end(&mut Vec::new()).await.expect("an end"), 0, "no response");
-    holder.rollback().await.expect("released");
+    socket.shutdown().await.unwrap();
+    assert_eq!(socket.read_to_end(&mut Vec::new()).await.unwrap(), 0, "no response");
+    holder.rollback().await.unwrap();
     // This queues behind the first call, if that still runs.
     backend.require("w3", "delete_workspace").await;
     assert_eq!(alice.state(&approved).await, ApprovalState::Approved);
@@ -147,14 +147,13 @@ async fn only_calls_reach_the_services() {
 #[ignore = "needs Node.js and Python"]
 async fn official_connect_clients_work() {
     let Fixture { server, backend, .. } = Fixture::new().await;
-    let held = backend.ask(request("w2", "delete_workspace")).await;
-    assert!(!id(&held.expect("held")).is_empty());
-    let dir = tempfile::tempdir().expect("a directory");
+    backend.require_pending(request("w2", "delete_workspace")).await;
+    let dir = tempfile::tempdir().unwrap();
     let descriptors = dir.path().join("approvals.bin");
     std::fs::write(&descriptors, DESCRIPTORS).unwrap();
     let url = format!("http://{}", server.address);
     let dir = concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/api/plain_http");
-    let read = |output: Output| serde_json::from_slice::<Value>(&output.stdout).expect("JSON");
+    let read = |output: Output| serde_json::from_slice::<Value>(&output.stdout).unwrap();
 
     let details = "google.rpc.ErrorInfo google.rpc.BadRequest";
     let one = ["OUTCOME_PENDING", "InvalidArgument", details, "Unimplemented"];

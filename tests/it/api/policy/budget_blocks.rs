@@ -8,7 +8,7 @@ use crate::{
     documents::recipe,
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{Caller, TestServer, id, refusal},
+    harness::{Caller, TestServer, refusal},
     program::Person,
     requests::{for_person, with_key},
     samples::budgets::refund,
@@ -39,8 +39,8 @@ impl SpentBudget {
     async fn with_window(window: &str) -> Self {
         let Fixture { database, server, backend, alice, .. } =
             Fixture::with_policy(&policy(window)).await;
-        backend.ask(refund("w1", 1.0)).await.expect("allowed");
-        let pending = id(&backend.ask(the_refund()).await.expect("held"));
+        backend.require_not_gated(refund("w1", 1.0)).await;
+        let pending = backend.require_pending(the_refund()).await.id;
         Self { server, backend, alice, pending, database }
     }
 
@@ -58,10 +58,10 @@ impl SpentBudget {
         call: RequireApprovalRequest,
     ) -> Option<BudgetExcessCause> {
         let caller = self.server.caller(principal).await;
-        let answer = caller.ask(call).await.expect("an answer");
+        let answer = caller.ask(call).await.unwrap();
         let held = answer.approval?;
-        caller.withdraw(&held.id).await.expect("it was pending");
-        Some(held.budget_excess.expect("a reason").cause())
+        caller.withdraw(&held.id).await.unwrap();
+        Some(held.budget_excess.unwrap().cause())
     }
 
     async fn assert_blocked(&self) {
@@ -74,7 +74,7 @@ impl SpentBudget {
     async fn stop_without_sweep(&self) -> String {
         let swept = "ALTER TABLE approval_authority.stops ALTER is_swept SET DEFAULT true";
         self.database.execute(swept).await;
-        self.alice.stop("w1", "tokens:backend").await.expect("stopped")
+        self.alice.stop("w1", "tokens:backend").await.unwrap()
     }
 
     async fn assert_allowed(&self) {
@@ -86,7 +86,7 @@ impl SpentBudget {
 async fn denial_blocks_budgets_for_a_day_after_its_cooldown_even_if_it_is_lifted() {
     let budget = SpentBudget::new().await;
     budget.alice.deny(&budget.pending).await;
-    budget.alice.lift(&budget.pending).await.expect("lifted");
+    budget.alice.lift(&budget.pending).await.unwrap();
     budget.assert_blocked().await;
     assert_eq!(budget.cause("backend-2", refund("w1", 16.0)).await, None, "another refund");
     // The denial came after 6 minutes, and had a cooldown of 15.
@@ -110,22 +110,22 @@ async fn block_lasts_a_whole_window_and_survives_erase_and_retention() {
 async fn revocation_blocks_budgets_until_the_operation_runs_on_an_approval() {
     let budget = SpentBudget::new().await;
     budget.alice.approve(&budget.pending).await;
-    budget.alice.revoke(&budget.pending, "fraud").await.expect("revoked");
+    budget.alice.revoke(&budget.pending, "fraud").await.unwrap();
     budget.assert_blocked().await;
 
-    let again = id(&budget.backend.ask(the_refund()).await.expect("held"));
+    let again = budget.backend.require_pending(the_refund()).await.id;
     let shown = Person::of("alice", budget.server.address).runs(&["show", &again]).await.out;
     assert!(shown.contains("does not apply"), "{shown}");
     budget.alice.approve(&again).await;
-    assert_eq!(budget.backend.ask(the_refund()).await.expect("used").outcome(), Outcome::Approved);
+    assert_eq!(budget.backend.ask(the_refund()).await.unwrap().outcome(), Outcome::Approved);
     budget.assert_allowed().await;
 }
 
 #[tokio::test]
 async fn stop_blocks_budgets_for_the_requests_that_it_ended() {
     let budget = SpentBudget::new().await;
-    let stop_id = budget.alice.stop("w1", "").await.expect("stopped");
-    budget.alice.resume(&stop_id).await.expect("resumed");
+    let stop_id = budget.alice.stop("w1", "").await.unwrap();
+    budget.alice.resume(&stop_id).await.unwrap();
     // The first call ends the request itself, unless the server has done so already.
     budget.assert_blocked().await;
     assert_eq!(budget.alice.state(&budget.pending).await, ApprovalState::Cancelled);
@@ -135,11 +135,11 @@ async fn stop_blocks_budgets_for_the_requests_that_it_ended() {
 async fn stop_blocks_budgets_for_the_unused_approvals_that_it_cancelled() {
     let budget = SpentBudget::new().await;
     budget.alice.approve(&budget.pending).await;
-    let stop_id = budget.alice.stop("w1", "").await.expect("stopped");
-    budget.alice.resume(&stop_id).await.expect("resumed");
+    let stop_id = budget.alice.stop("w1", "").await.unwrap();
+    budget.alice.resume(&stop_id).await.unwrap();
     budget.assert_blocked().await;
     let cancelled = budget.alice.get(&budget.pending).await.unwrap();
-    assert_eq!(cancelled.cancellation.expect("a cause").stop_id, stop_id);
+    assert_eq!(cancelled.cancellation.unwrap().stop_id, stop_id);
 }
 
 #[tokio::test]
@@ -149,7 +149,7 @@ async fn withdrawal_before_the_sweep_does_not_avoid_the_block_of_a_stop() {
     budget.backend.withdraw(&budget.pending).await.expect_err("the stop ends it");
     let ended = budget.alice.get(&budget.pending).await.unwrap();
     assert_eq!((ended.state(), &*ended.closed_by), (ApprovalState::Cancelled, "tokens:alice"));
-    budget.alice.resume(&stop_id).await.expect("resumed");
+    budget.alice.resume(&stop_id).await.unwrap();
     budget.assert_blocked().await;
 }
 
@@ -163,7 +163,7 @@ async fn stop_blocks_the_budgets_of_other_requesters_before_the_sweep() {
 #[tokio::test]
 async fn expiry_and_withdrawal_start_no_block() {
     let withdrawn = SpentBudget::new().await;
-    withdrawn.backend.withdraw(&withdrawn.pending).await.expect("withdrawn");
+    withdrawn.backend.withdraw(&withdrawn.pending).await.unwrap();
     withdrawn.assert_allowed().await;
 
     let expired = SpentBudget::new().await;
@@ -185,7 +185,7 @@ async fn open_request_holds_the_operation_for_its_principal_whoever_it_acts_for(
 async fn key_is_replayed_after_a_reload_has_removed_its_budget() {
     let budget = SpentBudget::new().await;
     let keyed = with_key("k", refund("w2", 5.0));
-    let ask = async || budget.backend.ask(keyed.clone()).await.expect("an answer");
+    let ask = async || budget.backend.ask(keyed.clone()).await.unwrap();
     assert_eq!(ask().await.outcome(), Outcome::NotRequired);
     let no_budget = policy_text().add_key("actions.refund", inline("{}"));
     budget.server.reload(&no_budget, &tokens_text()).await;
@@ -193,7 +193,7 @@ async fn key_is_replayed_after_a_reload_has_removed_its_budget() {
     for _ in 0..2 {
         let repeated = ask().await;
         assert_eq!((repeated.outcome(), repeated.replayed), (Outcome::NotRequired, true));
-        budget.backend.ask(refund("w2", 5.0)).await.expect("held");
+        budget.backend.require_pending(refund("w2", 5.0)).await;
     }
 }
 
@@ -202,9 +202,9 @@ async fn polling_with_a_key_for_an_operation_with_a_budget_takes_no_lock() {
     let budget = SpentBudget::new().await;
     let owner = budget.database.connect().await;
     let lock = "BEGIN; SELECT namespace FROM approval_authority.log_locks FOR UPDATE";
-    owner.batch_execute(lock).await.expect("locked");
+    owner.batch_execute(lock).await.unwrap();
     let keyed = with_key("k", the_refund());
-    assert_eq!(id(&budget.backend.ask(keyed).await.expect("joined")), budget.pending);
+    assert_eq!(budget.backend.require_pending(keyed).await.id, budget.pending);
 }
 
 #[tokio::test]

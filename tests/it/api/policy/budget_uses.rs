@@ -12,7 +12,7 @@ use crate::{
     documents::recipe,
     edit::Edit,
     fixture::Fixture,
-    harness::{id, refusal},
+    harness::refusal,
     program::Person,
     requests::for_person,
     samples::orders::{REFUNDS, refund, start, use_budget, uses},
@@ -24,10 +24,10 @@ use crate::{
 async fn use_is_listed_with_its_context_but_never_as_an_approval() {
     let Fixture { server, backend, alice, .. } = start().await;
     use_budget(&backend, refund("w1", "A-17", 15)).await;
-    let held = id(&backend.ask(refund("w1", "A-18", 500)).await.expect("held"));
-    let policy = alice.approvals.clone().get_policy(GetPolicyRequest {}).await.expect("a policy");
+    let held = backend.require_pending(refund("w1", "A-18", 500)).await.id;
+    let policy = alice.approvals.clone().get_policy(GetPolicyRequest {}).await.unwrap();
     let [used] = &uses(&alice).await[..] else { panic!("one use") };
-    let context = context_json(used.context.as_ref()).expect("a context");
+    let context = context_json(used.context.as_ref()).unwrap();
     assert_eq!(
         [&used.title, &context, &used.reason, &used.policy_digest],
         [
@@ -38,11 +38,11 @@ async fn use_is_listed_with_its_context_but_never_as_an_approval() {
         ]
     );
 
-    let page = alice.list(ListApprovalsRequest::default()).await.expect("a page");
+    let page = alice.list(ListApprovalsRequest::default()).await.unwrap();
     assert_eq!((page.approvals.len(), page.budget_uses.len()), (1, 0));
-    assert_eq!(refusal(&alice.get(&used.id).await.expect_err("a use")).1, "APPROVAL_NOT_FOUND");
+    assert_eq!(refusal(&alice.get(&used.id).await.unwrap_err()).1, "APPROVAL_NOT_FOUND");
     let named = RequireApprovalRequest { approval_id: used.id.clone(), ..refund("w1", "A-17", 15) };
-    assert_eq!(refusal(&backend.ask(named).await.expect_err("a use")).1, "APPROVAL_NOT_FOUND");
+    assert_eq!(refusal(&backend.ask(named).await.unwrap_err()).1, "APPROVAL_NOT_FOUND");
 
     let person = Person::of("alice", server.address);
     for (filter, has_use, has_approval) in [
@@ -75,7 +75,7 @@ async fn requester_watches_its_own_uses_only() {
     let Fixture { server, backend, .. } = start().await;
     use_budget(&server.caller("backend-2").await, refund("w1", "theirs", 1)).await;
     use_budget(&backend, refund("w1", "mine", 1)).await;
-    let mut stream = backend.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
+    let mut stream = backend.watch(watch::from(WatchStart::Oldest)).await.unwrap();
     watch::next(&mut stream).await;
     let first = watch::next(&mut stream).await.message;
     let listed = uses(&server.caller("viewer").await).await.remove(0);
@@ -90,13 +90,13 @@ async fn policy_compare_reports_uses_that_would_need_approval() {
     let Fixture { server, backend, .. } = start().await;
     use_budget(&backend, refund("w1", "small", 5)).await;
     use_budget(&backend, refund("w1", "large", 15)).await;
-    let file = tempfile::NamedTempFile::new().expect("a file");
+    let file = tempfile::NamedTempFile::new().unwrap();
     for stricter in [
         REFUNDS.set("actions.refund.cases.0.when", "context.amount <= 10"),
         REFUNDS.set("actions.refund.cases.0.budget.max_sum", 10),
     ] {
         std::fs::write(&file, policy_text() + &stricter).unwrap();
-        let compare = ["policy", "compare", file.path().to_str().expect("a path")];
+        let compare = ["policy", "compare", file.path().to_str().unwrap()];
         let out = Person::of("alice", server.address).runs(&compare).await.out;
         assert!(out.contains("Refund order large in w1  within a budget  1 approval"), "{out}");
         assert!(out.contains("1 of 2 recorded requests"), "{out}");
@@ -111,18 +111,18 @@ async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts()
     use_budget(&backend, refund("w1", "A-17", 20)).await;
     database.move_clock("10 days").await;
     use_budget(&backend, refund("w1", "A-18", 20)).await;
-    let first = uses(&viewer).await.remove(1).id.parse().expect("an id");
-    store.prune_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");
+    let first = uses(&viewer).await.remove(1).id.parse().unwrap();
+    store.prune_log(&namespace, SignedDuration::from_hours(24)).await.unwrap();
     assert_eq!(uses(&viewer).await.len(), 1);
-    assert_eq!(store.erase(&namespace, first).await.expect("a result"), Ok(()));
+    assert_eq!(store.erase(&namespace, first).await.unwrap(), Ok(()));
     let named = "SELECT count(on_behalf_of) FROM approval_authority.budget_uses";
     assert_eq!(database.count(named).await, 1);
-    let over = backend.ask(refund("w1", "A-19", 20)).await.expect("held");
+    let over = backend.require_outcome(refund("w1", "A-19", 20), Outcome::Pending).await;
     assert_eq!(over.outcome(), Outcome::Pending);
 
     // The end of its window does not remove a use from the record.
     database.move_clock("50 days").await;
-    store.prune_log(&namespace, SignedDuration::from_hours(90 * 24)).await.expect("cut");
+    store.prune_log(&namespace, SignedDuration::from_hours(90 * 24)).await.unwrap();
     assert_eq!(uses(&viewer).await.len(), 1);
 }
 

@@ -15,7 +15,7 @@ use crate::{
     documents::recipe,
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, id, refusal, request_with},
+    harness::{Caller, refusal, request_with},
     program::{Person, bare, run},
     requests::{for_person, in_namespace},
     samples::budgets::{refund, use_190},
@@ -34,37 +34,33 @@ pub async fn erase_and_cut(database: &Database, approval: &str, later: &str) {
     let store = database.owners_store();
     let namespace = Namespace::default_namespace();
     database.move_clock(later).await;
-    let erased = store.erase(&namespace, approval.parse().expect("an id")).await;
-    assert_eq!(erased.expect("an answer"), Ok(()));
-    store.prune_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");
+    let erased = store.erase(&namespace, approval.parse().unwrap()).await;
+    assert_eq!(erased.unwrap(), Ok(()));
+    store.prune_log(&namespace, SignedDuration::from_hours(24)).await.unwrap();
     assert_eq!(database.count("SELECT count(*) FROM approval_authority.approvals").await, 0);
 }
 
 async fn outcome(caller: &Caller, amount: f64) -> Outcome {
-    caller.ask(refund("w1", amount)).await.expect("a response").outcome()
+    caller.ask(refund("w1", amount)).await.unwrap().outcome()
 }
 
 #[tokio::test]
 async fn call_over_budget_needs_approval_and_shows_why() {
     let Fixture { server, backend, .. } = Fixture::with_policy(&policy()).await;
     use_190(&backend).await;
-    let held = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
+    let held = backend.require_pending(refund("w1", 15.0)).await.id;
     let shown = Person::of("alice", server.address).runs(&["show", &held]).await.out;
     assert!(shown.contains("Over budget: 15 EUR requested, 10 of 200 left."), "{shown}");
     assert_eq!(outcome(&server.caller("backend-2").await, 15.0).await, Outcome::NotRequired);
     let elsewhere = in_namespace("acme", refund("w1", 15.0));
-    assert_eq!(backend.ask(elsewhere).await.expect("allowed").outcome(), Outcome::NotRequired);
+    assert_eq!(backend.ask(elsewhere).await.unwrap().outcome(), Outcome::NotRequired);
     for amount in [9.7, 0.1, 0.1, 0.1] {
         assert_eq!(outcome(&backend, amount).await, Outcome::NotRequired);
     }
     assert_eq!(outcome(&backend, 1e-18).await, Outcome::Pending);
 
-    let mut stream = server
-        .caller("viewer")
-        .await
-        .watch(watch::from(WatchStart::Oldest))
-        .await
-        .expect("a stream");
+    let mut stream =
+        server.caller("viewer").await.watch(watch::from(WatchStart::Oldest)).await.unwrap();
     watch::next(&mut stream).await;
     let first = watch::next(&mut stream).await.message;
     let Some(Message::Event(event)) = first else { panic!("{first:?}") };
@@ -80,20 +76,20 @@ async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
     let Fixture { database, backend, alice, .. } =
         Fixture::with_policy(&policy().set("actions.refund.cases.0.budget.window", "5m")).await;
     use_190(&backend).await;
-    let pending = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
-    alice.deny(&id(&backend.ask(refund("w1", 16.0)).await.expect("held"))).await;
+    let pending = backend.require_pending(refund("w1", 15.0)).await.id;
+    alice.deny(&backend.require_pending(refund("w1", 16.0)).await.id).await;
     database.move_clock("6 minutes").await;
     for (amount, expected) in
         [(15.0, Outcome::Pending), (16.0, Outcome::Denied), (17.0, Outcome::NotRequired)]
     {
         let keyed =
             RequireApprovalRequest { idempotency_key: amount.to_string(), ..refund("w1", amount) };
-        assert_eq!(backend.ask(keyed).await.expect("a response").outcome(), expected);
+        assert_eq!(backend.ask(keyed).await.unwrap().outcome(), expected);
     }
     alice.approve(&pending).await;
     assert_eq!(outcome(&backend, 15.0).await, Outcome::Approved);
     let named = RequireApprovalRequest { approval_id: pending, ..refund("w1", 15.0) };
-    assert_eq!(refusal(&backend.ask(named).await.expect_err("used")).1, "NOT_APPROVED");
+    assert_eq!(refusal(&backend.ask(named).await.unwrap_err()).1, "NOT_APPROVED");
     assert_eq!(database.count(USES).await, 11);
 }
 
@@ -109,7 +105,7 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
             .clone()
             .prepare_approval(asking.clone())
             .await
-            .expect("asked")
+            .unwrap()
             .into_inner()
             .approval
     };
@@ -120,22 +116,22 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
         ..refund("w1", amount)
     };
     for replayed in [false, true] {
-        let reply = backend.ask(keyed(5.0)).await.expect("allowed");
+        let reply = backend.require_outcome(keyed(5.0), Outcome::NotRequired).await;
         assert_eq!((reply.outcome(), reply.replayed), (Outcome::NotRequired, replayed));
         // The key comes before this request for the same.
         let excess = ask().await.and_then(|held| held.budget_excess).expect("beyond the budget");
         assert_eq!(excess.cause(), BudgetExcessCause::Calls);
     }
-    let refused = async |asked| refusal(&backend.ask(asked).await.expect_err("refused")).1;
+    let refused = async |asked| refusal(&backend.ask(asked).await.unwrap_err()).1;
     assert_eq!(refused(keyed(6.0)).await, "IDEMPOTENCY_KEY_REUSED");
     assert_eq!(refused(for_person("sam", keyed(5.0))).await, "IDEMPOTENCY_KEY_REUSED");
     database.move_clock("11 minutes").await;
     assert_eq!(refused(keyed(5.0)).await, "IDEMPOTENCY_KEY_SPENT");
 
-    let stop_id = alice.stop("", "").await.expect("stopped");
+    let stop_id = alice.stop("", "").await.unwrap();
     let other = server.caller("backend-2").await.ask(refund("w1", 1.0)).await;
-    assert_eq!(refusal(&other.expect_err("it has room, and is stopped")).1, "STOPPED");
-    alice.resume(&stop_id).await.expect("lifted");
+    assert_eq!(refusal(&other.unwrap_err()).1, "STOPPED");
+    alice.resume(&stop_id).await.unwrap();
     let in_effect =
         "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL OR NOT is_swept";
     database.until_none(in_effect).await;
@@ -165,8 +161,7 @@ async fn cases_share_a_total_by_its_name_and_the_next_case_applies_beyond_it() {
         (json!({ "euros": 10 }), None),
         (json!({ "euros": 1 }), Some(2)),
     ] {
-        let reply =
-            backend.ask(request_with("w1", "credit", context.clone())).await.expect("a response");
+        let reply = backend.ask(request_with("w1", "credit", context.clone())).await.unwrap();
         assert_eq!(reply.approval.map(|held| held.approvals_required), quorum, "{context}");
     }
 }
@@ -188,7 +183,7 @@ async fn concurrent_calls_use_exactly_the_budget_while_one_of_two_servers_is_kil
                 RequireApprovalRequest { idempotency_key, ..refund(&format!("w{caller}"), 0.7) };
             let reply = match servers[caller % 2].ask(asked.clone()).await {
                 Ok(reply) => reply,
-                Err(_) => servers[1].ask(asked).await.expect("a response"),
+                Err(_) => servers[1].ask(asked).await.unwrap(),
             };
             if reply.outcome() == Outcome::Pending {
                 return allowed;
@@ -201,7 +196,7 @@ async fn concurrent_calls_use_exactly_the_budget_while_one_of_two_servers_is_kil
     }));
     let kill = async {
         near_the_end.notified().await;
-        doomed.child.kill().await.expect("killed");
+        doomed.child.kill().await.unwrap();
     };
     let (allowed, ()) = tokio::join!(callers, kill);
     assert_eq!((allowed.iter().sum::<i64>(), database.count(USES).await), (285, 285), "200 / 0.7");
@@ -211,13 +206,13 @@ async fn concurrent_calls_use_exactly_the_budget_while_one_of_two_servers_is_kil
 async fn after_a_restore_each_budget_is_used_up_for_one_window() {
     // The backup is older than the namespace.
     let database = Database::new().await;
-    let started = database.owners_store().begin_new_history().await.expect("no server");
-    started.end().await.expect("ended");
+    let started = database.owners_store().begin_new_history().await.unwrap();
+    started.end().await.unwrap();
     let server = ServerBuilder::new(&database.url).policy(&policy()).start().await;
     let backend = server.caller("backend").await;
     database.move_clock("23 hours").await;
-    let held = backend.ask(refund("w1", 1.0)).await.expect("a response").approval.expect("held");
-    assert_eq!(held.budget_excess.expect("why").cause(), BudgetExcessCause::Restore);
+    let held = backend.ask(refund("w1", 1.0)).await.unwrap().approval.unwrap();
+    assert_eq!(held.budget_excess.unwrap().cause(), BudgetExcessCause::Restore);
     database.move_clock("24 hours").await;
     assert_eq!(outcome(&backend, 2.0).await, Outcome::NotRequired);
 }
@@ -228,12 +223,12 @@ async fn only_retention_deletes_a_use_and_only_after_its_window() {
         Fixture::with_policy(&policy().set("actions.refund.cases.0.budget.window", "7d")).await;
     use_190(&backend).await;
     let thief = crate::database::connect(&database.url).await;
-    thief.batch_execute("DELETE FROM approval_authority.budget_uses").await.expect_err("no right");
+    thief.batch_execute("DELETE FROM approval_authority.budget_uses").await.unwrap_err();
     let cut = async |after| {
         database.move_clock(after).await;
         let store = database.store();
         let day = SignedDuration::from_hours(24);
-        let events = store.prune_log(&Namespace::default_namespace(), day).await.expect("cut");
+        let events = store.prune_log(&Namespace::default_namespace(), day).await.unwrap();
         (events, database.count(USES).await)
     };
     assert_eq!(cut("3 days").await, (10, 10));

@@ -8,7 +8,7 @@ use tonic::Code;
 use crate::{
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{Caller, id, refusal, request},
+    harness::{Caller, assert_error, request},
     program::approvalctl,
     server::{policy_text, tokens_text},
 };
@@ -49,9 +49,9 @@ fn refund_of<const N: usize>(
 async fn first_matching_case_sets_the_terms() {
     let Fixture { backend, admin, .. } =
         Fixture::with_policy(&format!("{}{REFUND}", policy_text())).await;
-    admin.put_workspace("prod", "").await.expect("a workspace");
-    admin.put_workspace("shop", "prod").await.expect("a workspace");
-    admin.put_workspace("test", "").await.expect("a workspace");
+    admin.put_workspace("prod", "").await.unwrap();
+    admin.put_workspace("shop", "prod").await.unwrap();
+    admin.put_workspace("test", "").await.unwrap();
 
     let amount = Kind::NumberValue;
     for (workspace, amount, currency, required) in [
@@ -64,7 +64,7 @@ async fn first_matching_case_sets_the_terms() {
         // The tree does not know it.
         ("elsewhere", amount(500.0), "EUR", Some(2)),
     ] {
-        let asked = backend.ask(refund(workspace, amount, currency)).await.expect("an answer");
+        let asked = backend.ask(refund(workspace, amount, currency)).await.unwrap();
         let approval = asked.approval.as_ref();
         let given = approval.map(|approval| approval.approvals_required);
         assert_eq!(given, required, "{workspace} {asked:?}");
@@ -75,11 +75,11 @@ async fn first_matching_case_sets_the_terms() {
     }
     let text = Kind::StringValue("20".to_owned());
     for (amount, fields) in [(text, 1), (Kind::NullValue(0), 1)] {
-        let refused = backend.ask(refund("test", amount, "EUR")).await.expect_err("no number");
-        assert_eq!(refusal(&refused), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
+        let refused = backend.ask(refund("test", amount, "EUR")).await;
+        let refused = assert_error(refused, Code::InvalidArgument, "FIELD_INVALID");
         assert_eq!(refused.message().matches("context.").count(), fields, "{refused}");
     }
-    let missing = backend.ask(request("test", "refund")).await.expect_err("no members");
+    let missing = backend.ask(request("test", "refund")).await.unwrap_err();
     assert_eq!(missing.message().matches("context.").count(), 2, "{missing}");
 }
 
@@ -92,7 +92,7 @@ async fn small_refund_with_undeclared_fields_is_held() {
         let amount = ("amount", Kind::NumberValue(5.0));
         let more = (more, Kind::NumberValue(5000.0));
         let currency = ("currency", Kind::StringValue("EUR".to_owned()));
-        backend.ask(refund_of("test", [amount, currency, more])).await.expect("an answer").outcome()
+        backend.ask(refund_of("test", [amount, currency, more])).await.unwrap().outcome()
     };
     for name in ["amount_each", "Amount", "order"] {
         assert_eq!(ask(name).await, Outcome::Pending, "{name}");
@@ -112,7 +112,7 @@ async fn one_person_of_each_group_must_approve() {
 "#;
     let Fixture { server, backend, .. } =
         Fixture::with_policy(&format!("{}{rule}", policy_text())).await;
-    let asked = id(&backend.require("tree", "pay").await);
+    let asked = backend.require_pending_id("tree", "pay").await;
     // All approvers of the tests are in the group, except this one.
     let other = server.caller("tree-approver").await;
     assert_eq!(other.approve(&asked).await.verdicts[0].groups, [""; 0]);
@@ -126,7 +126,7 @@ async fn another_policy_is_compared_with_past_requests() {
     let Fixture { server: process, backend, .. } = Fixture::spawn().await;
     backend.require("w1", "delete_workspace").await;
     backend.require("w2", "org_token_mint").await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
         let file = dir.path().join(name);
         std::fs::write(&file, text).unwrap();
@@ -142,8 +142,8 @@ async fn another_policy_is_compared_with_past_requests() {
     let mut command = approvalctl();
     command.args(["policy", "compare"]).arg(new).arg("--token-file").arg(token);
     command.args(["--server", &process.address.to_string(), "--since", "1h"]);
-    let output = command.output().await.expect("the program");
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    let output = command.output().await.unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(0), "{text}");
     assert!(text.contains("1 approval   3 approvals"), "{text}");
     assert!(text.contains("2 approvals  refused: the policy does not list the action"), "{text}");
@@ -155,7 +155,7 @@ async fn another_policy_is_compared_with_past_requests() {
 async fn an_approver_counts_for_every_group_that_they_have_shown() {
     let token = |subject: &str, group: &str| {
         tokens::entry(subject, &format!("{subject}-in-{group}-for-tests"), &["approvers", group])
-            .expect("a subject")
+            .unwrap()
     };
     let tokens = [tokens_text(), token("dana", "finance"), token("dana", "security")];
     let tokens = tokens.join("\n") + "\n" + &token("erin", "security");
@@ -166,7 +166,7 @@ async fn an_approver_counts_for_every_group_that_they_have_shown() {
         approvers_from = ["tokens:finance", "tokens:security"]
 "#;
     server.reload(&(policy_text() + groups), &tokens).await;
-    let held = id(&server.caller("backend").await.require("w1", "refund").await);
+    let held = server.caller("backend").await.require_pending_id("w1", "refund").await;
     for (token, state) in [
         ("dana-in-finance-for-tests", ApprovalState::Pending),
         ("dana-in-security-for-tests", ApprovalState::Pending),

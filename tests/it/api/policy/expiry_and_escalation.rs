@@ -11,7 +11,7 @@ use approval_core::{
 use crate::{
     edit::Edit,
     fixture::Fixture,
-    harness::{BINDINGS, Caller, id, refusal},
+    harness::{BINDINGS, Caller, refusal},
     server::{ACTIONS, ServerBuilder},
     service::{Service, call},
     watch::events,
@@ -26,22 +26,22 @@ fn of_type(kind: EventType) -> WatchApprovalsRequest {
 }
 
 fn approval(event: &Event) -> &Approval {
-    event.approval().expect("an approval")
+    event.approval().unwrap()
 }
 
 /// Creates workspaces, each below the one before.
 async fn put_tree(admin: &Caller, path: &[&str]) {
     let parents = [""].iter().chain(path);
     for (workspace, parent) in path.iter().zip(parents) {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn approvals_expire_while_nobody_calls() {
     let Fixture { database, backend, alice, .. } = Fixture::new().await;
-    let pending = id(&backend.require("w1", "delete_workspace").await);
-    let approved = id(&backend.require("w2", "delete_workspace").await);
+    let pending = backend.require_pending_id("w1", "delete_workspace").await;
+    let approved = backend.require_pending_id("w2", "delete_workspace").await;
     alice.approve(&approved).await;
 
     database.move_clock("61 minutes").await;
@@ -54,7 +54,7 @@ async fn approvals_expire_while_nobody_calls() {
     let lapsed = events(&alice, of_type(EventType::Expired), 2).await;
     assert_eq!(approval(&lapsed[1]).id, pending);
     assert_eq!(approval(&lapsed[1]).state(), ApprovalState::Expired);
-    let late = alice.decide(&pending, Decision::Approve).await.expect_err("too late");
+    let late = alice.decide(&pending, Decision::Approve).await.unwrap_err();
     assert_eq!(refusal(&late).1, "NOT_PENDING");
     assert_eq!(backend.require("w2", "delete_workspace").await.outcome(), Outcome::Pending);
 }
@@ -93,7 +93,7 @@ async fn background_jobs_of_two_servers_write_each_event_once() {
     let lapsed = events(&viewer, of_type(EventType::Expired), EXPIRING_APPROVALS).await;
     assert!(lapsed.iter().all(|event| approval(event).version == 2));
     // A second event of the earlier approvals would be in the log by the time this one expires.
-    let last = id(&backend.require("w1", "secret_write").await);
+    let last = backend.require_pending_id("w1", "secret_write").await;
     database.move_clock("50 hours").await;
     let all = events(&viewer, of_type(EventType::Expired), EXPIRING_APPROVALS + 1).await;
     assert_eq!(approval(&all[EXPIRING_APPROVALS]).id, last);
@@ -149,7 +149,7 @@ async fn a_request_escalates_along_the_tree_as_it_is_now() {
 #[tokio::test]
 async fn escalation_without_a_parent_notifies_the_same_workspace_again() {
     let Fixture { database, backend, viewer, .. } = Fixture::new().await;
-    let root = id(&backend.require("root", "delete_workspace").await);
+    let root = backend.require_pending_id("root", "delete_workspace").await;
     for (clock, count) in [("61 minutes", 1), ("241 minutes", 2)] {
         database.move_clock(clock).await;
         let recorded = events(&viewer, of_type(EventType::Escalated), count).await;
@@ -169,13 +169,13 @@ async fn command_expires_an_approval_before_the_background_job_does() {
 
     let unused = service.pending().await;
     assert_ne!(unused, lapsed);
-    service.decide(unused, Verdict::Approve).await.expect("in time");
+    service.decide(unused, Verdict::Approve).await.unwrap();
     service.database.move_clock("26 hours 1 minute").await;
     let Ok(GateOutcome::Pending { approval: anew, .. }) = service.require(call()).await else {
         panic!("held")
     };
     assert_ne!(anew.id(), unused);
     let log = "SELECT string_agg(type, ' ' ORDER BY revision) FROM approval_authority.events";
-    let row = service.database.connect().await.query_one(log, &[]).await.expect("the log");
+    let row = service.database.connect().await.query_one(log, &[]).await.unwrap();
     assert_eq!(row.get::<_, String>(0), "REQUESTED EXPIRED REQUESTED APPROVED EXPIRED REQUESTED");
 }

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use crate::{
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, id, refusal, request},
+    harness::{Caller, refusal, request},
     program::Person,
     requests::{for_person, with_key, with_wait},
     server::{policy_text, tokens_text},
@@ -30,17 +30,17 @@ async fn new_refusal_overrides_approvals_and_replays() {
     let Fixture { database, server, backend, alice, .. } = Fixture::new().await;
     let delete = |workspace| request(workspace, "delete_workspace");
     let attempt = with_key("attempt", delete("w1"));
-    alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
+    alice.approve(&backend.require_pending_id("w1", "delete_workspace").await).await;
     assert_eq!(outcome(&backend, attempt.clone()).await, "OUTCOME_APPROVED");
-    let unused = id(&backend.require("w2", "delete_workspace").await);
+    let unused = backend.require_pending_id("w2", "delete_workspace").await;
     alice.approve(&unused).await;
     backend.require("w3", "delete_workspace").await;
 
     server.reload(&(policy_text() + REFUSAL), &tokens_text()).await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("new.toml");
     std::fs::write(&file, policy_text() + REFUSAL).unwrap();
-    let compare = ["policy", "compare", file.to_str().expect("UTF-8")];
+    let compare = ["policy", "compare", file.to_str().unwrap()];
     let compared = Person::of("alice", server.address).runs(&compare).await.out;
     assert_eq!(compared.matches("refused: only sandboxes").count(), 3, "{compared}");
     let events = "SELECT count(*) FROM approval_authority.events";
@@ -48,7 +48,7 @@ async fn new_refusal_overrides_approvals_and_replays() {
     let named = RequireApprovalRequest { approval_id: unused.clone(), ..delete("w2") };
     let waiting = with_wait(20, delete("w3"));
     for call in [delete("w2"), named, delete("w3"), waiting, delete("w4")] {
-        let status = backend.ask(call).await.expect_err("refused");
+        let status = backend.ask(call).await.unwrap_err();
         assert_eq!(refusal(&status).1, "REFUSED_BY_POLICY");
         assert_eq!(status.message(), "refused by the policy: only sandboxes");
     }

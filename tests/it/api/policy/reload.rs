@@ -36,25 +36,25 @@ const RELOADED_MESSAGE: &str = "reloaded the policy and the tokens";
 const KEPT_OLD_MESSAGE: &str = "kept the old policy and tokens";
 
 fn digest(policy: &str) -> String {
-    file::parse(policy).expect("a policy").digest().to_owned()
+    file::parse(policy).unwrap().digest().to_owned()
 }
 
 fn tokens_with(subject: &str) -> String {
     let token = format!("{subject}-token-for-tests");
-    tokens_text() + &tokens::entry(subject, &token, &[]).expect("a subject")
+    tokens_text() + &tokens::entry(subject, &token, &[]).unwrap()
 }
 
 fn tokens_without(subject: &str) -> String {
     let begin = format!("[[tokens]]\nsubject = \"{subject}\"\n");
     let text = tokens_text();
     let (before, after) = text.split_once(&begin).expect(subject);
-    let (_, after) = after.split_once("[[tokens]]").expect("more");
+    let (_, after) = after.split_once("[[tokens]]").unwrap();
     format!("{before}[[tokens]]{after}")
 }
 
 async fn active_digest(caller: &Caller) -> String {
     let policy = caller.approvals.clone().get_policy(GetPolicyRequest {}).await;
-    policy.expect("answered").into_inner().digest
+    policy.unwrap().into_inner().digest
 }
 
 impl Process {
@@ -80,7 +80,7 @@ async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
     let Fixture { server: mut process, backend, .. } = Fixture::spawn().await;
     let newcomer = process.caller("newcomer").await;
     let refused = newcomer.ask(crate::harness::request("w1", "secret_write")).await;
-    assert_eq!(refused.expect_err("unknown").code(), Code::Unauthenticated);
+    assert_eq!(refused.unwrap_err().code(), Code::Unauthenticated);
     assert_eq!(active_digest(&backend).await, digest(&policy_text()));
 
     let new = policy_text().must_replace("\"tokens:backend-2\"", "\"tokens:newcomer\"");
@@ -115,13 +115,12 @@ async fn request_keeps_its_terms_under_a_milder_policy() {
     // A new request has the new terms.
     let after = backend.require("w2", "secret_write").await.approval.unwrap();
     assert_eq!((after.approvals_required, after.policy_digest), (2, digest(&new)));
-    let lifetime =
-        after.expire_time.expect("a time").seconds - after.create_time.expect("a time").seconds;
+    let lifetime = after.expire_time.unwrap().seconds - after.create_time.unwrap().seconds;
     assert!((299..=301).contains(&lifetime), "{lifetime} s");
 
     process.write("policy.toml", &policy_text());
     process.reload().await;
-    assert_eq!(id(&backend.require("w2", "secret_write").await), after.id);
+    assert_eq!(backend.require_pending_id("w2", "secret_write").await, after.id);
     assert_eq!(alice.approve(&after.id).await.state(), ApprovalState::Pending);
 }
 
@@ -147,12 +146,12 @@ async fn approvers_need_their_role_when_they_decide() {
 
     let decide = async |caller: &Caller| {
         let decided = caller.decide(&id(&held), approval_client::proto::Decision::Approve).await;
-        refusal(&decided.expect_err("refused"))
+        refusal(&decided.unwrap_err())
     };
     assert_eq!(decide(&bob).await, (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
     assert_eq!(decide(&carol).await, (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
     assert_eq!(decide(&alice).await, (Code::Unauthenticated, "UNAUTHENTICATED".to_owned()));
-    let pending = viewer.get(&id(&held)).await.expect("seen");
+    let pending = viewer.get(&id(&held)).await.unwrap();
     assert_eq!((pending.state(), pending.version), (ApprovalState::Pending, 1));
 
     // Alice is back.
@@ -175,7 +174,7 @@ async fn an_invalid_file_changes_nothing() {
         .set("defaults.max_pending", 0);
     let line_of = |text: &str, words: &str| {
         let before = text.lines().position(|line| line.starts_with(words));
-        before.expect("it is there") + 1
+        before.unwrap() + 1
     };
     let policy_errors = ["max_pending", "approvals_required"].map(|key| {
         let line = line_of(&bad, &format!("{key} = 0"));
@@ -201,7 +200,7 @@ async fn an_invalid_file_changes_nothing() {
         }
         assert_eq!(active_digest(&backend).await, digest(&policy_text()));
         let refused = newcomer.ask(crate::harness::request("w1", "secret_write")).await;
-        assert_eq!(refused.expect_err("still unknown").code(), Code::Unauthenticated);
+        assert_eq!(refused.unwrap_err().code(), Code::Unauthenticated);
     }
     // As read in the middle of a write.
     process.write("policy.toml", good.trim_end());
@@ -211,7 +210,7 @@ async fn an_invalid_file_changes_nothing() {
         assert!(line.contains(file) && line.contains("the file may be truncated"), "{line}");
     }
     assert_eq!((log.len(), active_digest(&backend).await), (2, digest(&policy_text())));
-    std::fs::remove_file(process.file("policy.toml")).expect("removed");
+    std::fs::remove_file(process.file("policy.toml")).unwrap();
     let log = process.reload_with_errors().await;
     assert!(log.iter().any(|line| line.contains("policy.toml: cannot be read")), "{log:#?}");
     assert_eq!(active_digest(&backend).await, digest(&policy_text()));
@@ -226,8 +225,8 @@ async fn an_invalid_file_changes_nothing() {
 
 /// Replaces a file with a FIFO, so that its reader blocks until we write.
 fn make_pipe(file: &Path) {
-    std::fs::remove_file(file).expect("removed");
-    let made = std::process::Command::new("mkfifo").arg(file).status().expect("mkfifo");
+    std::fs::remove_file(file).unwrap();
+    let made = std::process::Command::new("mkfifo").arg(file).status().unwrap();
     assert!(made.success());
 }
 
@@ -271,19 +270,19 @@ async fn a_signal_during_a_reload_starts_another_one() {
 
 #[tokio::test]
 async fn a_signal_does_not_end_a_server_that_waits_for_its_database() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let nowhere = format!("host={} user=nobody dbname=none", dir.path().display());
     let config = write_deployment(dir.path(), &nowhere, "");
     let mut command = program();
     command.env("RUST_LOG", "approval=info").stderr(Stdio::piped());
-    let mut child = command.arg("serve").arg("--config").arg(config).spawn().expect("the program");
+    let mut child = command.arg("serve").arg("--config").arg(config).spawn().unwrap();
     let mut log = log_of(&mut child);
     until(&mut log, "the database is failing").await;
-    let pid = Pid::from_raw(child.id().expect("running").cast_signed());
-    kill(pid, Signal::SIGHUP).expect("signalled");
+    let pid = Pid::from_raw(child.id().unwrap().cast_signed());
+    kill(pid, Signal::SIGHUP).unwrap();
     until(&mut log, RELOADED_MESSAGE).await;
-    kill(pid, Signal::SIGTERM).expect("signalled");
-    assert_eq!(child.wait().await.expect("exited").code(), Some(0));
+    kill(pid, Signal::SIGTERM).unwrap();
+    assert_eq!(child.wait().await.unwrap().code(), Some(0));
 }
 
 #[tokio::test]
@@ -294,8 +293,8 @@ async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
         let mut command = program();
         command.env("APPROVAL_AUTHORITY_ADMIN__LISTEN", &admin);
         let output = command.arg("reload").arg("--config").arg(config).output().await;
-        let output = output.expect("the program");
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        let output = output.unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         (output.status.success(), text)
     };
     let config = process.file("approval-authority.toml");
@@ -314,7 +313,7 @@ async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
 
     // Whoever knows the policy, but not the tokens, cannot activate it.
     process.write("policy.toml", &new);
-    let other = tempfile::tempdir().expect("a directory");
+    let other = tempfile::tempdir().unwrap();
     let other_config = write_deployment(other.path(), &database.url, "");
     std::fs::write(other.path().join("policy.toml"), &new).unwrap();
     std::fs::write(other.path().join("tokens.toml"), tokens_with("guess")).unwrap();
@@ -328,7 +327,7 @@ async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
     assert!(text.contains("A change of the configuration file needs a restart.\n"), "{text}");
     assert_eq!(active_digest(&backend).await, digest(&new));
 
-    process.child.kill().await.expect("killed");
+    process.child.kill().await.unwrap();
     let (is_success, text) = reload(&config).await;
     assert!(!is_success && text.contains("is not confirmed"), "{text}");
 }

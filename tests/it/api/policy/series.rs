@@ -54,7 +54,7 @@ impl Series {
     }
 
     async fn get(&self, id: &str) -> Approval {
-        self.alice.get(id).await.expect("there")
+        self.alice.get(id).await.unwrap()
     }
 
     /// Requests a version, and returns the request as an approver sees it.
@@ -73,12 +73,12 @@ impl Series {
     }
 
     async fn expect(&self, version: usize, outcome: Outcome) {
-        let answer = self.backend.ask(deploy("api", version)).await.expect("an answer");
+        let answer = self.backend.ask(deploy("api", version)).await.unwrap();
         assert_eq!(answer.outcome(), outcome, "{version}: {answer:?}");
     }
 
     async fn assert_refused_as_stale(&self, shown: &Approval) {
-        let status = approve_as_shown(&self.bob, shown).await.expect_err("stale");
+        let status = approve_as_shown(&self.bob, shown).await.unwrap_err();
         assert_eq!(refusal(&status).1, "APPROVAL_STALE");
     }
 }
@@ -107,7 +107,7 @@ async fn run_makes_all_other_open_requests_of_its_series_stale() {
     for id in [earlier, later] {
         let stale = series.get(&id).await;
         assert_eq!((stale.state(), stale.stale_time()), (ApprovalState::Pending, ran.consume_time));
-        assert_eq!(stale.last_run().expect("a run").approval_id, ran.id);
+        assert_eq!(stale.last_run().unwrap().approval_id, ran.id);
     }
     for id in unaffected {
         assert_eq!(series.get(&id).await.version, 1);
@@ -118,7 +118,7 @@ async fn run_makes_all_other_open_requests_of_its_series_stale() {
     // After a rollback that somebody wants, the operation starts afresh.
     series.run(41).await;
     assert_eq!(series.request(41).await.stale_time(), None);
-    let unnamed = backend.ask(request("prod", "deploy")).await.expect_err("no service");
+    let unnamed = backend.ask(request("prod", "deploy")).await.unwrap_err();
     assert_eq!(refusal(&unnamed).1, "FIELD_INVALID");
 }
 
@@ -169,8 +169,8 @@ async fn stale_request_is_approved_only_by_naming_a_current_run() {
     series.assert_refused_as_stale(&Approval { series: None, ..shown.clone() }).await;
     series.run(42).await;
     series.assert_refused_as_stale(&shown).await;
-    let status = shown.series.as_mut().expect("a series");
-    status.last_run.as_mut().expect("a run").id.insert(0, '9');
+    let status = shown.series.as_mut().unwrap();
+    status.last_run.as_mut().unwrap().id.insert(0, '9');
     series.assert_refused_as_stale(&shown).await;
     review_and_approve(&series.bob, &shown.id).await;
 
@@ -185,14 +185,14 @@ async fn new_request_continues_one_that_closed_within_a_day() {
     let expired = series.request(40).await;
     let withdrawn = series.request(41).await;
     let forgotten = series.request(39).await;
-    series.backend.withdraw(&forgotten.id).await.expect("withdrawn");
+    series.backend.withdraw(&forgotten.id).await.unwrap();
     series.database.move_clock("2 hours").await;
-    series.backend.withdraw(&withdrawn.id).await.expect("withdrawn");
+    series.backend.withdraw(&withdrawn.id).await.unwrap();
     series.database.move_clock("25 hours").await;
     series.run(42).await;
     for (version, first) in [(39, None), (40, expired.create_time), (41, withdrawn.create_time)] {
         let again = series.request(version).await;
-        let status = again.series.expect("a series");
+        let status = again.series.unwrap();
         assert_eq!(status.first_request_time, first, "{version}");
         assert_eq!(status.stale_time.is_some(), first.is_some(), "{version}");
     }
@@ -204,13 +204,13 @@ async fn no_budget_allows_a_stale_operation_even_after_erase() {
     series.expect(100, Outcome::NotRequired).await;
     let over_budget = series.request(101).await.id;
     series.run(42).await;
-    series.backend.withdraw(&over_budget).await.expect("withdrawn");
+    series.backend.withdraw(&over_budget).await.unwrap();
     let namespace = approval_api::names::Namespace::default_namespace();
     let id = over_budget.parse();
-    let erased = series.database.owners_store().erase(&namespace, id.expect("an id")).await;
-    assert_eq!(erased.expect("an answer"), Ok(()));
+    let erased = series.database.owners_store().erase(&namespace, id.unwrap()).await;
+    assert_eq!(erased.unwrap(), Ok(()));
     series.database.move_clock("2 hours").await;
-    let excess = series.request(101).await.budget_excess.expect("a reason");
+    let excess = series.request(101).await.budget_excess.unwrap();
     assert_eq!(excess.cause(), BudgetExcessCause::Stale);
     series.expect(102, Outcome::NotRequired).await;
 }
@@ -221,7 +221,7 @@ async fn every_request_shows_the_last_run_and_its_result_to_approvers() {
     let stale = series.request(41).await.id;
     let approval_id = series.run(42).await.id;
     let slow_build = series.request(7).await.id;
-    series.backend.report(&approval_id, OperationResult::Failed, "").await.expect("reported");
+    series.backend.report(&approval_id, OperationResult::Failed, "").await.unwrap();
 
     let bob = Person::of("bob", series.server.address);
     for (id, parts) in [
@@ -234,10 +234,9 @@ async fn every_request_shows_the_last_run_and_its_result_to_approvers() {
             assert!(parts.iter().all(|part| out.contains(part)), "{out}");
         }
     }
-    assert_eq!(series.backend.get(&stale).await.expect("its own").last_run(), None);
+    assert_eq!(series.backend.get(&stale).await.unwrap().last_run(), None);
     for (subscriber, sees_it) in [(&series.alice, true), (&series.backend, false)] {
-        let mut stream =
-            subscriber.watch(watch::from(WatchStart::Pending)).await.expect("a stream");
+        let mut stream = subscriber.watch(watch::from(WatchStart::Pending)).await.unwrap();
         let first = watch::next(&mut stream).await.message;
         let Some(Message::PendingApproval(first)) = first else { panic!("{first:?}") };
         assert_eq!(first.last_run().is_some(), sees_it);
@@ -249,7 +248,7 @@ async fn last_run_survives_erase_and_retention_without_its_title() {
     let series = Series::with("").await;
     let ran = series.run(42).await;
     erase_and_cut(&series.database, &ran.id, "3 days").await;
-    let run = series.request(7).await.last_run().cloned().expect("a run");
+    let run = series.request(7).await.last_run().cloned().unwrap();
     assert_eq!((run.time, &*run.title), (ran.consume_time, ""));
 }
 
@@ -260,8 +259,8 @@ async fn request_warns_of_a_restore_until_its_series_runs_again() {
     assert_eq!(series.request(39).await.series.and_then(|status| status.restore_time), None);
     let restored = series.database.restore_dump().await;
     let owner = restored.owners_store();
-    owner.begin_new_history().await.expect("no server").end().await.expect("ended");
-    owner.release_budgets().await.expect("released");
+    owner.begin_new_history().await.unwrap().end().await.unwrap();
+    owner.release_budgets().await.unwrap();
 
     let series = Series::on(restored, "").await;
     let bob = Person::of("bob", series.server.address);
@@ -270,7 +269,7 @@ async fn request_warns_of_a_restore_until_its_series_runs_again() {
     };
     let out = shown(&series.request(41).await.id).await;
     assert!(out.contains("A backup was restored since the last known run"), "{out}");
-    let mut stream = series.alice.watch(watch::from(WatchStart::Pending)).await.expect("a stream");
+    let mut stream = series.alice.watch(watch::from(WatchStart::Pending)).await.unwrap();
     let first = watch::next(&mut stream).await.message;
     let Some(Message::PendingApproval(first)) = first else { panic!("{first:?}") };
     assert!(first.series.and_then(|status| status.restore_time).is_some());
@@ -315,7 +314,7 @@ async fn hotfix_revokes_an_approved_deploy_of_the_shared_series() {
     assert_eq!(series.get(&old).await.state(), ApprovalState::Revoked);
     let again = series.request(41).await;
     assert!(again.stale_time().is_some());
-    assert!(again.last_run().expect("a run").title.contains("without a second person"));
+    assert!(again.last_run().unwrap().title.contains("without a second person"));
 }
 
 #[test]
@@ -344,7 +343,7 @@ async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_late
     series.server.reload(&with_series, &tokens_text()).await;
     series.run(42).await;
     let named = RequireApprovalRequest { approval_id: old.clone(), ..deploy("api", 41) };
-    assert_eq!(refusal(&series.backend.ask(named).await.expect_err("revoked")).1, "NOT_APPROVED");
+    assert_eq!(refusal(&series.backend.ask(named).await.unwrap_err()).1, "NOT_APPROVED");
     assert!(series.request(41).await.stale_time().is_some());
     assert_eq!(series.get(&old).await.state(), ApprovalState::Revoked);
 }
@@ -366,7 +365,7 @@ async fn simultaneous_calls_of_one_series_all_get_an_answer_and_one_approval_run
     let backends = [series.backend.clone(), other.caller("backend").await];
     let count = async |version: fn(usize) -> usize, outcome| {
         let calls = (0..CALLS).map(|n| backends[n % 2].ask(deploy("api", version(n))));
-        let answers = join_all(calls).await.into_iter().map(|answer| answer.expect("an answer"));
+        let answers = join_all(calls).await.into_iter().map(|answer| answer.unwrap());
         answers.filter(|answer| answer.outcome() == outcome).collect::<Vec<_>>()
     };
     let requests = count(|n| n, Outcome::Pending).await;

@@ -12,17 +12,17 @@ use crate::{
 };
 
 async fn check(file: &Path) -> Output {
-    approvalctl().args(["policy", "check"]).arg(file).output().await.expect("the program")
+    approvalctl().args(["policy", "check"]).arg(file).output().await.unwrap()
 }
 
 /// Checks a policy with this text, under the name `policy.toml`.
 async fn check_text(text: impl AsRef<[u8]>) -> (Option<i32>, String, String) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("policy.toml");
     std::fs::write(&path, text).unwrap();
     let output = check(&path).await;
     let to_text = |bytes: Vec<u8>| {
-        let text = String::from_utf8(bytes).expect("text");
+        let text = String::from_utf8(bytes).unwrap();
         text.replace(&format!("{}/", dir.path().display()), "")
     };
     (output.status.code(), to_text(output.stdout), to_text(output.stderr))
@@ -70,7 +70,7 @@ actions = ["deploy", "secret_write"]
 
 #[tokio::test]
 async fn a_valid_policy_is_printed_as_a_table() {
-    let digest = file::parse(VALID_POLICY).expect("a policy").digest().to_owned();
+    let digest = file::parse(VALID_POLICY).unwrap().digest().to_owned();
     let (code, printed, problems) = check_text(VALID_POLICY).await;
     assert_snapshot!("check_valid_policy", printed);
     assert!(printed.contains(digest.as_str()), "{printed}");
@@ -106,7 +106,7 @@ workspaces = ["*"]
 actions = ["*"]
 "#;
     let (code, printed, _) = check_text(two).await;
-    assert_snapshot!("check_impossible_quorum", printed.lines().last().expect("a warning"));
+    assert_snapshot!("check_impossible_quorum", printed.lines().last().unwrap());
     assert!(printed.contains("must approve"), "{printed}");
     assert_eq!(code, Some(0));
     let (_, printed, _) =
@@ -126,10 +126,10 @@ when = "context.amount <= 50"
 allow = true
 "#;
     let (code, printed, problems) = check_text(refunds).await;
-    assert_snapshot!("check_missing_lower_limit", printed.lines().last().expect("a warning"));
+    assert_snapshot!("check_missing_lower_limit", printed.lines().last().unwrap());
     assert_eq!((code, problems.as_str()), (Some(0), ""));
 
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
         std::fs::write(dir.path().join(name), text).unwrap();
     };
@@ -154,8 +154,8 @@ allow = true
         write("tokens.toml", &tokens);
         let mut command = approvalctl();
         command.args(["policy", "check", "--config"]).arg(dir.path().join("server.toml"));
-        let output = command.output().await.expect("the program");
-        let printed = String::from_utf8(output.stdout).expect("text");
+        let output = command.output().await.unwrap();
+        let printed = String::from_utf8(output.stdout).unwrap();
         let warning = "line 4: no token has the group tokens:finance, so nobody is a member";
         assert_eq!(printed.contains(warning), is_empty, "{printed}");
         assert_eq!(output.status.code(), Some(0), "{printed}");
@@ -273,9 +273,9 @@ async fn other_files_are_refused() {
     assert!(problems.starts_with("policy.toml: cannot be read: "), "{problems}");
     assert_eq!(code, Some(1));
 
-    let nowhere = tempfile::tempdir().expect("a directory").path().join("policy.toml");
+    let nowhere = tempfile::tempdir().unwrap().path().join("policy.toml");
     let output = check(&nowhere).await;
-    let problems = String::from_utf8(output.stderr).expect("text");
+    let problems = String::from_utf8(output.stderr).unwrap();
     assert!(problems.contains("policy.toml: cannot be read: No such file"), "{problems}");
     assert_eq!(output.status.code(), Some(1));
 }

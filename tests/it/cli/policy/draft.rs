@@ -19,26 +19,26 @@ async fn draft(arguments: &[&str]) -> CommandOutput {
 }
 
 async fn draft_of_file(content: impl AsRef<[u8]>) -> CommandOutput {
-    let file = tempfile::NamedTempFile::new().expect("a file");
+    let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, content).unwrap();
-    draft(&["--openapi", file.path().to_str().expect("UTF-8")]).await
+    draft(&["--openapi", file.path().to_str().unwrap()]).await
 }
 
 #[track_caller]
 fn policy(draft: &CommandOutput) -> Policy {
     assert_eq!(draft.code, Some(0), "{}", draft.err);
-    file::parse(&draft.out).expect("a valid policy")
+    file::parse(&draft.out).unwrap()
 }
 
 /// The title of a held request, or `None` if it is allowed.
 fn title(policy: &Policy, request: &HttpRequest<'_>) -> Option<String> {
     let settings = Settings { max_body_bytes: 1_000, ..Settings::default() };
-    let routes = &policy.backends().get(Some("api")).expect("drafted").routes;
+    let routes = &policy.backends().get(Some("api")).unwrap().routes;
     match routes.gating(request, &settings).0 {
         Treatment::Ungated => None,
-        Treatment::Gated(gated) => Some(
-            policy.title(&gated.operation(Principal::parse("tokens:a").expect("a name"), None)),
-        ),
+        Treatment::Gated(gated) => {
+            Some(policy.title(&gated.operation(Principal::parse("tokens:a").unwrap(), None)))
+        }
         Treatment::Refused(why) => panic!("{} {}: {why:?}", request.method, request.target),
     }
 }
@@ -53,10 +53,10 @@ fn held_reads(policy: &Policy, description: &Value) -> (usize, Vec<String>) {
     let base = description["basePath"].as_str().unwrap_or_default();
     let mut count = 0;
     let mut held_reads = Vec::new();
-    for (path, item) in description["paths"].as_object().expect("paths") {
+    for (path, item) in description["paths"].as_object().unwrap() {
         // `/repos/{owner}` becomes `/repos/my-owner`.
         let target = format!("{base}{}", path.replace('{', "my-").replace('}', ""));
-        let operations = item.as_object().expect("operations").iter();
+        let operations = item.as_object().unwrap().iter();
         for (method, _) in operations.filter(|(_, one)| one["summary"].is_string()) {
             let method = method.to_uppercase();
             let title = title_of(policy, &method, &target);
@@ -76,7 +76,7 @@ fn held_reads(policy: &Policy, description: &Value) -> (usize, Vec<String>) {
 async fn draft_of_github_holds_every_write_and_few_reads() {
     let file = tool("openapi-github");
     let policy = policy(&draft(&["--openapi", &file]).await);
-    let description = serde_json::from_slice(&fs::read(file).expect("fetched")).expect("JSON");
+    let description = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
     let (count, held) = held_reads(&policy, &description);
     assert!(count == 1_234 && held.len() <= 5, "{count} {held:?}");
     for read in ["contents/docs/a.md", "branches/a%2Fb/protection", "compare/main...a%2Fb"] {
@@ -90,9 +90,9 @@ async fn draft_of_gitea_holds_every_write_and_no_read() {
     let gitea = Gitea::start(unused_address()).await;
     let url = format!("http://{}/swagger.v1.json", gitea.address);
     let drafted = draft(&["--openapi", &url]).await;
-    let client = reqwest::Client::builder().no_proxy().build().expect("a client");
-    let description = client.get(&url).send().await.expect("served").bytes().await.expect("read");
-    let description = serde_json::from_slice(&description).expect("JSON");
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let description = client.get(&url).send().await.unwrap().bytes().await.unwrap();
+    let description = serde_json::from_slice(&description).unwrap();
     assert_eq!(held_reads(&policy(&drafted), &description), (467, Vec::new()));
     assert!(drafted.out.lines().count() <= 70, "{}", drafted.out);
 

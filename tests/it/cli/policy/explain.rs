@@ -13,12 +13,12 @@ use crate::{
 /// Explains a request under the policy of the example.
 async fn explain(arguments: &[&str]) -> (Option<i32>, String) {
     let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/policy.toml");
-    explain_under(&std::fs::read_to_string(example).expect("the example"), arguments).await
+    explain_under(&std::fs::read_to_string(example).unwrap(), arguments).await
 }
 
 /// The configuration has no database.
 async fn explain_under(policy: &str, arguments: &[&str]) -> (Option<i32>, String) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
         let file = dir.path().join(name);
         std::fs::write(&file, text).unwrap();
@@ -36,9 +36,9 @@ async fn explain_under(policy: &str, arguments: &[&str]) -> (Option<i32>, String
     );
     let mut command = approvalctl();
     command.args(["policy", "explain", "--config"]).arg(config).args(arguments);
-    let output = command.current_dir(dir.path()).output().await.expect("the program");
+    let output = command.current_dir(dir.path()).output().await.unwrap();
     let text = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8(text).expect("text"))
+    (output.status.code(), String::from_utf8(text).unwrap())
 }
 
 #[tokio::test]
@@ -122,9 +122,9 @@ context = { amount = "body:/amount" }
 
 #[tokio::test]
 async fn policy_check_compares_the_policy_with_the_configuration() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/policy.toml");
-    let plain = std::fs::read_to_string(example).expect("the example");
+    let plain = std::fs::read_to_string(example).unwrap();
     let hiding = plain.add_key("backends.api.tools.0.redact", inline("['arguments:/password']"));
     let token = tokens::entry("workspace-server", "a token", &["approvers"]).unwrap();
     std::fs::write(dir.path().join("tokens.toml"), token).unwrap();
@@ -149,8 +149,8 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
         std::fs::write(&config, format!("{files}{more}")).unwrap();
         let output =
             approvalctl().args(["policy", "check", "--config"]).arg(&config).output().await;
-        let output = output.expect("the program");
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        let output = output.unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert_eq!(output.status.code(), Some(code), "{text}");
         assert!(text.contains(words), "{text}");
         assert!(!(more.contains("redaction_key_file") && text.contains("warning")), "{text}");
@@ -161,8 +161,8 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
 async fn policy_check_prints_the_routes_and_tools() {
     let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/policy.toml");
     let output = approvalctl().args(["policy", "check"]).arg(example).output().await;
-    let text = String::from_utf8(output.expect("the program").stdout).expect("text");
-    let table = text.find("\nREQUEST ").expect("a table");
+    let text = String::from_utf8(output.unwrap().stdout).unwrap();
+    let table = text.find("\nREQUEST ").unwrap();
     assert_snapshot!("check_routes_and_tools", text[table..].trim_start());
 }
 
@@ -171,8 +171,8 @@ async fn policy_given_as_the_configuration_is_recognised() {
     let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/policy.toml");
     for command in [&["policy", "explain", "GET", "/"][..], &["policy", "check"]] {
         let output = approvalctl().args(command).arg("--config").arg(&example).output().await;
-        let output = output.expect("the program");
-        let text = String::from_utf8(output.stderr).expect("text");
+        let output = output.unwrap();
+        let text = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(1), "{text}");
         assert!(text.contains("policy.toml is a policy, but --config expects"), "{text}");
     }
@@ -190,12 +190,12 @@ request = "PATCH /{rest...}"
 allow = true
 "#;
     let check = async |policy: &str| {
-        let file = tempfile::NamedTempFile::new().expect("a file");
+        let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, policy).unwrap();
         let output = approvalctl().args(["policy", "check"]).arg(file.path()).output().await;
-        let output = output.expect("the program");
+        let output = output.unwrap();
         assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).expect("text")
+        String::from_utf8(output.stdout).unwrap()
     };
     let text = check(policy).await;
     let row = text.lines().skip_while(|line| !line.starts_with("GATED ROUTE")).nth(1).expect(&text);

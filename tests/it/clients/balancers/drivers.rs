@@ -167,7 +167,7 @@ async fn call_tool(gate: &Settings, workspace: &str) -> String {
     let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });
     wrapper.stdin.as_mut().unwrap().write_all(format!("{call}\n").as_bytes()).await.unwrap();
     let mut lines = BufReader::new(wrapper.stdout.take().unwrap()).lines();
-    let line = lines.next_line().await.unwrap().expect("a response");
+    let line = lines.next_line().await.unwrap().unwrap();
     if serde_json::from_str::<Value>(&line).unwrap() == call {
         "permitted".to_owned()
     } else if line.contains("is pending") {

@@ -59,7 +59,7 @@ impl Endpoints {
             "closes" => self.closes,
             "silent" => self.silent,
             "http1" => self.http1,
-            "deaf" => self.deaf.listener.local_addr().expect("an address"),
+            "deaf" => self.deaf.listener.local_addr().unwrap(),
             other => panic!("no endpoint {other}"),
         }
     }
@@ -67,10 +67,10 @@ impl Endpoints {
 
 impl FullListener {
     async fn listen() -> Self {
-        let socket = TcpSocket::new_v4().expect("a socket");
-        socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
-        let listener = socket.listen(0).expect("a listener");
-        let address = listener.local_addr().expect("an address");
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let listener = socket.listen(0).unwrap();
+        let address = listener.local_addr().unwrap();
         let mut queued = Vec::new();
         while let Ok(Ok(one)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             queued.push(one);
@@ -83,8 +83,8 @@ impl FullListener {
 async fn peer<Done: Future<Output = ()> + Send + 'static>(
     behave: impl Fn(TcpStream) -> Done + Send + 'static,
 ) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((connection, _)) = listener.accept().await {
             tokio::spawn(behave(connection));

@@ -102,10 +102,10 @@ async fn secret_in_place_of_a_path_is_not_printed() {
 #[tokio::test]
 async fn token_in_place_of_the_url_is_not_printed() {
     let token = &mistakes().paths[0].path;
-    let error = Gate::builder(token).connect().await.expect_err("no URL");
+    let error = Gate::builder(token).connect().await.unwrap_err();
     let mut status = bare(&["status", "--server", token]);
     status.env("APPROVAL_AUTHORITY_TOKEN", "backend");
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().unwrap();
     let mut install = bare(&["hook", "install", "claude", "--workspace", "w1", "--server", token]);
     install.args(["--token-file", "token"]).env("HOME", home.path());
     install.env_remove("CLAUDE_CONFIG_DIR").current_dir(home.path());
@@ -117,7 +117,7 @@ async fn token_in_place_of_the_url_is_not_printed() {
 #[tokio::test]
 async fn no_command_prints_or_stores_a_token_in_place_of_a_path() {
     let token = &mistakes().paths[0].path;
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().unwrap();
     std::fs::write(home.path().join("headers"), "Authorization: Bearer backend\n").unwrap();
     let proxy = "proxy --backend api --to http://127.0.0.1:1 --user agent-7 \
                  --backend-headers headers --client-token-file";
@@ -169,7 +169,7 @@ async fn response_has_a_reason_only_if_a_person_or_an_agent_wrote_it() {
         let response = layer::response::<String>(&error);
         let header = response.headers().get("retry-after").map(|value| value.to_str().unwrap());
         assert_eq!((response.status().as_u16(), header), (status, retry_after.as_deref()));
-        let body: Map<String, Value> = serde_json::from_str(response.body()).expect("JSON");
+        let body: Map<String, Value> = serde_json::from_str(response.body()).unwrap();
         for (name, value) in expected.iter_mut().filter(|(_, value)| value.is_null()) {
             value.clone_from(&body[name]);
         }
@@ -182,7 +182,7 @@ async fn denial_without_a_reason_is_a_bad_request() {
     let gate = FakeGate::default().gate();
     let approval = gate.prepare_approval(&operation("w1")).await.unwrap().approval.unwrap();
     let denial = Verdict::Deny { reason: String::new(), allow_retry: false };
-    let error = gate.decide(&approval, denial).await.expect_err("no reason");
+    let error = gate.decide(&approval, denial).await.unwrap_err();
     assert_eq!(layer::response::<String>(&error.into()).status(), 400);
 }
 
@@ -219,15 +219,15 @@ async fn fake_has_what_a_page_shows() {
         assert_eq!((&requested.title, &requested.reader_view), (&page.title, &None));
 
         let mut listing = approver.list_approvals(ListApprovalsRequest::default());
-        let listed = listing.try_next().await.unwrap().expect("an approval");
-        let view = listed.reader_view.clone().expect("a view");
+        let listed = listing.try_next().await.unwrap().unwrap();
+        let view = listed.reader_view.clone().unwrap();
         assert_eq!(listed.title, page.reader_title);
         assert_eq!(view.workspace_display_name, page.display_name);
         assert_eq!([view.approve(), view.deny()], [Eligibility::Allowed; 2]);
 
         approver.decide(&listed, Verdict::Approve { reason: None }).await.unwrap();
         let request = GetApprovalRequest { approval_id: listed.id, ..Default::default() };
-        let view = approver.get_approval(request).await.unwrap().reader_view.expect("a view");
+        let view = approver.get_approval(request).await.unwrap().reader_view.unwrap();
         assert_eq!([view.approve(), view.deny()], [Eligibility::NotPending; 2]);
     }
 }

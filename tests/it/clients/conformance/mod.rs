@@ -98,7 +98,7 @@ async fn run(language: &str) {
         },
         "cases": Path::new(env!("CARGO_WORKSPACE_DIR")).join("clients/conformance"),
     });
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("run.json");
     std::fs::write(&file, servers_json.to_string()).unwrap();
 
@@ -106,7 +106,7 @@ async fn run(language: &str) {
         Path::new(env!("CARGO_WORKSPACE_DIR")).join("clients").join(language).join("test"),
     );
     suite.env("CONFORMANCE", file).stdin(Stdio::null()).kill_on_drop(true);
-    let done = suite.output().await.expect("started");
+    let done = suite.output().await.unwrap();
     let printed = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
     assert!(done.status.success(), "{printed}");
 }
@@ -122,10 +122,10 @@ async fn python_client_passes_its_suite() {
 fn rust_readme_matches_the_crate_example() {
     let readme = read("clients/rust/README.md");
     let crate_page = read("clients/rust/src/lib.rs");
-    let (_, example) = readme.split_once("```rust\n").expect("an example");
-    let (example, _) = example.split_once("```").expect("its end");
-    let (_, compiled) = crate_page.split_once("//! ```no_run\n").expect("an example");
-    let (compiled, _) = compiled.split_once("//! ```").expect("its end");
+    let (_, example) = readme.split_once("```rust\n").unwrap();
+    let (example, _) = example.split_once("```").unwrap();
+    let (_, compiled) = crate_page.split_once("//! ```no_run\n").unwrap();
+    let (compiled, _) = compiled.split_once("//! ```").unwrap();
     let lines = compiled.lines().map(|line| line.trim_start_matches("//!").trim_start_matches(' '));
     let shown: Vec<&str> = lines.filter(|line| !line.starts_with('#')).collect();
     let example: Vec<&str> = example.lines().map(str::trim_start).collect();

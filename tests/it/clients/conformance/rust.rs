@@ -19,8 +19,8 @@ fn operation(gates: &Gates, case: &GateCase) -> Operation {
     let of = |field: &str| case.operation.get(field).or_else(|| gates.operation.get(field));
     let text = |field: &str| of(field).and_then(Value::as_str);
     let user = text("on_behalf_of").map_or_else(User::nobody, User::named);
-    let operation = Operation::new(&case.name, text("action").expect("an action"), user);
-    let operation = operation.context(of("context")).reason(text("reason").expect("a reason"));
+    let operation = Operation::new(&case.name, text("action").unwrap(), user);
+    let operation = operation.context(of("context")).reason(text("reason").unwrap());
     match text("namespace") {
         Some(namespace) => operation.namespace(namespace),
         None => operation,
@@ -114,7 +114,7 @@ async fn subscription_passes_every_case() {
     let all = cases::<Subscriptions>("subscription.json");
     let endpoints = Endpoints::open().await;
     let following = join_all(all.cases.iter().map(|case| follow(&endpoints, case)));
-    timeout(Duration::from_secs(30), following).await.expect("in time");
+    timeout(Duration::from_secs(30), following).await.unwrap();
 }
 
 #[tokio::test]
@@ -122,8 +122,8 @@ async fn resumed_call_consumes_only_its_approval() {
     let Fixture { server, alice, .. } = Fixture::new().await;
     let gate = gate_of("backend", &[server.address], |gate| gate).await;
     let operation = || Operation::new("w1", "delete_workspace", User::nobody());
-    let asked = gate.prepare_approval(&operation()).await.expect("asked").approval;
-    let id = asked.expect("gated").id;
+    let asked = gate.prepare_approval(&operation()).await.unwrap().approval;
+    let id = asked.unwrap().id;
     let require = async || gate.require(operation()).approval_id(&id).await;
     assert_eq!(describe_outcome(require().await).0, "pending");
     alice.approve(&id).await;
@@ -164,8 +164,8 @@ async fn readme_example_runs_unmodified() {
         r#""https://approvals.example.com:50051", "/run/secrets/token""#,
         "url, token",
     );
-    let (_, shown) = readme.split_once("```rust\n").expect("an example");
-    let (shown, _) = shown.split_once("```").expect("its end");
+    let (_, shown) = readme.split_once("```rust\n").unwrap();
+    let (shown, _) = shown.split_once("```").unwrap();
     let without_spaces = |text: &str| text.split_whitespace().collect::<String>();
     assert!(without_spaces(include_str!("rust.rs")).contains(&without_spaces(shown)));
 
@@ -178,7 +178,7 @@ async fn readme_example_runs_unmodified() {
             deletions.set(deletions.get() + 1);
             Ok(())
         };
-        example(&url, &token.path(), delete).await.expect("no error");
+        example(&url, &token.path(), delete).await.unwrap();
         deletions.get()
     };
     assert_eq!(run().await, 0);

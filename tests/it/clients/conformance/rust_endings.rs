@@ -85,7 +85,7 @@ async fn end_subscriptions(servers: HashMap<String, String>) {
     let mut gates = HashMap::new();
     for (name, address) in &servers {
         let gate = Gate::builder(format!("http://{address}")).connect().await;
-        gates.insert(name.as_str(), gate.expect("a gate"));
+        gates.insert(name.as_str(), gate.unwrap());
     }
     let with_gates = resources();
     let scripted = cases::<Subscriptions>("subscription.json").cases;
@@ -112,7 +112,7 @@ async fn end_subscriptions(servers: HashMap<String, String>) {
         let situation = ENDLESS[number % 10];
         let age = Duration::from_millis([0, 5, 50, 500, 2_000, 6_000][number / 30]);
         let (mut subscription, gate) = subscribe(situation);
-        timeout(age, read_to_end(&mut subscription)).await.expect_err("it continues");
+        timeout(age, read_to_end(&mut subscription)).await.unwrap_err();
         match number / 10 % 3 {
             0 => return None,
             1 => gate.close().await,
@@ -141,14 +141,14 @@ async fn end_subscriptions(servers: HashMap<String, String>) {
     let outages = join_all(outages.map(async |situation| {
         let (mut subscription, _gate) = subscribe(situation);
         let reading = timeout(Duration::from_secs(130), read_to_end(&mut subscription));
-        reading.await.expect_err("it continues");
+        reading.await.unwrap_err();
     }));
     let _not_dropped = tokio::join!(ended_by_caller, ended_by_error, outages);
     until_resources_are(with_gates).await;
 
     let (mut unread, viewer) = subscribe(ENDLESS[0]);
-    unread.next().await.expect("a bookmark");
-    viewer.get_policy().await.expect("a connection for calls");
+    unread.next().await.unwrap();
+    viewer.get_policy().await.unwrap();
     assert_eq!(resources().descriptors, at_start.descriptors + 2);
     join_all(gates.values().map(Gate::close)).await;
     until_resources_are(at_start).await;
@@ -170,7 +170,7 @@ struct Resources {
 }
 
 fn resources() -> Resources {
-    let count = |directory: &str| fs::read_dir(directory).expect("Linux").count();
+    let count = |directory: &str| fs::read_dir(directory).unwrap().count();
     Resources {
         descriptors: count("/proc/self/fd"),
         threads: count("/proc/self/task"),

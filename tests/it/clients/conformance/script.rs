@@ -199,7 +199,7 @@ impl Step {
                     details.set_error_info(reason, "approvals.v1", HashMap::new());
                 }
                 if let Some(seconds) = retry_after {
-                    let seconds = seconds.trim_end_matches('s').parse().expect("seconds");
+                    let seconds = seconds.trim_end_matches('s').parse().unwrap();
                     details.set_retry_info(Some(Duration::from_secs_f64(seconds)));
                 }
                 let message = message.as_deref().unwrap_or("a scripted error");
@@ -233,8 +233,8 @@ fn merge(value: &mut Value, change: &Value) {
 fn json(message: &impl Name) -> Value {
     let dynamic = DynamicMessage::decode(descriptor(message), message.encode_to_vec().as_slice());
     let options = SerializeOptions::new().use_proto_field_name(true);
-    let dynamic = dynamic.expect("a message of the API");
-    dynamic.serialize_with_options(serde_json::value::Serializer, &options).expect("JSON")
+    let dynamic = dynamic.unwrap();
+    dynamic.serialize_with_options(serde_json::value::Serializer, &options).unwrap()
 }
 
 /// A message from its protobuf JSON.
@@ -248,6 +248,6 @@ pub fn message<T: Message + Name + Default>(json: Value) -> T {
 fn descriptor<T: Message + Name>(_: &T) -> prost_reflect::MessageDescriptor {
     // Decoding for each call would stall the server until clients give up.
     static DESCRIPTOR_POOL: LazyLock<DescriptorPool> =
-        LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("descriptors"));
-    DESCRIPTOR_POOL.get_message_by_name(&T::full_name()).expect("a message of the API")
+        LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).unwrap());
+    DESCRIPTOR_POOL.get_message_by_name(&T::full_name()).unwrap()
 }

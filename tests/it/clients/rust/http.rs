@@ -34,8 +34,8 @@ use crate::{
 
 /// Serves it on a port of its own; returns its URL.
 async fn serve(app: Router) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
     tokio::spawn(async move { axum::serve(listener, app).await });
     format!("http://{address}")
 }
@@ -43,16 +43,16 @@ async fn serve(app: Router) -> String {
 /// Sam's call to the example: the status of the response, and its body as JSON.
 async fn delete(url: &str) -> (StatusCode, Value) {
     let request = Client::new().delete(url).bearer_auth("sam-secret").header("x-reason", "unused");
-    let answer = request.send().await.expect("an answer");
+    let answer = request.send().await.unwrap();
     let status = answer.status();
-    let body = answer.text().await.expect("a body");
+    let body = answer.text().await.unwrap();
     (status, serde_json::from_str(&body).unwrap_or_default())
 }
 
 async fn list(url: &str) -> String {
     let request = Client::new().get(format!("{url}/workspaces")).bearer_auth("kim-secret");
-    let answer = request.send().await.expect("an answer");
-    answer.text().await.expect("a body")
+    let answer = request.send().await.unwrap();
+    answer.text().await.unwrap()
 }
 
 /// The first reported result of an approval. Streams never go idle, so the timeout covers the whole
@@ -60,7 +60,7 @@ async fn list(url: &str) -> String {
 async fn reported(viewer: &Caller, id: &str) -> proto::OperationResult {
     let mut request = watch::from(proto::WatchStart::Oldest);
     request.event_types = vec![EventType::ResultReported.into()];
-    let mut stream = viewer.watch(request).await.expect("a stream");
+    let mut stream = viewer.watch(request).await.unwrap();
     let search = async {
         loop {
             if let Some(Message::Event(event)) = watch::next(&mut stream).await.message
@@ -84,7 +84,7 @@ async fn the_example_deletes_a_workspace_after_an_approval() {
 
     let (status, body) = delete(&format!("{url}/workspaces/w1")).await;
     assert_eq!(status, StatusCode::ACCEPTED);
-    let id = body["approval_id"].as_str().expect("an id").to_owned();
+    let id = body["approval_id"].as_str().unwrap().to_owned();
     let expected = serde_json::json!({
         "status": "pending_approval", "approval_id": id, "action": "delete_workspace", "reason": "unused",
     });
@@ -95,7 +95,7 @@ async fn the_example_deletes_a_workspace_after_an_approval() {
         [("kim-secret", StatusCode::FORBIDDEN), ("made-up", StatusCode::UNAUTHORIZED)]
     {
         let request = Client::new().delete(format!("{url}/workspaces/w1")).bearer_auth(credential);
-        assert_eq!(request.send().await.expect("an answer").status(), refused);
+        assert_eq!(request.send().await.unwrap().status(), refused);
     }
     let deleted = delete(&format!("{url}/workspaces/w1")).await.0;
     assert_eq!(deleted, StatusCode::OK, "whoever was refused used up no approval");
@@ -104,7 +104,7 @@ async fn the_example_deletes_a_workspace_after_an_approval() {
 
     // The deleted workspace is the approved one, in any encoding of its name.
     let (_, body) = delete(&format!("{url}/workspaces/a%20b")).await;
-    let id = body["approval_id"].as_str().expect("an id").to_owned();
+    let id = body["approval_id"].as_str().unwrap().to_owned();
     assert_eq!(alice.approve(&id).await.workspace_id, "a b");
     assert_eq!(delete(&format!("{url}/workspaces/%61%20b")).await.0, StatusCode::OK);
     assert_eq!(list(&url).await, "w2\n");
@@ -114,16 +114,16 @@ async fn the_example_deletes_a_workspace_after_an_approval() {
     }
 
     let (_, body) = delete(&format!("{url}/workspaces/w2")).await;
-    alice.deny(body["approval_id"].as_str().expect("an id")).await;
+    alice.deny(body["approval_id"].as_str().unwrap()).await;
     let request = Client::new().delete(format!("{url}/workspaces/w2")).bearer_auth("sam-secret");
-    let denied = request.send().await.expect("an answer");
+    let denied = request.send().await.unwrap();
     assert_eq!(denied.status(), StatusCode::FORBIDDEN);
-    let seconds: u64 = denied.headers()["retry-after"].to_str().expect("text").parse().expect("s");
+    let seconds: u64 = denied.headers()["retry-after"].to_str().unwrap().parse().unwrap();
     assert!((600..=900).contains(&seconds), "{seconds}");
-    let denied: Value = serde_json::from_str(&denied.text().await.expect("a body")).expect("JSON");
+    let denied: Value = serde_json::from_str(&denied.text().await.unwrap()).unwrap();
     assert_eq!((&denied["status"], &denied["reason"]), (&"denied".into(), &"as discussed".into()));
 
-    server.child.kill().await.expect("killed");
+    server.child.kill().await.unwrap();
     let (status, body) = delete(&format!("{url}/workspaces/w2")).await;
     assert_eq!((status, &body["status"]), (StatusCode::SERVICE_UNAVAILABLE, &"unavailable".into()));
     assert_eq!(list(&url).await, "w2\n", "what is not gated needs no authority");
@@ -144,9 +144,9 @@ async fn ungated_requests_pass_unchanged() {
     let layer = GateLayer::new(nowhere().await, |_: &Parts| Gating::Ungated);
     let url = serve(Router::new().route("/", post(echo)).layer(layer)).await;
     let body = "x".repeat(100_000);
-    let answer = Client::new().post(url).body(body.clone()).send().await.expect("an answer");
+    let answer = Client::new().post(url).body(body.clone()).send().await.unwrap();
     assert_eq!(answer.status(), StatusCode::IM_A_TEAPOT);
-    assert!(answer.text().await.expect("a body") == body);
+    assert!(answer.text().await.unwrap() == body);
 }
 
 fn write_secret(_: &Parts) -> Gating {
@@ -184,9 +184,9 @@ async fn handlers_finish_without_their_client_and_a_permit_works_once() {
     .await;
     let (sender, mut taken) = mpsc::unbounded_channel();
     let handler = service_fn(move |request: Request<String>| {
-        let permit = request.extensions().get::<RequestPermit>().expect("it was allowed");
+        let permit = request.extensions().get::<RequestPermit>().unwrap();
         let again = permit.clone();
-        sender.send([permit.take(), again.take()].map(|taken| taken.is_some())).expect("sent");
+        sender.send([permit.take(), again.take()].map(|taken| taken.is_some())).unwrap();
         ready(Ok::<_, Infallible>(Response::new(String::new())))
     });
     let mut gated = GateLayer::new(gate(fake.address).await, write_secret).layer(handler);
@@ -236,7 +236,7 @@ async fn authority_is_not_asked_after_an_outer_layer_has_responded() {
     .await;
     let (sender, mut executed) = mpsc::unbounded_channel();
     let handler = service_fn(move |_: Request<String>| {
-        sender.send(()).expect("sent");
+        sender.send(()).unwrap();
         ready(Ok::<_, Infallible>(Response::new(String::new())))
     });
     let mut gated = GateLayer::new(gate(fake.address).await, write_secret).layer(handler);
@@ -260,7 +260,7 @@ async fn panic_is_reported_as_unknown_without_its_message() {
     let Fixture { server, backend, alice, .. } = Fixture::new().await;
     let layer = GateLayer::new(gate(server.address).await, write_secret);
     let url = serve(Router::new().route("/", post(handler)).layer(layer)).await;
-    let id = crate::harness::id(&backend.require("w1", "secret_write").await);
+    let id = backend.require_pending_id("w1", "secret_write").await;
     alice.approve(&id).await;
 
     // A panic closes the connection without a response.
@@ -283,7 +283,7 @@ async fn layer_reports_each_status_as_the_conformance_cases_say() {
     }
 
     for (content_type, status, expected) in cases {
-        let id = crate::harness::id(&backend.require("w1", "secret_write").await);
+        let id = backend.require_pending_id("w1", "secret_write").await;
         alice.approve(&id).await;
         let gate = gate(server.address).await;
         let handler = service_fn(move |_: Request<()>| {

@@ -20,7 +20,7 @@ fn deny() -> Verdict {
 }
 
 fn as_subject(gate: &Gate, subject: &str) -> Gate {
-    gate.with_token(Token::fixed(&format!("{subject}-token-for-tests")).expect("a token"))
+    gate.with_token(Token::fixed(&format!("{subject}-token-for-tests")).unwrap())
 }
 
 async fn request(backend: &Gate) -> Approval {
@@ -31,7 +31,7 @@ async fn request(backend: &Gate) -> Approval {
 
 async fn closed_state(backend: &Gate, approval: &Approval) -> String {
     let outcome = backend.require(operation("w")).approval_id(&approval.id).await;
-    call_error(outcome).state().expect("closed")
+    call_error(outcome).state().unwrap()
 }
 
 async fn scenario(backend: Gate) -> Result<(), ApprovalError> {
@@ -63,14 +63,14 @@ async fn scenario(backend: Gate) -> Result<(), ApprovalError> {
     assert_eq!(request(&backend).await.id, moved.id);
     admin.put_workspace(child("w", "b")).await?;
     assert_eq!(closed_state(&backend, &moved).await, "CANCELLED");
-    assert_eq!(approver.decide(&moved, APPROVE).await.expect_err("closed").reason(), "NOT_PENDING");
+    assert_eq!(approver.decide(&moved, APPROVE).await.unwrap_err().reason(), "NOT_PENDING");
 
     let shown = request(&backend).await;
     let with_hash = |request_hash| ShownApproval { request_hash, ..ShownApproval::from(&shown) };
     let no_hash = approver.decide(with_hash(String::new()), APPROVE).await;
     assert!(matches!(no_hash, Err(Error::InvalidOperation(_))), "{no_hash:?}");
     let wrong_hash = approver.decide(with_hash("0".repeat(64)), APPROVE).await;
-    assert_eq!(wrong_hash.expect_err("another hash").reason(), "HASH_MISMATCH");
+    assert_eq!(wrong_hash.unwrap_err().reason(), "HASH_MISMATCH");
     approver.decide(&shown, APPROVE).await?;
     let with_key = || backend.require(operation("w")).approval_id(&shown.id).idempotency_key("key");
     assert!(!with_key().await?.replayed());
@@ -91,7 +91,7 @@ async fn scenario(backend: Gate) -> Result<(), ApprovalError> {
     assert_eq!(format!("{states:?}"), "[Denied, Consumed, Cancelled, Withdrawn]");
 
     let deletion = proto::DeleteWorkspaceRequest { workspace_id: "b".into(), ..Default::default() };
-    let error = admin.delete_workspace(deletion.clone()).await.expect_err("a child");
+    let error = admin.delete_workspace(deletion.clone()).await.unwrap_err();
     assert_eq!(error.reason(), "WORKSPACE_HAS_CHILDREN");
     admin.delete_workspace(proto::DeleteWorkspaceRequest { force: true, ..deletion }).await?;
     let another = || backend.require(operation("w").context(json!({})));

@@ -43,18 +43,18 @@ fn operation_for(user: User, workspace: &str) -> Operation {
 
 #[track_caller]
 pub fn permitted(outcome: Result<Permit, ApprovalError>) -> Permit {
-    outcome.expect("permitted")
+    outcome.unwrap()
 }
 
 /// Expects the operation to be allowed, and returns the id of the consumed approval.
 #[track_caller]
 pub fn let_through(outcome: Result<Permit, ApprovalError>) -> String {
-    permitted(outcome).approval().expect("consumed").id.clone()
+    permitted(outcome).approval().unwrap().id.clone()
 }
 
 #[track_caller]
 pub fn held(outcome: Result<Permit, ApprovalError>) -> ApprovalError {
-    outcome.expect_err("held")
+    outcome.unwrap_err()
 }
 
 /// The id of a pending approval.
@@ -90,8 +90,8 @@ async fn an_approval_permits_one_operation_and_records_its_result() {
     let kim = operation_for(User::named("kim"), "w1");
     assert_ne!(pending(gate.require(kim).await), id, "another user needs another approval");
     let permit = permitted(gate.require(asked()).await);
-    assert_eq!(permit.approval().expect("consumed").id, id);
-    permit.report(OperationResult::Failed).await.expect("recorded");
+    assert_eq!(permit.approval().unwrap().id, id);
+    permit.report(OperationResult::Failed).await.unwrap();
     assert_eq!(alice.get(&id).await.unwrap().result(), proto::OperationResult::Failed);
     assert_ne!(pending(gate.require(asked()).await), id, "it was good for once");
 }
@@ -122,7 +122,7 @@ async fn a_gate_waits_for_the_decision() {
     let waiting = tokio::spawn(async move { gate.require(operation("w1")).await });
     let requested = watch::events(&alice, watch::from(proto::WatchStart::Oldest), 1).await;
     alice.approve(&requested[0].approval().unwrap().id).await;
-    let_through(waiting.await.expect("no panic"));
+    let_through(waiting.await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -143,8 +143,8 @@ async fn a_call_without_a_response_is_repeated_and_consumes_once() {
         async move { gate.require(operation("w1")).await }
     });
     proxy.until_disrupted(1).await;
-    behind.child.kill().await.expect("killed");
-    assert_eq!(let_through(unanswered.await.expect("no panic")), id);
+    behind.child.kill().await.unwrap();
+    assert_eq!(let_through(unanswered.await.unwrap()), id);
     let consumed = "SELECT count(*) FROM approval_authority.events WHERE type = 'CONSUMED'";
     assert_eq!(database.count(consumed).await, 1);
     assert_ne!(pending(gate.require(operation("w1")).await), id, "another attempt is another key");
@@ -164,14 +164,14 @@ async fn an_operation_is_held_if_its_server_is_killed_and_the_next_server_takes_
     });
     let requested = watch::events(&alice, watch::from(proto::WatchStart::Oldest), 1).await;
     let id = requested[0].approval().unwrap().id.clone();
-    server.child.kill().await.expect("killed");
-    let error = call_error(waiting.await.expect("no panic"));
+    server.child.kill().await.unwrap();
+    let error = call_error(waiting.await.unwrap());
     assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
 
     let listen = address.to_string();
     let server =
         ServerBuilder::new(&database.url).settings(&[("SERVER__LISTEN", &listen)]).spawn().await;
-    server.caller("alice").await.decide(&id, Decision::Approve).await.expect("approved");
+    server.caller("alice").await.decide(&id, Decision::Approve).await.unwrap();
     assert_eq!(let_through(gate.require(operation("w1")).await), id);
 }
 
@@ -179,7 +179,7 @@ async fn an_operation_is_held_if_its_server_is_killed_and_the_next_server_takes_
 async fn the_next_call_uses_a_replaced_token() {
     let Fixture { server, .. } = Fixture::new().await;
     let token = Token::of("backend");
-    let gate = to(&[server.address], &token).connect().await.expect("a gate");
+    let gate = to(&[server.address], &token).connect().await.unwrap();
     pending(gate.require(operation("w1")).await);
     let renewed = tokens_text().must_replace(
         &sha256_of("backend-token-for-tests"),

@@ -23,7 +23,7 @@ async fn gate_verifies_the_server_and_presents_its_own_certificate() {
     let to = || Gate::builder(format!("https://{}", server.address)).server_name(SERVER_NAME);
     let trusting = || to().ca_certificates(authority.pem()).deadline(Duration::from_secs(30));
     let ask = async |builder: Builder| {
-        let gate = builder.connect().await.expect("a gate");
+        let gate = builder.connect().await.unwrap();
         gate.require(operation("w1")).await
     };
     let token = Token::of("backend");

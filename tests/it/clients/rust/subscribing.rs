@@ -13,7 +13,6 @@ use tokio::time::timeout;
 use crate::{
     fixture::Fixture,
     gate::{gate_of, to},
-    harness::id,
     port::unused_address,
     program::Token,
     relay::Relay,
@@ -32,8 +31,8 @@ async fn viewer(server: std::net::SocketAddr) -> Gate {
 /// The next event and its cursor.
 async fn event(subscription: &mut Subscription) -> (proto::Event, String) {
     loop {
-        let next = timeout(TEST_TIMEOUT, subscription.next()).await.expect("in time");
-        let (message, cursor) = next.expect("it goes on");
+        let next = timeout(TEST_TIMEOUT, subscription.next()).await.unwrap();
+        let (message, cursor) = next.unwrap();
         assert!(!cursor.is_empty());
         if let Message::Event(event) = message
             && event.approval().is_some()
@@ -47,13 +46,13 @@ async fn event(subscription: &mut Subscription) -> (proto::Event, String) {
 async fn subscription_survives_a_server_shutdown() {
     let Fixture { database, mut server, .. } = Fixture::spawn().await;
     let address = server.address;
-    let pending = id(&server.caller("backend").await.require("w0", "delete_workspace").await);
+    let pending = server.caller("backend").await.require_pending_id("w0", "delete_workspace").await;
     let gate = viewer(address).await;
     let mut subscription = gate.subscribe(from(WatchStart::Pending));
-    let (message, cursor) = subscription.next().await.expect("a message");
+    let (message, cursor) = subscription.next().await.unwrap();
     let Message::PendingApproval(approval) = message else { panic!("{message:?}") };
     assert_eq!((approval.id, cursor.as_str()), (pending, ""));
-    let (message, cursor) = subscription.next().await.expect("a message");
+    let (message, cursor) = subscription.next().await.unwrap();
     let Message::Bookmark(mark) = message else { panic!("{message:?}") };
     assert!(mark.pending_complete && !cursor.is_empty());
 
@@ -70,7 +69,7 @@ async fn subscription_survives_a_server_shutdown() {
             revision = event.revision;
             cursors.push(cursor);
         }
-        server.child.kill().await.expect("killed");
+        server.child.kill().await.unwrap();
         let listen = address.to_string();
         server = ServerBuilder::new(&database.url)
             .settings(&[("SERVER__LISTEN", &listen)])
@@ -87,12 +86,12 @@ async fn a_subscription_renews_its_token_and_changes_servers() {
     let Fixture { server, .. } = Fixture::new().await;
     let gone = unused_address();
     let token = Token::new("not-yet-a-token-of-anybody");
-    let gate = to(&[gone, server.address], &token).connect().await.expect("a gate");
+    let gate = to(&[gone, server.address], &token).connect().await.unwrap();
     let mut subscription = gate.subscribe(from(WatchStart::Oldest));
     let waiting = tokio::spawn(async move { event(&mut subscription).await.0 });
     super::pending(super::gate(server.address).await.require(super::operation("w1")).await);
     token.replace("viewer-token-for-tests");
-    assert_eq!(waiting.await.expect("no panic").revision, 1);
+    assert_eq!(waiting.await.unwrap().revision, 1);
 }
 
 #[tokio::test]
@@ -107,7 +106,7 @@ async fn a_subscription_ends_only_with_a_permanent_error() {
     }
     let ended = async |request: WatchApprovalsRequest| {
         let ended = timeout(TEST_TIMEOUT, async { gate.subscribe(request).next().await }).await;
-        ended.expect("in time").expect_err("it cannot go on")
+        ended.unwrap().unwrap_err()
     };
     assert!(matches!(ended(after("no cursor")).await, SubscriptionError::CursorInvalid));
     let both = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..after(&cursors[0]) };
@@ -115,10 +114,10 @@ async fn a_subscription_ends_only_with_a_permanent_error() {
     let client = database.connect().await;
     let cut = "DELETE FROM approval_authority.events WHERE revision <= 2;
         UPDATE approval_authority.logs SET floor_revision = 2";
-    client.batch_execute(cut).await.expect("cut");
+    client.batch_execute(cut).await.unwrap();
     assert!(matches!(ended(after(&cursors[0])).await, SubscriptionError::CursorExpired));
     let new_epoch = "UPDATE approval_authority.logs SET epoch = gen_random_uuid()";
-    client.batch_execute(new_epoch).await.expect("another history");
+    client.batch_execute(new_epoch).await.unwrap();
     assert!(matches!(ended(after(&cursors[2])).await, SubscriptionError::HistoryChanged));
 }
 
@@ -126,7 +125,7 @@ async fn a_subscription_ends_only_with_a_permanent_error() {
 async fn next_with_cancellation(subscription: &mut Subscription, turns: usize) -> Option<Message> {
     for _ in 0..turns {
         tokio::select! {
-            next = subscription.next() => return Some(next.expect("it goes on").0),
+            next = subscription.next() => return Some(next.unwrap().0),
             () = tokio::time::sleep(Duration::from_millis(20)) => {}
         }
     }
@@ -155,7 +154,7 @@ async fn a_restarted_snapshot_is_marked() {
     let Fixture { server, alice, .. } = Fixture::new().await;
     let relay = Relay::of_a_hundred_pending(&server).await;
     let mut subscription = viewer(relay.address).await.subscribe(from(WatchStart::Pending));
-    let (message, _) = subscription.next().await.expect("a message");
+    let (message, _) = subscription.next().await.unwrap();
     let Message::PendingApproval(first) = message else { panic!("{message:?}") };
     assert_eq!(subscription.snapshot_count(), 1);
     alice.deny(&first.id).await;
@@ -163,8 +162,8 @@ async fn a_restarted_snapshot_is_marked() {
     relay.cut();
     let mut anew = Vec::new();
     loop {
-        let next = timeout(TEST_TIMEOUT, subscription.next()).await.expect("in time");
-        match next.expect("it goes on").0 {
+        let next = timeout(TEST_TIMEOUT, subscription.next()).await.unwrap();
+        match next.unwrap().0 {
             Message::PendingApproval(approval) if subscription.snapshot_count() == 2 => {
                 anew.push(approval.id);
             }

@@ -42,7 +42,7 @@ async fn one_tap_confirms_and_decides() {
     phone.press("button", "Approve all 2").await;
     phone.see("2 of 2 decisions recorded").await;
 
-    site.process.caller("alice").await.stop("", "").await.expect("stopped");
+    site.process.caller("alice").await.stop("", "").await.unwrap();
     phone.open_until(&site.url("/stop"), "Reason for resuming").await;
     phone.run("await page.getByLabel('Reason for resuming').fill('all is well')").await;
     phone.press("button", "Resume").await;
@@ -148,11 +148,11 @@ async fn forged_session_confirms_nothing() {
         );
         thief.batch_execute(&insert).await
     };
-    forge("a", "passkeys:maria", "id", "now()").await.expect_err("a fresh login");
+    forge("a", "passkeys:maria", "id", "now()").await.unwrap_err();
     forge("a", "passkeys:maria", "NULL", "NULL").await.expect_err("no key that could be removed");
-    forge("maria", "passkeys:maria", "id", "NULL").await.expect("forged");
-    forge("noor", "passkeys:noor", "id", "NULL").await.expect("forged");
-    forge("token", "tokens:alice", "NULL", "now()").await.expect("forged");
+    forge("maria", "passkeys:maria", "id", "NULL").await.unwrap();
+    forge("noor", "passkeys:noor", "id", "NULL").await.unwrap();
+    forge("token", "tokens:alice", "NULL", "now()").await.unwrap();
 
     let form = site.decision(&site.request("w1", "drop_database").await, "approve").await;
     let decide = async |key: &str| site.post("/decide", &format!("session={key}"), &form).await;

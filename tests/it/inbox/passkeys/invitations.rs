@@ -14,8 +14,8 @@ use crate::{
 const REGISTERED: &str = "passkeys WHERE credential IS NOT NULL";
 
 fn fields_of(link: &str) -> Fields {
-    let (_, rest) = link.rsplit_once('/').expect("a path");
-    let (id, secret) = rest.split_once('#').expect("a secret");
+    let (_, rest) = link.rsplit_once('/').unwrap();
+    let (id, secret) = rest.split_once('#').unwrap();
     vec![("invitation", id.to_owned()), ("secret", secret.to_owned())]
 }
 
@@ -26,7 +26,7 @@ async fn invitation_registers_one_passkey() {
     let mut phone = new_phone().await;
     let printed = site.run(&["passkeys", "invite", "maria"]).await;
     assert!(printed.contains("▄▄▄▄▄"), "a QR code: {printed}");
-    let link = printed.lines().last().expect("a link");
+    let link = printed.lines().last().unwrap();
     let invitation = fields_of(link);
     let secret = &invitation[1].1;
     assert_eq!(
@@ -76,7 +76,7 @@ async fn forged_cancelled_and_expired_invitations_register_nothing() {
     let mut phone = new_phone().await;
     let link = site.invite("maria").await;
     let cancelled = site.invite("noor").await;
-    let (address, _) = link.split_once('#').expect("a secret");
+    let (address, _) = link.split_once('#').unwrap();
     phone.open(&format!("{address}#forged")).await;
     phone.press("button", "Create passkey").await;
     phone.see("This invitation is not valid").await;
@@ -127,7 +127,7 @@ async fn service_password_cannot_add_or_remove_a_passkey() {
         let call = format!(
             "SELECT approval_authority.register_passkey(id, {secret}, 'key', '{{}}', '') FROM approval_authority.passkeys"
         );
-        thief.query_one(&call, &[]).await.expect("a call").get(0)
+        thief.query_one(&call, &[]).await.unwrap().get(0)
     };
     assert!(!register("encode(invitation_hash, 'hex')").await, "the hash is not the secret");
     let secret = format!("'{}'", invitation[1].1);
@@ -150,7 +150,7 @@ async fn new_passkey_is_announced_to_every_endpoint() {
     people.answers(StatusCode::SERVICE_UNAVAILABLE, None);
     let _phone = site.phone_of("maria").await;
     let listed = site.run(&["passkeys", "list"]).await;
-    let id = listed.split(' ').next().expect("an id");
+    let id = listed.split(' ').next().unwrap();
     let received = webhook.next().await.json();
     assert_eq!(received["type"], "EVENT_TYPE_PASSKEY_REGISTERED");
     assert_eq!(received["actor"], "passkeys:maria");
@@ -178,12 +178,11 @@ async fn new_history_ends_sessions_and_invitations() {
     migrate.env("APPROVAL_AUTHORITY_DATABASE__URL", &restored.owner_url);
     migrate.args(["migrate", "--new-history", "--config"]);
     let output = migrate.arg(site.process.file("approval-authority.toml")).output().await;
-    let printed = String::from_utf8(output.expect("the binary").stdout).expect("UTF-8");
+    let printed = String::from_utf8(output.unwrap().stdout).unwrap();
     assert!(printed.contains("passkeys:maria: approver"), "{printed}");
     assert_eq!(restored.count("SELECT count(*) FROM approval_authority.sessions").await, 0);
-    let key = async |database: &Database| {
-        database.store().logins().challenge_key().await.expect("a key").0
-    };
+    let key =
+        async |database: &Database| database.store().logins().challenge_key().await.unwrap().0;
     assert_ne!(key(&restored).await, key(&site.database).await);
     let listed = site.run_as(&restored.owner_url, &["passkeys", "list"]).await.stdout;
     let listed = String::from_utf8_lossy(&listed);

@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::{
     browser::{Browser, PHONE},
     database::Database,
-    harness::{Caller, id},
+    harness::Caller,
     port::free_port,
     server::{Process, ServerBuilder, policy_text, program},
 };
@@ -101,19 +101,19 @@ impl PasskeyInbox {
         let mut command = program();
         command.env("APPROVAL_AUTHORITY_DATABASE__URL", database_url).args(arguments);
         command.arg("--config").arg(self.process.file("approval-authority.toml"));
-        command.output().await.expect("the binary")
+        command.output().await.unwrap()
     }
 
     /// Runs a command as the schema's owner, and returns its output.
     async fn run(&self, arguments: &[&str]) -> String {
         let output = self.run_as(&self.database.owner_url, arguments).await;
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).expect("UTF-8")
+        String::from_utf8(output.stdout).unwrap()
     }
 
     /// The link of a new invitation.
     async fn invite(&self, name: &str) -> String {
-        self.run(&["passkeys", "invite", name]).await.lines().last().expect("a link").to_owned()
+        self.run(&["passkeys", "invite", name]).await.lines().last().unwrap().to_owned()
     }
 
     /// A phone that has a new passkey and is signed in.
@@ -124,7 +124,7 @@ impl PasskeyInbox {
     }
 
     async fn request(&self, workspace: &str, action: &str) -> String {
-        id(&self.backend.require(workspace, action).await)
+        self.backend.require_pending_id(workspace, action).await
     }
 
     async fn state(&self, id: &str) -> ApprovalState {
@@ -133,7 +133,7 @@ impl PasskeyInbox {
 
     /// The form that decides an approval.
     async fn decision(&self, id: &str, decision: &str) -> Fields {
-        let hash = self.backend.get(id).await.expect("an approval").request_hash;
+        let hash = self.backend.get(id).await.unwrap().request_hash;
         let approval = format!("{id} {hash}");
         let reason = "checked".to_owned();
         let field = match decision {
@@ -151,13 +151,13 @@ impl PasskeyInbox {
     async fn post(&self, path: &str, cookie: &str, fields: &Fields) -> Reply {
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
         let client = reqwest::Client::builder().redirect(Policy::none()).no_proxy().build();
-        let request = client.expect("a client").post(self.url(path)).body(body);
-        let response = request.header(header::COOKIE, cookie).send().await.expect("a response");
+        let request = client.unwrap().post(self.url(path)).body(body);
+        let response = request.header(header::COOKIE, cookie).send().await.unwrap();
         let cookie = response.headers().get(header::SET_COOKIE);
         let cookie = cookie.and_then(|cookie| cookie.to_str().ok()?.split(';').next());
         let status = response.status();
         let cookie = cookie.map(str::to_owned);
-        Reply { status, cookie, text: response.text().await.expect("a body") }
+        Reply { status, cookie, text: response.text().await.unwrap() }
     }
 
     /// The challenge and the options for a form.
@@ -181,7 +181,7 @@ async fn answer(browser: &mut Browser, prompt: &Value) -> Fields {
             : await navigator.credentials.get({{ publicKey: PublicKeyCredential.parseRequestOptionsFromJSON(options) }})), {})",
         prompt["options"]
     );
-    let text = |value: &Value| value.as_str().expect("a string").to_owned();
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
     vec![
         ("challenge", text(&prompt["challenge"])),
         ("credential", text(&browser.run(&script).await)),
@@ -190,5 +190,5 @@ async fn answer(browser: &mut Browser, prompt: &Value) -> Fields {
 
 async fn session_cookie(browser: &mut Browser) -> String {
     let cookie = browser.run("return (await context.cookies())[0].value").await;
-    format!("session={}", cookie.as_str().expect("a cookie"))
+    format!("session={}", cookie.as_str().unwrap())
 }

@@ -12,16 +12,16 @@ use super::{PasskeyInbox, answer, session_cookie, signatures::site_with_evidence
 impl PasskeyInbox {
     /// Registers a key that cannot sign, and returns its id and the cookie of its session.
     async fn session_of(&self, name: &str) -> (Uuid, String) {
-        let principal = Principal::new("passkeys", name).expect("a name");
+        let principal = Principal::new("passkeys", name).unwrap();
         let owner = self.database.owners_store();
-        let id = owner.invite(&principal, &Sha256::digest("secret").into()).await.expect("invited");
+        let id = owner.invite(&principal, &Sha256::digest("secret").into()).await.unwrap();
         let credential = serde_json::json!({});
         assert!(
             owner
                 .logins()
                 .register_passkey(id, "secret", id.as_bytes(), &credential, "Phone")
                 .await
-                .expect("a key")
+                .unwrap()
         );
         let insert = format!(
             "INSERT INTO approval_authority.sessions (key_hash, principal, groups, may_approve, passkey, use_time)
@@ -43,7 +43,7 @@ async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
     let (site, _dir, _) = site_with_evidence().await;
     let mut stolen = site.phone_of("maria").await;
     let listed = site.run(&["passkeys", "list"]).await;
-    let key = listed.split(' ').next().expect("an id");
+    let key = listed.split(' ').next().unwrap();
     // The stolen key only signs here: the session is that of another key.
     let (_, other_session) = site.session_of("maria").await;
     let (_, noor) = site.session_of("noor").await;
@@ -54,7 +54,7 @@ async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
         assert_eq!(reply.status, StatusCode::SEE_OTHER, "{}", reply.text);
     };
 
-    let stop = site.process.caller("alice").await.stop("", "").await.expect("stopped");
+    let stop = site.process.caller("alice").await.stop("", "").await.unwrap();
     confirm("/resume", vec![("stop", stop.clone()), ("reason", "fine".to_owned())]).await;
     let lifted = site.request("w1", "delete_workspace").await;
     site.decide(&noor, &lifted, "deny").await;
@@ -133,11 +133,11 @@ async fn removed_key_is_checked_under_the_logs_lock() {
     let form = site.decision(&in_flight, "approve").await;
     let holder = site.database.connect().await;
     let lock = "BEGIN; SELECT FROM approval_authority.log_locks FOR UPDATE";
-    holder.batch_execute(lock).await.expect("locked");
+    holder.batch_execute(lock).await.unwrap();
     let remove = async {
         site.database.until_a_lock_is_waited_for().await;
-        site.database.owners_store().remove_passkeys(&[key]).await.expect("removed");
-        holder.batch_execute("ROLLBACK").await.expect("unlocked");
+        site.database.owners_store().remove_passkeys(&[key]).await.unwrap();
+        holder.batch_execute("ROLLBACK").await.unwrap();
     };
     let (reply, ()) = tokio::join!(site.post("/decide", &thief, &form), remove);
     reply.assert_refused("a valid credential is required");
@@ -148,9 +148,9 @@ async fn removed_key_is_checked_under_the_logs_lock() {
     site.decide(&noor, &pending, "approve").await;
     assert_eq!(site.state(&pending).await, ApprovalState::Pending);
 
-    site.process.caller("alice").await.stop("", "").await.expect("stopped");
+    site.process.caller("alice").await.stop("", "").await.unwrap();
     let store = site.database.store();
-    let stop = store.active_stops().await.expect("stops").remove(0);
+    let stop = store.active_stops().await.unwrap().remove(0);
     let resumed = store.resume(&stop, &stop.stopped_by, &[key], Text::empty()).await;
     assert_eq!(resumed, Err(Error::Unauthenticated));
 }

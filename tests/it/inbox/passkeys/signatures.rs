@@ -27,15 +27,15 @@ use crate::{
 
 /// A site with `[evidence]`, the directory of its key, and the public key.
 pub(super) async fn site_with_evidence() -> (PasskeyInbox, TempDir, String) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let key = new_key(dir.path()).await;
     let config = config_with_key_in(dir.path());
     (PasskeyInbox::start(Database::new().await, &config).await, dir, key)
 }
 
 fn result(output: Output) -> (i32, String) {
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
-    (output.status.code().expect("an exit code"), text)
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    (output.status.code().unwrap(), text)
 }
 
 impl PasskeyInbox {
@@ -60,30 +60,30 @@ impl PasskeyInbox {
 
 /// Rewrites the private parts of a receipt and signs it again, as the server's operator could.
 fn forge(receipt: &str, key: &PrivateKey, (from, to): (&str, &str)) -> String {
-    let receipt: Value = serde_json::from_str(receipt).expect("JSON");
-    let events = receipt["events"].as_array().expect("events");
+    let receipt: Value = serde_json::from_str(receipt).unwrap();
+    let events = receipt["events"].as_array().unwrap();
     let mut private_parts = events.iter().filter_map(|event| event["private"].as_str());
     assert!(private_parts.any(|part| part.contains(from)), "no event has {from:?}");
     let texts = events.iter().map(|event| {
-        let old = event["private"].as_str().expect("a private part");
+        let old = event["private"].as_str().unwrap();
         let private = old.replace(from, to);
         let private_hash: [u8; 32] = Sha256::digest(&private).into();
-        let leaf = event["leaf"].as_str().expect("a leaf");
+        let leaf = event["leaf"].as_str().unwrap();
         let leaf = leaf.must_replace(&hex::encode(Sha256::digest(old)), &hex::encode(private_hash));
         Texts { leaf, private: Some(private), private_hash }
     });
     let texts: Vec<Texts> = texts.collect();
     let mut tree = Frontier::default();
     let tiles = tree.append(texts.iter().map(Texts::hash));
-    let proof = InclusionProof::parse(events[0]["proof"].as_str().expect("text")).expect("a proof");
-    let origin = Checkpoint::of_note(&proof.checkpoint).expect("a checkpoint").origin;
+    let proof = InclusionProof::parse(events[0]["proof"].as_str().unwrap()).unwrap();
+    let origin = Checkpoint::of_note(&proof.checkpoint).unwrap().origin;
     let size = tree.size();
     let checkpoint = key.sign(&Checkpoint { origin, size, root: tree.root() }.to_string());
     let proofs = (0..size).map(|index| {
-        let path = tiles.proof(index, size).expect("a path");
+        let path = tiles.proof(index, size).unwrap();
         InclusionProof { index, path, checkpoint: checkpoint.clone() }
     });
-    Receipt::new(texts.into_iter().zip(proofs)).text().expect("text")
+    Receipt::new(texts.into_iter().zip(proofs)).text().unwrap()
 }
 
 #[tokio::test]
@@ -107,7 +107,7 @@ async fn receipt_proves_a_quorum_without_trusting_the_server() {
     let passkeys = site.run(&["passkeys", "list", "--export"]).await;
     site.process.stop().await;
 
-    let receipt = fs::read_to_string(file("receipt.json")).expect("a receipt");
+    let receipt = fs::read_to_string(file("receipt.json")).unwrap();
     assert!(!receipt.contains(&other), "it discloses the other decision of the prompt");
     let check = async |receipt: &str, passkeys: Option<&str>, code: i32, words: &str| {
         fs::write(file("checked.json"), receipt).unwrap();
@@ -121,7 +121,7 @@ async fn receipt_proves_a_quorum_without_trusting_the_server() {
                 fs::write(file("passkeys.json"), passkeys).unwrap();
                 verifier.arg("--passkeys").arg(file("passkeys.json"));
             }
-            let (exit, text) = result(verifier.output().await.expect("a verifier"));
+            let (exit, text) = result(verifier.output().await.unwrap());
             assert!(exit == code && text.contains(words), "{words}: {exit} {text}");
         }
     };
@@ -130,10 +130,10 @@ async fn receipt_proves_a_quorum_without_trusting_the_server() {
     check(&receipt, trusted, 0, "; it was removed at").await;
     check(&receipt, None, 0, "that it is noor's is the server's claim").await;
 
-    let log_key = fs::read_to_string(file("evidence.key")).expect("a key");
-    let log_key = PrivateKey::parse(log_key.trim()).expect("a key");
-    let listed: Value = serde_json::from_str(&passkeys).expect("JSON");
-    let of = |index: usize, field: &str| listed["passkeys"][index][field].as_str().expect("text");
+    let log_key = fs::read_to_string(file("evidence.key")).unwrap();
+    let log_key = PrivateKey::parse(log_key.trim()).unwrap();
+    let listed: Value = serde_json::from_str(&passkeys).unwrap();
+    let of = |index: usize, field: &str| listed["passkeys"][index][field].as_str().unwrap();
     for (change, words) in [
         ((r#""context":"{"#, r#""context":"{\"all\":true,"#), "is for another operation"),
         ((r#""decision":"APPROVE""#, r#""decision":"DENY""#), "is for another decision"),
@@ -159,7 +159,7 @@ async fn forge_approval(site: &PasskeyInbox, id: &str, verdicts: &str) {
             expire_time = now() + interval '1 minute'
         WHERE id = '{id}'"
     );
-    connect(&site.database.url).await.batch_execute(&forgery).await.expect("forged");
+    connect(&site.database.url).await.batch_execute(&forgery).await.unwrap();
 }
 
 #[tokio::test]
@@ -178,7 +178,7 @@ async fn audit_reports_verdicts_forged_with_the_database_password() {
 
     // The auditor's list replaces the keys in the database.
     let exported = site.run(&["passkeys", "list", "--export"]).await;
-    let mut empty: Value = serde_json::from_str(&exported).expect("JSON");
+    let mut empty: Value = serde_json::from_str(&exported).unwrap();
     empty["passkeys"] = Value::Array(Vec::new());
     let file = format!("{}/passkeys.json", dir.path().display());
     for (list, expected, words) in [

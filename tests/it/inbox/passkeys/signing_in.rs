@@ -91,7 +91,7 @@ async fn invalid_responses_do_not_sign_in_and_write_nothing() {
         ("/rawId", other_id, "not registered here"),
         ("", Value::Null, "is not valid"),
     ] {
-        let mut credential: Value = serde_json::from_str(&signed[1].1).expect("JSON");
+        let mut credential: Value = serde_json::from_str(&signed[1].1).unwrap();
         *credential.pointer_mut(pointer).expect(pointer) = value;
         let fields = vec![signed[0].clone(), ("credential", credential.to_string())];
         site.post("/login", "", &fields).await.assert_refused(why);
@@ -117,10 +117,10 @@ async fn removing_a_passkey_ends_only_its_sessions() {
     lost.open(&site.url(&format!("/approvals/{id}"))).await;
     let cookie = session_cookie(&mut lost).await;
     let changes = reqwest::Client::new().get(site.url("/changes")).header(header::COOKIE, &cookie);
-    let changes = changes.send().await.expect("a stream").error_for_status().expect("signed in");
+    let changes = changes.send().await.unwrap().error_for_status().unwrap();
     let decision = site.decision(&id, "approve").await;
 
-    site.run(&["passkeys", "remove", listed.split(' ').next().expect("an id")]).await;
+    site.run(&["passkeys", "remove", listed.split(' ').next().unwrap()]).await;
     site.post("/decide", &cookie, &decision).await.assert_refused("Your session has expired");
     assert_eq!(site.state(&id).await, ApprovalState::Pending);
     site.request("w2", "delete_workspace").await;

@@ -30,17 +30,17 @@ pub struct Reader<'a> {
 
 /// The value of a header.
 fn text<'a>(response: &'a Response, name: &header::HeaderName) -> &'a str {
-    response.headers()[name].to_str().expect("text")
+    response.headers()[name].to_str().unwrap()
 }
 
 /// The first cookie that a response sets.
 fn cookie(response: &Response) -> String {
     let cookie = text(response, &header::SET_COOKIE);
-    cookie.split(';').next().expect("a cookie").to_owned()
+    cookie.split(';').next().unwrap().to_owned()
 }
 
 fn client() -> Client {
-    Client::builder().redirect(Policy::none()).no_proxy().build().expect("a client")
+    Client::builder().redirect(Policy::none()).no_proxy().build().unwrap()
 }
 
 impl<'a> Reader<'a> {
@@ -66,7 +66,7 @@ impl<'a> Reader<'a> {
         *site.provider.forged.lock() = claims.clone();
         let client = client();
         let see = async |url: &str, cookie: &str| {
-            client.get(url).header(header::COOKIE, cookie).send().await.expect("an answer")
+            client.get(url).header(header::COOKIE, cookie).send().await.unwrap()
         };
         let started = see(&site.url(login), "").await;
         let provider = format!("{}&name={name}", text(&started, &header::LOCATION));
@@ -76,8 +76,8 @@ impl<'a> Reader<'a> {
 
     pub async fn send(&self, request: RequestBuilder) -> (StatusCode, String) {
         let response = request.header(header::COOKIE, &self.session).send().await;
-        let response = response.expect("an answer");
-        (response.status(), response.text().await.expect("a page"))
+        let response = response.unwrap();
+        (response.status(), response.text().await.unwrap())
     }
 
     pub async fn read(&self, path: &str) -> String {
@@ -126,8 +126,9 @@ async fn page_warns_of_grpc_content_that_it_cannot_show() {
         [("the message", "has no descriptors"), ("field 7 of A", "Part of the gRPC message")]
     {
         let context = json!({ "request": { "not_in_descriptors": [unknown] } });
-        let held = site.backend.ask(request_with("w1", "delete_workspace", context)).await;
-        let page = alice.read(&format!("/approvals/{}", id(&held.expect("asked")))).await;
+        let held =
+            site.backend.require_pending(request_with("w1", "delete_workspace", context)).await;
+        let page = alice.read(&format!("/approvals/{}", held.id)).await;
         check(&page, &[warning], &[]);
     }
 }
@@ -145,8 +146,8 @@ async fn long_list_is_sorted_by_expiry_and_a_truncated_selection_is_reported() {
     let page = alice.read("/").await;
     let group = "101 requests from <bdi>backend</bdi>";
     check(&page, &["101 requests to review", group, "oldest", "Unlike the rest"], &["<bdi>w1"]);
-    let (_, link) = page.split_once("<a href=\"/?action").expect("a link");
-    let (link, _) = link.split_once('"').expect("its end");
+    let (_, link) = page.split_once("<a href=\"/?action").unwrap();
+    let (link, _) = link.split_once('"').unwrap();
     let page = alice.read(&format!("/?action{}", link.replace("&#38;", "&"))).await;
     check(&page, &["Delete workspace <bdi>oldest", "Delete workspace <bdi>w"], &[]);
     let selected =
@@ -172,7 +173,7 @@ async fn line_breaks_are_kept_and_a_repeated_request_shows_the_earlier_run() {
         on_behalf_of: "CORP\\sam".to_owned(),
         ..request("w1", "delete_workspace")
     };
-    let first = site.backend.ask(asked.clone()).await.expect("asked");
+    let first = site.backend.require_outcome(asked.clone(), Outcome::Pending).await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read(&format!("/approvals/{}", id(&first))).await;
     let shown = [
@@ -186,8 +187,8 @@ async fn line_breaks_are_kept_and_a_repeated_request_shows_the_earlier_run() {
     check(&page, &shown, &["already ran"]);
 
     site.process.caller("bob").await.approve(&id(&first)).await;
-    site.backend.ask(asked.clone()).await.expect("consumed");
-    let again = site.backend.ask(asked).await.expect("asked again");
+    site.backend.require_approved(asked.clone()).await;
+    let again = site.backend.ask(asked).await.unwrap();
     let page = alice.read(&format!("/approvals/{}", id(&again))).await;
     check(&page, &["This operation already ran at", "No result was reported"], &[]);
 }
@@ -209,7 +210,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
     let mut ids = Vec::new();
     for workspace in ["w1", "w2"] {
         let approval = site.backend.require(workspace, "delete_workspace").await.approval;
-        let approval = approval.expect("an approval");
+        let approval = approval.unwrap();
         chosen.append_pair("approval", &format!("{} {}", approval.id, approval.request_hash));
         ids.push(approval.id);
     }
@@ -220,11 +221,11 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let database = site.database.connect().await;
     let hide = "ALTER TABLE approval_authority.workspaces RENAME COLUMN display_name TO hidden";
-    database.batch_execute(hide).await.expect("hidden");
+    database.batch_execute(hide).await.unwrap();
     let form = chosen.finish();
     let (_, page) = alice.send(alice.client.post(site.url("/decide")).body(form.clone())).await;
     check(&page, &["2 of 2 decisions recorded"], &[]);
-    let (first, _) = form.rsplit_once('&').expect("two approvals");
+    let (first, _) = form.rsplit_once('&').unwrap();
     let refused = first.must_replace("decision=approve", "decision=deny&reason=no");
     let (status, page) = alice.send(alice.client.post(site.url("/decide")).body(refused)).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
@@ -235,7 +236,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
         assert_eq!(site.backend.state(id).await, ApprovalState::Approved);
     }
     let hide = "ALTER TABLE approval_authority.approvals RENAME TO hidden";
-    database.batch_execute(hide).await.expect("hidden");
+    database.batch_execute(hide).await.unwrap();
     let (status, page) = alice.send(alice.client.get(site.url("/"))).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{page}");
 }
@@ -244,7 +245,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
 async fn late_decision_shows_the_current_state() {
     let site = OidcInbox::new().await;
     let approval = site.backend.require("w1", "delete_workspace").await.approval;
-    let approval = approval.expect("an approval");
+    let approval = approval.unwrap();
     let page = site.url(&format!("/approvals/{}", approval.id));
     let decide = |reader: &Reader<'_>| {
         let chosen = format!("{} {}", approval.id, approval.request_hash);
@@ -279,7 +280,7 @@ async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
     let admin = site.process.caller("admin").await;
     let bob = site.process.caller("bob").await;
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     bob.deny(&site.request("w1", "delete_workspace").await).await;
     bob.approve(&site.request("w2", "secret_write").await).await;
@@ -287,7 +288,7 @@ async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
         context: Some(context(&[("force", 1.0)])),
         ..request("w1", "delete_workspace")
     };
-    let again = format!("/approvals/{}", id(&site.ask(again).await));
+    let again = format!("/approvals/{}", site.backend.require_pending(again).await.id);
     let own = for_person("alice", request("w3", "delete_workspace"));
     site.ask(own).await;
 
@@ -356,7 +357,7 @@ actions = ["*"]
         registered, so it inherits no approvers";
     assert_eq!((answer.outcome(), answer.blocked_reason.as_str()), (Outcome::Pending, why));
     let message = phone.next().await.json();
-    let text = message["text"].as_str().expect("a text");
+    let text = message["text"].as_str().unwrap();
     assert!(text.contains(&format!("`This cannot be approved: {why}.`\n")), "{text}");
     let page = format!("/approvals/{}", id(&answer));
     let alice = Reader::new(&site, "alice", &[]).await;
@@ -372,11 +373,11 @@ actions = ["*"]
 async fn a_login_without_groups_says_so_on_the_page_and_in_the_log() {
     let mut site = OidcInbox::new().await;
     let too_many = json!({ "groups": null, "_claim_names": { "groups": "src1" } });
-    let page = Reader::logs_in(&site, "alice", &too_many).await.text().await.expect("a page");
+    let page = Reader::logs_in(&site, "alice", &too_many).await.text().await.unwrap();
     let why = "the provider omitted the claim";
     check(&page, &["have access", "signed in as corp:alice", why, "too many groups"], &[]);
     let log = site.process.logs("no role on the inbox page").await;
-    let line = log.last().expect("a line");
+    let line = log.last().unwrap();
     assert!(line.contains("corp:alice") && line.contains("too many groups"), "{line}");
 }
 
@@ -391,7 +392,7 @@ async fn a_session_ends_after_eight_hours() {
         let old = format!(
             "UPDATE approval_authority.sessions SET create_time = approval_authority.clock() - interval '{age}'"
         );
-        database.batch_execute(&old).await.expect("older");
+        database.batch_execute(&old).await.unwrap();
         check(&alice.read("/").await, &[shown], &[]);
     }
 }
@@ -404,7 +405,7 @@ async fn groups_can_come_from_the_userinfo() {
     *site.provider.userinfo.lock() = userinfo;
     let page = async |name| Reader::logs_in(&site, name, &json!({ "groups": null })).await;
     assert_eq!(page("alice").await.status(), StatusCode::SEE_OTHER);
-    let other = page("bob").await.text().await.expect("a page");
+    let other = page("bob").await.text().await.unwrap();
     check(&other, &["have access"], &[]);
 }
 

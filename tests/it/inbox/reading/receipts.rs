@@ -6,7 +6,7 @@ use super::*;
 #[tokio::test]
 #[ignore = "slow"]
 async fn receipt_requires_access_to_every_workspace_that_was_asked() {
-    let key = tempfile::tempdir().expect("a directory");
+    let key = tempfile::tempdir().unwrap();
     new_key(key.path()).await;
     let payments = r#"
         [[bindings]]
@@ -18,7 +18,7 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     let site = OidcInbox::with(payments, &config_with_key_in(key.path())).await;
     let admin = site.process.caller("admin").await;
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     let held = site.request("w1", "delete_workspace").await;
     let page = format!("/approvals/{held}");
@@ -44,7 +44,7 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
-    let key = tempfile::tempdir().expect("a directory");
+    let key = tempfile::tempdir().unwrap();
     new_key(key.path()).await;
     let lead = "
         [[bindings]]
@@ -55,10 +55,10 @@ async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
     let site = OidcInbox::with(lead, &config_with_key_in(key.path())).await;
     let admin = site.process.caller("admin").await;
     for (workspace, parent) in [("org", ""), ("staging", "org"), ("w1", "staging")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     let page = format!("/approvals/{}", site.request("w1", "delete_workspace").await);
-    admin.put_workspace("w1", "org").await.expect("moved");
+    admin.put_workspace("w1", "org").await.unwrap();
     let signed = "SELECT count(*) FROM approval_authority.trees WHERE signed_size = 6";
     site.database.until_count(signed, 1..).await;
     let carol = Reader::new(&site, "carol", &[]).await;
@@ -66,7 +66,7 @@ async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
     check(&carol.read(&page).await, &["Download the receipt"], &[]);
     assert_eq!(carol.send(receipt()).await.0, StatusCode::OK);
 
-    admin.put_workspace("staging", "").await.expect("moved");
+    admin.put_workspace("staging", "").await.unwrap();
     assert_eq!(carol.send(receipt()).await.0, StatusCode::NOT_FOUND);
 }
 
@@ -90,7 +90,7 @@ async fn requester_who_sees_only_their_own_requests_gets_no_receipt() {
     let requester = crate::harness::Caller::with_token(site.process.address, &token).await;
     let carol = Reader::new(&site, "carol", &[]).await;
     for (workspace, has_receipt) in [("own", true), ("other", false)] {
-        let held = id(&requester.require(workspace, "delete_workspace").await);
+        let held = requester.require_pending_id(workspace, "delete_workspace").await;
         site.process.caller("bob").await.deny(&held).await;
         let page = carol.read(&format!("/approvals/{held}")).await;
         assert_eq!(page.contains("Download the receipt"), has_receipt, "{page}");

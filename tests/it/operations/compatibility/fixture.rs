@@ -23,8 +23,8 @@ pub struct Fixture(pub PathBuf);
 impl Fixture {
     /// Each is printed when its turn comes, so that a failure shows its version.
     pub fn all() -> impl Iterator<Item = Self> {
-        let entries = fs::read_dir(root().join("tests/fixtures")).expect("the fixtures");
-        let paths = entries.map(|entry| entry.expect("an entry").path());
+        let entries = fs::read_dir(root().join("tests/fixtures")).unwrap();
+        let paths = entries.map(|entry| entry.unwrap().path());
         paths.filter(|path| path.is_dir()).inspect(|path| println!("{}", path.display())).map(Self)
     }
 
@@ -34,7 +34,7 @@ impl Fixture {
 
     /// The output of `list --output json`.
     pub fn approvals(&self) -> Value {
-        serde_json::from_str(&self.read("approvals.json")).expect("JSON")
+        serde_json::from_str(&self.read("approvals.json")).unwrap()
     }
 
     /// Loads the dump, and sets the database's clock to a minute after the last event. So nothing
@@ -53,9 +53,9 @@ impl Fixture {
 
     /// Copies the files into `dir`, and points the configuration at `database`.
     pub fn copy_to(&self, dir: &Path, database: &Database) {
-        for entry in fs::read_dir(&self.0).expect("a directory") {
-            let entry = entry.expect("an entry");
-            fs::copy(entry.path(), dir.join(entry.file_name())).expect("copied");
+        for entry in fs::read_dir(&self.0).unwrap() {
+            let entry = entry.unwrap();
+            fs::copy(entry.path(), dir.join(entry.file_name())).unwrap();
         }
         fs::write(dir.join("database-url"), &database.url).unwrap();
         fs::write(dir.join("owner-url"), &database.owner_url).unwrap();
@@ -64,7 +64,7 @@ impl Fixture {
     /// Upgrades as an operator does: `migrate`, then `serve`.
     pub async fn upgrade(&self) -> Upgraded {
         let database = self.load().await;
-        let dir = TempDir::new().expect("a directory");
+        let dir = TempDir::new().unwrap();
         self.copy_to(dir.path(), &database);
         let migrations = run_in(dir.path(), &["migrate", "--status"]).await.out;
         assert!(
@@ -105,13 +105,13 @@ impl Upgraded {
             ("x-no-body", "1"),
             ("x-user", "sam"),
         ];
-        let connection = TcpStream::connect(self.server.address).await.expect("a server");
+        let connection = TcpStream::connect(self.server.address).await.unwrap();
         exchange(connection, "GET /check/api", &headers, "").await.outcome()
     }
 
     /// Audits a namespace with the keys and the receipt that an auditor has kept.
     pub async fn audit(&self, namespace: &str) -> CommandOutput {
-        let key = fs::read_to_string(self.server.file("evidence.pub")).expect("a key");
+        let key = fs::read_to_string(self.server.file("evidence.pub")).unwrap();
         let mut arguments = vec!["audit", "--namespace", namespace, "--key", key.trim()];
         arguments.extend(["--passkeys", "passkeys.json"]);
         if namespace == "default" {

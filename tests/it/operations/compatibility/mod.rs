@@ -72,16 +72,16 @@ async fn approvals_events_and_cursors_read_as_before() {
 
         let log = fixture.read("events.jsonl");
         let mut recorded = log.lines().map(parse).filter(|line| line["event"].is_object());
-        let first = recorded.next().expect("an event");
-        let cursor = format!("--after={}", first["cursor"].as_str().expect("a cursor"));
+        let first = recorded.next().unwrap();
+        let cursor = format!("--after={}", first["cursor"].as_str().unwrap());
         let mut watch = viewer.command(&["watch", &cursor, "--output", "json"]);
-        let mut watch = watch.stdout(Stdio::piped()).spawn().expect("approvalctl");
-        let mut lines = BufReader::new(watch.stdout.take().expect("piped")).lines();
+        let mut watch = watch.stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
         for old in recorded {
             let mut new = Value::Null;
             while !new["event"].is_object() {
                 let line = timeout(Duration::from_secs(30), lines.next_line()).await;
-                new = parse(&line.expect("in time").expect("output").expect("another event"));
+                new = parse(&line.unwrap().unwrap().unwrap());
             }
             assert_extends(&new["event"], &old["event"], "events.jsonl");
         }
@@ -99,7 +99,7 @@ async fn earlier_decisions_still_apply() {
         let recorded = fixture.approvals();
         // The oldest approval in a workspace.
         let approval = |workspace: &str| {
-            let all = recorded["approvals"].as_array().expect("a list");
+            let all = recorded["approvals"].as_array().unwrap();
             all.iter().rfind(|approval| approval["workspaceId"] == workspace).expect(workspace)
         };
         let field = |workspace: &str, name: &str| approval(workspace)[name].as_str().expect(name);
@@ -190,7 +190,7 @@ async fn policy_decides_as_before() {
 async fn installed_hook_still_holds_resumes_and_reports() {
     for fixture in Fixture::all() {
         let upgraded = fixture.upgrade().await;
-        let state = TempDir::new().expect("a directory");
+        let state = TempDir::new().unwrap();
         let token = Token::of("backend");
         let settings = (fixture.read("claude-settings.json"))
             .must_replace("https://approvals.example.com", &upgraded.server.address.to_string())
@@ -233,7 +233,7 @@ async fn installed_hook_still_holds_resumes_and_reports() {
 #[test]
 fn configuration_loads() {
     for fixture in Fixture::all() {
-        Config::load_without_environment(&fixture.0.join("all-keys.toml")).expect("valid");
+        Config::load_without_environment(&fixture.0.join("all-keys.toml")).unwrap();
     }
 }
 
@@ -242,7 +242,7 @@ async fn receipt_verifies_unless_it_is_altered() {
     for fixture in Fixture::all() {
         let receipt = fixture.read("receipt.json");
         let key = fixture.read("evidence.pub");
-        let dir = TempDir::new().expect("a directory");
+        let dir = TempDir::new().unwrap();
         let file = dir.path().join("receipt.json");
         for (text, code) in [(receipt.clone(), 0), (receipt.must_replace("orders", "users"), 1)] {
             fs::write(&file, text).unwrap();
@@ -262,10 +262,10 @@ async fn backup_is_restored() {
     for fixture in Fixture::all() {
         let old = fixture.load().await;
         let new = Database::empty().await;
-        let dir = TempDir::new().expect("a directory");
+        let dir = TempDir::new().unwrap();
         let files = dir.path().join("files");
         let restored = dir.path().join("restored");
-        fs::create_dir(&files).and_then(|()| fs::create_dir(&restored)).expect("created");
+        fs::create_dir(&files).and_then(|()| fs::create_dir(&restored)).unwrap();
         fixture.copy_to(&files, &new);
         let mut pack = Command::new("sh");
         pack.args(["-c", PACK, "sh"]).arg(installation().bin()).arg(&old.owner_url);

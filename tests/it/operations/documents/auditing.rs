@@ -10,20 +10,20 @@ const PAGE: &str = "docs/explanation/auditing.md";
 fn listed_files_exist_and_have_about_the_listed_size() {
     let page = read(PAGE);
     for link in page.split("](../../").skip(1) {
-        let path = link.split([')', '#']).next().expect("a path");
+        let path = link.split([')', '#']).next().unwrap();
         assert!(root().join(path).is_file(), "{PAGE} links to {path}, which is gone");
     }
     let rows: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("| [`")).collect();
     assert!(rows.len() >= 30, "{rows:?}");
     let mut total = 0;
     for row in rows {
-        let (path, _) = row.split_once('`').expect("a path");
+        let (path, _) = row.split_once('`').unwrap();
         let listed: usize = row.split(" | ").nth(1).and_then(|size| size.parse().ok()).expect(row);
         let actual = read(path).lines().count();
         assert!(listed.abs_diff(actual) <= 20 + listed / 4, "{path} has {actual} lines: {PAGE}");
         total += listed;
     }
-    let (_, stated) = page.split_once("add up to about ").expect("a total");
+    let (_, stated) = page.split_once("add up to about ").unwrap();
     let stated: usize = stated.split(' ').next().unwrap().replace(',', "").parse().unwrap();
     assert!(stated.abs_diff(total) <= 100, "the rows of {PAGE} add up to {total}");
 }
@@ -34,7 +34,7 @@ fn only_one_line_approves_and_only_one_consumes() {
     let sources = sources.concat().into_iter().filter_map(|path| {
         let name = path.strip_prefix(root()).ok()?.to_str()?.to_owned();
         let is_product = name.ends_with(".rs") && !name.contains("test");
-        let text = is_product.then(|| fs::read_to_string(&path).expect("a source file"))?;
+        let text = is_product.then(|| fs::read_to_string(&path).unwrap())?;
         Some((name, text.split("#[cfg(test)]\nmod tests {").next()?.to_owned()))
     });
     let sources: Vec<(String, String)> = sources.collect();

@@ -39,7 +39,7 @@ fn every_referenced_test_file_exists() {
     assert!(named.len() >= 5, "{named:?}");
     for rest in named {
         let is_over = |c: char| !c.is_alphanumeric() && !"_-./".contains(c);
-        let path = rest.split(is_over).next().expect("one part").trim_end_matches('.');
+        let path = rest.split(is_over).next().unwrap().trim_end_matches('.');
         assert!(root().join("tests/it").join(path).exists(), "tests/it/{path}");
     }
 }
@@ -54,7 +54,7 @@ fn every_test_named_in_the_threat_model_is_in_the_linked_file() {
     assert!(named.len() >= 15, "{named:?}");
     for name in named {
         let (_, link) = page.split_once(&format!("\n[`{name}`]: ../../")).expect(name);
-        let path = link.lines().next().expect("a path");
+        let path = link.lines().next().unwrap();
         assert!(read(path).contains(&format!("fn {name}(")), "{name} is not in {path}");
     }
 }

@@ -17,8 +17,8 @@ use crate::{
 fn restore(guide: &str) -> String {
     let backup = section("Backup");
     let steps = section("Restore");
-    let dump = backup.split('`').find(|code| code.starts_with("pg_dump")).expect("a command");
-    let restore = steps.split("```").find_map(|code| code.strip_prefix("sh")).expect("a block");
+    let dump = backup.split('`').find(|code| code.starts_with("pg_dump")).unwrap();
+    let restore = steps.split("```").find_map(|code| code.strip_prefix("sh")).unwrap();
     let restore = restore.replace("\n   ", "\n");
     let [migrate, resume] =
         ["FILE --new-history", "approval-authority force-resume"].map(|words| {
@@ -31,7 +31,7 @@ fn restore(guide: &str) -> String {
     let start = start.collect::<Vec<&str>>().join("\n");
     let ask = "approvalctl require --server $first --token-file backend.token w2 delete_workspace";
     let deploy = section("Deploy");
-    let set_file = deploy.lines().find(|line| line.contains("checkpoint_file =")).expect("a line");
+    let set_file = deploy.lines().find(|line| line.contains("checkpoint_file =")).unwrap();
     let set_file = set_file.must_replace("/var/lib/approval-authority", "state");
     format!(
         "kill %1 %2; wait
@@ -73,15 +73,14 @@ async fn two_server_deployment_guide_works() {
         script = script.must_replace(port, &free_port().to_string());
     }
     let dir = cluster_dir();
-    let cluster =
-        Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("a cluster");
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.unwrap();
     // As on a managed database, whose administrator is not a superuser.
     let administrator = "CREATE ROLE administrator LOGIN CREATEROLE CREATEDB";
     connect(&cluster.url("postgres")).await.batch_execute(administrator).await.unwrap();
     let socket = dir.join("socket");
-    let work = tempfile::tempdir().expect("a directory");
+    let work = tempfile::tempdir().unwrap();
     let program = crate::program::directory();
-    let path = std::env::var("PATH").expect("a PATH");
+    let path = std::env::var("PATH").unwrap();
     let mut bash = Command::new("bash");
     bash.args(["-c", &format!("{script}\nkill $(jobs -p); wait; echo the end")])
         .current_dir(work.path());

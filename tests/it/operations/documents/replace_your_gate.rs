@@ -9,7 +9,7 @@ use tokio::process::Command;
 use crate::{
     database::{Database, installation},
     documents::{recipe, section},
-    harness::{binding, id, request_with},
+    harness::{binding, request_with},
     program::{Token, directory, run},
     requests::for_person,
     server::{ServerBuilder, run_as_owner},
@@ -97,7 +97,7 @@ async fn operation_that_the_old_gate_approved_runs_once_after_the_switch() {
     let backend = server.caller("backend").await;
     let context = json!({"target": "ws-B"});
     let retry = for_person("sam", request_with("concierge", "delete_workspace", context));
-    assert_eq!(id(&backend.ask(retry.clone()).await.unwrap()), copied[0].id);
+    assert_eq!(backend.require_pending(retry.clone()).await.id, copied[0].id);
     alice.approve(&copied[0].id).await;
     for expected in [Outcome::Approved, Outcome::Pending] {
         assert_eq!(backend.ask(retry.clone()).await.unwrap().outcome(), expected);

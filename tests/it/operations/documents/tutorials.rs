@@ -79,7 +79,7 @@ async fn confirm(terminal: &mut Terminal, output: &[&str]) {
 fn readme_block(start: &str) -> String {
     let page = read("README.md");
     let block = page.split("```").find(|block| block.starts_with(start)).expect(start);
-    block.split_once('\n').expect("a language").1.to_owned()
+    block.split_once('\n').unwrap().1.to_owned()
 }
 
 async fn dev_with_readme_policy() -> Dev {
@@ -115,7 +115,7 @@ async fn follow_quick_start(dev: &Dev) {
     assert!(script.lines().all(is_plain), "{script}");
 
     // The last command runs until it is interrupted. With `exec`, dropping the terminal kills it.
-    let (steps, watch) = script.trim_end().rsplit_once('\n').expect("several commands");
+    let (steps, watch) = script.trim_end().rsplit_once('\n').unwrap();
     let mut terminal = shell(dev, &format!("export NO_COLOR=1\n{steps}\nexec {watch}"));
     confirm(&mut terminal, &output).await;
     terminal.shows("w1  to team").await;
@@ -160,7 +160,7 @@ async fn grpc_tutorial_works() {
     let (script, output) = transcript(&page);
     let mut terminal = shell(&dev, &script);
     // The subscriber runs until the reader interrupts it.
-    terminal.shows(output.last().expect("an event")).await;
+    terminal.shows(output.last().unwrap()).await;
     assert_shown_in_order(&terminal.screen, &output);
 }
 

@@ -9,7 +9,7 @@ use tokio::process::Command;
 use crate::{
     database::{Database, cluster_dir, connect, installation},
     documents::section,
-    harness::{id, request},
+    harness::request,
     poll::eventually,
     program::RESUME_RESTORE,
     server::{ServerBuilder, run_as_owner},
@@ -96,7 +96,7 @@ async fn logical_replication_keeps_approvals_and_cursors() {
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     for workspace in ["used", "unused"] {
-        alice.approve(&id(&backend.require(workspace, "delete_workspace").await)).await;
+        alice.approve(&backend.require_pending_id(workspace, "delete_workspace").await).await;
     }
     let mut stream = alice.watch(WatchApprovalsRequest::default()).await.unwrap();
     let after_cursor = watch::next(&mut stream).await.cursor;

@@ -9,7 +9,7 @@ use tonic::Code;
 use crate::{
     database::{Database, store},
     evidence::{self, new_key},
-    harness::{refusal, request},
+    harness::{assert_error, request},
     poll::eventually,
     pooler::{Pooler, TRANSACTION_POOLING},
     program::{refuses, run},
@@ -89,8 +89,8 @@ async fn assert_hidden_stop_allows_nothing(database: &Database, mut server: Proc
         answer.is_err_and(|refused| refused.code() != Code::Unavailable)
     })
     .await;
-    let stopped = backend.ask(request("w1", "unlisted")).await.unwrap_err();
-    assert_eq!(refusal(&stopped), (Code::FailedPrecondition, "STOPPED".to_owned()));
+    let stopped = backend.ask(request("w1", "unlisted")).await;
+    assert_error(stopped, Code::FailedPrecondition, "STOPPED");
 }
 
 #[tokio::test]

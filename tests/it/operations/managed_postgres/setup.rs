@@ -7,7 +7,7 @@ use tonic::Code;
 use crate::{
     database::{Database, cluster_dir, installation, store},
     fixture::Fixture,
-    harness::{refusal, request},
+    harness::{assert_error, request},
     program::{refuses, run},
     server::{Process, ServerBuilder, program, run_as_owner, write_deployment},
     watch,
@@ -37,8 +37,8 @@ async fn transaction_timeout_makes_the_database_unavailable() {
         END $$;
         CREATE TRIGGER time_out BEFORE INSERT ON approval_authority.logs EXECUTE FUNCTION time_out()";
     database.execute(time_out).await;
-    let failed = backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
-    assert_eq!(refusal(&failed), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
+    let failed = backend.ask(request("w1", "delete_workspace")).await;
+    let failed = assert_error(failed, Code::Unavailable, "STORE_UNAVAILABLE");
     assert_eq!(failed.message(), "the database is unavailable; this attempt changed nothing");
 }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::Receiver;
 use crate::{
     fixture::Fixture,
-    harness::{Caller, id, request_with},
+    harness::{Caller, request_with},
     notify::{Endpoint, SHORT_DELAYS, until_followed},
     server::policy_text,
 };
@@ -46,12 +46,12 @@ impl Chat {
     }
 
     async fn next_text(&mut self) -> String {
-        self.receiver.next().await.json()["text"].as_str().expect("a text").to_owned()
+        self.receiver.next().await.json()["text"].as_str().unwrap().to_owned()
     }
 
     /// Requests the deletion of a workspace. Returns its id and the chat's next message.
     async fn request(&mut self, workspace: &str) -> (String, String) {
-        let held = id(&self.backend.require(workspace, "delete_workspace").await);
+        let held = self.backend.require_pending_id(workspace, "delete_workspace").await;
         (held, self.next_text().await)
     }
 }
@@ -64,7 +64,7 @@ async fn message_warns_that_the_action_was_just_denied() {
     chat.alice.deny(&held).await;
     chat.next_text().await;
     let again = request_with("w1", "delete_workspace", json!({"a": 1}));
-    chat.backend.ask(again).await.expect("held");
+    chat.backend.require_pending(again).await;
     let text = chat.next_text().await;
     assert!(text.contains("Warning: `An approver denied a different request"), "{text}");
 }
@@ -74,7 +74,7 @@ async fn delayed_message_has_the_current_count_of_approvals() {
     let mut chat = Chat::new().await;
     // While this is undecided, only a request of high severity releases the next message.
     chat.request("w1").await;
-    let launch = id(&chat.backend.require("w2", "launch").await);
+    let launch = chat.backend.require_pending_id("w2", "launch").await;
     chat.alice.approve(&launch).await;
     chat.bob.approve(&launch).await;
     chat.backend.require("w3", "drop_database").await;
@@ -105,7 +105,7 @@ async fn waiting_follow_up_is_sent_with_the_next_request() {
     assert!(text.starts_with("`Approval needed") && !text.contains("Approved"), "{text}");
 
     chat.alice.approve(&fourth).await;
-    chat.alice.revoke(&fourth, "a mistake").await.expect("revoked");
+    chat.alice.revoke(&fourth, "a mistake").await.unwrap();
     let (_, text) = chat.request("w3").await;
     let revoked = format!("Earlier request {} revoked: Delete workspace w3`", short_id(&fourth));
     assert!(text.ends_with(&revoked), "{text}");

@@ -16,8 +16,8 @@ use crate::{
 };
 
 async fn run(mut command: Command) -> Result<String, String> {
-    let Output { status, stdout, stderr } = command.output().await.expect("the program");
-    let text = |bytes| String::from_utf8(bytes).expect("text");
+    let Output { status, stdout, stderr } = command.output().await.unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
     if status.success() { Ok(text(stdout)) } else { Err(text(stderr)) }
 }
 
@@ -35,16 +35,16 @@ async fn a_test_message_shows_whether_an_endpoint_works() {
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
     let server = endpoint.server(&database.url).await;
-    let printed = notify(&server, &["test", "audit"]).await.expect("sent");
+    let printed = notify(&server, &["test", "audit"]).await.unwrap();
     assert_eq!(printed, "sent a test message to audit\n");
     let test = receiver.next().await;
     check_signature(&test, KEYS[0]);
     assert_eq!(test.body, r#"{"note":"a test of this endpoint"}"#, "no program acts on it");
 
     receiver.answers(StatusCode::NOT_FOUND, None);
-    let why = notify(&server, &["test", "audit"]).await.expect_err("refused");
+    let why = notify(&server, &["test", "audit"]).await.unwrap_err();
     assert!(why.contains("audit did not accept the message: the receiver returned 404"), "{why}");
-    let why = notify(&server, &["test", "on-call"]).await.expect_err("unknown");
+    let why = notify(&server, &["test", "on-call"]).await.unwrap_err();
     assert!(
         why.contains("no endpoint is named \"on-call\"; the configuration has: audit"),
         "{why}"
@@ -62,12 +62,12 @@ async fn a_replay_sends_events_again_with_the_same_ids() {
         backend.require(workspace, "delete_workspace").await;
         ids.push(receiver.next().await.header("webhook-id").to_owned());
     }
-    let printed = notify(&server, &["replay", "audit", "--from", "2"]).await.expect("done");
+    let printed = notify(&server, &["replay", "audit", "--from", "2"]).await.unwrap();
     assert_eq!(printed, "audit will receive the events of default, starting at revision 2\n");
     for id in &ids[1..] {
         assert_eq!(receiver.next().await.header("webhook-id"), id);
     }
-    let why = notify(&server, &["replay", "audit", "--from", "9"]).await.expect_err("not there");
+    let why = notify(&server, &["replay", "audit", "--from", "9"]).await.unwrap_err();
     assert!(why.contains("--from must be between 1 and 4 in default"), "{why}");
     backend.require("w4", "delete_workspace").await;
     assert_eq!(receiver.next().await.json()["revision"], "4");
@@ -121,7 +121,7 @@ async fn replay_refuses_another_namespace_and_counts_the_events_that_it_skips() 
 #[tokio::test]
 async fn the_server_does_not_start_with_an_unsafe_endpoint_and_repeats_no_secret() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let addresses = r#"
         from = "a@example.com"
         to = ["b@example.com"]

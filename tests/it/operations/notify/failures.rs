@@ -8,7 +8,7 @@ use axum::http::{StatusCode, header};
 use super::{INBOX, Receiver};
 use crate::{
     fixture::Fixture,
-    harness::{id, request},
+    harness::request,
     metrics::get,
     notify::{Endpoint, until_followed},
     server::ServerBuilder,
@@ -18,7 +18,7 @@ use crate::{
 async fn metric(server: std::net::SocketAddr, series: &str) -> i64 {
     let (_, page) = get(server, "/metrics").await;
     let line = page.lines().find_map(|line| line.strip_prefix(series));
-    line.unwrap_or_else(|| panic!("{series} in {page}")).trim().parse().expect("a number")
+    line.unwrap_or_else(|| panic!("{series} in {page}")).trim().parse().unwrap()
 }
 
 #[tokio::test]
@@ -61,10 +61,10 @@ async fn long_reason_is_truncated_for_ntfy() {
     let Fixture { server, .. } = Endpoint::new("phone", "ntfy", &url, "").start().await;
     let mut asked = request("w1", "delete_workspace");
     asked.reason = vec!["拆".repeat(112); 12].join("\n");
-    server.caller("backend").await.ask(asked).await.expect("held");
+    server.caller("backend").await.require_pending(asked).await;
     let message = phone.next().await;
     assert_eq!(message.status, StatusCode::OK);
-    let text = message.json()["message"].as_str().expect("a text").to_owned();
+    let text = message.json()["message"].as_str().unwrap().to_owned();
     assert!(text.contains("\n> 拆") && text.ends_with(" left"), "{text}");
 }
 
@@ -82,17 +82,17 @@ async fn refused_message_does_not_block_the_next() {
     until_followed(&database, "phone").await;
     let admin = server.admin().await;
     let mut stop = StopRequest { reason: "an agent runs wild ".repeat(20), ..Default::default() };
-    let stopped = alice.approvals.stop(stop.clone()).await.expect("stopped").into_inner();
+    let stopped = alice.approvals.stop(stop.clone()).await.unwrap().into_inner();
     let message = phone.next_taken().await.json();
     assert_eq!(message["message"], "Operations are stopped");
     assert_eq!(message["click"], "https://approvals.example.com/stop");
     server.logs("a message was rejected, so it was resent without user-supplied text").await;
-    alice.resume(&stopped.stop.expect("the stop").id).await.expect("resumed");
+    alice.resume(&stopped.stop.unwrap().id).await.unwrap();
     assert_eq!(phone.next_taken().await.json()["title"], "One stop ended: everything");
 
     phone.refuses_messages_of(10);
     stop.reason = "again".to_owned();
-    alice.approvals.stop(stop).await.expect("stopped");
+    alice.approvals.stop(stop).await.unwrap();
     let log = server.logs("the endpoint phone is failing").await;
     assert!(log.last().is_some_and(|line| line.contains("ERROR")), "{log:?}");
     let waiting = "approval_authority_notify_waiting_since_timestamp_seconds{endpoint=\"phone\"}";
@@ -109,16 +109,16 @@ async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
     let mut chat = Receiver::new().await;
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
     let Fixture { mut server, backend, alice, .. } = endpoint.spawn().await;
-    let notified = id(&backend.require("w1", "delete_workspace").await);
+    let notified = backend.require_pending_id("w1", "delete_workspace").await;
     chat.next().await;
     chat.hangs_once();
-    alice.deny(&id(&backend.require("never-told", "delete_workspace").await)).await;
+    alice.deny(&backend.require_pending_id("never-told", "delete_workspace").await).await;
     alice.deny(&notified).await;
     let mut next = async || chat.next().await.json()["text"].to_string();
     let decision = next().await;
     assert!(decision.starts_with("\"`Denied: Delete workspace w1`"), "{decision}");
 
-    alice.stop("", "").await.expect("stopped");
+    alice.stop("", "").await.unwrap();
     assert!(next().await.contains("Stopped: everything"));
     let failed = "approval_authority_notify_attempts_total{endpoint=\"chat\",outcome=\"failed\"}";
     assert_eq!(metric(server.admin().await, failed).await, 0, "the first attempt still hangs");
@@ -138,7 +138,7 @@ async fn replay_ends_the_wait_after_status_410() {
     receiver.answers(StatusCode::OK, None);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(receiver.received().is_empty());
-    super::commands::notify(&server, &["replay", "audit"]).await.expect("done");
+    super::commands::notify(&server, &["replay", "audit"]).await.unwrap();
     assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w1");
 }
 
@@ -152,13 +152,13 @@ async fn endpoint_resumes_at_the_oldest_event_and_reports_the_gap() {
     let without = ServerBuilder::new(&database.url).spawn().await;
     let backend = without.caller("backend").await;
     let alice = without.caller("alice").await;
-    alice.deny(&id(&backend.require("w1", "delete_workspace").await)).await;
+    alice.deny(&backend.require_pending_id("w1", "delete_workspace").await).await;
     backend.require("w2", "delete_workspace").await;
     without.stop().await;
     let owner = database.connect().await;
     database.move_clock("25 hours").await;
     let cut = "SELECT approval_authority.prune_log('default', 86400000, 1000)";
-    assert_eq!(owner.query_one(cut, &[]).await.expect("cut").get::<_, i64>(0), 2);
+    assert_eq!(owner.query_one(cut, &[]).await.unwrap().get::<_, i64>(0), 2);
     database.move_clock("0 hours").await;
 
     let mut server = endpoint.server(&database.url).await;
@@ -172,7 +172,7 @@ async fn endpoint_resumes_at_the_oldest_event_and_reports_the_gap() {
     // Another history: an event that the endpoint never got is where its cursor is.
     let other =
         "UPDATE approval_authority.endpoint_cursors SET tag = 1 WHERE namespace = 'default'";
-    owner.execute(other, &[]).await.expect("changed");
+    owner.execute(other, &[]).await.unwrap();
     let server = endpoint.server(&database.url).await;
     server.caller("backend").await.require("w3", "delete_workspace").await;
     assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w2", "again");

@@ -47,7 +47,7 @@ const COUNT_EVENTS: &str = "SELECT count(*) FROM approval_authority.events";
 /// Requests, approves and consumes, until it has written its share of the events.
 async fn write(service: Arc<Service>, call: Require, writer: usize) {
     for number in 0..=EVENTS as usize / WRITERS / 3 {
-        let workspace = WorkspaceId::parse(format!("writer-{writer}-{number}")).expect("short");
+        let workspace = WorkspaceId::parse(format!("writer-{writer}-{number}")).unwrap();
         let action = call.operation.action.clone();
         let context = Context::from_canonical("{}");
         let operation = Operation::new(workspace, action, context, principal("backend"), None);
@@ -56,8 +56,9 @@ async fn write(service: Arc<Service>, call: Require, writer: usize) {
         else {
             panic!("not held")
         };
-        service.decide(held.id(), Decision::Approve).await.expect("approved");
-        service.require(call).await.expect("consumed");
+        service.decide(held.id(), Decision::Approve).await.unwrap();
+        let outcome = service.require(call).await.unwrap();
+        assert!(matches!(outcome, GateOutcome::Approved { .. }), "{outcome:?}");
     }
 }
 
@@ -146,8 +147,8 @@ async fn crashes_neither_lose_nor_reorder_events() {
                 continue;
             }
             let approval = &received.json()["approval"];
-            let id = approval["id"].as_str().expect("an id").to_owned();
-            let version = approval["version"].as_i64().expect("a number");
+            let id = approval["id"].as_str().unwrap().to_owned();
+            let version = approval["version"].as_i64().unwrap();
             versions.entry(id).or_default().push(version);
         }
     }

@@ -32,16 +32,16 @@ impl MailServer {
         let mut command = Command::new(tool("python-tests"));
         command.arg(repository.join("tests/it/operations/notify/mail_server.py"));
         command.arg(dir.join("server.pem")).arg(dir.join("server.key"));
-        let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("Python");
-        let stdout_lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+        let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+        let stdout_lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let mut server = Self { stdout_lines, port: 0, _child: child };
-        server.port = server.next().await["port"].as_u64().expect("a port");
+        server.port = server.next().await["port"].as_u64().unwrap();
         server
     }
 
     async fn next(&mut self) -> Value {
-        let line = self.stdout_lines.next_line().await.expect("output").expect("a line");
-        serde_json::from_str(&line).expect("JSON")
+        let line = self.stdout_lines.next_line().await.unwrap().unwrap();
+        serde_json::from_str(&line).unwrap()
     }
 }
 
@@ -56,7 +56,7 @@ struct MailingServer {
 impl MailingServer {
     async fn new(people: &[&str]) -> Self {
         let database = Database::new().await;
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let authority = Authority::new("mail");
         let mail = MailServer::new(dir.path(), &authority).await;
         let trusted = dir.path().join("authority.pem");
@@ -69,7 +69,7 @@ impl MailingServer {
 "#
         );
         let endpoint = Endpoint::new("mail", "email", &url, &people);
-        let variables = [("SSL_CERT_FILE", trusted.to_str().expect("text"))];
+        let variables = [("SSL_CERT_FILE", trusted.to_str().unwrap())];
         let server = ServerBuilder::new(&database.url)
             .config(&endpoint.config)
             .variables(&variables)
@@ -86,13 +86,13 @@ async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
     let mut site = MailingServer::new(&["alice@example.com", "bob@example.com"]).await;
     let mut asked = request("w1", "delete_workspace");
     asked.reason = "over\r\nBcc: eve@evil.example\r\n\r\nlook: https://evil.example".to_owned();
-    site.server.caller("backend").await.ask(asked).await.expect("held");
+    site.server.caller("backend").await.require_pending(asked).await;
 
     let received = site.mail.next().await;
     assert_eq!(received["to"], serde_json::json!(["alice@example.com", "bob@example.com"]));
     assert_eq!(received["hello"], "example.com", "strict servers refuse the name of a machine");
-    let text = received["mail"].as_str().expect("text");
-    let (head, body) = text.split_once("\r\n\r\n").expect("a head");
+    let text = received["mail"].as_str().unwrap();
+    let (head, body) = text.split_once("\r\n\r\n").unwrap();
     assert!(head.contains("Subject: Approval needed: Delete workspace w1"), "{head}");
     assert!(head.contains("From: Approvals <approvals@example.com>"), "{head}");
     assert!(head.contains("MIME-Version: 1.0"), "{head}");

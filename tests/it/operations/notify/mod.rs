@@ -32,6 +32,6 @@ client_id = \"approvals\"
 
 /// Checks the signature with the standard's own library and one of the keys.
 fn check_signature(received: &Received, key: &str) {
-    let webhook = standardwebhooks::Webhook::new(key).expect("a key");
-    webhook.verify(&received.body, &received.headers).expect("a good signature");
+    let webhook = standardwebhooks::Webhook::new(key).unwrap();
+    webhook.verify(&received.body, &received.headers).unwrap();
 }

@@ -9,7 +9,7 @@ use super::INBOX;
 use crate::{
     database::Database,
     edit::{Edit, inline},
-    harness::{id, request},
+    harness::request,
     notify::{Endpoint, until_followed},
     port::unused_host,
     server::{ServerBuilder, policy_text},
@@ -31,15 +31,15 @@ async fn message(options: &[&str]) -> Value {
     until_followed(&database, "phone").await;
     let mut asked = request("prod", "drop_database");
     asked.reason = vec!["拆".repeat(112); 12].join("\n");
-    let id = id(&server.caller("backend").await.ask(asked).await.expect("held"));
+    let id = server.caller("backend").await.require_pending(asked).await.id;
 
     let phone = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(30)).build();
-    let stream = phone.expect("a client").get(format!("{topic}/json?since=all")).send().await;
-    let mut stream = stream.expect("subscribed");
+    let stream = phone.unwrap().get(format!("{topic}/json?since=all")).send().await;
+    let mut stream = stream.unwrap();
     let mut read = Vec::new();
     let mut is_denied = false;
     loop {
-        read.extend(stream.chunk().await.expect("a message in time").expect("no end"));
+        read.extend(stream.chunk().await.unwrap().unwrap());
         let mut events = serde_json::Deserializer::from_slice(&read).into_iter::<Value>().flatten();
         if let Some(message) = events.find(|event| event["event"] == "message") {
             let link = format!("https://approvals.example.com/approvals/{id}");
@@ -61,7 +61,7 @@ async fn message(options: &[&str]) -> Value {
 async fn a_phone_gets_the_beginning_of_a_long_reason() {
     let message = message(&[]).await;
     assert_eq!(message["title"], "Approval needed (high severity): Drop database in prod");
-    let text = message["message"].as_str().expect("a text");
+    let text = message["message"].as_str().unwrap();
     assert!(text.contains("\n> 拆") && text.ends_with(" left"), "{text}");
 }
 

@@ -15,7 +15,7 @@ use crate::{
     documents::read,
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{id, request, request_with},
+    harness::{request, request_with},
     notify::{Endpoint, SHORT_DELAYS, until_followed},
     program::Dev,
     server::{ServerBuilder, policy_text},
@@ -47,7 +47,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let Fixture { database, server, backend, admin, .. } =
         Fixture::start_with(|server| server.inbox().notify(&config, delays)).await;
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     until_followed(&database, "team").await;
     until_followed(&database, "org").await;
@@ -55,10 +55,10 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let mut asked = request("w1", "delete_workspace");
     asked.reason = "<!channel> see <http://evil.example|this> `now` @here".to_owned();
     asked.on_behalf_of = "alice".to_owned();
-    let id = id(&backend.ask(asked).await.expect("held"));
+    let id = backend.require_pending(asked).await.id;
 
     let message = team.next().await.json();
-    let text = message["text"].as_str().expect("a text");
+    let text = message["text"].as_str().unwrap();
     assert_snapshot!("slack_request", text);
     assert!(text.contains(&format!("/approvals/{id}|")), "{text}");
     assert!(!text.contains("<!channel>") && !text.contains("http://evil"), "{text}");
@@ -79,7 +79,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
 
     database.move_clock("61 minutes").await;
     let message = above.next().await.json();
-    assert!(message["text"].as_str().expect("a text").contains("Delete workspace w1"), "{message}");
+    assert!(message["text"].as_str().unwrap().contains("Delete workspace w1"), "{message}");
     let reminder = team.next().await.json().to_string();
     assert!(reminder.contains("Still waiting for approval"), "{reminder}");
 
@@ -87,7 +87,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     server.caller("alice").await.deny(&id).await;
     for chat in [&mut team, &mut above] {
         let message = chat.next().await.json();
-        let text = message["text"].as_str().expect("a text");
+        let text = message["text"].as_str().unwrap();
         assert!(text.starts_with("`Denied: Delete workspace w1`\nBy: `tokens:alice`"), "{text}");
         assert!(text.contains(&format!("Request: `{}`", &id[id.len() - 8..])), "{text}");
     }
@@ -106,9 +106,9 @@ async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
     until_followed(&database, "chat").await;
     let context = json!({"request": {"method": "DELETE", "path": "/a", "query": "pin=s3cret"}});
     let backend = server.caller("backend").await;
-    let held = backend.ask(request_with("w1", "write", context)).await.expect("held");
+    let held = backend.require_pending(request_with("w1", "write", context)).await;
     let requested = chat.next().await.json().to_string();
-    let denied = server.caller("alice").await.deny(&id(&held)).await;
+    let denied = server.caller("alice").await.deny(&held.id).await;
     assert_eq!(denied.title, "DELETE /a?pin=s3cret on w1");
     for message in [requested, chat.next().await.json().to_string()] {
         assert!(
@@ -135,7 +135,7 @@ async fn message_says_what_a_command_does_without_its_text() {
     until_followed(&database, "chat").await;
     let asked =
         request_with("w1", "run", json!({"command": "ls; terraform destroy; dropdb s3cret"}));
-    server.caller("backend").await.ask(asked).await.expect("held");
+    server.caller("backend").await.require_pending(asked).await;
     let message = chat.next().await.json().to_string();
     for expected in [
         "terraform destroy; Drops or empties a database or a table: dropdb, for w1",
@@ -159,7 +159,7 @@ async fn burst_is_one_message_without_decided_requests() {
     let requests = (0..60).map(|number| {
         let backend = backend.clone();
         let workspace = if number == 40 { "prod".to_owned() } else { format!("w{number}") };
-        async move { id(&backend.require(&workspace, "delete_workspace").await) }
+        async move { backend.require_pending_id(&workspace, "delete_workspace").await }
     });
     let ids = join_all(requests).await;
     phone.next().await;
@@ -171,15 +171,15 @@ async fn burst_is_one_message_without_decided_requests() {
     phone.answers(StatusCode::OK, None);
     let taken = phone.next_taken().await;
     let message = taken.json();
-    let text = message["message"].as_str().expect("a text");
+    let text = message["message"].as_str().unwrap();
     assert_eq!(message["title"], "58 requests are waiting for a decision");
     let group =
         "Delete workspace: 58 requests from backend\nUnlike the rest: Delete workspace prod\n";
     assert!(text.starts_with(group) && text.contains("> and 54 more\n"), "{text}");
 
     // The next ones wait for the interval, or until the approvers have dealt with the message.
-    let second = id(&backend.require("second", "delete_workspace").await);
-    let decided = id(&backend.require("decided", "delete_workspace").await);
+    let second = backend.require_pending_id("second", "delete_workspace").await;
+    let decided = backend.require_pending_id("decided", "delete_workspace").await;
     alice.deny(&decided).await;
     join_all(ids[2..].iter().map(|id| alice.approve(id))).await;
     let taken = phone.next().await;
@@ -207,21 +207,21 @@ async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_afte
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let mut next_title = async || phone.next().await.json()["title"].to_string();
-    let first = id(&backend.require("w1", "delete_workspace").await);
+    let first = backend.require_pending_id("w1", "delete_workspace").await;
     assert!(next_title().await.contains("w1"));
 
     alice.approve(&first).await;
-    let second = id(&backend.require("w2", "delete_workspace").await);
+    let second = backend.require_pending_id("w2", "delete_workspace").await;
     let title = next_title().await;
     assert!(title.contains("w2"), "{title}");
 
     // The second request is still pending.
-    let severe = id(&backend.require("prod", "drop_database").await);
+    let severe = backend.require_pending_id("prod", "drop_database").await;
     let title = next_title().await;
     assert!(title.contains("prod"), "{title}");
 
     for approval_id in [second, severe] {
-        backend.withdraw(&approval_id).await.expect("withdrawn");
+        backend.withdraw(&approval_id).await.unwrap();
     }
     backend.require("w3", "delete_workspace").await;
     // Only the next severe request releases it.
@@ -251,7 +251,7 @@ async fn high_severity_request_has_the_highest_priority() {
     assert_eq!(message["priority"], 5);
     let message = chat.next().await.json();
     let alarm = "<!channel> :rotating_light: `Approval needed (high severity): Drop database";
-    assert!(message["text"].as_str().expect("a text").starts_with(alarm), "{message}");
+    assert!(message["text"].as_str().unwrap().starts_with(alarm), "{message}");
 }
 
 /// The quick start of docs/guides/notifications.md, with a receiver in the place of ntfy.
@@ -269,7 +269,7 @@ async fn dev_sends_ntfy_notifications() {
     until_followed(&database, "phone").await;
     let mut shell = Command::new("bash");
     let shell = shell.arg("-c").arg(format!("{}\n{ask}", dev.environment())).output().await;
-    assert_eq!(shell.expect("a shell").status.code(), Some(3), "held");
+    assert_eq!(shell.unwrap().status.code(), Some(3), "held");
     let message = phone.next().await.json();
     assert_eq!(message["topic"], "approvals-1");
     assert_eq!(message["title"], "Approval needed: Delete workspace w1");
@@ -282,7 +282,7 @@ async fn people_can_be_notified_of_decisions() {
     let url = format!("http://{}/on-call", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "events = [\"DENIED\"]");
     let Fixture { backend, alice, .. } = endpoint.start().await;
-    let id = id(&backend.require("w1", "delete_workspace").await);
+    let id = backend.require_pending_id("w1", "delete_workspace").await;
     alice.deny(&id).await;
     assert_snapshot!("ntfy_denial", format!("{:#}", phone.next().await.json()));
 }
@@ -301,7 +301,7 @@ async fn stop_is_notified_immediately() {
     backend.require("w1", "delete_workspace").await;
     assert_eq!(phone.next().await.json()["title"], "Approval needed: Delete workspace w1");
     backend.require("w2", "delete_workspace").await;
-    alice.stop("w3", "sam").await.expect("stopped");
+    alice.stop("w3", "sam").await.unwrap();
     assert_snapshot!("ntfy_stop", format!("{:#}", phone.next().await.json()));
 }
 
@@ -313,6 +313,6 @@ async fn endpoint_for_some_workspaces_does_not_learn_why_a_requester_was_stopped
     let Fixture { database, server, .. } =
         Fixture::start_with(|server| server.inbox().notify(&endpoint.config, SHORT_DELAYS)).await;
     until_followed(&database, "phone").await;
-    server.caller("alice").await.stop("", "sam").await.expect("stopped");
+    server.caller("alice").await.stop("", "sam").await.unwrap();
     assert_eq!(phone.next().await.json()["message"], "By: tokens:alice");
 }

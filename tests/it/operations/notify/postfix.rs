@@ -21,7 +21,7 @@ use crate::{
 #[ignore = "needs Python"]
 async fn a_strict_postfix_delivers_the_mail() {
     let package = tool("postfix");
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let address = unused_host();
     let mut postfix =
         Command::new(concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/operations/notify/postfix.sh"));
@@ -42,12 +42,12 @@ async fn a_strict_postfix_delivers_the_mail() {
     let delivered = async {
         loop {
             match first() {
-                Some(file) => return fs::read_to_string(file.path()).expect("a mail"),
+                Some(file) => return fs::read_to_string(file.path()).unwrap(),
                 None => sleep(Duration::from_millis(20)).await,
             }
         }
     };
-    let mail = timeout(Duration::from_secs(30), delivered).await.expect("delivered");
+    let mail = timeout(Duration::from_secs(30), delivered).await.unwrap();
     for header in [
         "Received: from example.com ",
         "Subject: Approval needed (high severity): Drop database in",

@@ -17,7 +17,7 @@ use crate::{
     edit::Edit,
     export::rows,
     fixture::Fixture,
-    harness::{Caller, id, request},
+    harness::{Caller, request},
     notify::{Endpoint, KEYS, until_followed},
     program::Person,
     samples::budgets::refund,
@@ -26,12 +26,12 @@ use crate::{
 
 /// Asks, approves and consumes: three events.
 async fn through(backend: &Caller, alice: &Caller, workspace: &str) {
-    alice.approve(&id(&backend.require(workspace, "delete_workspace").await)).await;
+    alice.approve(&backend.require_pending_id(workspace, "delete_workspace").await).await;
     backend.require(workspace, "delete_workspace").await;
 }
 
 fn types(received: &[Received]) -> Vec<String> {
-    let of = |one: &Received| one.json()["type"].as_str().expect("a type").to_owned();
+    let of = |one: &Received| one.json()["type"].as_str().unwrap().to_owned();
     received.iter().map(of).collect()
 }
 
@@ -58,10 +58,10 @@ async fn webhook_gets_every_event_once_and_in_order() {
 
     // A subscriber gets the same.
     let oldest = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
-    let mut stream = alice.watch(oldest).await.expect("a stream");
+    let mut stream = alice.watch(oldest).await.unwrap();
     for received in &received {
         let event = loop {
-            let next = stream.message().await.expect("a message").expect("no end");
+            let next = stream.message().await.unwrap().unwrap();
             if let Some(Message::Event(event)) = next.message {
                 break event;
             }
@@ -81,8 +81,8 @@ async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop()
     let Fixture { server, .. } = endpoint.spawn().await;
     server.caller("backend").await.require("w1", "delete_workspace").await;
     let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
-    let stopped = server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
-    let stop_id = stopped.into_inner().stop.expect("the stop").id;
+    let stopped = server.caller("alice").await.approvals.stop(stop).await.unwrap();
+    let stop_id = stopped.into_inner().stop.unwrap().id;
 
     for kind in ["EVENT_TYPE_REQUESTED", "EVENT_TYPE_STOPPED"] {
         assert_eq!(receiver.next().await.json()["type"], kind);
@@ -93,7 +93,7 @@ async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop()
     assert_eq!(event["approval"]["cancellation"], cause);
     let export = ["list", "--since", "2000-01-01", "--output", "csv"];
     let csv = Person::of("alice", server.address).runs(&export).await.out;
-    let row = rows(&csv).pop().expect("a row");
+    let row = rows(&csv).pop().unwrap();
     assert_eq!((&*row["outcome"], &row["stop_id"]), ("cancelled", &stop_id));
     assert!(!format!("{event}{csv}").contains("a drill"), "{event}\n{csv}");
 }
@@ -102,7 +102,7 @@ async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop()
 async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     let mut all = Receiver::new().await;
     let mut some = Receiver::new().await;
-    let headers = tempfile::NamedTempFile::new().expect("a file");
+    let headers = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&headers, "Authorization: Splunk s3cret\n").unwrap();
     let audit = Endpoint::audit(&all);
     let selection = r#"
@@ -118,14 +118,14 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     until_followed(&database, "audit").await;
     until_followed(&database, "some").await;
     for workspace in ["w1", "w2"] {
-        backend.ask(refund(workspace, 5.0)).await.expect("allowed");
+        backend.require_not_gated(refund(workspace, 5.0)).await;
     }
     for (workspace, parent) in [("team", ""), ("w9", "team")] {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
-    admin.delete_workspace("w9", false).await.expect("deleted");
-    let stop_id = alice.stop("", "").await.expect("stopped");
-    alice.resume(&stop_id).await.expect("resumed");
+    admin.delete_workspace("w9", false).await.unwrap();
+    let stop_id = alice.stop("", "").await.unwrap();
+    alice.resume(&stop_id).await.unwrap();
 
     let expected = [
         "BUDGET_USED",
@@ -156,9 +156,9 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     let start = WatchStart::Oldest.into();
     let event_types = vec![EventType::Resumed.into()];
     let watch = WatchApprovalsRequest { start, event_types, ..Default::default() };
-    let mut stream = alice.watch(watch).await.expect("a stream");
+    let mut stream = alice.watch(watch).await.unwrap();
     loop {
-        match stream.message().await.expect("a message").expect("no end").message {
+        match stream.message().await.unwrap().unwrap().message {
             Some(Message::Bookmark(_)) => {}
             Some(Message::Event(event)) if event.r#type() == EventType::Resumed => break,
             other => panic!("{other:?}"),
@@ -185,7 +185,7 @@ async fn only_a_webhook_for_all_workspaces_learns_why_a_requester_was_stopped() 
     let requester = "sam".to_owned();
     let reason = "a drill in w1".to_owned();
     let stop = StopRequest { requester, reason, ..Default::default() };
-    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    server.caller("alice").await.approvals.stop(stop).await.unwrap();
     assert_eq!(all.next().await.json()["note"], "a drill in w1");
     let redacted = some.next().await.json();
     assert_eq!(redacted["stop"]["requester"], "sam");
@@ -208,7 +208,7 @@ async fn new_endpoint_starts_now_and_a_new_namespace_at_its_first_event() {
     join_all(namespaces.iter().map(async |namespace| {
         let namespace = namespace.clone();
         let request = RequireApprovalRequest { namespace, ..request("w1", "delete_workspace") };
-        backend.ask(request).await.expect("held");
+        backend.require_pending(request).await;
     }))
     .await;
     backend.require("after", "delete_workspace").await;
@@ -217,7 +217,7 @@ async fn new_endpoint_starts_now_and_a_new_namespace_at_its_first_event() {
     while received.len() < 21 {
         let next = receiver.next().await;
         let approval = next.json()["approval"].clone();
-        let text = |key: &str| approval[key].as_str().expect("text").to_owned();
+        let text = |key: &str| approval[key].as_str().unwrap().to_owned();
         received.insert((text("namespace"), text("workspaceId")));
         ids.insert(next.header("webhook-id").to_owned());
     }

@@ -6,9 +6,7 @@ use approval_client::proto::{WatchApprovalsResponse, watch_approvals_response::M
 use serde_json::Value;
 use tonic::Streaming;
 
-use crate::{
-    fixture::Fixture, harness::id, notify::Endpoint, receiver::Receiver, rng::seeded_rng, watch,
-};
+use crate::{fixture::Fixture, notify::Endpoint, receiver::Receiver, rng::seeded_rng, watch};
 
 /// The subtree in which `tree-approver` has a role.
 const TEAM: &str = "tree";
@@ -85,7 +83,7 @@ async fn webhook_and_stream_get_the_same_events_in_generated_trees() {
     for round in 0..ROUNDS {
         let mut stops = Vec::new();
         for workspace in WORKSPACES {
-            let approval = id(&backend.require(workspace, "delete_workspace").await);
+            let approval = backend.require_pending_id(workspace, "delete_workspace").await;
             if rng.bool() {
                 backend.withdraw(&approval).await.unwrap();
             }

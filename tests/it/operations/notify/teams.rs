@@ -8,7 +8,7 @@ use super::{INBOX, Received, Receiver, commands::notify};
 use crate::{
     browser::{Browser, PHONE},
     database::Database,
-    harness::{id, request},
+    harness::request,
     notify::{Endpoint, until_followed},
     server::{Process, ServerBuilder},
     tool::tool,
@@ -69,7 +69,7 @@ async fn render(browser: &mut Browser, card: &Value) -> String {
     let shown = browser.run(&format!("const [modules, card] = [{modules}, {card}];{RENDER}")).await;
     let checked = json!([shown["problems"], shown["links"], shown["fits"]]);
     assert_eq!(checked, json!([0, 0, true]), "{shown}");
-    shown["text"].as_str().expect("a string").to_owned()
+    shown["text"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test]
@@ -87,7 +87,7 @@ async fn card_shows_a_requesters_text_literally_and_only_links_to_the_page() {
     ];
     let mut asked = request("*w1*", "delete_workspace");
     asked.reason = lines.join("\n");
-    let id = id(&server.caller("backend").await.ask(asked).await.expect("held"));
+    let id = server.caller("backend").await.require_pending(asked).await.id;
 
     let request = card(&channel.next().await);
     let shown = render(&mut browser, &request).await;
@@ -109,7 +109,7 @@ async fn card_shows_a_requesters_text_literally_and_only_links_to_the_page() {
 async fn burst_stays_below_the_size_limit_and_counts_what_it_omits() {
     let database = Database::new().await;
     let (server, mut channel, _endpoint) = start(&database).await;
-    let printed = notify(&server, &["test", "ops"]).await.expect("accepted");
+    let printed = notify(&server, &["test", "ops"]).await.unwrap();
     assert!(printed.starts_with("ops accepted a test message; look for it"), "{printed}");
     card(&channel.next().await);
 

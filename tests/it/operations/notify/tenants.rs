@@ -13,7 +13,7 @@ use crate::{
     database::Database,
     edit::{Edit, inline},
     fixture::Fixture,
-    harness::{id, request, request_with},
+    harness::{request, request_with},
     notify::{Endpoint, SHORT_DELAYS, until_followed},
     poll::eventually,
     requests::{for_person, in_namespace},
@@ -120,14 +120,14 @@ async fn retry_omits_erased_data() {
     let Fixture { database, backend, .. } =
         Fixture::start_with(|server| server.notify(&config, SHORT_DELAYS)).await;
     let call = for_person("samantha", request("w1", "delete_workspace"));
-    let approval_id = id(&backend.ask(call).await.expect("held"));
+    let approval_id = backend.require_pending(call).await.id;
     let uuid: uuid::Uuid = approval_id.parse().unwrap();
-    backend.withdraw(&approval_id).await.expect("withdrawn");
+    backend.withdraw(&approval_id).await.unwrap();
     for receiver in &mut receivers {
         assert_eq!(receiver.next().await.status, StatusCode::SERVICE_UNAVAILABLE);
     }
     let erased = database.owners_store().erase(&Namespace::default_namespace(), uuid).await;
-    erased.unwrap().expect("erased");
+    erased.unwrap().unwrap();
     for receiver in &mut receivers {
         let body = next_body(receiver).await;
         assert!(body.contains("w1"), "{body}");
@@ -143,22 +143,22 @@ async fn queued_follow_up_omits_erased_data() {
     let Fixture { database, server, backend, .. } =
         Fixture::start_with(|server| server.notify(&endpoint.config, delays)).await;
     until_followed(&database, "chat").await;
-    let denied = id(&backend.require("w1", "delete_workspace").await);
+    let denied = backend.require_pending_id("w1", "delete_workspace").await;
     chat.next().await;
     server.caller("alice").await.deny(&denied).await;
     // After this follow-up, the next one stays in the queue for the interval.
     chat.next().await;
-    let approval_id = id(&backend.require("w2", "delete_workspace").await);
+    let approval_id = backend.require_pending_id("w2", "delete_workspace").await;
     chat.next().await;
     let uuid: uuid::Uuid = approval_id.parse().unwrap();
-    backend.withdraw(&approval_id).await.expect("withdrawn");
+    backend.withdraw(&approval_id).await.unwrap();
     let head = database.count("SELECT max(revision) FROM approval_authority.events").await;
     eventually("the events are delivered", async || {
         saved_cursor(&database, "default").await >= head
     })
     .await;
     let erased = database.owners_store().erase(&Namespace::default_namespace(), uuid).await;
-    erased.unwrap().expect("erased");
+    erased.unwrap().unwrap();
     let body = next_body(&mut chat).await;
     assert!(body.contains("w2") && !body.contains("backend"), "{body}");
 }
@@ -172,7 +172,7 @@ async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
     let without = ServerBuilder::new(&database.url).start().await;
     let alice = without.caller("alice").await;
     for (number, namespace) in ["acme", "acme", "acme", "other"].into_iter().enumerate() {
-        alice.in_namespace(namespace).stop("", &format!("agent{number}")).await.expect("stopped");
+        alice.in_namespace(namespace).stop("", &format!("agent{number}")).await.unwrap();
     }
     chat.rejects_text(Some(("agent1", StatusCode::FORBIDDEN)));
     let _server = endpoint.quick_server(&database.url).await;
@@ -199,7 +199,7 @@ async fn stops_of_a_restore_share_one_message() {
         assert!(body.contains(expected), "{expected} is not in {body}");
     }
     let stop = StopRequest { reason: "an incident".to_owned(), ..Default::default() };
-    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    server.caller("alice").await.approvals.stop(stop).await.unwrap();
     let body = next_body(&mut chat).await;
     assert!(body.contains("an incident"), "{body}");
     eventually("the last namespace's stop is delivered", async || {
@@ -217,7 +217,7 @@ async fn backlog_of_stops_shares_a_rate_limit_with_the_requests_of_others() {
     let without = ServerBuilder::new(&database.url).start().await;
     let alice = without.caller("alice").await;
     for number in 0..3 {
-        alice.in_namespace("acme").stop("", &format!("agent{number}")).await.expect("stopped");
+        alice.in_namespace("acme").stop("", &format!("agent{number}")).await.unwrap();
     }
     without
         .caller("backend")
@@ -243,7 +243,7 @@ async fn stop_is_read_again_before_a_retry() {
     chat.rejects_text(Some(("runs wild", StatusCode::SERVICE_UNAVAILABLE)));
     let endpoint = chat_endpoint(&chat, "");
     let Fixture { database, server, .. } = endpoint.start().await;
-    server.caller("alice").await.stop("", "").await.expect("stopped");
+    server.caller("alice").await.stop("", "").await.unwrap();
     assert_eq!(chat.next().await.status, StatusCode::SERVICE_UNAVAILABLE);
     let erase = "WITH erased AS (UPDATE approval_authority.events SET note = 'erased' RETURNING 1)
         SELECT count(*) FROM erased";
@@ -260,7 +260,7 @@ async fn chat_that_rejects_the_name_of_a_namespace_gets_the_requests_of_others()
     let Fixture { database, server, .. } =
         Fixture::start_with(|server| server.inbox().notify(&endpoint.config, SHORT_DELAYS)).await;
     until_followed(&database, "chat").await;
-    server.caller("alice").await.in_namespace("acme").stop("", "").await.expect("stopped");
+    server.caller("alice").await.in_namespace("acme").stop("", "").await.unwrap();
     for expected in [StatusCode::FORBIDDEN, StatusCode::FORBIDDEN, StatusCode::OK] {
         let received = chat.next().await;
         assert_eq!(received.status, expected, "{}", received.json());
@@ -327,7 +327,7 @@ async fn tenants_with_large_events_keep_their_backoff() {
     let large = request_with("w1", "delete_workspace", json!({ "data": "x".repeat(60_000) }));
     for tenant in 0..TENANTS {
         let call = in_namespace(&format!("t{tenant}"), large.clone());
-        backend.ask(call).await.expect("held");
+        backend.require_pending(call).await;
     }
     let have_failed = "INSERT INTO approval_authority.endpoint_cursors
         SELECT 'audit', namespace, 0, 0, 5, now() FROM approval_authority.logs WHERE namespace ~ '^t'";

@@ -25,7 +25,7 @@ async fn set_clock(owner: &Client, now: Timestamp) {
         "CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz
         LANGUAGE sql VOLATILE AS $$ SELECT timestamptz '{now}' $$"
     );
-    owner.batch_execute(&clock).await.expect("another clock");
+    owner.batch_execute(&clock).await.unwrap();
 }
 
 #[tokio::test]
@@ -35,10 +35,10 @@ async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
     let store = database.store();
     let owner = database.connect().await;
     let namespace = Namespace::default_namespace();
-    store.create_logs(&[namespace.clone()].into()).await.expect("a log");
+    store.create_logs(&[namespace.clone()].into()).await.unwrap();
     let hours = |count: usize| SignedDuration::from_hours(count as i64);
     let mut rng = Rng::with_seed(1);
-    let mut now: Timestamp = "2027-01-01T00:00:00Z".parse().expect("a time");
+    let mut now: Timestamp = "2027-01-01T00:00:00Z".parse().unwrap();
     let mut revision = 0_i64;
     let mut deleted_events = 0;
     for step in 0..STEPS {
@@ -52,22 +52,22 @@ async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
         owner
             .execute(APPEND_USES, &[&revision, &principal.as_str(), &end_time, &amounts])
             .await
-            .expect("used");
+            .unwrap();
         revision += amounts.len() as i64;
         if step % 5 == 0 {
-            deleted_events += store.prune_log(&namespace, hours(24)).await.expect("cut");
+            deleted_events += store.prune_log(&namespace, hours(24)).await.unwrap();
         }
         for window in [2, 24, 1_000].map(hours) {
             let budget = Budget { name: "refunds".to_owned(), max_sum: None, max_calls: 1, window };
             let row = owner.query_one(SUM, &[&principal.as_str(), &(now - window)]).await;
-            let row = row.expect("a sum");
+            let row = row.unwrap();
             let expected = Usage {
-                sum: row.get::<_, &str>(0).parse().expect("an amount"),
+                sum: row.get::<_, &str>(0).parse().unwrap(),
                 calls: row.get::<_, i32>(1).cast_unsigned(),
                 since: row.get(2),
                 restore_time: None,
             };
-            let usage = store.usage(&namespace, &principal, &budget).await.expect("a usage");
+            let usage = store.usage(&namespace, &principal, &budget).await.unwrap();
             assert_eq!(usage, expected, "step {step}, within {window:#}");
         }
     }

@@ -4,7 +4,6 @@ use approval_store::postgres::{Cluster, Keep};
 
 use crate::{
     database::{Database, cluster_dir, deploy, installation, label},
-    harness::id,
     server::ServerBuilder,
 };
 
@@ -15,7 +14,7 @@ async fn pg_stat_statements_keeps_the_labels() {
         Cluster::start(&installation(), &cluster_dir(), &settings, Keep::Nothing).await.unwrap();
     let server = ServerBuilder::new(&deploy(&cluster, "approvals").await).start().await;
     let backend = server.caller("backend").await;
-    let held = id(&backend.require("w1", "delete_workspace").await);
+    let held = backend.require_pending_id("w1", "delete_workspace").await;
     server.caller("alice").await.approve(&held).await;
     backend.require("w1", "delete_workspace").await;
 

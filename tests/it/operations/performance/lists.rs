@@ -94,8 +94,8 @@ impl StoredApprovals {
         let log = "WITH log AS (
                 INSERT INTO approval_authority.logs (namespace, epoch) VALUES ('default', gen_random_uuid()))
             INSERT INTO approval_authority.log_locks (namespace) VALUES ('default')";
-        client.execute(log, &[]).await.expect("a log");
-        client.execute(workspaces, &[&ids, &parents]).await.expect("workspaces");
+        client.execute(log, &[]).await.unwrap();
+        client.execute(workspaces, &[&ids, &parents]).await.unwrap();
 
         let ids: Vec<Uuid> = self.rows.iter().map(|row| row.id).collect();
         let workspaces: Vec<&str> = self.rows.iter().map(|row| row.workspace.as_str()).collect();
@@ -111,16 +111,13 @@ impl StoredApprovals {
                 CASE WHEN r.state = 'CONSUMED' THEN 'tokens:backend' END, CASE WHEN r.state = 'DENIED' THEN t.time END
             FROM unnest($1::uuid[], $2::text[], $3::text[], $4::text[]) AS r (id, workspace, action, state)
             CROSS JOIN (SELECT clock_timestamp() AS time) AS t";
-        client
-            .execute(approvals, &[&ids, &workspaces, &actions, &states])
-            .await
-            .expect("approvals");
+        client.execute(approvals, &[&ids, &workspaces, &actions, &states]).await.unwrap();
         let events = "INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id,
                 version, state, verdicts, expire_time, event_time, batch_id)
             SELECT 'default', row_number() OVER (ORDER BY a.id), 'REQUESTED', a.workspace_id, a.id, 1, 'PENDING', '[]',
                 a.expire_time, a.create_time, gen_random_uuid()
             FROM approval_authority.approvals AS a";
-        client.execute(events, &[]).await.expect("events");
+        client.execute(events, &[]).await.unwrap();
     }
 
     fn is_at_or_below(&self, workspace: &str, root: &str) -> bool {
@@ -157,7 +154,7 @@ impl StoredApprovals {
 }
 
 fn known(state: State) -> ApprovalState {
-    ApprovalState::from_str_name(&format!("APPROVAL_STATE_{}", state.as_str())).expect("a state")
+    ApprovalState::from_str_name(&format!("APPROVAL_STATE_{}", state.as_str())).unwrap()
 }
 
 fn drawn_request(rng: &mut Rng) -> ListApprovalsRequest {
@@ -176,9 +173,9 @@ fn drawn_request(rng: &mut Rng) -> ListApprovalsRequest {
     ListApprovalsRequest {
         workspace_ids: (0..few(rng)).map(|_| workspace(rng)).collect(),
         include_descendants: rng.u8(..4) != 0,
-        states: (0..few(rng)).map(|_| known(*rng.choice(&states).expect("one")).into()).collect(),
-        actions: (0..few(rng)).map(|_| (*rng.choice(&actions).expect("one")).to_owned()).collect(),
-        page_size: *rng.choice(&[20, 50, 500]).expect("one"),
+        states: (0..few(rng)).map(|_| known(*rng.choice(&states).unwrap()).into()).collect(),
+        actions: (0..few(rng)).map(|_| (*rng.choice(&actions).unwrap()).to_owned()).collect(),
+        page_size: *rng.choice(&[20, 50, 500]).unwrap(),
         ..Default::default()
     }
 }
@@ -186,7 +183,7 @@ fn drawn_request(rng: &mut Rng) -> ListApprovalsRequest {
 async fn all_pages(caller: &Caller, mut request: ListApprovalsRequest) -> Vec<String> {
     let mut listed = Vec::new();
     loop {
-        let page = caller.list(request.clone()).await.expect("a page");
+        let page = caller.list(request.clone()).await.unwrap();
         listed.extend(page.approvals.into_iter().map(|approval| approval.id));
         if page.next_page_token.is_empty() {
             return listed;
@@ -200,7 +197,7 @@ async fn all_workspaces(caller: &Caller, page_size: i32) -> Vec<String> {
     let mut listed = Vec::new();
     loop {
         let page = caller.workspaces.clone().list_workspaces(request.clone()).await;
-        let page = page.expect("a page").into_inner();
+        let page = page.unwrap().into_inner();
         listed.extend(page.workspaces.into_iter().map(|workspace| workspace.id));
         if page.next_page_token.is_empty() {
             return listed;
@@ -210,10 +207,10 @@ async fn all_workspaces(caller: &Caller, page_size: i32) -> Vec<String> {
 }
 
 async fn all_pending(caller: &Caller, request: proto::WatchApprovalsRequest) -> Vec<String> {
-    let mut stream = caller.watch(request).await.expect("a stream");
+    let mut stream = caller.watch(request).await.unwrap();
     let mut pending = Vec::new();
     loop {
-        match stream.message().await.expect("a message").expect("no end").message {
+        match stream.message().await.unwrap().unwrap().message {
             Some(Message::PendingApproval(approval)) => pending.push(approval.id),
             _ => return pending,
         }
@@ -307,7 +304,7 @@ async fn sparse_lists_read_a_bounded_number_of_rows() {
     };
     let mut pages = Vec::new();
     loop {
-        let page = tree.list(list.clone()).await.expect("a page");
+        let page = tree.list(list.clone()).await.unwrap();
         assert_eq!(page.watch_cursor.is_empty(), !pages.is_empty(), "on the first page");
         pages.push(page.approvals.len());
         if page.next_page_token.is_empty() {
@@ -335,8 +332,7 @@ async fn only_approvals_that_fit_on_a_page_are_read() {
             call.operation.requested_by,
             None,
         );
-        let GateOutcome::Pending { approval, .. } = service.require(call).await.expect("an answer")
-        else {
+        let GateOutcome::Pending { approval, .. } = service.require(call).await.unwrap() else {
             panic!("nobody has approved it");
         };
         expected.insert(0, approval.id());
@@ -347,7 +343,7 @@ async fn only_approvals_that_fit_on_a_page_are_read() {
     let mut pages = Vec::new();
     let mut before = None;
     loop {
-        let page = service.store.approvals(&namespace, &all, before, 500).await.expect("a page");
+        let page = service.store.approvals(&namespace, &all, before, 500).await.unwrap();
         pages.push(page.approvals.len());
         listed.extend(page.approvals.iter().map(|view| view.id()));
         before = page.rest;
@@ -363,7 +359,7 @@ async fn only_approvals_that_fit_on_a_page_are_read() {
 #[ignore = "slow"]
 async fn pending_request_is_listed_behind_11000_newer_closed_ones() {
     let Fixture { database, backend, alice, .. } = Fixture::new().await;
-    let pending = crate::harness::id(&backend.require("w1", "delete_workspace").await);
+    let pending = backend.require_pending_id("w1", "delete_workspace").await;
     let close = "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash,
             requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
             create_time, state, version, expire_time)
@@ -377,7 +373,7 @@ async fn pending_request_is_listed_behind_11000_newer_closed_ones() {
         states: vec![ApprovalState::Pending.into()],
         ..Default::default()
     };
-    let page = alice.list(list).await.expect("a page");
+    let page = alice.list(list).await.unwrap();
     let listed: Vec<String> = page.approvals.into_iter().map(|approval| approval.id).collect();
     assert_eq!((listed, page.next_page_token), (vec![pending], String::new()));
 }

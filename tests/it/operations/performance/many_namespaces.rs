@@ -24,13 +24,13 @@ const DISCONNECT_LISTENERS: &str = "SELECT count(pg_terminate_backend(pid)) FROM
 async fn append_without_wake_up(database: &Database, namespace: &str) {
     let append = "INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, actor, event_time, batch_id)
         VALUES ($1, 1, 'WORKSPACE_DELETED', 'w1', 'tokens:admin', clock_timestamp(), gen_random_uuid())";
-    database.connect().await.execute(append, &[&namespace]).await.expect("appended");
+    database.connect().await.execute(append, &[&namespace]).await.unwrap();
 }
 
 /// Whether the signer, and whether the notifier, has reached the end of a log.
 async fn is_done(database: &Database, namespace: &str) -> [bool; 2] {
-    let name = Namespace::parse(namespace).expect("a name");
-    let tree = database.store().trees(Some(&name)).await.expect("a tree").remove(0);
+    let name = Namespace::parse(namespace).unwrap();
+    let tree = database.store().trees(Some(&name)).await.unwrap().remove(0);
     let delivered = format!(
         "SELECT coalesce(max(revision), 0) FROM approval_authority.endpoint_cursors
         WHERE namespace = '{namespace}'"
@@ -50,15 +50,15 @@ async fn until_done(database: &Database, namespace: &str) {
 async fn signer_and_notifier_follow_wake_ups_and_sweep_for_lost_ones() {
     let database = Database::new().await;
     let owner = database.connect().await;
-    owner.batch_execute(INSERT_LOGS).await.expect("logs");
+    owner.batch_execute(INSERT_LOGS).await.unwrap();
     // As if the endpoint had followed all logs from the beginning.
     let follow =
         "INSERT INTO approval_authority.endpoints VALUES ('audit', gen_random_uuid(), '-infinity', now());
         INSERT INTO approval_authority.endpoint_cursors VALUES ('audit', '*', 0, 0)";
-    owner.batch_execute(follow).await.expect("a cursor");
+    owner.batch_execute(follow).await.unwrap();
     let receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     write_deployment(dir.path(), &database.url, &format!("{}{}", CONFIG, endpoint.config));
     new_key(dir.path()).await;
     let _server = Process::of(dir).await;
@@ -72,7 +72,7 @@ async fn signer_and_notifier_follow_wake_ups_and_sweep_for_lost_ones() {
         append_without_wake_up(&database, &silent).await;
         let call = request(&format!("w{attempt}"), "delete_workspace");
         let call = in_namespace("acme", call);
-        backend.ask(call).await.expect("held");
+        backend.require_pending(call).await;
         until_done(&database, "acme").await;
         if is_done(&database, &silent).await == [false; 2] {
             // Wake-ups may be lost while a server reconnects, so it sweeps afterwards.

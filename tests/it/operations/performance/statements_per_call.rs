@@ -13,7 +13,7 @@ use tokio_postgres::Client;
 use super::BACKGROUND_STATEMENTS;
 use crate::{
     database::{Database, label},
-    harness::{Caller, id},
+    harness::Caller,
     server::ServerBuilder,
     service::call,
 };
@@ -55,9 +55,9 @@ impl Statements {
         // The log has all earlier statements before this one.
         self.fences += 1;
         let fence = format!("fence {}.", self.fences);
-        self.client.batch_execute(&format!("SELECT '{fence}'")).await.expect("said");
+        self.client.batch_execute(&format!("SELECT '{fence}'")).await.unwrap();
         let new = loop {
-            let log = std::fs::read(&self.log).expect("a log");
+            let log = std::fs::read(&self.log).unwrap();
             let new = String::from_utf8_lossy(&log[self.seen..]).into_owned();
             if let Some(end) = new.find(&fence) {
                 self.seen += end;
@@ -90,7 +90,7 @@ fn remove_lock_retry(statements: &mut Vec<String>) {
     let Some(rollback) = statements.windows(retry.len()).position(|window| window == retry) else {
         return;
     };
-    let begin = statements[..rollback].iter().rposition(|text| text == BEGIN).expect("a BEGIN");
+    let begin = statements[..rollback].iter().rposition(|text| text == BEGIN).unwrap();
 
     statements.splice(begin..rollback + retry.len(), [BEGIN, LOCK_LOGS].map(str::to_owned));
 }
@@ -104,7 +104,7 @@ fn first_words(text: &str) -> String {
 async fn warm_up(backend: &Caller, alice: &Caller) {
     for number in 0..20 {
         let workspace = format!("warm-{number}");
-        let held = id(&backend.require(&workspace, "delete_workspace").await);
+        let held = backend.require_pending_id(&workspace, "delete_workspace").await;
         alice.approve(&held).await;
         backend.require(&workspace, "delete_workspace").await;
     }
@@ -122,7 +122,7 @@ async fn statements_per_call_do_not_regress() {
     warm_up(&backend, &alice).await;
     statements.since().await;
 
-    let held = id(&backend.require("w1", "delete_workspace").await);
+    let held = backend.require_pending_id("w1", "delete_workspace").await;
     let inputs = ["look_up_and_lock", "request_counts", HEADS_AND_TIME];
     let new = ["append_events", "insert_approvals", COMMIT];
     let created = [&[BEGIN, LOCK_LOGS][..], &inputs, &new].concat();
@@ -141,7 +141,7 @@ async fn statements_per_call_do_not_regress() {
     let consumed = [&[BEGIN, LOCK_LOGS][..], &inputs, &changed].concat();
     assert_eq!(statements.since().await, consumed, "this server has seen the approval");
 
-    let held = id(&backend.require("w2", "delete_workspace").await);
+    let held = backend.require_pending_id("w2", "delete_workspace").await;
     alice.approve(&held).await;
     let other_server = Executor::new(database.store());
     let mut call = call();

@@ -38,7 +38,7 @@ async fn visits(database: &Database) -> BTreeMap<String, i64> {
     let query = "SELECT relname::text, heap_blks_hit + heap_blks_read
             + coalesce(idx_blks_hit + idx_blks_read, 0)
         FROM pg_statio_user_tables WHERE schemaname = 'approval_authority'";
-    let rows = database.connect().await.query(query, &[]).await.expect("statistics");
+    let rows = database.connect().await.query(query, &[]).await.unwrap();
     rows.iter().map(|row| (row.get(0), row.get(1))).collect()
 }
 
@@ -89,7 +89,7 @@ async fn stale_empty_table_statistics_are_refreshed_soon() {
     let dir = cluster_dir();
     let settings = &["autovacuum_naptime=1s"];
     let cluster = Cluster::start(&installation(), &dir, settings, Keep::Nothing).await;
-    let cluster = cluster.expect("a cluster");
+    let cluster = cluster.unwrap();
     deploy(&cluster, "approvals").await;
     let database = Database::of(&cluster, "approvals");
     let beside = "CREATE TABLE public.beside AS SELECT n FROM generate_series(1, 4000) AS n; DELETE FROM public.beside";
@@ -104,13 +104,13 @@ async fn stale_empty_table_statistics_are_refreshed_soon() {
     assert_eq!(database.count(due).await, 0);
 
     let client = database.connect().await;
-    client.batch_execute("VACUUM ANALYZE").await.expect("analyzed");
+    client.batch_execute("VACUUM ANALYZE").await.unwrap();
     assert_eq!(
         database.count(TAKEN_FOR_EMPTY).await,
         2,
         "only approvals and events keep no sample rows"
     );
-    client.batch_execute(&fill("default", 5_000, 5_000, 8)).await.expect("filled");
+    client.batch_execute(&fill("default", 5_000, 5_000, 8)).await.unwrap();
     let looked_again = async {
         database.until_none(TAKEN_FOR_EMPTY).await;
     };
@@ -127,9 +127,9 @@ async fn appends_do_not_slow_down_under_an_old_snapshot() {
         .isolation_level(tokio_postgres::IsolationLevel::RepeatableRead)
         .start()
         .await
-        .expect("begun");
+        .unwrap();
     let events = "SELECT count(*) FROM approval_authority.events";
-    assert_eq!(old.query_one(events, &[]).await.expect("a snapshot").get::<_, i64>(0), 0);
+    assert_eq!(old.query_one(events, &[]).await.unwrap().get::<_, i64>(0), 0);
 
     let mut took = Vec::new();
     let mut visited = Vec::new();
@@ -140,7 +140,7 @@ async fn appends_do_not_slow_down_under_an_old_snapshot() {
         visits.iter_mut().for_each(|(table, visits)| *visits -= before[table]);
         visited.push(visits);
     }
-    assert_eq!(old.query_one(events, &[]).await.expect("a snapshot").get::<_, i64>(0), 0);
+    assert_eq!(old.query_one(events, &[]).await.unwrap().get::<_, i64>(0), 0);
     let appended = (WRITERS * OPERATIONS * 3) as f64;
     assert_eq!(database.count(events).await as f64, 3.0 * appended);
     println!(

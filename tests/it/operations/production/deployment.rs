@@ -28,8 +28,8 @@ async fn health(config: &Path, admin: SocketAddr) -> (Option<i32>, String) {
     // Containers often inherit a proxy, which `health` must ignore. Nothing listens on this one.
     command.envs(["HTTP_PROXY", "ALL_PROXY"].map(|name| (name, "http://127.0.0.1:1")));
     command.env_remove("NO_PROXY").env_remove("no_proxy");
-    let output = command.output().await.expect("the program");
-    (output.status.code(), String::from_utf8(output.stderr).expect("text"))
+    let output = command.output().await.unwrap();
+    (output.status.code(), String::from_utf8(output.stderr).unwrap())
 }
 
 #[tokio::test]
@@ -39,9 +39,9 @@ async fn health_succeeds_while_the_server_is_ready() {
     let admin = process.admin().await;
     // It answers a little before it is ready.
     let ready = async { while health(&config, admin).await != (Some(0), String::new()) {} };
-    timeout(Duration::from_secs(60), ready).await.expect("ready");
+    timeout(Duration::from_secs(60), ready).await.unwrap();
 
-    process.child.kill().await.expect("killed");
+    process.child.kill().await.unwrap();
     let (code, printed) = health(&config, admin).await;
     assert_eq!(code, Some(1), "nobody is there");
     assert!(printed.contains(&admin.to_string()), "{printed}");
@@ -49,11 +49,11 @@ async fn health_succeeds_while_the_server_is_ready() {
 
 #[tokio::test]
 async fn health_fails_before_the_server_has_reached_its_database() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let config = write_deployment(dir.path(), "postgres://u@127.0.0.1:1/d", "");
     let mut command = program();
     command.env("RUST_LOG", "info").arg("serve").arg("--config").arg(&config);
-    let mut child = command.stderr(Stdio::piped()).spawn().expect("the program");
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
     let admin = admin_of(&mut log_of(&mut child)).await;
     let (code, printed) = health(&config, admin).await;
     assert_eq!(code, Some(1));
@@ -62,10 +62,10 @@ async fn health_fails_before_the_server_has_reached_its_database() {
 
 #[tokio::test]
 async fn health_fails_after_its_timeout() {
-    let silent = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let dir = tempfile::tempdir().expect("a directory");
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let config = write_deployment(dir.path(), "postgres://h/d", "");
-    let (code, printed) = health(&config, silent.local_addr().expect("bound")).await;
+    let (code, printed) = health(&config, silent.local_addr().unwrap()).await;
     assert_eq!(code, Some(1));
     assert!(printed.contains("within 1 s"), "{printed}");
 }
@@ -74,16 +74,16 @@ struct ServiceManager(tokio::net::UnixDatagram);
 
 impl ServiceManager {
     fn at(socket: &Path) -> Self {
-        let socket = UnixDatagram::bind(socket).expect("a socket");
-        socket.set_nonblocking(true).expect("a socket");
-        Self(tokio::net::UnixDatagram::from_std(socket).expect("a socket"))
+        let socket = UnixDatagram::bind(socket).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        Self(tokio::net::UnixDatagram::from_std(socket).unwrap())
     }
 
     async fn next_notification(&self) -> String {
         let mut message = [0; 256];
         let received =
             tokio::time::timeout(Duration::from_secs(30), self.0.recv(&mut message)).await;
-        let length = received.expect("in time").expect("a message");
+        let length = received.unwrap().unwrap();
         String::from_utf8_lossy(&message[..length]).into_owned()
     }
 
@@ -96,7 +96,7 @@ impl ServiceManager {
 #[ignore = "slow"]
 async fn the_service_manager_is_notified_of_start_and_stop() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     // Not there yet.
     let later = database.url.must_replace("dbname=", "dbname=ready_");
     let config = write_deployment(dir.path(), &later, "");
@@ -107,29 +107,29 @@ async fn the_service_manager_is_notified_of_start_and_stop() {
     command.env("RUST_LOG", "warn").env("NOTIFY_SOCKET", dir.path().join("notify"));
     command.arg("serve").arg("--config").arg(&config);
     command.stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the program");
+    let mut child = command.spawn().unwrap();
     until(&mut log_of(&mut child), "the database is failing").await;
     assert!(manager.has_no_notification(), "it has no database");
-    let name = later.rsplit('=').next().expect("a name");
-    let old = database.url.rsplit('=').next().expect("a name");
+    let name = later.rsplit('=').next().unwrap();
+    let old = database.url.rsplit('=').next().unwrap();
     let admin = crate::database::connect(&database.owner_url.must_replace(old, "postgres")).await;
     let create = format!("CREATE DATABASE {name} TEMPLATE {old}");
-    admin.batch_execute(&create).await.expect("created");
+    admin.batch_execute(&create).await.unwrap();
     assert_eq!(manager.next_notification().await, "READY=1\n");
     assert_eq!(health(&config, listen).await, (Some(0), String::new()), "it answers");
 
     send_signal(&child, Signal::SIGTERM);
     assert_eq!(manager.next_notification().await, "STOPPING=1\n");
     let exited = tokio::time::timeout(Duration::from_secs(15), child.wait()).await;
-    assert_eq!(exited.expect("within the grace").expect("exited").code(), Some(0));
+    assert_eq!(exited.expect("within the grace").unwrap().code(), Some(0));
 }
 
 /// A copy of `deploy/compose`.
 fn compose_dir() -> TempDir {
     let dir = Path::new(env!("CARGO_WORKSPACE_DIR")).join("deploy/compose/.");
-    let copy = tempfile::tempdir().expect("a directory");
+    let copy = tempfile::tempdir().unwrap();
     let copied = std::process::Command::new("cp").arg("-r").arg(dir).arg(copy.path()).status();
-    assert!(copied.expect("cp").success());
+    assert!(copied.unwrap().success());
     copy
 }
 
@@ -140,13 +140,13 @@ async fn the_compose_deployment_works_with_its_tokens() {
     let _ = std::fs::remove_dir_all(dir.path().join("secrets"));
     let _ = std::fs::remove_file(dir.path().join("config/tokens.toml"));
     let make = || std::process::Command::new(dir.path().join("make-secrets")).output();
-    let made = make().expect("a script");
+    let made = make().unwrap();
     assert!(made.status.success(), "{made:?}");
-    assert!(!make().expect("a script").status.success(), "what is in use stays");
-    let made = String::from_utf8(made.stdout).expect("text");
+    assert!(!make().unwrap().status.success(), "what is in use stays");
+    let made = String::from_utf8(made.stdout).unwrap();
     let token = |name: &str| {
         let line = made.lines().find_map(|line| line.strip_prefix(&format!("export {name}=")));
-        line.expect("printed").to_owned()
+        line.unwrap().to_owned()
     };
     let url = dir.path().join("url");
     std::fs::write(&url, &database.url).unwrap();
@@ -163,8 +163,8 @@ async fn the_compose_deployment_works_with_its_tokens() {
     Caller::with_token(address, &token("PERSON")).await.approve(&id(&held)).await;
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
 
-    let owner = std::fs::read_to_string(dir.path().join("secrets/owner_url")).expect("a URL");
-    let roles = std::fs::read_to_string(dir.path().join("secrets/roles.sql")).expect("SQL");
-    let password = owner.split([':', '@']).nth(2).expect("a password");
+    let owner = std::fs::read_to_string(dir.path().join("secrets/owner_url")).unwrap();
+    let roles = std::fs::read_to_string(dir.path().join("secrets/roles.sql")).unwrap();
+    let password = owner.split([':', '@']).nth(2).unwrap();
     assert!(roles.contains(&format!("ROLE owner LOGIN PASSWORD '{password}'")));
 }

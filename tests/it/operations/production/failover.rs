@@ -21,7 +21,7 @@ use crate::{
 /// A URL for both hosts. The service uses the primary.
 fn either(pair: &Pair) -> String {
     let url = service_url(&pair.primary, "approvals");
-    let host = |url: &str| url.split('\'').nth(1).expect("a host").to_owned();
+    let host = |url: &str| url.split('\'').nth(1).unwrap().to_owned();
     let one = host(&url);
     let two = host(&service_url(&pair.standby, "approvals"));
     url.must_replace(&one, &format!("{one},{two}")) + " target_session_attrs=read-write"
@@ -37,11 +37,11 @@ async fn without_a_primary_all_operations_are_held_until_the_standby_takes_over(
     let mut servers = vec![one, two];
     let addresses: Vec<_> = servers.iter().map(|server| server.address).collect();
     let admin = servers[0].admin().await;
-    let endpoint = Endpoint::from_shared(format!("http://{}", addresses[0])).expect("an address");
-    let mut health = HealthClient::new(endpoint.connect().await.expect("a server"));
+    let endpoint = Endpoint::from_shared(format!("http://{}", addresses[0])).unwrap();
+    let mut health = HealthClient::new(endpoint.connect().await.unwrap());
     let all = HealthCheckRequest { service: String::new() };
-    let mut status = health.watch(all).await.expect("a stream").into_inner();
-    let first = status.message().await.expect("a message").expect("no end");
+    let mut status = health.watch(all).await.unwrap().into_inner();
+    let first = status.message().await.unwrap().unwrap();
     assert_eq!(first.status(), ServingStatus::Serving);
 
     // Short times, so that operations are held soon.

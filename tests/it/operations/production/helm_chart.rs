@@ -36,13 +36,13 @@ fn our_chart() -> PathBuf {
 async fn rendered_chart(helm: &str, chart: &Path, values: &Value) -> Vec<Value> {
     let mut command = Command::new(helm);
     command.args(["template", "approvals", "--values", "-"]).arg(chart);
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Helm");
-    let mut input = child.stdin.take().expect("piped");
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut input = child.stdin.take().unwrap();
     input.write_all(values.to_string().as_bytes()).await.unwrap();
     drop(input);
-    let output = child.wait_with_output().await.expect("ended");
+    let output = child.wait_with_output().await.unwrap();
     assert!(output.status.success(), "{values}");
-    serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).expect("objects")
+    serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).unwrap()
 }
 
 fn find<'a>(objects: &'a [Value], kind: &str) -> &'a Value {
@@ -50,11 +50,11 @@ fn find<'a>(objects: &'a [Value], kind: &str) -> &'a Value {
 }
 
 fn list(value: &Value) -> &[Value] {
-    value.as_array().expect("a list")
+    value.as_array().unwrap()
 }
 
 fn text(value: &Value) -> &str {
-    value.as_str().expect("a text")
+    value.as_str().unwrap()
 }
 
 /// A pod's only container, with its files in a directory instead of the root.
@@ -67,11 +67,11 @@ impl<'a> Pod<'a> {
     /// `secrets` are names of Secrets, with a file and its text each.
     fn of(objects: &'a [Value], kind: &str, secrets: &[(&str, &str, &str)]) -> Self {
         let spec = &find(objects, kind)["spec"]["template"]["spec"];
-        let root = tempfile::tempdir().expect("a directory");
+        let root = tempfile::tempdir().unwrap();
         let pod = Self { root, container: &spec["containers"][0] };
         for mount in list(&pod.container["volumeMounts"]) {
             let volume = list(&spec["volumes"]).iter().find(|one| one["name"] == mount["name"]);
-            let volume = volume.expect("a volume");
+            let volume = volume.unwrap();
             let claim = volume["persistentVolumeClaim"]["claimName"].as_str();
             let files: Vec<(&str, &str)> = match volume["secret"]["secretName"].as_str() {
                 None if claim.is_some() => Vec::new(),
@@ -83,13 +83,13 @@ impl<'a> Pod<'a> {
                     let mut maps = objects.iter().filter(|one| one["kind"] == "ConfigMap");
                     let map =
                         maps.find(|map| map["metadata"]["name"] == volume["configMap"]["name"]);
-                    let data = map.expect("a ConfigMap")["data"].as_object().expect("files");
+                    let data = map.unwrap()["data"].as_object().unwrap();
                     data.iter().map(|(file, data)| (file.as_str(), text(data))).collect()
                 }
             };
             assert_eq!(files.is_empty(), claim.is_some(), "the files of {volume}");
             let dir = pod.root.path().join(text(&mount["mountPath"]).trim_start_matches('/'));
-            std::fs::create_dir_all(&dir).expect("made");
+            std::fs::create_dir_all(&dir).unwrap();
             for (file, text) in files {
                 std::fs::write(dir.join(file), pod.moved(text)).unwrap();
             }
@@ -117,9 +117,9 @@ impl<'a> Pod<'a> {
         let variables = list(&self.container["env"]);
         let variable = variables.iter().find(|variable| variable["name"] == name.as_str());
         let ports = list(&self.container["ports"]);
-        let port = ports.iter().find(|one| one["name"] == port).expect("a port");
+        let port = ports.iter().find(|one| one["name"] == port).unwrap();
         let expected = format!("0.0.0.0:{}", port["containerPort"]);
-        assert_eq!(variable.expect("set")["value"], expected.as_str());
+        assert_eq!(variable.unwrap()["value"], expected.as_str());
         let address = unused_address();
         command.env(name, address.to_string());
         address
@@ -131,9 +131,9 @@ impl<'a> Pod<'a> {
 async fn the_chart_serves_callers_and_the_page() {
     let helm = tool("helm");
     let database = Database::new().await;
-    let certificate = tempfile::tempdir().expect("a directory");
+    let certificate = tempfile::tempdir().unwrap();
     Authority::new("theirs").certify(&["authority.test"]).write(certificate.path());
-    let certificate = |file| std::fs::read_to_string(certificate.path().join(file)).expect("text");
+    let certificate = |file| std::fs::read_to_string(certificate.path().join(file)).unwrap();
     let config = r#"
         [auth.jwt.corp]
         issuer = "https://login.test"
@@ -158,7 +158,7 @@ async fn the_chart_serves_callers_and_the_page() {
         ("approval-authority-tls", "tls.crt", &certificate("server.pem")),
         ("approval-authority-tls", "tls.key", &certificate("server.key")),
         ("corp-keys", "keys", &published(&[Key::ec().jwk("1")])),
-        ("signing", "evidence.key", &PrivateKey::new("authority.test", &[7; 32]).expect("a key").1),
+        ("signing", "evidence.key", &PrivateKey::new("authority.test", &[7; 32]).unwrap().1),
     ];
     let pod = Pod::of(&objects, "Deployment", &secrets);
     let mut command = pod.command();
@@ -198,7 +198,7 @@ async fn the_chart_migrates_as_the_owner() {
     assert_eq!(hook, "pre-install,pre-upgrade");
     let secrets = [("approval-authority-owner", "url", database.owner_url.as_str())];
     let migrated = Pod::of(&objects, "Job", &secrets).command().output().await;
-    let migrated = migrated.expect("the program");
+    let migrated = migrated.unwrap();
     assert!(migrated.status.success(), "{migrated:?}");
     database.count("SELECT count(*) FROM approval_authority.approvals").await;
 
@@ -211,8 +211,8 @@ async fn the_chart_migrates_as_the_owner() {
 
     let _server = ServerBuilder::new(&database.url).spawn().await;
     let objects = rendered(&helm, &values(true, false)).await;
-    let refused = Pod::of(&objects, "Job", &secrets).command().output().await.expect("the program");
-    let why = String::from_utf8(refused.stderr).expect("text");
+    let refused = Pod::of(&objects, "Job", &secrets).command().output().await.unwrap();
+    let why = String::from_utf8(refused.stderr).unwrap();
     assert!(why.contains("stop the servers first"), "{why}");
 }
 

@@ -147,7 +147,7 @@ impl Load {
         let mut faults = self.recorder.faults.subscribe();
         let enough = faults.borrow().len() + PROGRESS_COUNT;
         let held = timeout(TEST_TIMEOUT, faults.wait_for(|faults| faults.len() >= enough)).await;
-        held.expect("in time").expect("there is a sender");
+        held.unwrap().expect("there is a sender");
     }
 
     pub fn faults(&self) -> Vec<String> {
@@ -160,18 +160,17 @@ impl Load {
         let (over, workers) = self.workers;
         over.send_replace(true);
         for worker in join_all(workers).await {
-            worker.expect("no panic");
+            worker.unwrap();
         }
         let (over, approver) = self.approver;
         over.send_replace(true);
-        approver.await.expect("no panic");
+        approver.await.unwrap();
 
         // All writers have stopped, so the log is complete.
         let log = log(url).await;
         let (end, subscriber) = self.subscriber;
         end.send_replace(log.last().map(|last| last.revision));
-        let received =
-            timeout(TEST_TIMEOUT, subscriber).await.expect("it is sent all").expect("no panic");
+        let received = timeout(TEST_TIMEOUT, subscriber).await.unwrap().unwrap();
         assert_eq!(check_stream(&received, EventCoverage::All), []);
         assert_eq!(check_log(&received, &log), []);
 
@@ -252,7 +251,7 @@ async fn approve(
     let mut subscription = gate.subscribe(from(WatchStart::Oldest));
     loop {
         let message = tokio::select! {
-            next = subscription.next() => next.expect("it goes on").0,
+            next = subscription.next() => next.unwrap().0,
             _ = over.wait_for(|over| *over) => return,
         };
         let Message::Event(event) = message else { continue };
@@ -283,7 +282,7 @@ async fn follow(gate: Gate, mut end: watch::Receiver<Option<i64>>) -> Vec<WatchA
         let reached = received.last().map_or(0, revision);
         tokio::select! {
             next = subscription.next() => {
-                let (message, cursor) = next.expect("it goes on");
+                let (message, cursor) = next.unwrap();
                 received.push(WatchApprovalsResponse { message: Some(message), cursor });
             }
             _ = end.wait_for(|end| end.is_some_and(|end| reached >= end)) => return received,

@@ -31,19 +31,19 @@ SELECT coalesce(string_agg(line, E'\\n' ORDER BY line), '') FROM (
 WHERE line NOT LIKE '%schema_history%'";
 
 pub(super) async fn shape(database: &Database) -> String {
-    database.connect().await.query_one(DESCRIBE_SCHEMA, &[]).await.expect("a shape").get(0)
+    database.connect().await.query_one(DESCRIBE_SCHEMA, &[]).await.unwrap().get(0)
 }
 
 /// The reversals, newest first.
 fn reversals() -> Vec<(u32, String)> {
     let dir = Path::new(env!("CARGO_WORKSPACE_DIR")).join("migrations/revert");
     let mut files: Vec<(u32, String)> = fs::read_dir(dir)
-        .expect("a directory")
+        .unwrap()
         .map(|entry| {
-            let path = entry.expect("an entry").path();
-            let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
-            let number = name.split("__").next().and_then(|n| n.parse().ok()).expect("a number");
-            (number, fs::read_to_string(&path).expect("SQL"))
+            let path = entry.unwrap().path();
+            let name = path.file_name().and_then(|name| name.to_str()).unwrap();
+            let number = name.split("__").next().and_then(|n| n.parse().ok()).unwrap();
+            (number, fs::read_to_string(&path).unwrap())
         })
         .collect();
     files.sort();
@@ -57,25 +57,25 @@ async fn migrations_can_be_reverted_and_applied_again() {
     let up = shape(&database).await;
     assert!(up.contains("open_approvals_operation_key"));
     let store = database.owners_store();
-    let known = store.migrations().await.expect("the history");
+    let known = store.migrations().await.unwrap();
     assert_eq!(known.len(), reversals().len(), "each has its reversal");
 
     let client = database.connect().await;
     for (number, sql) in reversals() {
-        client.batch_execute(&sql).await.expect("reverted");
-        let left = store.migrations().await.expect("the history");
+        client.batch_execute(&sql).await.unwrap();
+        let left = store.migrations().await.unwrap();
         let applied: Vec<bool> =
             left.iter().map(|migration| migration.state == MigrationState::Applied).collect();
         let expected: Vec<bool> = (1..=known.len() as u32).map(|n| n < number).collect();
         assert_eq!(applied, expected, "after taking back {number}");
     }
     assert_eq!(shape(&database).await, "", "nothing is left");
-    let status = store.schema_status().await.expect("a status");
+    let status = store.schema_status().await.unwrap();
     assert_eq!(status, SchemaStatus::TooOld(known.len() as i32));
 
-    assert_eq!(store.migrate().await.expect("migrated").len(), known.len());
+    assert_eq!(store.migrate().await.unwrap().len(), known.len());
     assert_eq!(shape(&database).await, up);
-    assert_eq!(store.schema_status().await.expect("a status"), SchemaStatus::Compatible);
+    assert_eq!(store.schema_status().await.unwrap(), SchemaStatus::Compatible);
 }
 
 #[tokio::test]
@@ -83,14 +83,14 @@ async fn two_migrations_at_once_both_succeed() {
     let database = Database::new().await;
     let client = database.connect().await;
     for (_, sql) in reversals() {
-        client.batch_execute(&sql).await.expect("reverted");
+        client.batch_execute(&sql).await.unwrap();
     }
     let one = store(&database.owner_url);
     let two = store(&database.owner_url);
     let (first, second) = tokio::join!(one.migrate(), two.migrate());
-    first.expect("migrated");
-    second.expect("migrated");
-    assert_eq!(one.schema_status().await.expect("a status"), SchemaStatus::Compatible);
+    first.unwrap();
+    second.unwrap();
+    assert_eq!(one.schema_status().await.unwrap(), SchemaStatus::Compatible);
 }
 
 #[tokio::test]
@@ -98,12 +98,12 @@ async fn a_schema_for_a_newer_server_is_refused() {
     let database = Database::new().await;
     let newer = "INSERT INTO approval_authority.schema_compatibility VALUES (99, '99.0.0')";
     let client = database.connect().await;
-    client.batch_execute(newer).await.expect("inserted");
-    let status = database.store().schema_status().await.expect("a status");
+    client.batch_execute(newer).await.unwrap();
+    let status = database.store().schema_status().await.unwrap();
     assert_eq!(status, SchemaStatus::NeedsNewerServer("99.0.0".to_owned()));
     let as_new = "UPDATE approval_authority.schema_compatibility SET oldest_server = '0.1.0'";
-    client.batch_execute(as_new).await.expect("updated");
-    let status = database.store().schema_status().await.expect("a status");
+    client.batch_execute(as_new).await.unwrap();
+    let status = database.store().schema_status().await.unwrap();
     assert_eq!(status, SchemaStatus::Compatible, "an old server goes on with a newer schema");
 }
 
@@ -152,7 +152,7 @@ async fn the_schema_refuses_impossible_states() {
     let duplicate = "INSERT INTO approval_authority.approvals
         SELECT (jsonb_populate_record(a, jsonb_build_object('id', gen_random_uuid()))).*
         FROM approval_authority.approvals AS a";
-    let refused = client.execute(duplicate, &[]).await.expect_err("one request");
+    let refused = client.execute(duplicate, &[]).await.unwrap_err();
     let refused = refused.as_db_error().and_then(|db| db.constraint()).map(str::to_owned);
     assert_eq!(refused.as_deref(), Some("open_approvals_operation_key"));
 }
@@ -182,8 +182,8 @@ async fn a_database_that_can_lose_commits_from_now_on_is_noticed() {
     let backend = server.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     let admin = connect(&cluster.url("postgres")).await;
-    admin.batch_execute("ALTER SYSTEM SET synchronous_commit = off").await.expect("set");
-    admin.batch_execute("SELECT pg_reload_conf()").await.expect("reloaded");
+    admin.batch_execute("ALTER SYSTEM SET synchronous_commit = off").await.unwrap();
+    admin.batch_execute("SELECT pg_reload_conf()").await.unwrap();
     // A session takes the new setting up between two statements, so the next answer may still be an
     // old one.
     let mut refused = None;
@@ -194,7 +194,7 @@ async fn a_database_that_can_lose_commits_from_now_on_is_noticed() {
             break;
         }
     }
-    assert_eq!(refused.expect("refused").code(), tonic::Code::Unavailable);
+    assert_eq!(refused.unwrap().code(), tonic::Code::Unavailable);
     cluster.stop();
 }
 
@@ -207,9 +207,9 @@ async fn later_migrations_keep_the_approvals() {
     let client = database.connect().await;
     let later: Vec<_> = reversals().into_iter().filter(|(number, _)| *number > 1).collect();
     for (_, reversal) in &later {
-        client.batch_execute(reversal).await.expect("reverted");
+        client.batch_execute(reversal).await.unwrap();
     }
-    let again = database.owners_store().migrate().await.expect("migrated");
+    let again = database.owners_store().migrate().await.unwrap();
     assert_eq!(again.len(), later.len());
     alice.approve(&id(&held)).await;
 }
@@ -220,7 +220,7 @@ async fn a_migration_that_was_edited_later_is_refused() {
     let edit = "UPDATE approval_authority.schema_history SET checksum = '1' WHERE version = 1";
     database.execute(edit).await;
     let store = database.owners_store();
-    let migrations = store.migrations().await.expect("the history");
+    let migrations = store.migrations().await.unwrap();
     assert_eq!(migrations[0].state, MigrationState::Changed);
     let Err(StoreError::Internal(why)) = store.migrate().await else { panic!("refused") };
     assert!(why.contains("V1__schema"), "{why}");

@@ -17,9 +17,9 @@ use crate::{
 /// Whether it can keep prepared statements, as versions from 1.21 on can.
 async fn keeps_statements() -> bool {
     let output = Command::new(tool("pgbouncer")).arg("--version").output().await;
-    let printed = String::from_utf8(output.expect("PgBouncer").stdout).expect("text");
+    let printed = String::from_utf8(output.unwrap().stdout).unwrap();
     let minor = printed.split('.').nth(1).and_then(|minor| minor.parse::<u32>().ok());
-    minor.expect("a version") >= 21
+    minor.unwrap() >= 21
 }
 
 #[tokio::test]
@@ -31,11 +31,11 @@ async fn server_refuses_a_pooler_that_loses_session_state() {
     let pooler =
         Pooler::new(&tool("pgbouncer"), &database, &format!("pool_mode = transaction\n{loses}"))
             .await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let config = write_deployment(dir.path(), &pooler.url(&database), "");
     let why = refuses(dir.path()).await;
     assert!(why.contains("set database.notify_url"), "{why}");
-    let text = std::fs::read_to_string(&config).expect("text");
+    let text = std::fs::read_to_string(&config).unwrap();
     std::fs::write(&config, text.add_key("database.notify_url", &database.url)).unwrap();
     let why = refuses(dir.path()).await;
     assert!(why.contains("PgBouncer 1.21"), "{why}");
@@ -56,7 +56,7 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     let mut server = ServerBuilder::new(&pooler.url(&database)).settings(&listens).spawn().await;
     until_failing(server.admin().await, "pooler_settings").await;
     let log = server.logs(LOST_SETTINGS_MESSAGE).await;
-    let advice = log.last().and_then(|line| line.split_once("on the role: ")).expect("advice").1;
+    let advice = log.last().and_then(|line| line.split_once("on the role: ")).unwrap().1;
     let guide = section("Use a connection pooler").must_replace("approvals_server", "service");
     assert!(advice.split("; ").all(|statement| guide.contains(statement)), "{advice}");
     // Other tests share the login.
@@ -79,13 +79,13 @@ async fn a_new_history_does_not_begin_behind_a_pooler() {
     let pgbouncer = tool("pgbouncer-new");
     let database = Database::new().await;
     let pooler = Pooler::new(&pgbouncer, &database, "pool_mode = transaction").await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let as_owner = pooler.url(&database).must_replace("user=service", "user=authority");
     let config = write_deployment(dir.path(), &as_owner, "");
     let mut migrate = program();
     migrate.args(["migrate", "--new-history", "--config"]).arg(config);
     migrate.env("APPROVAL_AUTHORITY_DATABASE__NOTIFY_URL", &database.url);
-    let output = migrate.output().await.expect("the program");
+    let output = migrate.output().await.unwrap();
     let why = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && why.contains("bypasses the pooler"), "{why}");
 }

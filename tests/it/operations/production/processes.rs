@@ -32,7 +32,7 @@ use crate::{
 #[tokio::test]
 async fn environment_variables_can_name_files_with_the_database_urls() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let config = write_deployment(dir.path(), "", "");
     let mut command = program();
     command.arg("serve").arg("--config").arg(config);
@@ -50,23 +50,23 @@ async fn environment_variables_can_name_files_with_the_database_urls() {
 
 async fn exited(child: &mut Child) -> Option<i32> {
     let exited = tokio::time::timeout(Duration::from_secs(15), child.wait()).await;
-    exited.expect("within the grace").expect("exited").code()
+    exited.expect("within the grace").unwrap().code()
 }
 
 #[tokio::test]
 async fn the_server_does_not_start_with_invalid_files() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let write = |more: &str| write_deployment(dir.path(), &database.url, more);
     let edit = |file: &str, from: &str, to: &str| {
         let path = dir.path().join(file);
-        let text = std::fs::read_to_string(&path).expect("text");
+        let text = std::fs::read_to_string(&path).unwrap();
         assert!(text.contains(from), "{from}");
         std::fs::write(path, text.replacen(from, to, 1)).unwrap();
     };
     let configure = |change: fn(&str) -> String| {
         let path = write("");
-        let config = std::fs::read_to_string(&path).expect("text");
+        let config = std::fs::read_to_string(&path).unwrap();
         std::fs::write(path, change(&config)).unwrap();
     };
     configure(|config| config.unset("admin.listen").add_key("admin.lissten", "127.0.0.1:0"));
@@ -93,10 +93,10 @@ async fn the_server_requires_a_migrated_schema() {
     let database = Database::new().await;
     let drop = "DROP SCHEMA approval_authority CASCADE";
     database.execute(drop).await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let services = write_deployment(dir.path(), &database.url, "");
     assert!(refuses(dir.path()).await.contains("migrate"), "an empty database");
-    let owners = tempfile::tempdir().expect("a directory");
+    let owners = tempfile::tempdir().unwrap();
     let config = write_deployment(owners.path(), &database.owner_url, "");
 
     let migrate = |status: bool| {
@@ -106,8 +106,8 @@ async fn the_server_requires_a_migrated_schema() {
             command.arg("--status");
         }
         async move {
-            let output = command.output().await.expect("the program");
-            (output.status.code(), String::from_utf8(output.stdout).expect("text"))
+            let output = command.output().await.unwrap();
+            (output.status.code(), String::from_utf8(output.stdout).unwrap())
         }
     };
     let (code, status) = migrate(true).await;
@@ -121,9 +121,9 @@ async fn the_server_requires_a_migrated_schema() {
     assert!(status.contains("applied  V1__schema\n"));
     let mut as_the_service = program();
     as_the_service.args(["migrate", "--status", "--config"]).arg(services);
-    let refused = as_the_service.output().await.expect("the program");
+    let refused = as_the_service.output().await.unwrap();
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-    let why = String::from_utf8(refused.stderr).expect("text");
+    let why = String::from_utf8(refused.stderr).unwrap();
     assert!(why.contains("needs the schema owner's login"), "{why}");
     ServerBuilder::new(&database.url).spawn().await;
 }
@@ -131,25 +131,25 @@ async fn the_server_requires_a_migrated_schema() {
 #[tokio::test]
 async fn the_server_waits_for_its_database() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     // A name that does not exist yet, on the same cluster.
     let later = database.url.must_replace("dbname=", "dbname=later_");
     let config = write_deployment(dir.path(), &later, "");
     let mut command = program();
     command.env("RUST_LOG", "warn").arg("serve").arg("--config").arg(config);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the program");
-    let stdout = child.stdout.take().expect("piped");
+    let mut child = command.spawn().unwrap();
+    let stdout = child.stdout.take().unwrap();
     // The first attempt has failed, so only a retry can find the database.
     crate::server::until(&mut crate::server::log_of(&mut child), "does not exist").await;
-    let name = later.rsplit('=').next().expect("a name");
-    let old = database.url.rsplit('=').next().expect("a name");
+    let name = later.rsplit('=').next().unwrap();
+    let old = database.url.rsplit('=').next().unwrap();
     let admin = crate::database::connect(&database.owner_url.must_replace(old, "postgres")).await;
     let create = format!("CREATE DATABASE {name} TEMPLATE {old}");
-    admin.batch_execute(&create).await.expect("created");
+    admin.batch_execute(&create).await.unwrap();
     let mut lines = tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(stdout));
     let line = tokio::time::timeout(Duration::from_secs(15), lines.next_line()).await;
-    let line = line.expect("in time").expect("output").expect("a line");
+    let line = line.unwrap().unwrap().unwrap();
     assert!(line.starts_with("listening on "), "{line}");
 }
 
@@ -162,11 +162,11 @@ async fn sigterm_and_ctrl_c_drain_the_server() {
         let viewer = process.caller("viewer").await;
         let watch =
             WatchApprovalsRequest { start: WatchStart::Unspecified.into(), ..Default::default() };
-        let mut stream = viewer.watch(watch).await.expect("a stream");
-        stream.message().await.expect("a message").expect("a bookmark");
+        let mut stream = viewer.watch(watch).await.unwrap();
+        stream.message().await.unwrap().unwrap();
         let held = backend.require(stop.as_str(), "secret_write").await;
         process.signal(stop);
-        let event = stream.message().await.expect("a message").expect("no end yet");
+        let event = stream.message().await.unwrap().expect("no end yet");
         match event.message {
             Some(Message::Event(event)) => {
                 assert_eq!(event.approval().unwrap().id, id(&held), "its last event");
@@ -183,7 +183,7 @@ async fn sigterm_and_ctrl_c_drain_the_server() {
 async fn health_knows_every_service_and_needs_no_credential() {
     let Fixture { server: process, .. } = Fixture::spawn().await;
     let endpoint = Endpoint::from_shared(format!("http://{}", process.address));
-    let channel = endpoint.expect("an address").connect().await.expect("connected");
+    let channel = endpoint.unwrap().connect().await.unwrap();
     let mut health = HealthClient::new(channel);
     for service in [
         "",
@@ -196,18 +196,18 @@ async fn health_knows_every_service_and_needs_no_credential() {
         "grpc.health.v1.Health",
     ] {
         let check = HealthCheckRequest { service: service.to_owned() };
-        let health = health.check(check).await.expect("healthy").into_inner();
+        let health = health.check(check).await.unwrap().into_inner();
         assert_eq!(health.status, 1, "{service} is serving");
     }
     let refused = process.caller("").await.ask(request("w", "secret_write")).await;
-    assert_eq!(refused.expect_err("no credential").code(), Code::Unauthenticated);
+    assert_eq!(refused.unwrap_err().code(), Code::Unauthenticated);
 }
 
 #[tokio::test]
 async fn reflection_v1_lists_the_services() {
     let Fixture { server, .. } = Fixture::new().await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address));
-    let channel = endpoint.expect("an address").connect().await.expect("connected");
+    let channel = endpoint.unwrap().connect().await.unwrap();
     let list = ServerReflectionRequest {
         message_request: Some(MessageRequest::ListServices(String::new())),
         ..Default::default()
@@ -215,7 +215,7 @@ async fn reflection_v1_lists_the_services() {
     let asked = ServerReflectionClient::new(channel.clone())
         .server_reflection_info(tokio_stream::iter([list]))
         .await;
-    let answer = asked.expect("answered").into_inner().message().await.expect("a message");
+    let answer = asked.unwrap().into_inner().message().await.unwrap();
     let answer = format!("{answer:?}");
     for service in ["approvals.v1.ApprovalService", "approvals.v1.WorkspaceService"] {
         assert!(answer.contains(service), "{answer}");
@@ -258,55 +258,54 @@ async fn reflection_sends_a_file_with_all_its_imports() {
 #[tokio::test]
 async fn a_drain_does_not_wait_for_idle_streams() {
     let Fixture { server, viewer, .. } = Fixture::new().await;
-    let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.expect("a stream");
-    stream.message().await.expect("a message").expect("a bookmark");
+    let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.unwrap();
+    stream.message().await.unwrap().unwrap();
     assert_eq!(server.drain().await, Drained::Completely);
 }
 
 #[tokio::test]
 async fn a_new_token_is_random_and_matches_its_entry() {
     let new = || async {
-        let output = program().args(["token", "new", "ci"]).output().await.expect("the program");
-        [output.stderr, output.stdout].map(|text| String::from_utf8(text).expect("text"))
+        let output = program().args(["token", "new", "ci"]).output().await.unwrap();
+        [output.stderr, output.stdout].map(|text| String::from_utf8(text).unwrap())
     };
     let [token, entry] = new().await;
     let [other, _] = new().await;
     assert!(token.starts_with("aa_") && token.len() > 40);
     assert_ne!(token, other);
     let token = token.trim_end();
-    let tokens = Tokens::parse(&entry).expect("well-formed");
-    let now = "2026-01-01T00:00:00Z".parse().expect("a time");
-    let identity = tokens.holder(&TokenHash::of(token).expect("long"), now).expect("known");
+    let tokens = Tokens::parse(&entry).unwrap();
+    let now = "2026-01-01T00:00:00Z".parse().unwrap();
+    let identity = tokens.holder(&TokenHash::of(token).unwrap(), now).unwrap();
     assert_eq!(identity.principal.as_str(), "tokens:ci");
     assert!(!entry.contains(token));
 }
 
 #[tokio::test]
 async fn a_new_token_is_not_written_into_the_file_of_hashes() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("tokens.toml");
     for subject in ["ci", "backend"] {
-        let entries =
-            std::fs::File::options().append(true).create(true).open(&file).expect("a file");
+        let entries = std::fs::File::options().append(true).create(true).open(&file).unwrap();
         let mut new = program();
         new.args(["token", "new", subject]).stdout(entries).stderr(Stdio::piped());
-        let new = new.spawn().expect("the program").wait_with_output().await;
-        let printed = String::from_utf8(new.expect("it ends").stderr).expect("text");
-        let token = printed.lines().next().expect("a token");
+        let new = new.spawn().unwrap().wait_with_output().await;
+        let printed = String::from_utf8(new.unwrap().stderr).unwrap();
+        let token = printed.lines().next().unwrap();
         let entries = std::fs::read_to_string(&file).unwrap();
         assert!(!entries.contains(token));
-        let now = "2026-01-01T00:00:00Z".parse().expect("a time");
-        let tokens = Tokens::parse(&entries).expect("well-formed");
-        assert!(tokens.holder(&TokenHash::of(token).expect("long"), now).is_ok());
+        let now = "2026-01-01T00:00:00Z".parse().unwrap();
+        let tokens = Tokens::parse(&entries).unwrap();
+        assert!(tokens.holder(&TokenHash::of(token).unwrap(), now).is_ok());
     }
 }
 
 /// As when `person add` replaces `tokens.toml` after the shell has opened it.
 #[tokio::test]
 async fn a_new_token_fails_if_its_entry_goes_to_a_replaced_file() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let [file, replacement] = ["tokens.toml", "new"].map(|name| dir.path().join(name));
-    let entries = std::fs::File::options().append(true).create(true).open(&file).expect("a file");
+    let entries = std::fs::File::options().append(true).create(true).open(&file).unwrap();
     std::fs::write(&replacement, "").unwrap();
     std::fs::rename(replacement, file).unwrap();
     let mut new = program();
@@ -316,7 +315,7 @@ async fn a_new_token_fails_if_its_entry_goes_to_a_replaced_file() {
 
 #[tokio::test]
 async fn a_new_token_never_replaces_a_token_file() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("ci.token");
     let new = async || {
         program().args(["token", "new", "ci", "--token-file"]).arg(&file).output().await.unwrap()
@@ -325,8 +324,8 @@ async fn a_new_token_never_replaces_a_token_file() {
     let second = new().await;
     assert_eq!((first.status.code(), first.stderr.len()), (Some(0), 0), "{first:?}");
     assert_eq!((second.status.code(), second.stdout.len()), (Some(1), 0), "{second:?}");
-    let tokens = Tokens::parse(&String::from_utf8_lossy(&first.stdout)).expect("well-formed");
-    let hash = TokenHash::of(std::fs::read_to_string(&file).unwrap().trim_end()).expect("long");
+    let tokens = Tokens::parse(&String::from_utf8_lossy(&first.stdout)).unwrap();
+    let hash = TokenHash::of(std::fs::read_to_string(&file).unwrap().trim_end()).unwrap();
     assert!(tokens.holder(&hash, jiff::Timestamp::now()).is_ok());
 }
 

@@ -14,7 +14,7 @@ use crate::{
 pub async fn stop(server: &mut Process) {
     server.signal(Signal::SIGTERM);
     let status = tokio::time::timeout(Duration::from_secs(30), server.child.wait()).await;
-    let status = status.expect("within its grace").expect("exited");
+    let status = status.expect("within its grace").unwrap();
     assert!(status.success(), "it drains: {status}");
 }
 

@@ -14,7 +14,6 @@ use super::{
 };
 use crate::{
     database::{Database, store},
-    harness::id,
     program::{CommandOutput, refuses, run},
     server::{ServerBuilder, program, write_deployment},
 };
@@ -36,12 +35,12 @@ pub(super) async fn upgrade(owner_url: &str, sql: &str) -> Result<Vec<String>, S
 }
 
 async fn expand(owner_url: &str) {
-    assert_eq!(upgrade(owner_url, EXPAND).await.expect("migrated"), ["V99__tickets"]);
+    assert_eq!(upgrade(owner_url, EXPAND).await.unwrap(), ["V99__tickets"]);
 }
 
 /// `migrate` of this release.
 pub(super) async fn migrate(owner_url: &str, flags: &[&str]) -> CommandOutput {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let config = write_deployment(dir.path(), owner_url, "");
     let mut command = program();
     command.arg("migrate").arg("--config").arg(config).args(flags);
@@ -68,7 +67,7 @@ async fn servers_run_and_start_during_a_migration() {
 
     let contract = "UPDATE approval_authority.schema_compatibility SET oldest_server = '99.0.0' WHERE migration = 99";
     database.execute(contract).await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     write_deployment(dir.path(), &database.url, "");
     assert!(refuses(dir.path()).await.contains("99.0.0"), "it is too old for the schema now");
 }
@@ -88,12 +87,12 @@ async fn an_older_release_works_on_a_newer_schema_if_allowed() {
     expand(&database.owner_url).await;
     let owner = database.connect().await;
     let used = "GRANT SELECT, INSERT ON approval_authority.tickets TO approval_authority_service";
-    owner.batch_execute(used).await.expect("granted");
+    owner.batch_execute(used).await.unwrap();
     let schema = async || -> String { owner.query_one(SCHEMA, &[]).await.unwrap().get(0) };
 
     let itself = [("DATABASE__MIGRATE_ON_START", "true")];
     let server = ServerBuilder::new(&database.owner_url).settings(&itself).spawn().await;
-    let held = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+    let held = server.caller("backend").await.require_pending_id("w1", "delete_workspace").await;
     let before = schema().await;
     for flags in [&[][..], &["--status"]] {
         let ran = migrate(&database.owner_url, flags).await;
@@ -105,7 +104,7 @@ async fn an_older_release_works_on_a_newer_schema_if_allowed() {
     }
 
     let contract = "UPDATE approval_authority.schema_compatibility SET oldest_server = '99.0.0' WHERE migration = 99";
-    owner.batch_execute(contract).await.expect("updated");
+    owner.batch_execute(contract).await.unwrap();
     let why = "the schema needs a server of version 99.0.0 or newer";
     for (flags, code) in [(&[][..], 1), (&["--new-history"], 1), (&["--status"], 1)] {
         let ran = migrate(&database.owner_url, flags).await;

@@ -10,7 +10,6 @@ use crate::{
     database::installation,
     edit::Edit,
     envoy::etcd_descriptors,
-    harness::id,
     poll::eventually,
     program::{CommandOutput, run},
 };
@@ -32,8 +31,8 @@ impl Installation {
     async fn backed_up() -> (Self, String) {
         let site = Self::new(&[]).await;
         let (server, address) = site.serve().await;
-        let held = id(&site.caller(address, "backend").await.require("w1", "deploy").await);
-        site.connect_as_owner().await.batch_execute(SIGN_IN).await.expect("a session");
+        let held = site.caller(address, "backend").await.require_pending_id("w1", "deploy").await;
+        site.connect_as_owner().await.batch_execute(SIGN_IN).await.unwrap();
         eventually("a checkpoint is written", async || {
             !site.read("evidence.checkpoints").is_empty()
         })
@@ -50,7 +49,7 @@ impl Installation {
     }
 
     pub(super) fn archive(&self) -> Vec<u8> {
-        fs::read(self.dir.join(ARCHIVE)).expect("an archive")
+        fs::read(self.dir.join(ARCHIVE)).unwrap()
     }
 
     /// Runs a command with a PostgreSQL in which a script replaces one program. The script has the
@@ -62,15 +61,15 @@ impl Installation {
         arguments: &[&str],
     ) -> CommandOutput {
         let real = installation().bin().to_owned();
-        let bin = TempDir::new().expect("a directory");
-        fs::set_permissions(bin.path(), PermissionsExt::from_mode(0o755)).expect("opened");
+        let bin = TempDir::new().unwrap();
+        fs::set_permissions(bin.path(), PermissionsExt::from_mode(0o755)).unwrap();
         for name in ["initdb", "postgres", "pg_ctl", "pg_dump", "pg_restore", "psql"] {
             let file = bin.path().join(name);
             let real = real.join(name);
             let script = if name == program { script } else { r#"exec "$real" "$@""# };
             let script = format!("#!/bin/sh\nreal='{}'\n{script}\n", real.display());
             fs::write(&file, script).unwrap();
-            fs::set_permissions(file, PermissionsExt::from_mode(0o755)).expect("executable");
+            fs::set_permissions(file, PermissionsExt::from_mode(0o755)).unwrap();
         }
         let mut command = self.command(arguments);
         command.env("PG_BIN", bin.path());
@@ -83,7 +82,7 @@ async fn backup_of_a_stopped_server_moves_the_installation() {
     let (old, held) = Installation::backed_up().await;
     assert_eq!(mode(&old.dir.join(ARCHIVE)), 0o600);
     let new = Installation::empty();
-    fs::write(new.dir.join(ARCHIVE), old.archive()).expect("copied");
+    fs::write(new.dir.join(ARCHIVE), old.archive()).unwrap();
     let printed = new.succeeds(&["restore", ARCHIVE]).await;
     assert!(printed.contains("open approvals cancelled: 1"), "{printed}");
     assert!(printed.contains("Send the current tree before you resume"), "{printed}");
@@ -100,10 +99,10 @@ async fn backup_of_a_stopped_server_moves_the_installation() {
     let backend = new.caller(address, "backend").await;
     assert_eq!(backend.state(&held).await, ApprovalState::Cancelled);
     let stops = "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL";
-    let stops = new.connect_as_owner().await.query_one(stops, &[]).await.expect("a count");
+    let stops = new.connect_as_owner().await.query_one(stops, &[]).await.unwrap();
     assert_eq!(stops.get::<_, i64>(0), 1);
     let sessions = "SELECT count(*) FROM approval_authority.sessions";
-    let sessions = new.connect_as_owner().await.query_one(sessions, &[]).await.expect("a count");
+    let sessions = new.connect_as_owner().await.query_one(sessions, &[]).await.unwrap();
     assert_eq!(sessions.get::<_, i64>(0), 0, "they may have ended since the backup");
     new.succeeds(&["backup", ARCHIVE]).await;
     assert_refused(&new.run(&["restore", ARCHIVE]).await, "stop the server first");
@@ -117,10 +116,10 @@ async fn restore_notices_a_server_whose_database_was_set_aside() {
     site.succeeds(&["backup", ARCHIVE]).await;
     let aside = site.dir.join("postgres.old");
     let postgres = site.dir.join("postgres");
-    fs::rename(&postgres, &aside).expect("renamed");
+    fs::rename(&postgres, &aside).unwrap();
     assert_refused(&site.run(&["restore", ARCHIVE]).await, "stop the server first");
     assert!(!postgres.exists());
-    fs::rename(&aside, &postgres).expect("renamed");
+    fs::rename(&aside, &postgres).unwrap();
     terminate(server).await;
 }
 
@@ -137,9 +136,9 @@ async fn failed_backup_keeps_the_last_archive() {
     for file in ["evidence.key", "postgres/data/PG_VERSION", "postgres/backup.tar.gz"] {
         assert_refused(&site.run(&["backup", file]).await, "belongs to the installation");
     }
-    fs::rename(site.dir.join("redaction-key"), site.dir.join("aside")).expect("renamed");
+    fs::rename(site.dir.join("redaction-key"), site.dir.join("aside")).unwrap();
     assert_refused(&site.run(&backup).await, "redaction-key");
-    fs::rename(site.dir.join("aside"), site.dir.join("redaction-key")).expect("renamed");
+    fs::rename(site.dir.join("aside"), site.dir.join("redaction-key")).unwrap();
 
     let (server, _) = site.serve().await;
     let owner = site.connect_as_owner().await;
@@ -153,7 +152,7 @@ async fn failed_backup_keeps_the_last_archive() {
     terminate(server).await;
     assert_refused(&site.run(&backup).await, "is missing or empty");
     assert_eq!(site.archive(), archive);
-    let beside = fs::read_dir(site.dir.join("..")).expect("a directory");
+    let beside = fs::read_dir(site.dir.join("..")).unwrap();
     assert_eq!(beside.count(), 2, "no temporary file is left");
 
     let unused = Installation::new(&[]).await;
@@ -167,11 +166,11 @@ async fn missing_database_is_not_replaced_and_restore_keeps_newer_files() {
     let (site, _) = Installation::backed_up().await;
     let policy = site.read("policy.toml") + "# newer\n";
     fs::write(site.dir.join("policy.toml"), &policy).unwrap();
-    fs::remove_file(site.dir.join("viewer.token")).expect("removed");
+    fs::remove_file(site.dir.join("viewer.token")).unwrap();
     assert_refused(&site.run(&["restore", ARCHIVE]).await, "not empty");
     assert!(!site.dir.join("viewer.token").exists());
 
-    fs::remove_dir_all(site.dir.join("postgres")).expect("removed");
+    fs::remove_dir_all(site.dir.join("postgres")).unwrap();
     for command in
         [&["serve"][..], &["passkeys", "invite", "alice"], &["migrate"], &["backup", ARCHIVE]]
     {
@@ -194,7 +193,7 @@ async fn missing_database_is_not_replaced_and_restore_keeps_newer_files() {
 async fn no_server_starts_before_a_restore_has_finished() {
     let (old, held) = Installation::backed_up().await;
     let site = Installation::empty();
-    fs::write(site.dir.join(ARCHIVE), old.archive()).expect("copied");
+    fs::write(site.dir.join(ARCHIVE), old.archive()).unwrap();
     let restore = ["restore", ARCHIVE];
     let failed = site.run_with_stub("pg_restore", r#""$real" "$@"; exit 1"#, &restore).await;
     assert_refused(&failed, "cannot load the database");
@@ -204,14 +203,14 @@ async fn no_server_starts_before_a_restore_has_finished() {
     let heads = site.dir.join("evidence.checkpoints");
     fs::write(&heads, "damaged\n").unwrap();
     assert_refused(&site.run(&restore).await, "the restore is unfinished");
-    fs::remove_file(&heads).expect("removed");
+    fs::remove_file(&heads).unwrap();
     for command in [&["serve"][..], &restore, &["backup", ARCHIVE]] {
         assert_refused(&site.run(command).await, "migrate --new-history`");
     }
     site.succeeds(&["migrate", "--new-history"]).await;
     let (_server, address) = site.serve().await;
     let restored = site.caller(address, "backend").await.get(&held).await;
-    assert_eq!(restored.expect("restored").state(), ApprovalState::Cancelled);
+    assert_eq!(restored.unwrap().state(), ApprovalState::Cancelled);
 }
 
 #[tokio::test]
@@ -222,16 +221,16 @@ async fn file_outside_the_directory_is_saved_but_not_written_back() {
         site.read("approval-authority.toml").set("proxy.redaction_key_file", "../redaction-key");
     fs::write(site.dir.join("approval-authority.toml"), config).unwrap();
     let key = site.dir.join("../redaction-key");
-    fs::rename(site.dir.join("redaction-key"), &key).expect("moved");
+    fs::rename(site.dir.join("redaction-key"), &key).unwrap();
     site.succeeds(&["migrate"]).await;
     site.succeeds(&["backup", ARCHIVE]).await;
-    fs::remove_file(&key).expect("removed");
-    fs::remove_dir_all(site.dir.join("postgres")).expect("removed");
+    fs::remove_file(&key).unwrap();
+    fs::remove_dir_all(site.dir.join("postgres")).unwrap();
     let printed = site.succeeds(&["restore", ARCHIVE]).await;
     assert!(printed.contains("with tar: /") && !key.exists(), "{printed}");
     let mut tar = tokio::process::Command::new("tar");
-    let listed = tar.arg("-tf").arg(site.dir.join(ARCHIVE)).output().await.expect("tar").stdout;
-    let listed = String::from_utf8(listed).expect("text");
+    let listed = tar.arg("-tf").arg(site.dir.join(ARCHIVE)).output().await.unwrap().stdout;
+    let listed = String::from_utf8(listed).unwrap();
     let is_key = |name: &str| name.starts_with("outside/") && name.ends_with("/redaction-key");
     assert!(listed.lines().any(is_key), "{listed}");
 }
@@ -254,10 +253,10 @@ async fn descriptors_of_the_policy_are_audited_saved_and_restored() {
     assert!(audit.err.contains("there are no events"), "it must read the policy: {audit:?}");
     terminate(server).await;
     site.succeeds(&["backup", ARCHIVE]).await;
-    fs::remove_file(&file).expect("removed");
-    fs::remove_dir_all(site.dir.join("postgres")).expect("removed");
+    fs::remove_file(&file).unwrap();
+    fs::remove_dir_all(site.dir.join("postgres")).unwrap();
     site.succeeds(&["restore", ARCHIVE]).await;
-    assert_eq!(fs::read(file).expect("restored"), descriptors);
+    assert_eq!(fs::read(file).unwrap(), descriptors);
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use crate::{
     documents::read,
     edit::Edit,
     gitea::Gitea,
-    harness::{Caller, id, request},
+    harness::{Caller, request},
     port::unused_address,
     program::Terminal,
     requests::for_person,
@@ -40,7 +40,7 @@ fn blocks(guide: &str) -> Vec<Block> {
     let mut parts = guide.split("```");
     while let (Some(prose), Some(block)) = (parts.next(), parts.next()) {
         heading = prose.lines().rev().find_map(|line| line.strip_prefix("## ")).unwrap_or(heading);
-        let (language, text) = block.split_once('\n').expect("a language");
+        let (language, text) = block.split_once('\n').unwrap();
         blocks.push(Block {
             heading: heading.to_owned(),
             language: language.to_owned(),
@@ -84,7 +84,7 @@ impl Reader<'_> {
     /// Each command in an `sh` block must succeed.
     async fn follow(&mut self, count: usize) {
         for _ in 0..count {
-            let Block { heading, language, text } = self.blocks.next().expect("another block");
+            let Block { heading, language, text } = self.blocks.next().unwrap();
             self.heading = heading;
             match language.as_str() {
                 "sh" => drop(self.shell.run(&text).await),
@@ -97,8 +97,8 @@ impl Reader<'_> {
     }
 
     async fn compare_output(&mut self, block: &str) {
-        let (command, shown) = block.split_once('\n').expect("a command and its output");
-        let command = command.strip_prefix("$ ").expect("a prompt");
+        let (command, shown) = block.split_once('\n').unwrap();
+        let command = command.strip_prefix("$ ").unwrap();
         let printed = if shown.ends_with("[y/N] y\n") {
             self.confirm(command).await
         } else {
@@ -157,9 +157,8 @@ async fn gate_an_api_guide_works() {
         .must_replace(" dev --", &format!(" dev --listen {authority} --inbox {inbox} --"));
 
     let programs = [crate::program::ctl().display().to_string(), tool("tea")];
-    let dirs =
-        programs.map(|path| Path::new(&path).parent().expect("a file").display().to_string());
-    let path = format!("{}:{}", dirs.join(":"), std::env::var("PATH").expect("a PATH"));
+    let dirs = programs.map(|path| Path::new(&path).parent().unwrap().display().to_string());
+    let path = format!("{}:{}", dirs.join(":"), std::env::var("PATH").unwrap());
     let pg_bin = installation().bin().display().to_string();
     let variables = [
         ("PATH", path.as_str()),
@@ -176,9 +175,9 @@ async fn gate_an_api_guide_works() {
         blocks: blocks(&guide).into_iter(),
         heading: String::new(),
     };
-    let client = reqwest::Client::builder().no_proxy().build().expect("a client");
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let repository = format!("http://{}/api/v1/repos/agent/demo", gitea.address);
-    let status = async || client.get(&repository).send().await.expect("Gitea").status();
+    let status = async || client.get(&repository).send().await.unwrap().status();
 
     reader.follow_through("approval-authority dev").await;
     reader.wait_until(&format!("grep -q ^Ctrl-C {SCREEN}")).await;
@@ -213,7 +212,7 @@ async fn gate_an_api_guide_works() {
         let url = format!("http://{}/api/v1/user/repos", gitea.address);
         let request =
             client.post(url).bearer_auth(token).header("content-type", "application/json");
-        request.body(r#"{"name":"secret","private":true}"#).send().await.expect("Gitea").status()
+        request.body(r#"{"name":"secret","private":true}"#).send().await.unwrap().status()
     };
     assert_eq!(create(token.trim()).await, 401);
     assert_eq!(create(&gitea.token).await, 201);
@@ -249,7 +248,7 @@ async fn owner_approves_a_drafted_request_of_the_agent_from_init() {
     let (_server, address) = installation.serve().await;
     let deletion = for_person("alice", request("alice", "shop_delete"));
     let agent = installation.caller(address, "alice-agent").await;
-    let held = agent.ask(deletion).await.expect("held");
-    let approved = installation.caller(address, "viewer").await.approve(&id(&held)).await;
+    let held = agent.require_pending(deletion).await;
+    let approved = installation.caller(address, "viewer").await.approve(&held.id).await;
     assert_eq!(approved.state(), ApprovalState::Approved);
 }

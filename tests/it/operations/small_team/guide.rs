@@ -16,7 +16,7 @@ use crate::{
     database::{cluster_dir, connect, installation},
     documents::read,
     edit::Edit,
-    harness::id,
+    harness::request,
     port::{free_port, unused_address, unused_host},
     program::Dev,
     tool::{listening, tool},
@@ -32,7 +32,7 @@ const COMMAND: &str = "rm -r drafts";
 fn blocks(heading: &str) -> Vec<String> {
     let page = read("docs/tutorials/small-team.md");
     let (_, below) = page.split_once(&format!("\n## {heading}\n")).expect(heading);
-    let section = below.split("\n## ").next().expect("a section");
+    let section = below.split("\n## ").next().unwrap();
     let blocks = section.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     blocks.map(|block| block.trim_end().to_owned()).collect()
 }
@@ -45,16 +45,16 @@ fn word<'a>(output: &'a str, prefix: &str) -> &'a str {
 
 /// The programs that the guide installs, and a `PATH` with them.
 fn programs() -> (TempDir, String) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     for (name, path) in [
         ("approval-authority", crate::program::SERVER.into()),
         ("approvalctl", crate::program::ctl()),
         ("caddy", tool("caddy").into()),
         ("grpcurl", tool("grpcurl").into()),
     ] {
-        std::os::unix::fs::symlink(path, dir.path().join(name)).expect("linked");
+        std::os::unix::fs::symlink(path, dir.path().join(name)).unwrap();
     }
-    let path = std::env::var("PATH").expect("a PATH");
+    let path = std::env::var("PATH").unwrap();
     let path = format!("{}:{}:{path}", dir.path().display(), installation().bin().display());
     (dir, path)
 }
@@ -63,9 +63,9 @@ fn programs() -> (TempDir, String) {
 fn isolate(dir: &Path) {
     let files = ["approval-authority.toml", "Caddyfile"].map(|file| dir.join(file));
     let mut texts = files.clone().map(|file| fs::read_to_string(file).expect("written by init"));
-    let config: toml::Table = texts[0].parse().expect("TOML");
+    let config: toml::Table = texts[0].parse().unwrap();
     for section in ["server", "admin", "inbox"] {
-        let old = config[section]["listen"].as_str().expect("set");
+        let old = config[section]["listen"].as_str().unwrap();
         let new = unused_address();
         texts = texts.map(|text| text.replace(old, &new.to_string()));
     }
@@ -78,15 +78,15 @@ fn isolate(dir: &Path) {
 /// Waits for a notification whose title contains a text, and returns its link.
 async fn notification_link(topic: &str, title: &str) -> String {
     let phone = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(90)).build();
-    let stream = phone.expect("a client").get(format!("{topic}/json?since=all")).send().await;
-    let mut stream = stream.expect("subscribed");
+    let stream = phone.unwrap().get(format!("{topic}/json?since=all")).send().await;
+    let mut stream = stream.unwrap();
     let mut read = Vec::new();
     loop {
-        read.extend(stream.chunk().await.expect("a message in time").expect("no end"));
+        read.extend(stream.chunk().await.unwrap().unwrap());
         let mut events = serde_json::Deserializer::from_slice(&read).into_iter::<Value>().flatten();
         let has_title = |event: &Value| event["title"].as_str().is_some_and(|t| t.contains(title));
         if let Some(message) = events.find(has_title) {
-            return message["click"].as_str().expect("a link").to_owned();
+            return message["click"].as_str().unwrap().to_owned();
         }
     }
 }
@@ -98,9 +98,9 @@ async fn approve(phone: &mut Browser) {
 
 /// Returns a command that calls the installed hook as Claude Code does.
 fn installed_hook(home: &Path) -> String {
-    let settings = fs::read_to_string(home.join(".claude/settings.json")).expect("installed");
-    let settings: Value = serde_json::from_str(&settings).expect("JSON");
-    let hook = settings["hooks"]["PreToolUse"][0]["hooks"][0]["command"].as_str().expect("a hook");
+    let settings = fs::read_to_string(home.join(".claude/settings.json")).unwrap();
+    let settings: Value = serde_json::from_str(&settings).unwrap();
+    let hook = settings["hooks"]["PreToolUse"][0]["hooks"][0]["command"].as_str().unwrap();
     let call = json!({
         "hook_event_name": "PreToolUse", "session_id": "s1", "tool_use_id": "t1", "cwd": home,
         "tool_name": "Bash", "tool_input": {"command": COMMAND},
@@ -133,7 +133,7 @@ async fn small_team_guide_works() {
     // Five commands. The three after `init` are pasted together.
     let start = blocks("Start the server").concat();
     let start = start.must_replace(URL, &url).must_replace("https://ntfy.sh", &ntfy_url);
-    let (init, rest) = start.split_at(start.find(SERVE).expect("serve"));
+    let (init, rest) = start.split_at(start.find(SERVE).unwrap());
     let printed = server.run(init).await;
     isolate(&dir);
     let invited = server.run(rest).await;
@@ -186,7 +186,7 @@ async fn small_team_guide_works() {
     server.run(&second).await;
     let second = fs::read_to_string(dir.join("second")).unwrap();
     let second = second.split_once("\"id\"").and_then(|(_, rest)| rest.split('"').nth(1));
-    let second = format!("{url}/approvals/{}", second.expect("an id"));
+    let second = format!("{url}/approvals/{}", second.unwrap());
     assert_ne!(second, link);
     laptop.run("kill $! || true; wait").await;
     server.run(&blocks("Back it up").concat()).await;
@@ -200,8 +200,8 @@ async fn small_team_guide_works() {
     let third = format!("APPROVAL_AUTHORITY_CA={ca} approvalctl require w1 deploy --server {url}");
     let third = format!("{third} --token-file backend.token --output json >third || true");
     server.run(&third).await;
-    let held: Value = serde_json::from_slice(&fs::read(dir.join("third")).unwrap()).expect("JSON");
-    carol.open(held["url"].as_str().expect("a link")).await;
+    let held: Value = serde_json::from_slice(&fs::read(dir.join("third")).unwrap()).unwrap();
+    carol.open(held["url"].as_str().unwrap()).await;
     approve(&mut carol).await;
     drop(carol);
     let removed = server.run(remove).await;
@@ -229,14 +229,13 @@ async fn small_team_guide_works() {
     }
 
     let external = Cluster::start(&installation(), &cluster_dir(), &[], Keep::Nothing).await;
-    let external = external.expect("a cluster");
+    let external = external.unwrap();
     let admin = connect(&external.url("postgres")).await;
-    admin.batch_execute("CREATE ROLE approvals_owner LOGIN CREATEROLE").await.expect("a role");
-    admin.batch_execute("CREATE DATABASE approvals OWNER approvals_owner").await.expect("created");
+    admin.batch_execute("CREATE ROLE approvals_owner LOGIN CREATEROLE").await.unwrap();
+    admin.batch_execute("CREATE DATABASE approvals OWNER approvals_owner").await.unwrap();
     let socket = external.url("approvals");
     let steps = blocks("Move to an external database").join("\n");
-    let steps =
-        steps.must_replace("db.example.com", socket.split('\'').nth(1).expect("a directory"));
+    let steps = steps.must_replace("db.example.com", socket.split('\'').nth(1).unwrap());
     server.run(&format!("{stop}\n{steps}\nrm -r postgres\n{serve}")).await;
     phone.sign_in_with_passkey(&link).await;
     phone.see(COMMAND).await;
@@ -258,8 +257,8 @@ async fn dev_with_a_public_url_prints_an_invitation() {
     assert!(!dev.output.contains("/open?key="), "{}", dev.output);
     phone.register_passkey(word(&dev.output, &format!("{url}/invit"))).await;
     let backend = dev.caller("workspace-server").await;
-    let held = backend.require("w1", "delete_workspace").await;
-    phone.open(&format!("{url}/approvals/{}", id(&held))).await;
+    let request_id = backend.require_pending_id("w1", "delete_workspace").await;
+    phone.open(&format!("{url}/approvals/{request_id}")).await;
     approve(&mut phone).await;
-    assert_eq!(id(&backend.require("w1", "delete_workspace").await), id(&held));
+    assert_eq!(backend.require_approved(request("w1", "delete_workspace")).await.id, request_id);
 }

@@ -50,9 +50,8 @@ async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
 async fn init_overwrites_nothing() {
     let installation = Installation::empty();
     fs::write(installation.dir.join("Caddyfile"), "mine").unwrap();
-    fs::create_dir(installation.dir.join("postgres")).expect("created");
-    std::os::unix::fs::symlink("elsewhere", installation.dir.join("redaction-key"))
-        .expect("linked");
+    fs::create_dir(installation.dir.join("postgres")).unwrap();
+    std::os::unix::fs::symlink("elsewhere", installation.dir.join("redaction-key")).unwrap();
     let refused = installation.init(&[]).await;
     assert_eq!(refused.code, Some(1));
     assert!(refused.err.contains("Caddyfile, redaction-key, postgres"), "{refused:?}");
@@ -87,7 +86,7 @@ async fn no_token_can_approve_and_an_agent_asks_only_in_its_workspace() {
     let held = agent.require("alice", "unlisted_action").await;
     assert_eq!(held.outcome(), Outcome::Pending);
     let elsewhere = agent.ask(request("bob", "unlisted_action")).await;
-    assert_eq!(elsewhere.expect_err("refused").code(), Code::PermissionDenied);
+    assert_eq!(elsewhere.unwrap_err().code(), Code::PermissionDenied);
     for subject in ["alice-agent", "bob-agent", "backend", "viewer"] {
         let caller = installation.caller(address, subject).await;
         let refused = caller.decide(&id(&held), Decision::Approve).await;
@@ -103,10 +102,10 @@ async fn no_token_can_approve_and_an_agent_asks_only_in_its_workspace() {
 #[ignore = "slow"]
 async fn external_database_gets_a_restricted_login() {
     let cluster = Cluster::start(&installation(), &cluster_dir(), &[], Keep::Nothing).await;
-    let cluster = cluster.expect("a cluster");
+    let cluster = cluster.unwrap();
     let admin = connect(&cluster.url("postgres")).await;
-    admin.batch_execute("CREATE ROLE team LOGIN CREATEROLE").await.expect("a role");
-    admin.batch_execute("CREATE DATABASE approvals OWNER team").await.expect("a database");
+    admin.batch_execute("CREATE ROLE team LOGIN CREATEROLE").await.unwrap();
+    admin.batch_execute("CREATE DATABASE approvals OWNER team").await.unwrap();
     let owner_url = format!("{} password=s3cret", cluster.url_as("team", "approvals"));
 
     let installation = Installation::new(&["--database", &owner_url]).await;
@@ -125,7 +124,7 @@ async fn external_database_gets_a_restricted_login() {
     }
 
     // The server does not need the owner's login.
-    fs::remove_file(installation.dir.join("owner_url")).expect("removed");
+    fs::remove_file(installation.dir.join("owner_url")).unwrap();
     let (_server, address) = installation.serve().await;
     let backend = installation.caller(address, "backend").await;
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Pending);

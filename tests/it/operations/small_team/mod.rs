@@ -31,13 +31,13 @@ const URL: &str = "https://approvals.example.com";
 
 /// A home directory that only its owner can enter, as root's is.
 fn private_home() -> TempDir {
-    let home = tempfile::tempdir().expect("a directory");
-    fs::set_permissions(home.path(), PermissionsExt::from_mode(0o700)).expect("closed");
+    let home = tempfile::tempdir().unwrap();
+    fs::set_permissions(home.path(), PermissionsExt::from_mode(0o700)).unwrap();
     home
 }
 
 fn mode(path: &Path) -> u32 {
-    fs::metadata(path).expect("exists").permissions().mode() & 0o777
+    fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
 /// A directory for `init`.
@@ -50,7 +50,7 @@ impl Installation {
     fn empty() -> Self {
         let home = private_home();
         let dir = home.path().join("approvals");
-        fs::create_dir(&dir).expect("created");
+        fs::create_dir(&dir).unwrap();
         Self { dir, _home: home }
     }
 
@@ -102,9 +102,9 @@ impl Installation {
     }
 
     fn files(&self) -> Vec<String> {
-        let entries = fs::read_dir(&self.dir).expect("a directory");
-        let names = entries.map(|entry| entry.expect("an entry").file_name().into_string());
-        let mut names: Vec<String> = names.map(|name| name.expect("UTF-8")).collect();
+        let entries = fs::read_dir(&self.dir).unwrap();
+        let names = entries.map(|entry| entry.unwrap().file_name().into_string());
+        let mut names: Vec<String> = names.map(|name| name.unwrap()).collect();
         names.sort();
         names
     }

@@ -49,10 +49,10 @@ pub(super) fn succeeded(output: CommandOutput) -> String {
 }
 
 pub(super) fn topic_of(installation: &Installation, person: &str) -> String {
-    let file: toml::Table = installation.read("ntfy-topics.toml").parse().expect("TOML");
-    let mut topics = file["topics"].as_array().expect("topics").iter();
+    let file: toml::Table = installation.read("ntfy-topics.toml").parse().unwrap();
+    let mut topics = file["topics"].as_array().unwrap().iter();
     let entry = topics.find(|entry| entry["person"].as_str() == Some(person)).expect(person);
-    entry["topic"].as_str().expect("a topic").to_owned()
+    entry["topic"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test]
@@ -171,7 +171,7 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     let mut topics_of = |text: &str| -> Vec<String> {
         messages.extend(ntfy.received().iter().map(|received| received.json()));
         let about = messages.iter().filter(|message| message.to_string().contains(text));
-        about.map(|message| message["topic"].as_str().expect("a topic").to_owned()).collect()
+        about.map(|message| message["topic"].as_str().unwrap().to_owned()).collect()
     };
     // Only the escalated request reaches the others.
     for (title, topic) in [("Own", &carol), ("Slow", &alice), ("Slow", &bob)] {
@@ -179,12 +179,12 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     }
     assert!(topics_of("Own").iter().all(|topic| *topic == carol));
     // Carol cannot approve this one, so Bob hears of it at once.
-    agent.ask(request_for("carol", "shared")).await.expect("held");
+    agent.require_pending(request_for("carol", "shared")).await;
     eventually("Bob is notified", async || topics_of("Shared").contains(&bob)).await;
 
     // Her agent cannot keep her phone silent by naming another owner.
     let covert = for_person("bob", request("carol", "covert"));
-    agent.ask(covert).await.expect("held");
+    agent.require_pending(covert).await;
     eventually("Carol is notified", async || topics_of("Covert").contains(&carol)).await;
 
     let removed = succeeded(person("remove").await);
@@ -192,7 +192,7 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     assert_eq!(FILES.map(|file| installation.read(file)), before);
     assert!(!installation.dir.join("carol-agent.token").exists());
     let refused = agent.ask(request_for("carol", "own")).await;
-    assert_eq!(refused.expect_err("no token").code(), Code::Unauthenticated);
+    assert_eq!(refused.unwrap_err().code(), Code::Unauthenticated);
     assert!(person("remove").await.err.contains("nobody is named carol"));
 }
 
@@ -217,7 +217,7 @@ async fn removal_is_not_confirmed_before_the_server_has_reloaded() {
     assert!(succeeded(remove(admin).await).contains("Removed bob."));
     assert!(remove(admin).await.err.contains("nobody is named bob"));
     let refused = agent.ask(request("bob", "deploy")).await;
-    assert_eq!(refused.expect_err("no token").code(), Code::Unauthenticated);
+    assert_eq!(refused.unwrap_err().code(), Code::Unauthenticated);
 }
 
 #[tokio::test]
@@ -230,7 +230,7 @@ async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
     let database = old.connect_as_owner().await;
     let cursors = "SELECT count(DISTINCT endpoint) FROM approval_authority.endpoint_cursors";
     eventually("both topics have a cursor", async || {
-        database.query_one(cursors, &[]).await.expect("a count").get::<_, i64>(0) >= 2
+        database.query_one(cursors, &[]).await.unwrap().get::<_, i64>(0) >= 2
     })
     .await;
     let archive = old.dir.join("../backup.tar.gz").display().to_string();
@@ -253,7 +253,7 @@ async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
     }
     let mut own = request_with("bob", "use_tool", json!({ "tool": "Write" }));
     own.on_behalf_of = "bob".to_owned();
-    new.caller(address, "bob-agent").await.ask(own).await.expect("held");
+    new.caller(address, "bob-agent").await.require_pending(own).await;
     assert_eq!(ntfy.next().await.json()["topic"], topics[1]);
 
     fs::write(new.dir.join("ntfy-topics.toml"), "\n").unwrap();
@@ -286,7 +286,7 @@ async fn connect_stores_a_valid_token_unseen_and_installs_the_chosen_hooks() {
     let home = private_home();
     let (_server, address) = installation.serve().await;
     for agent in [".claude", ".codex"] {
-        fs::create_dir(home.path().join(agent)).expect("created");
+        fs::create_dir(home.path().join(agent)).unwrap();
     }
     let token = installation.read("alice-agent.token");
     let mut terminal = connect(home.path(), address);
@@ -296,7 +296,7 @@ async fn connect_stores_a_valid_token_unseen_and_installs_the_chosen_hooks() {
     }
     let (code, screen) = terminal.ends().await;
     assert!(code == Some(0) && !screen.contains(token.trim()), "{screen}");
-    let settings = fs::read_to_string(home.path().join(".claude/settings.json")).expect("a hook");
+    let settings = fs::read_to_string(home.path().join(".claude/settings.json")).unwrap();
     assert!(settings.contains("--user=alice") && !settings.contains(token.trim()), "{settings}");
     assert!(!home.path().join(".codex/hooks.json").exists());
     let viewer = installation.caller(address, "viewer").await;
@@ -311,7 +311,7 @@ async fn connect_stores_a_valid_token_unseen_and_installs_the_chosen_hooks() {
     assert_eq!(terminal.ends().await.0, Some(5));
     let state = home.path().join(".local/state/approval-authority");
     let stored = state.join(format!("agent-127.0.0.1_{}.token", address.port()));
-    assert_eq!((fs::read_to_string(&stored).expect("stored"), mode(&stored)), (token, 0o600));
+    assert_eq!((fs::read_to_string(&stored).unwrap(), mode(&stored)), (token, 0o600));
     assert!(!stored.with_extension("unchecked").exists());
 }
 
@@ -323,13 +323,13 @@ async fn connect_warns_of_another_user_and_withdraws_its_test_after_ctrl_c() {
     let (_server, address) = installation.serve().await;
     let mut command = bare(&["connect", &format!("http://{address}"), "--yes", "--wait=1h"]);
     command.args(["--workspace=alice", "--user=bob"]).env_clear().env("HOME", home.path());
-    let token = fs::File::open(installation.dir.join("alice-agent.token")).expect("a token");
+    let token = fs::File::open(installation.dir.join("alice-agent.token")).unwrap();
     command.stdin(token).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the program");
-    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
-    while !lines.next_line().await.expect("output").expect("a test").starts_with("Sent a test") {}
+    let mut child = command.spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    while !lines.next_line().await.unwrap().unwrap().starts_with("Sent a test") {}
     send_signal(&child, Signal::SIGINT);
-    let warnings = child.wait_with_output().await.expect("exited").stderr;
+    let warnings = child.wait_with_output().await.unwrap().stderr;
     let warnings = String::from_utf8_lossy(&warnings);
     assert!(warnings.contains("tokens:alice-agent, but --user is bob"), "{warnings}");
     let viewer = installation.caller(address, "viewer").await;

@@ -23,13 +23,13 @@ impl Installation {
 
     fn postgres_pid(&self) -> Pid {
         let file = self.read(PID_FILE);
-        Pid::from_raw(file.lines().next().and_then(|line| line.parse().ok()).expect("a pid"))
+        Pid::from_raw(file.lines().next().and_then(|line| line.parse().ok()).unwrap())
     }
 }
 
 pub(super) async fn terminate(mut server: Child) {
     send_signal(&server, Signal::SIGTERM);
-    assert_eq!(server.wait().await.expect("exited").code(), Some(0));
+    assert_eq!(server.wait().await.unwrap().code(), Some(0));
 }
 
 #[tokio::test]
@@ -44,15 +44,15 @@ async fn serve_is_durable_restricted_and_exits_with_its_postgres() {
     let owner = installation.connect_as_owner().await;
     let logins = "SELECT string_agg(DISTINCT usename, ',') FROM pg_stat_activity
         WHERE application_name LIKE 'approval%' AND usename <> 'authority'";
-    assert_eq!(owner.query_one(logins, &[]).await.expect("a row").get::<_, &str>(0), "service");
+    assert_eq!(owner.query_one(logins, &[]).await.unwrap().get::<_, &str>(0), "service");
     for setting in ["fsync", "full_page_writes"] {
-        owner.batch_execute(&format!("ALTER SYSTEM SET {setting} = off")).await.expect("set");
+        owner.batch_execute(&format!("ALTER SYSTEM SET {setting} = off")).await.unwrap();
     }
     let second = installation.run(&["serve"]).await;
     assert!(second.err.contains("another server is using"), "{second:?}");
 
-    kill(installation.postgres_pid(), Signal::SIGKILL).expect("killed");
-    let ended = server.wait_with_output().await.expect("exited");
+    kill(installation.postgres_pid(), Signal::SIGKILL).unwrap();
+    let ended = server.wait_with_output().await.unwrap();
     assert_eq!(ended.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&ended.stderr).contains("has exited"), "{ended:?}");
 
@@ -62,7 +62,7 @@ async fn serve_is_durable_restricted_and_exits_with_its_postgres() {
     let weakened = "SELECT name FROM pg_settings
         WHERE name IN ('fsync', 'full_page_writes') AND setting <> 'on'";
     let owner = installation.connect_as_owner().await;
-    assert_eq!(owner.query(weakened, &[]).await.expect("rows").len(), 0);
+    assert_eq!(owner.query(weakened, &[]).await.unwrap().len(), 0);
 }
 
 #[tokio::test]
@@ -74,7 +74,7 @@ async fn serve_ends_a_postgres_that_does_not_shut_down() {
     // A fast shutdown waits for the checkpointer.
     let checkpointer = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'";
     let row = installation.connect_as_owner().await.query_one(checkpointer, &[]).await;
-    kill(Pid::from_raw(row.expect("a row").get(0)), Signal::SIGSTOP).expect("paused");
+    kill(Pid::from_raw(row.unwrap().get(0)), Signal::SIGSTOP).unwrap();
     terminate(server).await;
     assert!(installation.read("postgres/postgres.log").contains("immediate shutdown"));
 
@@ -107,16 +107,16 @@ async fn serve_does_not_take_over_another_directory() {
     let installation = Installation::new(&[]).await;
     let data_dir = installation.dir.join("postgres");
     let other = installation.dir.join("other");
-    fs::create_dir(&other).expect("created");
+    fs::create_dir(&other).unwrap();
     let before = mode(&other);
-    std::os::unix::fs::symlink(&other, &data_dir).expect("linked");
+    std::os::unix::fs::symlink(&other, &data_dir).unwrap();
     if nix::unistd::geteuid().is_root() {
         let refused = installation.run(&["serve"]).await;
         assert!(refused.err.contains("symbolic link"), "{refused:?}");
     }
     fs::write(other.join("notes.txt"), "").unwrap();
-    fs::remove_file(&data_dir).expect("removed");
-    fs::rename(&other, &data_dir).expect("renamed");
+    fs::remove_file(&data_dir).unwrap();
+    fs::rename(&other, &data_dir).unwrap();
     let refused = installation.run(&["serve"]).await;
     assert!(refused.err.contains("contains other files"), "{refused:?}");
     assert_eq!(mode(&data_dir), before);
@@ -128,7 +128,7 @@ async fn serve_refuses_data_that_it_cannot_use_and_keeps_it() {
     let installation = Installation::new(&[]).await;
     let (server, _) = installation.serve().await;
     let edit = "UPDATE approval_authority.schema_history SET checksum = '1'";
-    installation.connect_as_owner().await.batch_execute(edit).await.expect("edited");
+    installation.connect_as_owner().await.batch_execute(edit).await.unwrap();
     terminate(server).await;
     let refused = installation.run(&["serve"]).await;
     assert!(refused.err.contains("cannot migrate"), "{refused:?}");
@@ -148,7 +148,7 @@ async fn serve_refuses_data_that_it_cannot_use_and_keeps_it() {
 async fn serve_works_when_its_log_cannot_be_written() {
     let installation = Installation::new(&[]).await;
     let mut command = installation.command(&["serve"]);
-    command.env("RUST_LOG", "info").stderr(fs::File::create("/dev/full").expect("a device"));
+    command.env("RUST_LOG", "info").stderr(fs::File::create("/dev/full").unwrap());
     let (_server, address) = start(command).await;
     let backend = installation.caller(address, "backend").await;
     assert_eq!(backend.require("w1", "deploy").await.outcome(), Outcome::Pending);

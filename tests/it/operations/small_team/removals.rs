@@ -14,7 +14,7 @@ use super::{
 use crate::{
     database::FAIL_UPDATES,
     edit::Edit,
-    harness::{id, request},
+    harness::request,
     poll::eventually,
     port::unused_address,
     program::{RESUME_RESTORE, run},
@@ -59,8 +59,8 @@ async fn person_whom_a_quorum_needs_loses_all_credentials_and_requests() {
     let (_server, address) = start(with_admin(&site, admin, &["serve"])).await;
     site.add_passkey("bob").await;
     let agent = site.caller(address, "bob-agent").await;
-    let held = id(&agent.require("bob", "deploy").await);
-    let others = id(&site.caller(address, "backend").await.require("bob", "deploy").await);
+    let held = agent.require_pending_id("bob", "deploy").await;
+    let others = site.caller(address, "backend").await.require_pending_id("bob", "deploy").await;
 
     let printed = succeeded(person("remove", "bob").await);
     assert!(printed.contains("drop: approvals_required is 2"), "{printed}");
@@ -100,7 +100,7 @@ async fn restore_repeats_removals_and_erasures_and_warns_of_unrecorded_runs() {
         old.add_passkey(person).await;
     }
     let backend = old.caller(address, "backend").await;
-    let erased = id(&backend.require("w1", "deploy").await);
+    let erased = backend.require_pending_id("w1", "deploy").await;
     backend.require("w2", "deploy").await;
     old.succeeds(&["backup", ARCHIVE]).await;
     backend.withdraw(&erased).await.unwrap();
@@ -132,7 +132,8 @@ async fn restore_repeats_removals_and_erasures_and_warns_of_unrecorded_runs() {
 
     let backend = new.caller(address, "backend").await;
     for (workspace, expected) in [("w2", vec![NoticeKind::Restored]), ("w3", Vec::new())] {
-        let held = viewer.get(&id(&backend.require(workspace, "deploy").await)).await.unwrap();
+        let held =
+            viewer.get(&backend.require_pending_id(workspace, "deploy").await).await.unwrap();
         let notices = held.reader_view.unwrap().notices;
         assert_eq!(notices.iter().map(|notice| notice.kind()).collect::<Vec<_>>(), expected);
     }
@@ -151,7 +152,7 @@ async fn lost_phone_loses_its_topic_and_other_topics_are_not_disturbed() {
     site.until_endpoints_have_started(2).await;
     site.add_passkey("bob").await;
     let backend = site.caller(address, "backend").await;
-    let held = id(&backend.require("w1", "deploy").await);
+    let held = backend.require_pending_id("w1", "deploy").await;
     // Both topics get the passkey and the request.
     for _ in 0..4 {
         ntfy.next().await;

@@ -31,12 +31,12 @@ impl Shell {
     /// Starts in a home directory, with only the given variables. Exits at the first failure.
     pub fn start(home: &Path, variables: &[(&str, &str)]) -> Self {
         let screen = home.join("screen");
-        let file = File::options().append(true).create(true).open(&screen).expect("created");
+        let file = File::options().append(true).create(true).open(&screen).unwrap();
         let mut bash = Command::new("bash");
         bash.arg("-e").env_clear().envs(variables.iter().copied()).env("HOME", home);
-        bash.stdin(Stdio::piped()).stdout(file.try_clone().expect("a copy")).stderr(file);
-        let child = bash.current_dir(home).process_group(0).spawn().expect("a shell");
-        let group = Pid::from_raw(child.id().expect("running").cast_signed());
+        bash.stdin(Stdio::piped()).stdout(file.try_clone().unwrap()).stderr(file);
+        let child = bash.current_dir(home).process_group(0).spawn().unwrap();
+        let group = Pid::from_raw(child.id().unwrap().cast_signed());
         Self { child, group, screen }
     }
 
@@ -45,7 +45,7 @@ impl Shell {
         let start = self.screen().len();
         let prompt = format!("[prompt {start}]");
         let input = format!("{{\n{commands}\n}} </dev/null\necho '{prompt}'\n");
-        self.child.stdin.as_mut().expect("piped").write_all(input.as_bytes()).await.expect("typed");
+        self.child.stdin.as_mut().unwrap().write_all(input.as_bytes()).await.unwrap();
         let deadline = Instant::now() + TIMEOUT;
         let wait = Wait::until("the shell prompts again");
         loop {
@@ -53,14 +53,14 @@ impl Shell {
             if let Some((printed, _)) = screen[start..].split_once(&prompt) {
                 return printed.to_owned();
             }
-            let is_running = self.child.try_wait().expect("a child").is_none();
+            let is_running = self.child.try_wait().unwrap().is_none();
             assert!(is_running && Instant::now() < deadline, "{commands}\n{}", self.screen());
             wait.pause().await;
         }
     }
 
     fn screen(&self) -> String {
-        String::from_utf8_lossy(&fs::read(&self.screen).expect("a file")).into_owned()
+        String::from_utf8_lossy(&fs::read(&self.screen).unwrap()).into_owned()
     }
 }
 

@@ -43,7 +43,7 @@ async fn count_of_pending_approvals_does_not_depend_on_their_namespaces() {
     let which =
         "SELECT 'tenant-' || least(n, 5), n, clock_timestamp() FROM generate_series(1, 1005) AS n";
     fill(&database, which).await;
-    assert_eq!(database.store().count_pending().await.expect("counted").0, 1_005);
+    assert_eq!(database.store().count_pending().await.unwrap().0, 1_005);
 }
 
 /// Each namespace shows its oldest, however many approvals others have.
@@ -54,7 +54,7 @@ async fn pending_approvals_are_counted_up_to_a_limit() {
     let which = "SELECT 'large', n, clock_timestamp() - n * interval '1 second' FROM generate_series(1, 11500) AS n
         UNION ALL SELECT 'small', 1, clock_timestamp() - interval '2 days'";
     fill(&database, which).await;
-    let (count, oldest) = database.store().count_pending().await.expect("counted");
+    let (count, oldest) = database.store().count_pending().await.unwrap();
     assert_eq!(count, 11_001, "eleven chunks of the large one, and all of the small one");
     assert!(oldest > Duration::from_secs(47 * 3600), "{oldest:?}");
 }
@@ -88,7 +88,7 @@ async fn a_failed_round_does_not_count_as_a_run() {
     // Every round begins by reading one of these tables.
     let hide = "ALTER TABLE approval_authority.logs RENAME TO hidden;
         ALTER TABLE approval_authority.open_approvals RENAME TO hidden_too";
-    owner.batch_execute(hide).await.expect("hidden");
+    owner.batch_execute(hide).await.unwrap();
     let began = Instant::now();
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
@@ -111,12 +111,12 @@ async fn a_failed_round_does_not_count_as_a_run() {
 
     let now = || {
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-        since.expect("later").as_secs() as f64
+        since.unwrap().as_secs() as f64
     };
     let before = now();
     let show = "ALTER TABLE approval_authority.hidden RENAME TO logs;
         ALTER TABLE approval_authority.hidden_too RENAME TO open_approvals";
-    owner.batch_execute(show).await.expect("shown");
+    owner.batch_execute(show).await.unwrap();
     until_page(admin, |page| each(page).iter().all(|last| *last > 0.0)).await;
     for last in each(&numbers(admin).await) {
         assert!((before..=now()).contains(&last), "{last}");
@@ -130,15 +130,15 @@ async fn a_round_does_not_count_if_an_approval_is_still_due() {
     let service = Service::new().await;
     let held = service.pending().await;
     let mut other = service.database.connect().await;
-    let holder = other.transaction().await.expect("begun");
+    let holder = other.transaction().await.unwrap();
     let lock = format!("SELECT FROM approval_authority.approvals WHERE id = '{held}' FOR UPDATE");
-    holder.execute(&lock, &[]).await.expect("locked");
+    holder.execute(&lock, &[]).await.unwrap();
     service.database.move_clock("8 days").await;
     let mut process = ServerBuilder::new(&service.database.url).spawn().await;
     let admin = process.admin().await;
     process.logs("cannot update a due approval").await;
     assert_eq!(last_run(&numbers(admin).await, "deadlines"), 0.0);
-    holder.rollback().await.expect("let go");
+    holder.rollback().await.unwrap();
     until_page(admin, |page| last_run(page, "deadlines") > 0.0).await;
 }
 
@@ -152,7 +152,7 @@ async fn a_round_does_not_count_if_one_log_failed() {
     let may = async |word: &str, to: &str| {
         let function = "EXECUTE ON FUNCTION approval_authority.prune_log(text, bigint, integer)";
         let statement = format!("{word} {function} {to} approval_authority_service");
-        owner.batch_execute(&statement).await.expect("done");
+        owner.batch_execute(&statement).await.unwrap();
     };
     may("REVOKE", "FROM").await;
     let mut process = ServerBuilder::new(&service.database.url).spawn().await;

@@ -9,7 +9,6 @@ use crate::{
     database::Database,
     documents::{read, root},
     evidence::{CONFIG, new_key},
-    harness::id,
     metrics::get,
     notify::Endpoint,
     server::{Process, policy_text, tokens_text, write_deployment},
@@ -26,7 +25,7 @@ async fn used_page() -> String {
         to = ['alice@example.com']
 "#;
     let mail = Endpoint::new("mail", "email", "smtp://127.0.0.1:1", people);
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let config = format!("{}{}{CONFIG}", endpoint.config, mail.config);
     write_deployment(dir.path(), &database.url, &config);
     new_key(dir.path()).await;
@@ -44,10 +43,10 @@ async fn used_page() -> String {
     let admin = process.admin().await;
     let backend = process.caller("backend").await;
     let alice = process.caller("alice").await;
-    let held = id(&backend.require("w1", "delete_workspace").await);
+    let held = backend.require_pending_id("w1", "delete_workspace").await;
     alice.approve(&held).await;
     backend.require("w1", "delete_workspace").await;
-    alice.deny(&id(&backend.require("w2", "delete_workspace").await)).await;
+    alice.deny(&backend.require_pending_id("w2", "delete_workspace").await).await;
     let (status, page) = get(admin, "/metrics").await;
     assert_eq!(status, 200);
     page
@@ -72,8 +71,8 @@ fn reference_table(page: &str) -> String {
     let mut table = "| name | type | labels | meaning |\n|---|---|---|---|\n".to_owned();
     for family in page.split("# HELP ").skip(1) {
         let lines: Vec<&str> = family.lines().collect();
-        let (name, help) = lines[0].split_once(' ').expect("a help text");
-        let (_, kind) = lines[1].rsplit_once(' ').expect("a type");
+        let (name, help) = lines[0].split_once(' ').unwrap();
+        let (_, kind) = lines[1].rsplit_once(' ').unwrap();
         let (_, pairs) = lines[2].split_once('{').unwrap_or_default();
         let labels = pairs.split("\",").filter_map(|pair| Some(pair.split_once('=')?.0));
         let labels: String =
@@ -95,11 +94,11 @@ async fn promtool(arguments: &[&str], input: &str) -> String {
     let mut command = Command::new(tool("promtool"));
     command.args(arguments).current_dir(env!("CARGO_WORKSPACE_DIR"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("promtool");
-    let mut stdin = child.stdin.take().expect("piped");
-    stdin.write_all(input.as_bytes()).await.expect("read");
+    let mut child = command.spawn().unwrap();
+    let mut stdin = child.stdin.take().unwrap();
+    stdin.write_all(input.as_bytes()).await.unwrap();
     drop(stdin);
-    let done = child.wait_with_output().await.expect("promtool");
+    let done = child.wait_with_output().await.unwrap();
     let printed =
         [done.stdout, done.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
     assert!(done.status.success(), "promtool {arguments:?}: {printed}");
@@ -113,9 +112,9 @@ async fn every_metric_is_documented_and_no_dashboard_or_alert_shows_another() {
     let exposed = metrics_in(&page);
     let documented = read("docs/reference/metrics.md");
     let table = reference_table(&page);
-    let (prose, _) = documented.split_once(GENERATED).expect("the notice");
+    let (prose, _) = documented.split_once(GENERATED).unwrap();
     for series in page.split("approval_authority_gate_outcomes_total{outcome=\"").skip(1) {
-        let (outcome, _) = series.split_once('"').expect("a label");
+        let (outcome, _) = series.split_once('"').unwrap();
         assert!(prose.contains(&format!("`{outcome}`")), "metrics.md omits the outcome {outcome}");
     }
     let generated = format!("{prose}{GENERATED}{table}");

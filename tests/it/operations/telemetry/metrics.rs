@@ -12,7 +12,7 @@ use super::SERVICE;
 use crate::{
     database::Database,
     fixture::Fixture,
-    harness::{id, request},
+    harness::request,
     metrics::{numbers, until_page},
     relay::{CommitAction, Relay},
     requests::with_key,
@@ -38,7 +38,8 @@ async fn outcomes_events_and_decisions_are_counted() {
     let admin = process.admin().await;
 
     // All numbers differ, so that the test finds metrics that are mixed up.
-    let ask = async |workspace: &str| id(&backend.require(workspace, "delete_workspace").await);
+    let ask =
+        async |workspace: &str| backend.require_pending_id(workspace, "delete_workspace").await;
     let attempt = with_key("attempt", request("w1", "delete_workspace"));
     alice.approve(&ask("w1").await).await;
     for _ in 0..3 {
@@ -80,7 +81,7 @@ async fn the_duration_of_a_call_ends_with_its_response() {
     let wait = Some(prost_types::Duration { seconds: 0, nanos: 250_000_000 });
     let began = Instant::now();
     let ask = RequireApprovalRequest { wait, ..request("w1", "delete_workspace") };
-    backend.ask(ask).await.expect("held");
+    backend.require_pending(ask).await;
     // The server counts the call after the caller has read the response.
     let series = |part: &str| {
         let labels = format!(
@@ -107,7 +108,7 @@ async fn refused_calls_are_counted_by_the_limit_that_refused_them() {
         (&alice, Code::ResourceExhausted),
         (&carol, Code::Unavailable),
     ] {
-        let refused = subscriber.watch(Default::default()).await.expect_err("no place");
+        let refused = subscriber.watch(Default::default()).await.unwrap_err();
         assert_eq!(refused.code(), code);
     }
     let page = numbers(admin).await;
@@ -124,7 +125,7 @@ async fn the_duration_of_a_decision_is_from_the_request_to_the_verdict() {
     let admin = process.admin().await;
     let mut asked = Vec::new();
     for workspace in ["w1", "w2", "w3"] {
-        asked.push(id(&backend.require(workspace, "delete_workspace").await));
+        asked.push(backend.require_pending_id(workspace, "delete_workspace").await);
     }
     database.move_clock("20 minutes").await;
     alice.approve(&asked[0]).await;
@@ -165,11 +166,11 @@ async fn commits_without_a_response_are_counted_by_their_outcome() {
     backend.require("w2", "delete_workspace").await;
     assert_eq!(found(&numbers(admin).await), [1.0, 1.0, 0.0]);
     // A repeated verdict writes no event, so its commit leaves nothing to find.
-    let held = id(&backend.require("w3", "delete_workspace").await);
+    let held = backend.require_pending_id("w3", "delete_workspace").await;
     let alice = process.caller("alice").await;
     alice.approve(&held).await;
     proxy.each(|| CommitAction::Lost);
-    let refused = alice.decide(&held, Decision::Approve).await.expect_err("unknown");
+    let refused = alice.decide(&held, Decision::Approve).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
     assert_eq!(numbers(admin).await["approval_authority_unknown_outcomes_total"], 1.0);
     assert_eq!(found(&numbers(admin).await), [1.0, 1.0, 1.0]);
@@ -188,13 +189,13 @@ async fn busy_pool_and_slow_feed_appear_in_metrics() {
         asked
     };
     for number in 0..10 {
-        backend.ask(in_namespace(number, "w1")).await.expect("an answer");
+        backend.ask(in_namespace(number, "w1")).await.unwrap();
     }
     let mut other = database.connect().await;
-    let held = other.transaction().await.expect("begun");
+    let held = other.transaction().await.unwrap();
     // Locked rows would not exhaust the pool.
     let lock = "LOCK TABLE approval_authority.log_locks";
-    held.execute(lock, &[]).await.expect("locked");
+    held.execute(lock, &[]).await.unwrap();
     let asked: Vec<_> = (0..10)
         .map(|number| {
             let alice = alice.clone();
@@ -208,24 +209,24 @@ async fn busy_pool_and_slow_feed_appear_in_metrics() {
             .map(|what| page[&format!("approval_authority_database_pool_{what}")])
     };
     until_page(admin, |page| matches!(pool(page), [8.0, 8.0, waiting] if waiting >= 2.0)).await;
-    held.rollback().await.expect("ended");
+    held.rollback().await.unwrap();
     // Some calls may have failed, since they waited too long.
     for call in asked {
-        drop(call.await.expect("no panic"));
+        drop(call.await.unwrap());
     }
 
     // The longest log is the one that is written elsewhere.
     for number in 0..10 {
         backend.require(&format!("w{number}"), "delete_workspace").await;
     }
-    let mut stream = alice.watch(Default::default()).await.expect("a stream");
-    stream.message().await.expect("a message").expect("a bookmark");
-    let held = other.transaction().await.expect("begun");
+    let mut stream = alice.watch(Default::default()).await.unwrap();
+    stream.message().await.unwrap().unwrap();
+    let held = other.transaction().await.unwrap();
     let lock = "LOCK TABLE approval_authority.approvals IN ACCESS EXCLUSIVE MODE";
-    held.execute(lock, &[]).await.expect("locked");
+    held.execute(lock, &[]).await.unwrap();
     write_elsewhere(&database).await;
     until_page(admin, |page| page[LAG] > 0.0).await;
-    held.rollback().await.expect("ended");
+    held.rollback().await.unwrap();
     until_page(admin, |page| page[LAG] == 0.0 && matches!(pool(page), [_, 0.0, 0.0])).await;
 }
 
@@ -236,7 +237,7 @@ async fn the_feed_lags_while_a_log_that_somebody_follows_cannot_be_read() {
     let owner = database.connect().await;
     let rename = async |from: &str, to: &str| {
         let rename = format!("ALTER TABLE approval_authority.{from} RENAME TO {to}");
-        owner.batch_execute(&rename).await.expect("renamed");
+        owner.batch_execute(&rename).await.unwrap();
     };
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
@@ -245,7 +246,7 @@ async fn the_feed_lags_while_a_log_that_somebody_follows_cannot_be_read() {
     // The end of the log can be read, and the events before it cannot. A stream that has not
     // reached the end yet fails.
     let mut stream = loop {
-        let mut stream = alice.watch(Default::default()).await.expect("a stream");
+        let mut stream = alice.watch(Default::default()).await.unwrap();
         watch::next(&mut stream).await;
         until_page(admin, |page| page[LAG] == 0.0).await;
         rename("approvals", "hidden").await;

@@ -40,16 +40,16 @@ const SERVICE: &str = "approvals.v1.ApprovalService";
 #[ignore = "slow"]
 async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_drains() {
     let dir = cluster_dir();
-    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.expect("started");
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.unwrap();
     let url = deploy(&cluster, "approvals").await;
     cluster.stop();
 
-    let deployment = tempfile::tempdir().expect("a directory");
+    let deployment = tempfile::tempdir().unwrap();
     let config = write_deployment(deployment.path(), &url, "");
     let mut command = program();
     command.arg("serve").arg("--config").arg(config).env("RUST_LOG", "approval=info");
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the program");
+    let mut child = command.spawn().unwrap();
     let mut log = log_of(&mut child);
     let admin = admin_of(&mut log).await;
     until(&mut log, "the database is failing").await;
@@ -65,28 +65,27 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
     assert_eq!(get(admin, "/metrics").await.0, 200);
     assert_eq!(get(admin, "/").await.0, 404);
 
-    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("again");
-    let mut lines = tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(
-        child.stdout.take().expect("piped"),
-    ));
-    let line = lines.next_line().await.expect("output").expect("a line");
-    let address = line.strip_prefix("listening on ").expect("an address").to_owned();
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
-    let mut health = HealthClient::new(endpoint.connect().await.expect("a server"));
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.unwrap();
+    let mut lines =
+        tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(child.stdout.take().unwrap()));
+    let line = lines.next_line().await.unwrap().unwrap();
+    let address = line.strip_prefix("listening on ").unwrap().to_owned();
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+    let mut health = HealthClient::new(endpoint.connect().await.unwrap());
     let service = HealthCheckRequest { service: String::new() };
-    let mut status = health.watch(service.clone()).await.expect("a stream").into_inner();
-    let first = status.message().await.expect("a message").expect("no end");
+    let mut status = health.watch(service.clone()).await.unwrap().into_inner();
+    let first = status.message().await.unwrap().unwrap();
     assert_eq!(first.status(), ServingStatus::Serving);
     assert_eq!(get(admin, "/readyz").await, (200, "ready\n".to_owned()));
 
     // If the database stops responding, calls fail, and the server stays ready.
     let frozen = FrozenCluster::of(&cluster);
-    let backend = crate::harness::Caller::new(address.parse().expect("one"), "backend").await;
-    let refused = backend.ask(request("w1", "delete_workspace")).await.expect_err("no database");
+    let backend = crate::harness::Caller::new(address.parse().unwrap(), "backend").await;
+    let refused = backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
     assert_eq!(get(admin, "/livez").await.0, 200);
     assert_eq!(get(admin, "/readyz").await.0, 200);
-    let asked = health.check(service).await.expect("an answer").into_inner();
+    let asked = health.check(service).await.unwrap().into_inner();
     assert_eq!(asked.status(), ServingStatus::Serving);
     drop(frozen);
     let held = loop {
@@ -99,13 +98,13 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
     // The health stream is a call in progress, so the server drains until the test closes the
     // stream.
     send_signal(&child, Signal::SIGTERM);
-    let second = status.message().await.expect("a message").expect("no end");
+    let second = status.message().await.unwrap().unwrap();
     assert_eq!(second.status(), ServingStatus::NotServing);
     assert_eq!(get(admin, "/readyz").await, (503, "draining\n".to_owned()));
     assert_eq!(get(admin, "/livez").await.0, 200, "a server that drains is not to be killed");
     assert!(!held.is_empty());
     drop((status, health, backend));
-    child.wait().await.expect("exited");
+    child.wait().await.unwrap();
     cluster.stop();
 }
 
@@ -115,21 +114,21 @@ async fn calls_are_counted_by_method_and_status() {
     let admin = process.admin().await;
     let nobody = process.caller("").await;
 
-    let held = id(&backend.require("w1", "delete_workspace").await);
+    let held = backend.require_pending_id("w1", "delete_workspace").await;
     alice.approve(&held).await;
     backend.require("w1", "delete_workspace").await;
-    nobody.ask(request("w1", "delete_workspace")).await.expect_err("no credential");
-    alice.get("no-id").await.expect_err("no id");
-    let stream = alice.watch(Default::default()).await.expect("a stream");
+    nobody.ask(request("w1", "delete_workspace")).await.unwrap_err();
+    alice.get("no-id").await.unwrap_err();
+    let stream = alice.watch(Default::default()).await.unwrap();
     let mut unknown = tonic::client::Grpc::new(
         Endpoint::from_shared(format!("http://{}", process.address))
-            .expect("an address")
+            .unwrap()
             .connect()
             .await
-            .expect("a server"),
+            .unwrap(),
     );
     for path in ["/approvals.v1.ApprovalService/Nothing", "/some.Other/Thing"] {
-        unknown.ready().await.expect("ready");
+        unknown.ready().await.unwrap();
         let codec = tonic_prost::ProstCodec::<HealthCheckRequest, HealthCheckRequest>::default();
         let request = tonic::Request::new(HealthCheckRequest { service: String::new() });
         let path = tonic::codegen::http::uri::PathAndQuery::from_static(path);
@@ -161,10 +160,10 @@ async fn calls_are_counted_by_method_and_status() {
 async fn the_admin_listener_closes_the_oldest_idle_connections() {
     let Fixture { server: mut process, .. } = Fixture::spawn().await;
     let admin = process.admin().await;
-    let mut first = TcpStream::connect(admin).await.expect("connected");
+    let mut first = TcpStream::connect(admin).await.unwrap();
     let mut silent = Vec::new();
     for _ in 0..80 {
-        silent.push(TcpStream::connect(admin).await.expect("connected"));
+        silent.push(TcpStream::connect(admin).await.unwrap());
     }
     assert_eq!(get(admin, "/livez").await.0, 200);
     let mut end = [0];
@@ -185,8 +184,8 @@ async fn the_json_log_has_an_object_on_each_line() {
     let admin = process.admin().await;
     assert_eq!(get(admin, "/livez").await.0, 200);
     let caller = process.caller("admin").await;
-    caller.put_workspace("a \"quoted\"\u{202e} name", "").await.expect("put");
-    caller.delete_workspace("a \"quoted\"\u{202e} name", false).await.expect("deleted");
+    caller.put_workspace("a \"quoted\"\u{202e} name", "").await.unwrap();
+    caller.delete_workspace("a \"quoted\"\u{202e} name", false).await.unwrap();
     let lines = process.logs("workspace deleted").await;
     for line in &lines {
         let object: serde_json::Value =

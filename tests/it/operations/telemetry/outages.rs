@@ -24,7 +24,7 @@ async fn start_and_end_of_a_database_outage_are_logged() {
     let dir = cluster_dir();
     let start = |keep| {
         let dir = &dir;
-        async move { Cluster::start(&installation(), dir, &[], keep).await.expect("started") }
+        async move { Cluster::start(&installation(), dir, &[], keep).await.unwrap() }
     };
     let cluster = start(Keep::Data).await;
     let mut process = ServerBuilder::new(&deploy(&cluster, "approvals").await).spawn().await;
@@ -33,7 +33,7 @@ async fn start_and_end_of_a_database_outage_are_logged() {
     process.admin().await;
     cluster.stop();
     for _ in 0..100 {
-        backend.ask(request("w1", "delete_workspace")).await.expect_err("no database");
+        backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
     }
     let cluster = start(Keep::Nothing).await;
     let log = process.logs("the database has recovered").await;
@@ -46,12 +46,12 @@ async fn start_and_end_of_a_database_outage_are_logged() {
 #[tokio::test]
 async fn refused_database_login_is_reported_as_such() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let url = database.url.must_replace("user=service", "user=mallory");
     let config = write_deployment(dir.path(), &url, "");
     let mut command = program();
     command.arg("serve").arg("--config").arg(config).env("RUST_LOG", "warn").stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the program");
+    let mut child = command.spawn().unwrap();
     let refused = "the login was refused: role \"mallory\" does not exist";
     let log = until(&mut log_of(&mut child), refused).await;
     // An error is logged at once, also in the middle of an outage.
@@ -71,7 +71,7 @@ async fn full_disk_is_reported_to_callers_and_in_status() {
             $$ BEGIN RAISE EXCEPTION 'could not extend file' USING ERRCODE = 'disk_full'; END $$;
         CREATE TRIGGER fail BEFORE INSERT ON approval_authority.approvals EXECUTE FUNCTION public.fail()";
     database.execute(fill).await;
-    let refused = backend.ask(request("w1", "delete_workspace")).await.expect_err("full");
+    let refused = backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
     assert_eq!(
         refused.message(),
         "the database is out of disk space; this attempt changed nothing"
@@ -106,8 +106,8 @@ async fn server_reports_that_nobody_can_log_in() {
     let inbox = unused_host();
     let config = provider::config("http://127.0.0.1:1", inbox);
     let mut process = ServerBuilder::new(&database.url).config(&config).spawn().await;
-    let browser = reqwest::Client::builder().no_proxy().build().expect("a client");
-    browser.get(format!("http://{inbox}/login")).send().await.expect("a page");
+    let browser = reqwest::Client::builder().no_proxy().build().unwrap();
+    browser.get(format!("http://{inbox}/login")).send().await.unwrap();
     until_failing(process.admin().await, "oidc_provider").await;
 }
 
@@ -127,7 +127,7 @@ async fn server_reports_lost_events() {
     assert_eq!(lost().await, 0.0);
     database.replace_by(backup).await;
     process.logs(EVENTS_GONE_MESSAGE).await;
-    backend.ask(request("w3", "delete_workspace")).await.expect_err("refused");
+    backend.ask(request("w3", "delete_workspace")).await.unwrap_err();
     assert_eq!(lost().await, 1.0);
 }
 
@@ -135,18 +135,18 @@ async fn server_reports_lost_events() {
 #[tokio::test]
 async fn server_reports_that_a_subscribers_events_were_lost() {
     let Fixture { database, server: mut process, backend, viewer, .. } = Fixture::spawn().await;
-    let mut stream = viewer.watch(Default::default()).await.expect("a stream");
-    let mut cursor = stream.message().await.expect("a message").expect("a bookmark").cursor;
+    let mut stream = viewer.watch(Default::default()).await.unwrap();
+    let mut cursor = stream.message().await.unwrap().unwrap().cursor;
     for workspace in ["w1", "w2"] {
         backend.require(workspace, "delete_workspace").await;
         let before = cursor.clone();
         while cursor == before {
-            cursor = stream.message().await.expect("a message").expect("an event").cursor;
+            cursor = stream.message().await.unwrap().unwrap().cursor;
         }
     }
     let restore = "DELETE FROM approval_authority.events WHERE revision > 1";
-    assert_eq!(database.connect().await.execute(restore, &[]).await.expect("restored"), 1);
+    assert_eq!(database.connect().await.execute(restore, &[]).await.unwrap(), 1);
     process.logs(EVENTS_GONE_MESSAGE).await;
-    viewer.watch(after(&cursor)).await.expect_err("another history");
+    viewer.watch(after(&cursor)).await.unwrap_err();
     process.logs("a cursor is ahead of the log, or belongs to another log").await;
 }

@@ -13,7 +13,7 @@ use crate::{
     database::Database,
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, context, id, request},
+    harness::{Caller, context, request},
     server::ServerBuilder,
 };
 
@@ -44,7 +44,7 @@ async fn ask(
 ) -> Result<Outcome, Status> {
     let mut ask = Request::new(ask);
     for (name, value) in headers {
-        ask.metadata_mut().append(*name, value.parse().expect("ASCII"));
+        ask.metadata_mut().append(*name, value.parse().unwrap());
     }
     Ok(caller.approvals.clone().require_approval(ask).await?.into_inner().outcome())
 }
@@ -73,13 +73,14 @@ async fn the_span_of_a_call_is_a_child_of_its_callers_span() {
     };
     let state = ("tracestate", "vendor=1".to_owned());
     let first = ask(&backend, attempt, &[("traceparent", parent(1)), state]).await;
-    assert_eq!(first.expect("held"), Outcome::Pending);
+    assert_eq!(first.unwrap(), Outcome::Pending);
     let invalid = ask(&backend, request("", ""), &[("traceparent", parent(2))]).await;
-    assert_eq!(invalid.expect_err("no names").code(), Code::InvalidArgument);
+    assert_eq!(invalid.unwrap_err().code(), Code::InvalidArgument);
     let unsampled = parent(3).must_replace("-01", "-00");
-    ask(&backend, request("w", "delete_workspace"), &[("traceparent", unsampled)])
+    let outcome = ask(&backend, request("w", "delete_workspace"), &[("traceparent", unsampled)])
         .await
-        .expect("held");
+        .unwrap();
+    assert_eq!(outcome, Outcome::Pending);
 
     // A malformed header is ignored, and so are two.
     let malformed = [
@@ -90,16 +91,18 @@ async fn the_span_of_a_call_is_a_child_of_its_callers_span() {
         format!("{}-00", parent(4)),
     ];
     for header in malformed.clone() {
-        ask(&backend, request("w", "delete_workspace"), &[("traceparent", header)])
+        let outcome = ask(&backend, request("w", "delete_workspace"), &[("traceparent", header)])
             .await
-            .expect("held");
+            .unwrap();
+        assert_eq!(outcome, Outcome::Pending);
     }
     let two = [5, 6].map(|number| ("traceparent", parent(number)));
-    ask(&backend, request("w", "delete_workspace"), &two).await.expect("held");
+    let outcome = ask(&backend, request("w", "delete_workspace"), &two).await.unwrap();
+    assert_eq!(outcome, Outcome::Pending);
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", process.address));
-    let channel = endpoint.expect("an address").connect().await.expect("a server");
+    let channel = endpoint.unwrap().connect().await.unwrap();
     let mut unknown = tonic::client::Grpc::new(channel);
-    unknown.ready().await.expect("ready");
+    unknown.ready().await.unwrap();
     let path = tonic::codegen::http::uri::PathAndQuery::from_static("/path-for-tests/Thing");
     let codec = tonic_prost::ProstCodec::<(), ()>::default();
     unknown.unary(Request::new(()), path, codec).await.expect_err("no such call");
@@ -150,7 +153,8 @@ async fn the_first_call_for_an_operation_is_not_looked_up() {
     let backend = process.caller("backend").await;
     for number in 1..=2 {
         let it = request("w1", "delete_workspace");
-        ask(&backend, it, &[("traceparent", parent(number))]).await.expect("held");
+        let outcome = ask(&backend, it, &[("traceparent", parent(number))]).await.unwrap();
+        assert_eq!(outcome, Outcome::Pending);
     }
     process.stop().await;
     let spans = collector.spans();
@@ -174,12 +178,12 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
         .await;
     let backend = process.caller("backend").await;
     let alice = process.caller("alice").await;
-    let held = id(&backend.require("w0", "delete_workspace").await);
+    let held = backend.require_pending_id("w0", "delete_workspace").await;
 
     let mut other = database.connect().await;
-    let lock = other.transaction().await.expect("begun");
+    let lock = other.transaction().await.unwrap();
     let log = "SELECT FROM approval_authority.log_locks FOR UPDATE";
-    lock.execute(log, &[]).await.expect("locked");
+    lock.execute(log, &[]).await.unwrap();
     let decide = tokio::spawn(async move { alice.approve(&held).await });
     database.until_a_lock_is_waited_for().await;
     let calls: Vec<_> = (1..=20)
@@ -194,18 +198,18 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
     let unlock = async {
         // The response comes without a transaction, after those before it have been looked up.
         backend.require("w0", "delete_workspace").await;
-        lock.rollback().await.expect("ended");
+        lock.rollback().await.unwrap();
     };
     let (outcomes, ()) = tokio::join!(biased; futures_util::future::join_all(calls), unlock);
-    decide.await.expect("no panic");
+    decide.await.unwrap();
     for outcome in outcomes {
-        assert_eq!(outcome.expect("held"), Outcome::Pending);
+        assert_eq!(outcome.unwrap(), Outcome::Pending);
     }
     process.stop().await;
 
     let spans = collector.spans();
     let batches = spans.iter().filter(|span| span.name == "executor.commit");
-    let batch = batches.max_by_key(|batch| batch.links.len()).expect("a batch");
+    let batch = batches.max_by_key(|batch| batch.links.len()).unwrap();
     let linked = |call: &&Span| batch.links.iter().any(|link| link.span_id == call.span_id);
     let calls: Vec<&Span> = spans.iter().filter(linked).collect();
     assert!(calls.len() >= 2 && calls.len() == batch.links.len(), "{batch:?}");
@@ -217,9 +221,9 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
     for call in calls {
         assert_eq!(call.name, format!("{SERVICE}/RequireApproval"));
         let back = call.links.iter().find(|link| link.span_id == batch.span_id);
-        assert_eq!(back.expect("a link").trace_id, batch.trace_id);
+        assert_eq!(back.unwrap().trace_id, batch.trace_id);
         let began = call.events.iter().find(|event| event.name == "executor.commit");
-        let began = began.expect("an event").time_unix_nano;
+        let began = began.unwrap().time_unix_nano;
         assert!(call.start_time_unix_nano < began && began < call.end_time_unix_nano);
     }
 }
@@ -247,23 +251,24 @@ async fn an_internal_error_is_logged_with_the_trace_id_of_its_call() {
     process.stop().await;
     let spans = collector.spans();
     for name in [&format!("{SERVICE}/RequireApproval"), "executor.commit"] {
-        let status = of_trace(&spans, &trace(1), name)[0].status.clone().expect("a status");
+        let status = of_trace(&spans, &trace(1), name)[0].status.clone().unwrap();
         assert_eq!((status.code(), status.message.as_str()), (StatusCode::Error, ""), "{name}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_spans_are_sent_without_an_endpoint() {
-    let nowhere = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = format!("http://{}", nowhere.local_addr().expect("an address"));
+    let nowhere = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("http://{}", nowhere.local_addr().unwrap());
     let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", address.as_str())];
     let Fixture { server: process, backend, .. } =
         Fixture::spawn_with(|server| server.variables(&variables)).await;
     let it = request("w1", "delete_workspace");
-    ask(&backend, it, &[("traceparent", parent(1))]).await.expect("held");
+    let outcome = ask(&backend, it, &[("traceparent", parent(1))]).await.unwrap();
+    assert_eq!(outcome, Outcome::Pending);
     process.stop().await;
-    let nowhere = nowhere.into_std().expect("a socket");
-    let connected = nowhere.accept().expect_err("nobody");
+    let nowhere = nowhere.into_std().unwrap();
+    let connected = nowhere.accept().unwrap_err();
     assert_eq!(connected.kind(), std::io::ErrorKind::WouldBlock);
 }
 
@@ -288,16 +293,16 @@ async fn standard_variables_name_the_service_and_disable_the_export() {
 /// The server logs the failure once, and sends spans when the collector is back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_succeed_without_the_collector() {
-    let socket = TcpSocket::new_v4().expect("a socket");
-    socket.bind("127.0.0.1:0".parse().expect("one")).expect("a port");
-    let config = endpoint(socket.local_addr().expect("an address"));
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let config = endpoint(socket.local_addr().unwrap());
     let variables = [("OTEL_BSP_SCHEDULE_DELAY", "20")];
     let Fixture { server: mut process, backend, .. } =
         Fixture::spawn_with(|server| server.config(&config).variables(&variables)).await;
     backend.require("w1", "delete_workspace").await;
     process.logs("the collector of traces is failing").await;
     backend.require("w2", "delete_workspace").await;
-    let mut collector = Collector::on(socket.listen(16).expect("listens"));
+    let mut collector = Collector::on(socket.listen(16).unwrap());
     let again = async {
         loop {
             backend.require("w1", "delete_workspace").await;
@@ -317,8 +322,8 @@ async fn calls_succeed_without_the_collector() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_silent_collector_does_not_delay_the_end_of_a_drain() {
-    let silent = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let config = endpoint(silent.local_addr().expect("an address"));
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let config = endpoint(silent.local_addr().unwrap());
     let variables =
         [("OTEL_BSP_SCHEDULE_DELAY", "20"), ("APPROVAL_AUTHORITY_SERVER__DRAIN_GRACE", "1s")];
     let Fixture { server: process, backend, .. } =

@@ -20,8 +20,8 @@ use crate::envoy::Envoy;
 const UPLOAD_BYTES: usize = 5_000_000;
 
 async fn http2(envoy: &Envoy) -> Channel {
-    let endpoint = Endpoint::from_shared(format!("http://{}", envoy.address)).expect("a URL");
-    endpoint.connect().await.expect("an Envoy")
+    let endpoint = Endpoint::from_shared(format!("http://{}", envoy.address)).unwrap();
+    endpoint.connect().await.unwrap()
 }
 
 #[tokio::test]
@@ -39,8 +39,8 @@ async fn an_upload_passes_where_nothing_is_gated() {
     ] {
         let body = Body::new(http_body_util::Full::new(upload.clone().into()));
         let request = http::Request::builder().method(method).uri(format!("http://api{path}"));
-        let request = request.body(body).expect("a request");
-        let answer = client.clone().oneshot(request).await.expect("an answer");
+        let request = request.body(body).unwrap();
+        let answer = client.clone().oneshot(request).await.unwrap();
         assert_eq!(answer.status(), expected, "{method} {path}");
     }
     assert_eq!(api.backend.lines(), ["POST /uploads/file", "POST /uploads/file"]);
@@ -104,15 +104,15 @@ async fn a_grpc_call_gets_a_grpc_status() {
     let client = http2(&api.envoy).await;
     let call = async |path: &'static str| -> Status {
         let mut client = tonic::client::Grpc::new(client.clone());
-        client.ready().await.expect("a connection");
+        client.ready().await.unwrap();
         let codec = ProstCodec::<Struct, Struct>::default();
         let path = PathAndQuery::from_static(path);
-        client.unary(Request::new(Struct::default()), path, codec).await.expect_err("held")
+        client.unary(Request::new(Struct::default()), path, codec).await.unwrap_err()
     };
     let held = call("/shop.v1.Orders/Delete").await;
     assert_eq!(held.code(), Code::FailedPrecondition, "{held:?}");
     assert!(held.message().contains("needs an approval"), "{held:?}");
-    let about = held.get_details_error_info().expect("details");
+    let about = held.get_details_error_info().unwrap();
     assert_eq!((&*about.reason, &*about.domain), ("PENDING_APPROVAL", "approvals.v1"));
     assert!(held.get_details_retry_info().is_some());
     assert_eq!(call("/shop.v1.Orders/Create").await.code(), Code::PermissionDenied);
@@ -134,7 +134,7 @@ async fn a_grpc_stream_passes_on_a_route_without_buffering() {
         let request = http::Request::post(format!("http://api{path}"))
             .header("content-type", "application/grpc")
             .body(Body::new(http_body_util::StreamBody::new(open)));
-        client.clone().oneshot(request.expect("a request")).await.expect("a response");
+        client.clone().oneshot(request.unwrap()).await.unwrap();
     }
     assert_eq!(api.backend.lines(), ["POST /uploads/Stream"]);
 }

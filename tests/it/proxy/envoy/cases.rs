@@ -149,7 +149,7 @@ async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
         alice.approve(&deploy(version).await.id()).await;
     }
     assert_eq!(deploy(42).await.status, 200);
-    let again = alice.get(&deploy(41).await.id()).await.expect("a new request");
+    let again = alice.get(&deploy(41).await.id()).await.unwrap();
     assert!(again.stale_time().is_some(), "{again:?}");
     assert_eq!(backend.lines(), ["POST /deploy/prod?version=42"]);
 }
@@ -189,8 +189,8 @@ fn with_budget(calls: u32) -> String {
 async fn stop_refuses_path_variants_of_its_workspace(front: Front) {
     let api = FrontedApi::behind(front).await;
     let admin = api.server.caller("admin").await;
-    admin.put_workspace("w1", "").await.expect("a workspace");
-    api.alice.stop("w1", "").await.expect("stopped");
+    admin.put_workspace("w1", "").await.unwrap();
+    api.alice.stop("w1", "").await.unwrap();
     for policy in [with_budget(9), policy_text() + REFUNDS] {
         api.server.reload(&policy, &tokens_text()).await;
         for workspace in PATH_VARIANTS {
@@ -237,12 +237,12 @@ async fn key_of_a_path_variant_is_not_replayed_after_a_stop() {
     let api = FrontedApi::new().await;
     let budgeted = with_budget(9).add_key("backends.api.routes.0.idempotent", true);
     api.server.reload(&budgeted, &tokens_text()).await;
-    api.server.caller("admin").await.put_workspace("w1", "").await.expect("a workspace");
+    api.server.caller("admin").await.put_workspace("w1", "").await.unwrap();
     let headers = [("content-type", "application/json"), ("idempotency-key", "a")];
     let refund = async || api.envoy.send("POST /refunds/W1", &headers, r#"{"amount":10}"#).await;
     assert_eq!(refund().await.status, 200);
-    let stop_id = api.alice.stop("w1", "").await.expect("stopped");
-    api.alice.resume(&stop_id).await.expect("resumed");
+    let stop_id = api.alice.stop("w1", "").await.unwrap();
+    api.alice.resume(&stop_id).await.unwrap();
     let repeated = refund().await;
     assert_eq!(repeated.outcome(), "409 repeated");
     assert!(repeated.body.contains("was let through. Its result is unknown"), "{repeated:?}");
@@ -254,12 +254,12 @@ async fn stop_ignores_case_only_behind_a_proxy() {
     let api = FrontedApi::new().await;
     let budgeted = with_budget(9).add_key("backends.api.routes.0.idempotent", true);
     api.server.reload(&budgeted, &tokens_text()).await;
-    api.server.caller("admin").await.put_workspace("Acme", "").await.expect("a workspace");
+    api.server.caller("admin").await.put_workspace("Acme", "").await.unwrap();
     let headers = [("content-type", "application/json"), ("idempotency-key", "a")];
     let keyed = async || api.envoy.send("POST /refunds/acme", &headers, r#"{"amount":10}"#).await;
     assert_eq!(keyed().await.status, 200);
 
-    let stop_id = api.alice.stop("Acme", "").await.expect("stopped");
+    let stop_id = api.alice.stop("Acme", "").await.unwrap();
     for policy in [policy_text() + REFUNDS, budgeted] {
         api.server.reload(&policy, &tokens_text()).await;
         for workspace in ["Acme", "acme", "ACME", "aCme.json"] {
@@ -268,9 +268,9 @@ async fn stop_ignores_case_only_behind_a_proxy() {
         assert_eq!(refund(&api, "acme2").await.status, 200);
     }
     let backend = api.server.caller("backend").await;
-    backend.ask(request("acme", "delete_workspace")).await.expect("another workspace");
+    backend.ask(request("acme", "delete_workspace")).await.unwrap();
 
-    api.alice.resume(&stop_id).await.expect("resumed");
+    api.alice.resume(&stop_id).await.unwrap();
     assert_eq!(keyed().await.outcome(), "409 repeated");
 }
 

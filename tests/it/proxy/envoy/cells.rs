@@ -12,7 +12,7 @@ use tonic::{Code, Request};
 use super::walkthrough::{bash, until_it_listens};
 use crate::{
     documents::read,
-    harness::{Caller, refusal},
+    harness::{Caller, assert_error},
     port::free_port,
     program::Dev,
     tool::tool,
@@ -26,8 +26,8 @@ async fn envoy_routes_each_namespace_to_its_cell() {
     // Download it now, because the commands below run with a timeout.
     tool("envoy");
     let readme = read("examples/cells/README.md");
-    let (_, start) = readme.split_once("```sh\n").expect("a block");
-    let (start, rest) = start.split_once("```").expect("its end");
+    let (_, start) = readme.split_once("```sh\n").unwrap();
+    let (start, rest) = start.split_once("```").unwrap();
     let consoles: String =
         rest.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
 
@@ -41,14 +41,14 @@ async fn envoy_routes_each_namespace_to_its_cell() {
     };
     std::fs::write(dir.join("envoy.yaml"), here(&read("examples/cells/envoy.yaml"))).unwrap();
     let program = crate::program::directory();
-    let path = format!("{}:{}", program.display(), std::env::var("PATH").expect("a PATH"));
+    let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap());
 
     // Everything ends when the standard input of this shell is closed, however the test ends.
     let running =
         format!("{}\nread -r _\nkill %1 %2 %3\nwait\nrm -r {}", here(start), dir.display());
     let mut running = bash(&running);
     running.kill_on_drop(false).env("PATH", &path).stdin(Stdio::piped()).stdout(Stdio::null());
-    let mut running = running.stderr(Stdio::null()).spawn().expect("a shell");
+    let mut running = running.stderr(Stdio::null()).spawn().unwrap();
     for (_, port) in ports {
         until_it_listens(port).await;
     }
@@ -60,19 +60,19 @@ async fn envoy_routes_each_namespace_to_its_cell() {
 
     let commands: Vec<&str> = consoles.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
     let output = bash(&format!("exec 2>&1\n{}", here(&commands.join("\n")))).output().await;
-    let output = String::from_utf8(output.expect("a shell").stdout).expect("text");
+    let output = String::from_utf8(output.unwrap().stdout).unwrap();
     let expected = consoles.lines().filter(|line| !line.starts_with("$ "));
     assert_eq!(without_ids(&output), without_ids(&expected.collect::<Vec<_>>().join("\n")));
 
     // `show` also asks for the policy, and that request has no namespace.
     let show = ". /tmp/cell-1/env; approvalctl show --server 127.0.0.1:10000 --namespace acme w1";
-    let shown = bash(&here(show)).output().await.expect("a shell");
+    let shown = bash(&here(show)).output().await.unwrap();
     assert!(shown.status.success(), "{shown:?}");
 
     // A stream arrives at the cell too.
     let token = dir.join("cell-2/alice.token");
     let envoy = format!("http://127.0.0.1:{}", ports[0].1);
-    let gate = Gate::connect(&envoy, &token).await.expect("a gate");
+    let gate = Gate::connect(&envoy, &token).await.unwrap();
     let namespace = "globex".to_owned();
     let pending = WatchStart::Pending.into();
     let mut events = gate.subscribe(WatchApprovalsRequest {
@@ -80,30 +80,30 @@ async fn envoy_routes_each_namespace_to_its_cell() {
         start: pending,
         ..Default::default()
     });
-    let (first, _) = events.next().await.expect("a message");
+    let (first, _) = events.next().await.unwrap();
     let Message::PendingApproval(approval) = first else { panic!("{first:?}") };
     assert_eq!(approval.workspace_id, "w2");
 
-    let (_, cursor) = events.next().await.expect("a bookmark");
+    let (_, cursor) = events.next().await.unwrap();
 
     // The namespace moves to the other cell. Its subscribers have to start again.
-    let token = std::fs::read_to_string(dir.join("cell-1/alice.token")).expect("a token");
+    let token = std::fs::read_to_string(dir.join("cell-1/alice.token")).unwrap();
     let cell = SocketAddr::from(([127, 0, 0, 1], ports[1].1));
     let moved = Caller::with_token(cell, token.trim()).await;
     let resumed = WatchApprovalsRequest { namespace: namespace.clone(), ..after(&cursor) };
-    let refused = moved.watch(resumed).await.expect_err("another history");
-    assert_eq!(refusal(&refused), (Code::FailedPrecondition, "HISTORY_CHANGED".to_owned()));
+    let refused = moved.watch(resumed).await;
+    assert_error(refused, Code::FailedPrecondition, "HISTORY_CHANGED");
 
     // A call with two different namespaces is refused by the cell that receives it.
-    let address = envoy.trim_start_matches("http://").parse().expect("an address");
+    let address = envoy.trim_start_matches("http://").parse().unwrap();
     let mut caller = Caller::with_token(address, token.trim()).await;
     let mut list = Request::new(ListApprovalsRequest { namespace, ..Default::default() });
-    list.metadata_mut().insert(NAMESPACE_KEY, "acme".parse().expect("ASCII"));
-    let refused = caller.approvals.list_approvals(list).await.expect_err("refused");
-    assert_eq!(refusal(&refused), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
+    list.metadata_mut().insert(NAMESPACE_KEY, "acme".parse().unwrap());
+    let refused = caller.approvals.list_approvals(list).await;
+    assert_error(refused, Code::InvalidArgument, "FIELD_INVALID");
 
     drop(running.stdin.take());
-    running.wait().await.expect("ended");
+    running.wait().await.unwrap();
 }
 
 /// The lines without the ids of approvals.

@@ -38,7 +38,7 @@ struct Deployment {
 
 impl Deployment {
     async fn start() -> Self {
-        let key = NamedTempFile::new().expect("a file");
+        let key = NamedTempFile::new().unwrap();
         std::fs::write(&key, "k".repeat(32)).unwrap();
         Self::with(
             &CONFIG.add_key("proxy.redaction_key_file", key.path().to_str().unwrap()),
@@ -67,9 +67,9 @@ impl Deployment {
     /// Approves a held request. Returns what the approver saw of it.
     async fn approve(&self, held: Answer) -> Value {
         let approval = self.alice.approve(&held.id()).await;
-        let context = context(&approval.context.expect("a context")).expect("a valid context");
+        let context = context(&approval.context.unwrap()).unwrap();
         assert!(!context.as_str().contains(SECRET), "{}", context.as_str());
-        serde_json::from_str::<Value>(context.as_str()).expect("JSON")["request"].take()
+        serde_json::from_str::<Value>(context.as_str()).unwrap()["request"].take()
     }
 
     async fn assert_nothing_leaked(self) {
@@ -117,7 +117,7 @@ async fn credentials_in_a_query_are_hidden_and_covered() {
     let delete = async |target: &str| deployment.delete(target, &[]).await;
 
     let shown = deployment.approve(delete(&target).await).await;
-    let query = shown["query"].as_str().expect("a query");
+    let query = shown["query"].as_str().unwrap();
     assert!(query.starts_with(&format!("{visible}&token=hidden ")), "{query}");
     for field in &fields {
         let other = target.must_replace(&format!("&{field}"), &format!("&{field}2"));
@@ -159,7 +159,7 @@ async fn jwts_are_hidden_and_covered_under_any_name() {
         deployment.delete(&target, &[("x-identity", &format!("Bearer {}", jwt(in_header)))]).await
     };
     let shown = deployment.approve(delete(1, 1).await).await;
-    let header = shown["headers"]["x-identity"].as_str().expect("a header");
+    let header = shown["headers"]["x-identity"].as_str().unwrap();
     assert!(header.starts_with("Bearer hidden "), "{header}");
     assert_eq!(delete(2, 1).await.outcome(), HELD);
     assert_eq!(delete(1, 2).await.outcome(), HELD);

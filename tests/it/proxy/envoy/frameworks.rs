@@ -31,7 +31,7 @@ async fn backend(program: &str, arguments: &[&str]) -> (Child, SocketAddr) {
     let dir = Path::new(env!("CARGO_WORKSPACE_DIR")).join("tests/it/proxy/envoy/backends");
     let mut command = Command::new(program);
     command.args(arguments).current_dir(dir).kill_on_drop(true);
-    let child = command.spawn().expect("a backend");
+    let child = command.spawn().unwrap();
     until_it_listens(port).await;
     (child, SocketAddr::from(([127, 0, 0, 1], port)))
 }
@@ -194,9 +194,9 @@ async fn no_gated_operation_runs_unapproved_in_django() {
 
 /// WebDAV: a file that is moved to a gated path replaces the one there.
 async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server(front: Front) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("workspaces/w1");
-    std::fs::create_dir(dir.path().join("workspaces")).expect("a directory");
+    std::fs::create_dir(dir.path().join("workspaces")).unwrap();
     for (path, text) in [(&file, "old"), (&dir.path().join("draft"), "new")] {
         std::fs::write(path, text).unwrap();
     }
@@ -209,7 +209,7 @@ async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server(front: Front) {
         assert_eq!(moved.status, 400, "{target}: {moved:?}");
     }
     let held = envoy.delete("w1").await;
-    assert_eq!(std::fs::read_to_string(&file).expect("still there"), "old");
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "old");
     server.caller("alice").await.approve(&held.id()).await;
     assert_eq!(envoy.delete("w1").await.status, 204);
     assert!(!file.exists());

@@ -73,7 +73,7 @@ async fn held(api: &FrontedApi, answer: Answer) -> String {
     assert!(answer.status == 200 && message.contains("needs an approval"), "{answer:?}");
     let listed = api.alice.listed().await;
     let mut ids = listed.into_iter().map(|approval| approval.id);
-    ids.find(|id| message.contains(id.as_str())).expect("a request")
+    ids.find(|id| message.contains(id.as_str())).unwrap()
 }
 
 async fn mutation_is_held_with_a_graphql_error_and_runs_once(front: Front) {
@@ -105,7 +105,7 @@ async fn budget_counts_each_mutation_and_allows_no_unread_argument(front: Front)
     assert_eq!(refund(&api, 15).await.body, "done");
     assert_eq!(send("mutation { other: refund(amount: 15) }").await.body, "done");
     let id = held(&api, refund(&api, 4).await).await;
-    assert!(api.alice.get(&id).await.expect("the approval").budget_excess.is_some());
+    assert!(api.alice.get(&id).await.unwrap().budget_excess.is_some());
     assert_eq!(api.backend.executed().len(), 2);
     api.alice.approve(&id).await;
     assert_eq!(refund(&api, 4).await.body, "done");

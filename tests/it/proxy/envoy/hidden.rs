@@ -22,7 +22,7 @@ redact = ["arguments:/password"]
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_hidden_value_is_bound_and_reaches_no_database_or_log() {
-    let key = tempfile::NamedTempFile::new().expect("a file");
+    let key = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&key, "k".repeat(32)).unwrap();
     let config = CONFIG
         .add_key("proxy.pending_status", 423)
@@ -76,7 +76,7 @@ context = { amount = "body:/amount" }
 redact = ["body:/card"]
 ignore = ["header:x-shop-token"]
 "#;
-    let key = tempfile::NamedTempFile::new().expect("a file");
+    let key = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&key, "k".repeat(32)).unwrap();
     let config = CONFIG.add_key("proxy.redaction_key_file", key.path().to_str().unwrap());
     let Fixture { database, server, .. } =

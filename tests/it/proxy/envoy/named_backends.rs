@@ -147,7 +147,7 @@ async fn stop_reaches_only_the_backends_of_its_namespace() {
     let held = backends.green.delete("w1").await;
     assert!(held.body.contains(&format!("approve {} --namespace acme", held.id())), "{held:?}");
 
-    backends.server.caller("alice").await.in_namespace("acme").stop("", "").await.expect("stopped");
+    backends.server.caller("alice").await.in_namespace("acme").stop("", "").await.unwrap();
     for (envoy, read, delete) in [
         (&backends.green, "403 refused", "403 refused"),
         (&backends.blue, "200", HELD),

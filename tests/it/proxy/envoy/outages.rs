@@ -53,7 +53,7 @@ async fn send_with_retries(envoy: &Envoy, workspace: usize) -> String {
 #[ignore = "needs Envoy"]
 async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed() {
     let dir = cluster_dir();
-    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.expect("started");
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.unwrap();
     let url = deploy(&cluster, "approvals").await;
     let policy = policy();
     let server = async || ServerBuilder::new(&url).policy(&policy).config(CONFIG).spawn().await;
@@ -94,7 +94,7 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
         reach(2).await;
         signal(&processes(&cluster), Signal::SIGKILL);
         drop(cluster);
-        Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("again")
+        Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.unwrap()
     };
     let (statuses, restarted) = tokio::join!(storm, kill);
 
@@ -125,12 +125,12 @@ async fn proxy_that_times_out_first_executes_nothing() {
     let held = api.envoy.delete("w1").await;
     api.alice.approve(&held.id()).await;
     let mut client = api.database.connect().await;
-    let holder = client.transaction().await.expect("begun");
+    let holder = client.transaction().await.unwrap();
     let lock = "SELECT FROM approval_authority.log_locks WHERE namespace = 'default' FOR UPDATE";
-    holder.batch_execute(lock).await.expect("locked");
+    holder.batch_execute(lock).await.unwrap();
     let late = short_timeout.delete("w1").await;
     assert_eq!(late.status, 503, "{late:?}");
-    holder.rollback().await.expect("unlocked");
+    holder.rollback().await.unwrap();
     assert_eq!(api.backend.lines(), [] as [&str; 0]);
     let again = send_with_retries(&api.envoy, 1).await;
     assert_eq!(api.backend.executed().len(), usize::from(again == "200"), "{again}");
@@ -163,7 +163,7 @@ async fn without_the_authority_nothing_passes(front: Front) {
 #[ignore = "needs Envoy"]
 async fn without_the_database_only_ungated_requests_pass() {
     let dir = cluster_dir();
-    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.unwrap();
     let url = deploy(&cluster, "approvals").await;
     let server = ServerBuilder::new(&url).policy(&policy()).start().await;
     let backend = Backend::start().await;

@@ -85,7 +85,7 @@ async fn a_denied_request_gets_the_approvers_reason() {
         (&json!("denied"), &json!("as discussed"))
     );
     let wait = denied.headers.split("retry-after: ").nth(1).and_then(|rest| rest.lines().next());
-    let wait: u64 = wait.and_then(|wait| wait.parse().ok()).expect("a number");
+    let wait: u64 = wait.and_then(|wait| wait.parse().ok()).unwrap();
     assert!((800..=900).contains(&wait), "{wait}");
     assert_eq!(api.backend.lines(), [] as [&str; 0]);
 }
@@ -233,10 +233,10 @@ async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_
             );
         }
     };
-    let stop_id = api.alice.stop("", "").await.expect("stopped");
+    let stop_id = api.alice.stop("", "").await.unwrap();
     assert_repeated().await;
     assert_eq!(send(("DELETE /workspaces/w1", "new")).await.outcome(), "403 refused");
-    api.alice.resume(&stop_id).await.expect("resumed");
+    api.alice.resume(&stop_id).await.unwrap();
     assert_repeated().await;
     assert_eq!(api.backend.lines().len(), 2);
 }
@@ -260,7 +260,7 @@ async fn retry_learns_the_approval_and_the_result_of_the_earlier_request() {
         api.envoy.send(&line, &[("Idempotency-Key", key)], "").await.json()
     };
     let held = send("w1", "a").await;
-    let id = api.alice.approve(held["approval_id"].as_str().expect("an id")).await.id;
+    let id = api.alice.approve(held["approval_id"].as_str().unwrap()).await.id;
     api.envoy.send("DELETE /workspaces/w1", &[("Idempotency-Key", "a")], "").await;
     let message = |which: &str, result: &str| {
         format!(
@@ -276,13 +276,13 @@ async fn retry_learns_the_approval_and_the_result_of_the_earlier_request() {
         .await
         .report(&id, proto::OperationResult::Succeeded, "")
         .await
-        .expect("reported");
+        .unwrap();
     let repeated = send("w1", "a").await;
     assert_eq!(repeated["message"], message("an earlier", "It succeeded"));
     assert_eq!((&repeated["approval_id"], &repeated["result"]), (&json!(id), &json!("succeeded")));
     assert_eq!(send("w2", "a").await["message"], message("a different", "It succeeded"));
 
-    api.alice.stop("", "").await.expect("stopped");
+    api.alice.stop("", "").await.unwrap();
     assert_eq!(send("w1", "a").await["message"], message("an earlier", "It succeeded"));
     let stopped = api.envoy.send("POST /uploads/a", &[("Idempotency-Key", "b")], "").await;
     assert!(stopped.body.contains("may have been executed"), "{stopped:?}");

@@ -36,13 +36,12 @@ impl McpServer {
     async fn start(python: &str, script: &str) -> Self {
         let mut command = Command::new(python);
         command.arg(repository(script)).arg("0").kill_on_drop(true);
-        let mut child =
-            command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("a server");
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut log = log_of(&mut child);
         let lines = until(&mut log, "running on http://").await;
-        let (_, address) = lines.last().and_then(|line| line.split_once("http://")).expect("there");
+        let (_, address) = lines.last().and_then(|line| line.split_once("http://")).unwrap();
         let address = address.split(' ').next().and_then(|text| text.parse().ok());
-        let mut output = BufReader::new(child.stdout.take().expect("piped")).lines();
+        let mut output = BufReader::new(child.stdout.take().unwrap()).lines();
         let (sender, deleted) = mpsc::unbounded_channel();
         tokio::spawn(async move {
             let _stderr = log;
@@ -53,7 +52,7 @@ impl McpServer {
                 }
             }
         });
-        Self { address: address.expect("an address"), deleted, _child: child }
+        Self { address: address.unwrap(), deleted, _child: child }
     }
 }
 
@@ -62,9 +61,9 @@ async fn client_output(python: &str, envoy: &Envoy) -> String {
     let mut client = Command::new(python);
     client.arg(repository("examples/envoy/mcp_client.py"));
     client.arg(format!("http://{}/mcp", envoy.address));
-    let done = client.kill_on_drop(true).output().await.expect("a client");
+    let done = client.kill_on_drop(true).output().await.unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-    String::from_utf8(done.stdout).expect("text").trim().to_owned()
+    String::from_utf8(done.stdout).unwrap().trim().to_owned()
 }
 
 #[tokio::test]
@@ -87,7 +86,7 @@ async fn a_model_reads_that_a_call_waits_for_an_approval() {
     assert_eq!(server.deleted.recv().await.as_deref(), Some("deleted orders in p1"));
     let next = call().await;
     assert!(next.contains("is pending"), "it was good for once: {next}");
-    let id = next.split(' ').nth(1).expect("an id");
+    let id = next.split(' ').nth(1).unwrap();
     api.alice.deny(id).await;
     let denied = call().await;
     assert!(denied.starts_with("A person denied this call: as discussed."), "{denied}");
@@ -104,8 +103,8 @@ async fn a_client_shows_the_page_of_the_approval_and_repeats_the_call() {
     let envoy = Envoy::start(authority.address, server.address).await;
     let call = async || client_output(&python, &envoy).await;
     let shown = call().await;
-    let (page, result) = shown.split_once('\n').expect("two lines");
-    let (_, id) = page.rsplit_once("/approvals/").expect("its page");
+    let (page, result) = shown.split_once('\n').unwrap();
+    let (_, id) = page.rsplit_once("/approvals/").unwrap();
     assert!(page.starts_with("An approver must decide: Delete workspace p1."), "{page}");
     assert!(result.starts_with(&format!("Approval {id} is pending")), "{result}");
     authority.caller("alice").await.approve(id).await;
@@ -167,7 +166,7 @@ async fn fastmcp_runs_only_the_approved_tool_in_the_approved_version() {
         let json = "application/json";
         let headers = [("content-type", json), ("accept", json), ("x-account", account)];
         let answer = send(address, "POST /mcp", &headers, &call.to_string()).await.json();
-        answer["result"]["content"][0]["text"].as_str().expect("a result").to_owned()
+        answer["result"]["content"][0]["text"].as_str().unwrap().to_owned()
     };
     let delete = |meta| json!({ "name": "delete_database", "arguments": { "project": "p1" }, "_meta": meta });
     let newest = delete(json!({}));
@@ -178,7 +177,7 @@ async fn fastmcp_runs_only_the_approved_tool_in_the_approved_version() {
     assert_eq!(call(server.address, "a", &indirect).await, "deleted p1");
 
     let held = call(envoy.address, "a", &newest).await;
-    authority.caller("alice").await.approve(held.split(' ').nth(1).expect("an id")).await;
+    authority.caller("alice").await.approve(held.split(' ').nth(1).unwrap()).await;
     for (account, params, expected) in [
         ("a", &json!({ "name": "list_databases" }), "orders"),
         ("a", &indirect, "does not list the tool"),

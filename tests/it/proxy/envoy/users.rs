@@ -50,8 +50,7 @@ async fn user_header_is_trusted_only_from_the_proxy() {
     let filter = documented.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
     // sam:secret
     let users = "inline_string: \"sam:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\"";
-    let filter =
-        filter.expect("an example").must_replace("filename: /etc/envoy/users.htpasswd", users);
+    let filter = filter.unwrap().must_replace("filename: /etc/envoy/users.htpasswd", users);
     let (_database, server, backend, envoy) = gated_api("header:x-user", &filter).await;
     let headers = [("x-user", "admin"), ("authorization", "Basic c2FtOnNlY3JldA==")];
     let held = envoy.send("DELETE /workspaces/w1", &headers, "").await;
@@ -140,7 +139,7 @@ async fn proxy_can_authenticate_with_a_certificate() {
     let files = [("proxy.pem", &own.cert), ("proxy.key", &own.key), ("ca.pem", &authority.pem())];
     let documented = section("Connect with TLS");
     let socket = documented.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
-    let mut socket = socket.expect("an example").replace('\n', "\n    ");
+    let mut socket = socket.unwrap().replace('\n', "\n    ");
     for (name, text) in files {
         server.write(name, text);
         let file = server.file(name).display().to_string();

@@ -37,13 +37,13 @@ async fn the_commands_of_the_readme_work() {
     tool("envoy");
     let readme = read("examples/envoy/README.md");
     let mut blocks = readme.split("```sh\n").skip(1).map(|rest| rest.split("```").next());
-    let mut block = || blocks.next().flatten().expect("a block").trim().to_owned();
+    let mut block = || blocks.next().flatten().unwrap().trim().to_owned();
     let prepare = block();
     let start = block();
     let requests = block();
 
     // The ports of the example may be taken here.
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let [proxy, backend] = [(); 2].map(|()| free_port());
     let example = dir.path().display().to_string();
     let data = Dev::new_dir();
@@ -62,17 +62,17 @@ async fn the_commands_of_the_readme_work() {
         }
     };
     write(50051);
-    let (copy, dev) = prepare.split_once('\n').expect("two lines");
-    assert!(bash(&here(copy)).status().await.expect("a shell").success());
+    let (copy, dev) = prepare.split_once('\n').unwrap();
+    assert!(bash(&here(copy)).status().await.unwrap().success());
     assert_eq!(dev, "approval-authority dev --data-dir /tmp/approvals &");
     let dev = Dev::start_in(&data).await;
     write(dev.address.port());
 
-    let (environment, programs) = start.split_once('\n').expect("lines");
+    let (environment, programs) = start.split_once('\n').unwrap();
     let environment = here(environment);
     let programs = programs.lines().map(|line| line.strip_suffix(" &").expect("in the background"));
     let run = |program| bash(&format!("{environment}\nexec {}", here(program))).spawn();
-    let _programs: Vec<Child> = programs.map(|program| run(program).expect("started")).collect();
+    let _programs: Vec<Child> = programs.map(|program| run(program).unwrap()).collect();
     until_it_listens(backend).await;
     until_it_listens(proxy).await;
 
@@ -88,7 +88,7 @@ async fn the_commands_of_the_readme_work() {
         let (code, screen) = terminal.ends().await;
         assert_eq!(code, Some(0), "{line}: {screen}");
         if let Some((_, rest)) = screen.split_once("\"approval_id\":\"") {
-            id = rest.split('"').next().expect("an id").to_owned();
+            id = rest.split('"').next().unwrap().to_owned();
         }
         let status = screen.split_once("HTTP/1.1 ").and_then(|(_, rest)| rest.get(..3));
         statuses.extend(status.map(str::to_owned));

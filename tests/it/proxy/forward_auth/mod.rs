@@ -80,7 +80,7 @@ struct Proxy {
 impl Proxy {
     async fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
         let connection = UnixStream::connect(self.dir.path().join("socket")).await;
-        exchange(connection.expect("a proxy"), line, headers, body).await
+        exchange(connection.unwrap(), line, headers, body).await
     }
 }
 
@@ -105,7 +105,7 @@ impl ForwardAuthApi {
 
     /// Starts an example, with parts of its configuration replaced.
     async fn proxy(&self, kind: ProxyKind, edits: &[(&str, &str)]) -> Proxy {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("socket").display().to_string();
         let (name, files, arguments, ready): (_, &[&str], &[&str], _) = match kind {
             ProxyKind::Nginx => (
@@ -140,7 +140,7 @@ impl ForwardAuthApi {
         // nginx reads the variable NGINX as a list of sockets.
         command.env_clear().env("HOME", dir.path()).env("BACKEND", token);
         command.args(arguments).current_dir(dir.path()).kill_on_drop(true);
-        let mut child = command.stderr(Stdio::piped()).spawn().expect("a proxy");
+        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
         until(&mut log_of(&mut child), ready).await;
         Proxy { _child: child, dir }
     }

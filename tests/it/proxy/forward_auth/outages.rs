@@ -24,7 +24,7 @@ async fn nothing_gated_passes_while_the_authority_fails(kind: ProxyKind) {
     let short_timeout = api.proxy(kind, &[("timeout 55s", "timeout 50ms")]).await;
     assert!(short_timeout.send(DELETE, &[], "").await.status >= 500, "the authority is slow");
 
-    api.server.child.kill().await.expect("killed");
+    api.server.child.kill().await.unwrap();
     for line in [DELETE, "GET /"] {
         assert!(proxy.send(line, &[], "").await.status >= 500, "the authority is dead");
     }

@@ -19,7 +19,7 @@ async fn an_approved_request_passes_once(kind: ProxyKind) {
     let line = "DELETE /workspaces/w1?note=a%20b";
     let held = proxy.send(line, &[], "").await;
     let id = held.id();
-    let message = held.json()["message"].as_str().expect("a message").to_owned();
+    let message = held.json()["message"].as_str().unwrap().to_owned();
     let mut expected = approval_api::ext_authz::ErrorFormat::Plain.body(
         403,
         "pending_approval",
@@ -116,7 +116,7 @@ async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
     let (_database, api) = ForwardAuthApi::new().await;
     let proxy = api.proxy(kind, &[("/check/api", "/check/files")]).await;
     let id = api.approve(&proxy, "DELETE /workspaces/w1?backend=other", &[]).await;
-    let approval = api.alice.get(&id).await.expect("the approval");
+    let approval = api.alice.get(&id).await.unwrap();
     assert_eq!(approval.action, "deprovision_workspace");
     assert_eq!(proxy.send("DELETE /workspaces/w1?backend=other", &[], "").await.status, 200);
     assert_eq!(
@@ -141,8 +141,8 @@ async fn documented_sign_in_server_names_the_user() {
     let gate = unused_address();
     let sign_in = unused_address();
     let section = section("nginx");
-    let (_, block) = section.split_once("```nginx").expect("a block");
-    let (outer, _) = block.split_once("```").expect("its end");
+    let (_, block) = section.split_once("```nginx").unwrap();
+    let (outer, _) = block.split_once("```").unwrap();
     let outer = outer
         .must_replace("127.0.0.1:10000", &gate.to_string())
         .must_replace("127.0.0.1:4180", &sign_in.to_string())
@@ -158,7 +158,7 @@ async fn documented_sign_in_server_names_the_user() {
     assert_eq!(proxy.send(DELETE, &[("x-user", "sam")], "").await.status, 401);
     let headers = [("cookie", "user=sam"), ("x-user", "kim")];
     let id = api.approve(&proxy, DELETE, &headers).await;
-    assert_eq!(api.alice.get(&id).await.expect("the approval").on_behalf_of, "sam");
+    assert_eq!(api.alice.get(&id).await.unwrap().on_behalf_of, "sam");
     assert_eq!(proxy.send(DELETE, &headers, "").await.status, 200);
     assert_eq!(api.backend.lines(), [DELETE]);
 }

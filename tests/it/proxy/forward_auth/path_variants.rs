@@ -22,7 +22,7 @@ async fn stop_refuses_a_path_variant_of_its_workspace(kind: ProxyKind) {
     let (_database, api) = ForwardAuthApi::new().await;
     let proxy = api.proxy(kind, &[]).await;
     api.approve(&proxy, DELETE, &[]).await;
-    api.alice.stop("w1", "").await.expect("stopped");
+    api.alice.stop("w1", "").await.unwrap();
     assert_eq!(proxy.send("DELETE /workspaces/W1.json", &[], "").await.outcome(), "403 refused");
 }
 

@@ -32,7 +32,7 @@ on_behalf_of = "header:x-user"
 async fn check(api: &ForwardAuthApi, changed: &[(&str, &str)]) -> Answer {
     let kept = CHECK.iter().filter(|(name, _)| changed.iter().all(|(other, _)| name != other));
     let headers: Vec<_> = kept.chain(changed).copied().collect();
-    let connection = TcpStream::connect(api.server.address).await.expect("a server");
+    let connection = TcpStream::connect(api.server.address).await.unwrap();
     exchange(connection, "GET /check/api", &headers, "").await
 }
 
@@ -99,9 +99,9 @@ async fn a_proxy_with_a_certificate_passes_on_the_clients_token_and_body() {
     let client = Client::builder()
         .no_proxy()
         .resolve("localhost", server.address)
-        .tls_certs_only([Certificate::from_pem(servers.pem().as_bytes()).expect("a certificate")])
-        .identity(Identity::from_pem((own.cert + &own.key).as_bytes()).expect("a key"));
-    let client = client.build().expect("a client");
+        .tls_certs_only([Certificate::from_pem(servers.pem().as_bytes()).unwrap()])
+        .identity(Identity::from_pem((own.cert + &own.key).as_bytes()).unwrap());
+    let client = client.build().unwrap();
     let held = async |body: &'static str| {
         let request = client
             .get(format!("https://localhost:{}/check/api", server.address.port()))
@@ -110,8 +110,8 @@ async fn a_proxy_with_a_certificate_passes_on_the_clients_token_and_body() {
             .header("x-forwarded-host", "api")
             .header("x-forwarded-uri", "/secrets/w1")
             .header("transfer-encoding", "chunked");
-        let response = request.body(body).send().await.expect("a response");
-        let body: Value = response.text().await.expect("a body").parse().expect("JSON");
+        let response = request.body(body).send().await.unwrap();
+        let body: Value = response.text().await.unwrap().parse().unwrap();
         assert_eq!(body["approval_status"], "pending_approval", "{body}");
         body["approval_id"].clone()
     };

@@ -39,10 +39,10 @@ struct Client {
 impl Client {
     async fn send(&mut self, method: &str, document: &str, variables: Value) -> Value {
         let line = json!({ "method": method, "document": document, "variables": variables });
-        let input = self.child.stdin.as_mut().expect("piped");
+        let input = self.child.stdin.as_mut().unwrap();
         input.write_all(format!("{line}\n").as_bytes()).await.unwrap();
-        let answer = self.answers.next_line().await.expect("readable").expect("an answer");
-        serde_json::from_str(&answer).expect("JSON")
+        let answer = self.answers.next_line().await.unwrap().unwrap();
+        serde_json::from_str(&answer).unwrap()
     }
 
     async fn error(&mut self, document: &str, variables: Value) -> String {
@@ -56,7 +56,7 @@ impl Client {
         assert!(error.contains("needs an approval"), "{error}");
         let listed = self.alice.listed().await;
         let named = listed.into_iter().find(|approval| error.contains(&approval.id));
-        named.map(|approval| (approval.id, approval.title)).expect("a request")
+        named.map(|approval| (approval.id, approval.title)).unwrap()
     }
 }
 
@@ -66,10 +66,10 @@ async fn deletion_is_held_with_its_id_and_runs_once() {
     let backend = unused_address();
     let _backend = listening(&mut node("server.mjs", &backend.port().to_string()), backend).await;
     let guide = read("docs/guides/grpc-and-graphql.md");
-    let (_, section) = guide.split_once("\n## GraphQL").expect("the section");
-    let policy = section.split("```").find_map(|block| block.strip_prefix("toml")).expect("TOML");
+    let (_, section) = guide.split_once("\n## GraphQL").unwrap();
+    let policy = section.split("```").find_map(|block| block.strip_prefix("toml")).unwrap();
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let key = dir.path().join("key");
     let config = format!(
         r#"
@@ -86,8 +86,8 @@ async fn deletion_is_held_with_its_id_and_runs_once() {
     let arguments = ["--backend", "cloud", "--to", to.as_str(), "--user", "agent"];
     let proxy = ReverseProxy::with(server.address, &arguments).await;
     let mut command = node("client.mjs", &format!("http://{}/graphql", proxy.address));
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("node");
-    let answers = BufReader::new(child.stdout.take().expect("piped")).lines();
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let answers = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut client = Client { child, answers, alice: server.caller("alice").await };
     let alice = Person::of("alice", server.address);
 

@@ -75,9 +75,8 @@ async fn check_of_headers_creates_and_consumes_nothing_and_applies_no_case() {
 async fn descriptors_are_reloaded_with_the_policy() {
     let mut api = gated_api().await;
     let mut approvals = api.alice.approvals.clone();
-    let mut digest = async || {
-        approvals.get_policy(GetPolicyRequest {}).await.expect("answered").into_inner().digest
-    };
+    let mut digest =
+        async || approvals.get_policy(GetPolicyRequest {}).await.unwrap().into_inner().digest;
     let first = digest().await;
     let file = api.server.file("etcd.binpb");
 
@@ -94,7 +93,7 @@ async fn descriptors_are_reloaded_with_the_policy() {
     let second = digest().await;
     assert_ne!(second, first);
     let policy = api.server.file("policy.toml");
-    let checked = run(bare(&["policy", "check", policy.to_str().expect("UTF-8")])).await;
+    let checked = run(bare(&["policy", "check", policy.to_str().unwrap()])).await;
     assert!(checked.out.contains(&second), "{checked:?}");
 }
 

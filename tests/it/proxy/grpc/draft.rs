@@ -17,20 +17,20 @@ use crate::{
 #[tokio::test]
 async fn descriptors_are_fetched_over_tls_only_from_a_trusted_server() {
     let authority = Authority::new("servers");
-    let descriptors = FileDescriptorSet::decode(etcd_descriptors().as_slice()).expect("valid");
+    let descriptors = FileDescriptorSet::decode(etcd_descriptors().as_slice()).unwrap();
     let certified = authority.certify(&["localhost"]);
     let tls = ServerTlsConfig::new().identity(Identity::from_pem(&certified.cert, &certified.key));
     let reflection = tonic_reflection::server::Builder::configure()
         .register_file_descriptor_set(descriptors)
         .build_v1()
-        .expect("valid");
-    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a port");
-    let port = incoming.local_addr().expect("bound").port();
-    let mut server = Server::builder().tls_config(tls).expect("valid");
+        .unwrap();
+    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let port = incoming.local_addr().unwrap().port();
+    let mut server = Server::builder().tls_config(tls).unwrap();
     let serving = server.add_service(reflection).serve_with_incoming(incoming);
     let _serving = AbortOnDropHandle::new(tokio::spawn(serving));
 
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let ca = dir.path().join("ca.pem");
     let saved = dir.path().join("etcd.binpb");
     let draft = async |host: &str, trusted: &Authority| {
@@ -47,5 +47,5 @@ async fn descriptors_are_fetched_over_tls_only_from_a_trusted_server() {
     }
     let policy = passed(draft("localhost", &authority).await);
     assert!(policy.contains("descriptors = \"etcd.binpb\""), "{policy}");
-    assert!(String::from_utf8_lossy(&fs::read(&saved).expect("saved")).contains("DeleteRange"));
+    assert!(String::from_utf8_lossy(&fs::read(&saved).unwrap()).contains("DeleteRange"));
 }

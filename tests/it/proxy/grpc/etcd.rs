@@ -27,7 +27,7 @@ struct Etcd {
 impl Etcd {
     async fn start() -> (Self, GrpcApi) {
         let etcdctl = tool("etcdctl");
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let address = unused_address();
         let [clients, peers] = [address, unused_address()].map(|one| format!("http://{one}"));
         let mut command = Command::new(tool("etcd"));
@@ -54,9 +54,9 @@ impl Etcd {
             passed(etcdctl(line).await);
         }
         let mut watch = self.command(proxy, "watch --rev=1 --prefix /prod");
-        let mut watch = watch.stdout(Stdio::piped()).spawn().expect("etcdctl");
-        let mut events = BufReader::new(watch.stdout.take().expect("piped")).lines();
-        assert_eq!(events.next_line().await.expect("output").as_deref(), Some("PUT"));
+        let mut watch = watch.stdout(Stdio::piped()).spawn().unwrap();
+        let mut events = BufReader::new(watch.stdout.take().unwrap()).lines();
+        assert_eq!(events.next_line().await.unwrap().as_deref(), Some("PUT"));
 
         // The case reads the range end, which this call does not send.
         assert_eq!(passed(etcdctl("del /lock").await).trim(), "1");
@@ -70,7 +70,7 @@ impl Etcd {
             api.held(etcdctl(other).await).await;
         }
         assert_eq!(passed(etcdctl("del /prod/a").await).trim(), "1");
-        while events.next_line().await.expect("output").expect("the watch is open") != "DELETE" {}
+        while events.next_line().await.unwrap().expect("the watch is open") != "DELETE" {}
 
         passed(etcdctl("put /prod/a 1").await);
         assert_ne!(api.held(etcdctl("del /prod/a").await).await.0, id);

@@ -28,7 +28,7 @@ impl GrpcApi {
     /// `policy` is appended to that of the tests, and names the descriptors as `BACKEND.binpb`.
     async fn new(backend: &'static str, policy: &str, descriptors: &[u8]) -> Self {
         let database = Database::new().await;
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let config = r#"
             [proxy]
             on_behalf_of = "nobody"

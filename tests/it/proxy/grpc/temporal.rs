@@ -31,7 +31,7 @@ fn reviewed(draft: &str) -> String {
 #[ignore = "needs Temporal"]
 async fn cancellation_is_held_with_its_id_and_runs_once_despite_a_new_request_id() {
     let program = tool("temporal");
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let address = unused_address();
     let command = |line: &str| {
         let mut command = Command::new(&program);
@@ -51,7 +51,7 @@ async fn cancellation_is_held_with_its_id_and_runs_once_despite_a_new_request_id
     let mut draft = bare(&["policy", "draft", "--backend", "temporal", "--grpc"]);
     draft.arg(address.to_string()).current_dir(dir.path());
     let policy = reviewed(&passed(run(draft).await));
-    let descriptors = fs::read(dir.path().join("temporal.binpb")).expect("saved");
+    let descriptors = fs::read(dir.path().join("temporal.binpb")).unwrap();
     let api = GrpcApi::new("temporal", &policy, &descriptors).await;
     let proxy = api.proxy(address).await;
     let workflow = async |line: &str| temporal(proxy.address, &format!("workflow {line}")).await;

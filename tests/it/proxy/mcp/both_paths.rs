@@ -99,16 +99,16 @@ impl Side {
                 drop(self.wrapper.report(&approval_id, result, "").await);
             }
             Step::Stop(user) => {
-                self.stop = Some(alice.stop("", user).await.expect("stopped"));
+                self.stop = Some(alice.stop("", user).await.unwrap());
                 let states = vec![ApprovalState::Pending.into(), ApprovalState::Approved.into()];
                 let open = ListApprovalsRequest { states, page_size: 500, ..Default::default() };
                 until_some("the stop has closed the user's approvals", async || {
-                    let open = alice.list(open.clone()).await.expect("a list").approvals;
+                    let open = alice.list(open.clone()).await.unwrap().approvals;
                     (!open.iter().any(|one| one.on_behalf_of.contains(user))).then_some(())
                 })
                 .await;
             }
-            Step::Resume => alice.resume(&self.stop.take()?).await.expect("resumed"),
+            Step::Resume => alice.resume(&self.stop.take()?).await.unwrap(),
         }
         None
     }
@@ -117,11 +117,11 @@ impl Side {
         let is_call = request.message.contains("tools/call");
         let (outcome, id, text) = if self.is_typed {
             let response = self.wrapper.tool_calls.check_tool_call(request).await;
-            let response = response.expect("a decision").into_inner();
+            let response = response.unwrap().into_inner();
             (response.outcome(), response.approval_id, response.explanation)
         } else {
             let response = self.wrapper.authorization.check(as_envoy(request)).await;
-            read(response.expect("a decision").into_inner().http_response.expect("a decision"))
+            read(response.unwrap().into_inner().http_response.unwrap())
         };
         if !id.is_empty() && !self.approvals.contains(&id) {
             self.approvals.push(id.clone());
@@ -135,7 +135,7 @@ impl Side {
 
     async fn events(&self) -> Vec<String> {
         let all = "SELECT type::text FROM approval_authority.events ORDER BY revision";
-        let rows = self.tools.database.connect().await.query(all, &[]).await.expect("events");
+        let rows = self.tools.database.connect().await.query(all, &[]).await.unwrap();
         rows.iter().map(|row| row.get(0)).collect()
     }
 }
@@ -187,7 +187,7 @@ fn read(response: HttpResponse) -> (ToolCallOutcome, String, String) {
         "denied" => ToolCallOutcome::Denied,
         _ => ToolCallOutcome::Refused,
     };
-    let body: Value = serde_json::from_str(&denied.body).expect("JSON");
+    let body: Value = serde_json::from_str(&denied.body).unwrap();
     let text = body["result"]["content"][0]["text"].as_str().unwrap_or_default();
     (outcome, header(&denied.headers, "x-approval-id"), text.to_owned())
 }

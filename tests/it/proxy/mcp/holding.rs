@@ -37,7 +37,7 @@ async fn call_is_pending_after_the_wait_and_runs_once_when_it_is_repeated() {
     let held = client.exchange(write(1, "a.txt")).await;
     let approval = tools.pending("a.txt").await;
     assert!(text(&held).starts_with(&format!("Approval {} is pending.", approval.id)), "{held}");
-    let user = nix::unistd::User::from_uid(nix::unistd::getuid()).expect("readable");
+    let user = nix::unistd::User::from_uid(nix::unistd::getuid()).unwrap();
     assert!(user.is_none_or(|user| user.name == approval.on_behalf_of));
     tools.alice.approve(&approval.id).await;
 
@@ -130,12 +130,12 @@ async fn withdrawal_and_stop_end_the_wait_and_a_stop_of_the_user_reaches_allowed
     let approval_id = tools.pending("a.txt").await.id;
     let withdrawal = WithdrawApprovalRequest { approval_id, ..Default::default() };
     let mut backend = tools.server.caller("backend").await;
-    backend.approvals.withdraw_approval(withdrawal).await.expect("withdrawn");
+    backend.approvals.withdraw_approval(withdrawal).await.unwrap();
     assert!(text(&client.receive().await).contains("it is withdrawn"));
 
     client.send(write(2, "b.txt")).await;
     tools.pending("b.txt").await;
-    tools.alice.stop("", "sam").await.expect("stopped");
+    tools.alice.stop("", "sam").await.unwrap();
     assert!(text(&client.receive().await).starts_with("This attempt was not executed"));
     assert_eq!(text(&client.exchange(read(3)).await), "This attempt was not executed: stopped.");
     tools.around_cat(&["--user", "kim"]).passes(&read(1)).await;
@@ -199,12 +199,12 @@ async fn result_is_reported_in_the_namespace_of_the_tool() {
         ..Default::default()
     };
     let mut approvals = tools.alice.approvals.clone();
-    approvals.decide(decision).await.expect("approved");
+    approvals.decide(decision).await.unwrap();
     client.passes(&write(2, "a.txt")).await;
     client.passes(&response(2)).await;
     let request = GetApprovalRequest { namespace, approval_id };
     until_some("the success is reported", async || {
-        let got = approvals.get_approval(request.clone()).await.expect("found").into_inner();
+        let got = approvals.get_approval(request.clone()).await.unwrap().into_inner();
         got.approval.filter(|approval| approval.result() == proto::OperationResult::Succeeded)
     })
     .await;
@@ -281,7 +281,7 @@ async fn allowed_call_takes_one_check_and_fails_without_the_authority() {
     });
     assert_eq!(calls.await, 20.0);
 
-    server.child.kill().await.expect("killed");
+    server.child.kill().await.unwrap();
     client.send(read(21)).await;
     client.passes(&ping).await;
     let failed = client.receive().await;

@@ -91,25 +91,25 @@ struct Peer {
 impl Peer {
     fn start(mut command: Command) -> Self {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-        let mut child = command.spawn().expect("started");
-        let output = BufReader::new(child.stdout.take().expect("piped"));
+        let mut child = command.spawn().unwrap();
+        let output = BufReader::new(child.stdout.take().unwrap());
         Self { input: child.stdin.take(), output, child }
     }
 
     async fn send(&mut self, line: impl std::fmt::Display) {
-        let input = self.input.as_mut().expect("open");
-        input.write_all(format!("{line}\n").as_bytes()).await.expect("sent");
+        let input = self.input.as_mut().unwrap();
+        input.write_all(format!("{line}\n").as_bytes()).await.unwrap();
     }
 
     /// The next line, with its line feed. Empty at the end.
     async fn line(&mut self) -> String {
         let mut line = String::new();
-        timeout(TIMEOUT, self.output.read_line(&mut line)).await.expect("in time").expect("text");
+        timeout(TIMEOUT, self.output.read_line(&mut line)).await.unwrap().unwrap();
         line
     }
 
     async fn receive(&mut self) -> Value {
-        serde_json::from_str(&self.line().await).expect("JSON")
+        serde_json::from_str(&self.line().await).unwrap()
     }
 
     async fn exchange(&mut self, line: impl std::fmt::Display) -> Value {
@@ -123,7 +123,7 @@ impl Peer {
     }
 
     async fn exit_code(&mut self) -> Option<i32> {
-        timeout(TIMEOUT, self.child.wait()).await.expect("in time").expect("a status").code()
+        timeout(TIMEOUT, self.child.wait()).await.unwrap().unwrap().code()
     }
 }
 

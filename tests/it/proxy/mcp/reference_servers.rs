@@ -19,12 +19,12 @@ use crate::{
 fn client(tools: &GatedTools, server: &str, dir: &TempDir, options: &[&str]) -> Peer {
     let modules = tool("node-tests");
     let page = read("docs/guides/mcp.md");
-    let settings = page.split("```").find_map(|block| block.strip_prefix("json")).expect("a block");
+    let settings = page.split("```").find_map(|block| block.strip_prefix("json")).unwrap();
     let settings = settings
         .must_replace("127.0.0.1:50051", &tools.server.address.to_string())
         .must_replace("/home/sam/.config/approvals/agent", &tools.token.path().to_string_lossy());
-    let settings: Value = serde_json::from_str(&settings).expect("JSON");
-    let documented = settings["mcpServers"]["files"]["args"].as_array().expect("arguments");
+    let settings: Value = serde_json::from_str(&settings).unwrap();
+    let documented = settings["mcpServers"]["files"]["args"].as_array().unwrap();
     let documented = documented.iter().filter_map(Value::as_str).take_while(|word| *word != "--");
     // Without a directory in its arguments, the filesystem server has only the client's roots.
     let server = format!("{modules}/.bin/{server}");
@@ -41,7 +41,7 @@ fn client(tools: &GatedTools, server: &str, dir: &TempDir, options: &[&str]) -> 
 
 /// A client of the filesystem server, once the server has the answer to its `roots/list`.
 async fn files(tools: &GatedTools) -> (Peer, TempDir) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let mut client = client(tools, "mcp-server-filesystem", &dir, &["--user", "sam"]);
     until_some("the server knows its directories", async || {
         let allowed = client.exchange(call(1, "list_allowed_directories", json!({}))).await;
@@ -73,7 +73,7 @@ async fn held_call_returns_the_real_result_after_the_approval() {
 
     tools.alice.approve(&approval.id).await;
     assert!(text(&client.receive().await).starts_with("Successfully wrote"));
-    assert_eq!(fs::read_to_string(&file).expect("a file"), "new");
+    assert_eq!(fs::read_to_string(&file).unwrap(), "new");
     assert_eq!(tools.alice.until_reported(&approval.id).await, proto::OperationResult::Succeeded);
 
     // The approval was good for one call.
@@ -81,7 +81,7 @@ async fn held_call_returns_the_real_result_after_the_approval() {
     client.send(write(4, &file)).await;
     tools.alice.deny(&tools.pending("a.txt").await.id).await;
     assert!(text(&client.receive().await).starts_with("A person denied this call: as discussed."));
-    assert_eq!(fs::read_to_string(&file).expect("a file"), "old");
+    assert_eq!(fs::read_to_string(&file).unwrap(), "old");
 
     client.send(write(5, &dir.path().join("missing/b.txt"))).await;
     let approval = tools.alice.approve(&tools.pending("b.txt").await.id).await;
@@ -133,7 +133,7 @@ async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
         assert_eq!(approval.reason, reason);
         tools.alice.approve(&approval.id).await;
         client.receive().await;
-        assert_eq!(fs::read_to_string(&file).expect("a file"), content, "{flag}");
+        assert_eq!(fs::read_to_string(&file).unwrap(), content, "{flag}");
     }
 }
 
@@ -141,7 +141,7 @@ async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
 #[ignore = "needs Node.js"]
 async fn memory_server_keeps_all_writes_that_are_approved_together() {
     let tools = GatedTools::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let mut client = client(&tools, "mcp-server-memory", &dir, &["--wait", "0s"]);
     let names = ["Ada", "Bea", "Cal", "Dov", "Eve"];
     let create = |id, name: &str| {

@@ -129,8 +129,8 @@ async fn wrapper_ends_with_its_server() {
 
     let mut client = start(&["cat"]);
     client.passes(&json!({ "jsonrpc": "2.0", "id": 1, "method": "ping" })).await;
-    let wrapper_id = Pid::from_raw(client.child.id().expect("running") as i32);
-    kill(wrapper_id, Signal::SIGTERM).expect("sent");
+    let wrapper_id = Pid::from_raw(client.child.id().unwrap() as i32);
+    kill(wrapper_id, Signal::SIGTERM).unwrap();
     assert_eq!(client.exit_code().await, Some(128 + 15), "the signal has ended `cat`");
 
     let missing = run(wrapper(NO_AUTHORITY, &token, &[], &["/nowhere/server"])).await;
@@ -147,11 +147,11 @@ async fn large_result_is_not_held_in_memory() {
     );
     let token = Token::of("backend");
     let mut client = Peer::start(wrapper(NO_AUTHORITY, &token, &[], &["sh", "-c", &script]));
-    let status = format!("/proc/{}/status", client.child.id().expect("running"));
+    let status = format!("/proc/{}/status", client.child.id().unwrap());
     let peak_kib = || -> usize {
-        let status = std::fs::read_to_string(&status).expect("a process");
+        let status = std::fs::read_to_string(&status).unwrap();
         let peak = status.split("VmHWM:").nth(1).and_then(|rest| rest.split_whitespace().next());
-        peak.and_then(|kib| kib.parse().ok()).expect("a number")
+        peak.and_then(|kib| kib.parse().ok()).unwrap()
     };
     client.line().await;
     let before = peak_kib();
@@ -175,7 +175,7 @@ async fn check_with_the_same_request_id_can_be_retried_but_not_without_consuming
             ..Default::default()
         };
         let response = backend.tool_calls.clone().check_tool_call(request).await;
-        response.expect("a decision").into_inner().outcome()
+        response.unwrap().into_inner().outcome()
     };
     assert_eq!(check("", "", true).await, Pending);
     let id = tools.alice.approve(&tools.pending("a.txt").await.id).await.id;

@@ -48,7 +48,7 @@ async fn appending_the_output_of_observed_allows_reads_and_holds_writes() {
     let again = viewer.runs(&["observed"]).await.out;
     assert!(again.lines().all(|line| line.is_empty() || line.starts_with('#')), "{again}");
     let json = viewer.runs(&["observed", "--backend", "shop", "--output", "json"]).await.out;
-    let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
+    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["backends"][0]["refusals"][2]["queryNames"][0], "token", "{json}");
     assert_eq!(viewer.runs(&["observed", "--backend", "shpo"]).await.code, Some(1));
 }
@@ -85,7 +85,7 @@ async fn only_viewers_and_admins_of_the_whole_namespace_see_the_counts() {
         assert_eq!(refused.expect_err(subject).code(), Code::PermissionDenied);
     }
     let elsewhere = GetTrafficRequest { namespace: "acme".to_owned(), ..Default::default() };
-    let elsewhere = viewer.reports.get_traffic(elsewhere).await.expect("a response");
+    let elsewhere = viewer.reports.get_traffic(elsewhere).await.unwrap();
     assert_eq!(elsewhere.into_inner().backends, []);
 }
 
@@ -128,29 +128,22 @@ async fn counts_survive_a_failed_write_and_are_stored_without_a_reader() {
         Fixture::with_policy(&enforcing()).await;
     let owner = database.connect().await;
     let table = "ALTER TABLE approval_authority.request_groups";
-    owner
-        .batch_execute(&format!("{table} ADD CONSTRAINT fails CHECK (false)"))
-        .await
-        .expect("added");
+    owner.batch_execute(&format!("{table} ADD CONSTRAINT fails CHECK (false)")).await.unwrap();
     assert_eq!(check(&proxy, "GET /workspaces/w1").await, "pass");
     assert_eq!(check(&proxy, "POST /other").await, "refused");
     assert_eq!(traffic(&viewer).await.request_count, 0);
-    owner.batch_execute(&format!("{table} DROP CONSTRAINT fails")).await.expect("dropped");
+    owner.batch_execute(&format!("{table} DROP CONSTRAINT fails")).await.unwrap();
     database.until_count(STORED, 2..).await;
     assert_eq!(outcomes(&traffic(&viewer).await), ["1 allowed", "1 refused unlisted_route"]);
 
     let age = "UPDATE approval_authority.request_groups SET last_time = last_time - interval '2 days' WHERE rule IS NULL";
-    owner.batch_execute(age).await.expect("updated");
+    owner.batch_execute(age).await.unwrap();
     let max_age = Some(prost_types::Duration { seconds: 86_400, nanos: 0 });
     let recent =
         viewer.reports.get_traffic(GetTrafficRequest { max_age, ..Default::default() }).await;
-    let recent = recent.expect("the traffic").into_inner().backends.remove(0);
+    let recent = recent.unwrap().into_inner().backends.remove(0);
     assert_eq!(outcomes(&recent), ["1 refused unlisted_route"]);
-    database
-        .store()
-        .delete_old_request_groups(SignedDuration::from_hours(24))
-        .await
-        .expect("deleted");
+    database.store().delete_old_request_groups(SignedDuration::from_hours(24)).await.unwrap();
     assert_eq!(database.count(STORED).await, 1);
 }
 

@@ -70,7 +70,7 @@ pub(super) async fn check_with(
     headers: &[(&str, &str)],
     extensions: &[(&str, &str)],
 ) -> HttpResponse {
-    response(proxy, line, headers, extensions).await.http_response.expect("a decision")
+    response(proxy, line, headers, extensions).await.http_response.unwrap()
 }
 
 async fn response(
@@ -79,7 +79,7 @@ async fn response(
     headers: &[(&str, &str)],
     extensions: &[(&str, &str)],
 ) -> CheckResponse {
-    let (method, path) = line.split_once(' ').expect("a method and a path");
+    let (method, path) = line.split_once(' ').unwrap();
     let header = |(key, value): &(&str, &str)| Header {
         key: (*key).to_owned().into(),
         value: (*value).to_owned().into(),
@@ -97,16 +97,16 @@ async fn response(
         ..Default::default()
     };
     let request = CheckRequest { attributes: Some(attributes) };
-    let response = proxy.authorization.clone().check(request).await.expect("a response");
+    let response = proxy.authorization.clone().check(request).await.unwrap();
     response.into_inner()
 }
 
 /// `pass`, `stopped`, or the status in the body of a refusal.
 pub(super) fn outcome(response: &HttpResponse) -> String {
     let HttpResponse::DeniedResponse(denied) = response else { return "pass".to_owned() };
-    let body: serde_json::Value = serde_json::from_str(&denied.body).expect("JSON");
+    let body: serde_json::Value = serde_json::from_str(&denied.body).unwrap();
     let field = if body["reason"] == "stopped" { "reason" } else { "approval_status" };
-    body[field].as_str().expect("a string").to_owned()
+    body[field].as_str().unwrap().to_owned()
 }
 
 async fn check(proxy: &Caller, line: &str) -> String {
@@ -115,7 +115,7 @@ async fn check(proxy: &Caller, line: &str) -> String {
 
 /// The status of `/check/shop`, as nginx asks it.
 async fn forward_auth(server: SocketAddr, line: &str, user: &str) -> u16 {
-    let (method, path) = line.split_once(' ').expect("a method and a path");
+    let (method, path) = line.split_once(' ').unwrap();
     let headers = [
         ("authorization", "Bearer backend-token-for-tests"),
         ("x-forwarded-method", method),
@@ -124,14 +124,14 @@ async fn forward_auth(server: SocketAddr, line: &str, user: &str) -> u16 {
         ("x-no-body", "1"),
         ("x-user", user),
     ];
-    let connection = TcpStream::connect(server).await.expect("a server");
+    let connection = TcpStream::connect(server).await.unwrap();
     exchange(connection, "GET /check/shop", &headers, "").await.status
 }
 
 /// The traffic of the policy's only backend.
 pub async fn traffic(viewer: &Caller) -> BackendTraffic {
     let response = viewer.reports.clone().get_traffic(GetTrafficRequest::default()).await;
-    response.expect("the traffic").into_inner().backends.remove(0)
+    response.unwrap().into_inner().backends.remove(0)
 }
 
 /// `COUNT OUTCOME` for each group that is not a wildcard write, with the rule of a refusal.

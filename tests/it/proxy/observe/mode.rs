@@ -53,8 +53,8 @@ async fn observed_requests_pass_without_an_approval_an_event_or_a_budget() {
 #[tokio::test]
 async fn stop_applies_to_every_path_variant() {
     let Fixture { backend: proxy, alice, admin, .. } = Fixture::with_policy(&observing()).await;
-    admin.put_workspace("team", "").await.expect("a root");
-    admin.put_workspace("w1", "team").await.expect("a child");
+    admin.put_workspace("team", "").await.unwrap();
+    admin.put_workspace("w1", "team").await.unwrap();
     let lines = [DELETE, "DELETE //workspaces/w1", "DELETE /workspaces/w2", "GET /workspaces/w1"];
     for (workspace, requester, expected) in [
         ("team", "", ["stopped", "stopped", "pass", "pass"]),
@@ -62,7 +62,7 @@ async fn stop_applies_to_every_path_variant() {
         ("*", "tokens:backend", ["stopped"; 4]),
         ("w1", "sam", ["stopped", "stopped", "pass", "pass"]),
     ] {
-        let id = alice.stop(workspace, requester).await.expect("stopped");
+        let id = alice.stop(workspace, requester).await.unwrap();
         eventually("the server has seen the stop", async || check(&proxy, DELETE).await != "pass")
             .await;
         for (line, expected) in lines.into_iter().zip(expected) {
@@ -71,7 +71,7 @@ async fn stop_applies_to_every_path_variant() {
         assert_eq!(check(&proxy, "DELETE /workspaces/w1.json").await, "stopped", "{workspace}");
         let of_kim = outcome(&check_with(&proxy, DELETE, &[], &[("user", "kim")]).await);
         assert_eq!(of_kim == "pass", requester == "sam", "{workspace} {requester}");
-        alice.resume(&id).await.expect("resumed");
+        alice.resume(&id).await.unwrap();
         eventually("the server has seen the resume", async || {
             check(&proxy, DELETE).await != "stopped"
         })
@@ -105,8 +105,8 @@ async fn stop_elsewhere_spares_a_backend_with_one_workspace() {
         .add_key("backends.shop.routes.1.workspace_id", "shop")
         .add_key("backends.shop.routes.2.workspace_id", "shop");
     let Fixture { backend: proxy, alice, .. } = Fixture::with_policy(&policy).await;
-    alice.stop("elsewhere", "").await.expect("stopped");
-    alice.stop("shop", "sam").await.expect("stopped");
+    alice.stop("elsewhere", "").await.unwrap();
+    alice.stop("shop", "sam").await.unwrap();
     eventually("the server has seen the stop", async || {
         check(&proxy, "POST /other").await != "pass"
     })
@@ -158,7 +158,7 @@ async fn log_status_metrics_and_policy_check_name_the_observed_backend() {
     assert!(status.out.contains("shop: requests pass without an approval"), "{status:?}");
     let warning = "the backend shop is only observed";
     let file = process.file("policy.toml");
-    let checked = run(bare(&["policy", "check", file.to_str().expect("UTF-8")])).await;
+    let checked = run(bare(&["policy", "check", file.to_str().unwrap()])).await;
     assert!(checked.out.contains(warning), "{checked:?}");
 
     process.write("policy.toml", &enforcing());

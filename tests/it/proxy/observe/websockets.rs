@@ -39,6 +39,6 @@ async fn upgrade_passes_on_its_route_or_while_observed_and_others_are_counted() 
     let refund = check_with(&proxy, "POST /refunds/w1?amount=1", &offers_http2, &[]).await;
     assert_eq!(outcome(&refund), "pass");
 
-    server.caller("alice").await.stop("", "").await.expect("stopped");
+    server.caller("alice").await.stop("", "").await.unwrap();
     assert_eq!(outcome(&check_with(&proxy, "GET /events", &UPGRADE, &[]).await), "stopped");
 }

@@ -49,15 +49,15 @@ async fn backend() -> (SocketAddr, AbortOnDropHandle<()>) {
         .route("/apis", get(ok(json!({ "kind": "APIGroupList", "groups": [] }))))
         .route("/api/v1", get(ok(resources)))
         .fallback(ok(success));
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address");
-    let serving = async move { axum::serve(listener, router).await.expect("served") };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let serving = async move { axum::serve(listener, router).await.unwrap() };
     (address, AbortOnDropHandle::new(tokio::spawn(serving)))
 }
 
 /// `command` builds the client's command from the proxy's address.
 async fn prints_the_hold_and_then_passes(command: impl Fn(SocketAddr) -> Command) {
-    let home = tempfile::tempdir().expect("a directory");
+    let home = tempfile::tempdir().unwrap();
     let key = home.path().join("key");
     std::fs::write(&key, "k".repeat(32)).unwrap();
     let config = format!(
@@ -70,14 +70,14 @@ async fn prints_the_hold_and_then_passes(command: impl Fn(SocketAddr) -> Command
     let (backend, _serving) = backend().await;
     let proxy = api.proxy_to(backend, &["--user", "agent"]).await;
     let run = async || {
-        let output = command(proxy.address).env("HOME", home.path()).output().await.expect("run");
+        let output = command(proxy.address).env("HOME", home.path()).output().await.unwrap();
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
 
     let (succeeded, printed) = run().await;
     assert!(!succeeded && printed.contains("this request needs an approval"), "{printed}");
-    let (_, id) = printed.split_once("approvalctl approve ").expect("a command");
-    api.alice.approve(id.split('`').next().expect("an id")).await;
+    let (_, id) = printed.split_once("approvalctl approve ").unwrap();
+    api.alice.approve(id.split('`').next().unwrap()).await;
     let (succeeded, printed) = run().await;
     assert!(succeeded, "{printed}");
     assert!(!run().await.0, "the approval is used");

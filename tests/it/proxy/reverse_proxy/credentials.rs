@@ -18,7 +18,7 @@ struct Files(TempDir);
 
 impl Files {
     fn new() -> Self {
-        let files = Self(tempfile::tempdir().expect("a directory"));
+        let files = Self(tempfile::tempdir().unwrap());
         files.write(HEADERS, TOKEN);
         files
     }
@@ -149,8 +149,8 @@ async fn proxy_does_not_start_with_unsafe_headers_or_without_a_client_token() {
         if has_token {
             proxy.args(["--client-token-file", &files.path("token")]);
         }
-        let output = proxy.output().await.expect("the program");
-        let error = String::from_utf8(output.stderr).expect("text");
+        let output = proxy.output().await.unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
         assert!(!output.status.success() && !error.contains("secret"), "{error}");
         error
     };

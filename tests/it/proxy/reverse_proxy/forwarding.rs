@@ -107,9 +107,9 @@ async fn connection_is_closed_after_a_body_unless_the_backend_reads_bodies() {
         let mut client = proxy.open(put).await;
         let (mut server, head) = backend.accept("text").await;
         assert_eq!(head.contains("connection: close"), option.is_empty());
-        server.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone").await.expect("sent");
+        server.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone").await.unwrap();
         read_until(&mut client, "done").await;
-        client.write_all(request("GET /next").as_bytes()).await.expect("sent");
+        client.write_all(request("GET /next").as_bytes()).await.unwrap();
         if option.is_empty() {
             assert_eq!(read_to_close(&mut server).await, "");
             (server, _) = backend.accept("GET /next").await;
@@ -163,10 +163,10 @@ async fn gated_body_must_be_complete_and_other_uploads_are_streamed() {
     let head = "POST /refunds/w1?amount=99 HTTP/1.1\r\nhost: api\r\n";
     let head = format!("{head}content-type: application/grpc\r\n");
     let head = format!("{head}transfer-encoding: chunked\r\n\r\n{:x}\r\n", CHECKED_BYTES + 5);
-    let length = u32::try_from(CHECKED_BYTES - 5).expect("small").to_be_bytes();
+    let length = u32::try_from(CHECKED_BYTES - 5).unwrap().to_be_bytes();
     let mut client = proxy.open(&head).await;
     let body = [&[0][..], &length[..], longest.as_bytes(), &b"\r\n0\r\n\r\n"[..]].concat();
-    client.write_all(&body).await.expect("sent");
+    client.write_all(&body).await.unwrap();
     assert!(read_until(&mut client, "\r\n\r\n").await.contains("x-approval-status: incomplete"));
     assert_eq!(api.backend.count(), 0);
 
@@ -185,22 +185,22 @@ async fn gated_body_must_be_complete_and_other_uploads_are_streamed() {
 #[tokio::test]
 async fn upload_and_response_flow_before_they_end() {
     let api = ReverseProxyApi::new().await;
-    let backend = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let proxy = api.proxy_to(backend.local_addr().expect("a port"), &["--user", "agent"]).await;
+    let backend = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = api.proxy_to(backend.local_addr().unwrap(), &["--user", "agent"]).await;
     let head = "PUT /files/a HTTP/1.1\r\nhost: api\r\nexpect: 100-continue\r\n";
     let mut client = proxy.open(&format!("{head}transfer-encoding: chunked\r\n\r\n")).await;
     read_until(&mut client, "100 Continue").await;
     let start = format!("{:x}\r\n{}!\r\n", CHECKED_BYTES + 1, "x".repeat(CHECKED_BYTES));
-    client.write_all(start.as_bytes()).await.expect("sent");
-    let (mut server, _) = backend.accept().await.expect("a connection");
+    client.write_all(start.as_bytes()).await.unwrap();
+    let (mut server, _) = backend.accept().await.unwrap();
     assert!(!read_until(&mut server, "!").await.contains("expect"));
-    client.write_all(b"0\r\n\r\n").await.expect("sent");
+    client.write_all(b"0\r\n\r\n").await.unwrap();
     read_until(&mut server, "0\r\n\r\n").await;
 
     let head = "HTTP/1.1 200 OK\r\nconnection: x-hop\r\nx-hop: 1\r\ntransfer-encoding: chunked\r\n";
-    server.write_all(format!("{head}\r\n5\r\nfirst\r\n").as_bytes()).await.expect("sent");
+    server.write_all(format!("{head}\r\n5\r\nfirst\r\n").as_bytes()).await.unwrap();
     assert!(!read_until(&mut client, "first").await.contains("x-hop"));
-    server.write_all(b"6\r\nsecond\r\n0\r\n\r\n").await.expect("sent");
+    server.write_all(b"6\r\nsecond\r\n0\r\n\r\n").await.unwrap();
     read_until(&mut client, "second").await;
 }
 

@@ -80,12 +80,12 @@ struct State {
 
 impl Echo {
     fn start(tls: Option<ServerTlsConfig>) -> Self {
-        let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a port");
-        let address = incoming.local_addr().expect("bound");
+        let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = incoming.local_addr().unwrap();
         let state = Arc::<State>::default();
         let mut server = Server::builder().max_concurrent_streams(100_u32);
         if let Some(tls) = tls {
-            server = server.tls_config(tls).expect("valid");
+            server = server.tls_config(tls).unwrap();
         }
         let router: axum::Router = axum::Router::new().fallback(echo).with_state(state.clone());
         let serving = server.add_routes(Routes::from(router));
@@ -136,8 +136,8 @@ struct Client(Channel);
 
 impl Client {
     async fn connect(proxy: &ReverseProxy) -> Self {
-        let endpoint = Endpoint::from_shared(format!("http://{}", proxy.address)).expect("a URL");
-        Self(endpoint.connect().await.expect("a proxy"))
+        let endpoint = Endpoint::from_shared(format!("http://{}", proxy.address)).unwrap();
+        Self(endpoint.connect().await.unwrap())
     }
 
     async fn start<S>(
@@ -150,7 +150,7 @@ impl Client {
     {
         let mut client = Grpc::new(self.0.clone());
         let codec = ProstCodec::<String, String>::default();
-        client.ready().await.expect("a connection");
+        client.ready().await.unwrap();
         let response = client.streaming(request, PathAndQuery::from_static(method), codec).await?;
         Ok(response.into_inner())
     }
@@ -165,14 +165,14 @@ impl Client {
     async fn stream(&self) -> (mpsc::UnboundedSender<String>, Streaming<String>) {
         let (sender, messages) = mpsc::unbounded_channel();
         let replies = self.start(READ, Request::new(UnboundedReceiverStream::new(messages))).await;
-        (sender, replies.expect("a stream"))
+        (sender, replies.unwrap())
     }
 
     /// Makes a call that is held, and approves it.
     async fn approve(&self, api: &ReverseProxyApi, method: &'static str, message: &str) -> String {
-        let held = self.call(method, message).await.expect_err("held");
+        let held = self.call(method, message).await.unwrap_err();
         assert_eq!(held.code(), Code::FailedPrecondition, "{held:?}");
-        let about = held.get_details_error_info().expect("details");
+        let about = held.get_details_error_info().unwrap();
         api.alice.approve(&about.metadata["approval_id"]).await.id
     }
 }
@@ -201,20 +201,20 @@ async fn allowed_streams_pass_on_their_headers_with_trailers() {
     }
     let (sender, mut replies) = streams.swap_remove(0);
     for message in ["one".to_owned(), "x".repeat(600_000)] {
-        sender.send(message.clone()).expect("open");
-        assert!(replies.message().await.expect("a reply") == Some(message));
+        sender.send(message.clone()).unwrap();
+        assert!(replies.message().await.unwrap() == Some(message));
     }
     let (uri, headers) = backend.calls().swap_remove(0);
     assert_eq!(uri, format!("http://{}{READ}", backend.address));
     assert!(headers["te"] == "trailers" && !headers.contains_key("host"), "{headers:?}");
     let unlisted =
         client.start("/test.Echo/Other", Request::new(stream::pending::<String>())).await;
-    assert_eq!(unlisted.expect_err("refused").code(), Code::PermissionDenied);
+    assert_eq!(unlisted.unwrap_err().code(), Code::PermissionDenied);
 
     // An open stream may finish during a shutdown.
     proxy.signal(Signal::SIGTERM);
-    sender.send("10".to_owned()).expect("open");
-    let ended = replies.message().await.expect_err("a status in the trailers");
+    sender.send("10".to_owned()).unwrap();
+    let ended = replies.message().await.unwrap_err();
     assert_eq!((ended.code(), ended.message()), (Code::Aborted, "as requested"));
 }
 
@@ -224,7 +224,7 @@ async fn stream_that_does_not_begin_with_a_message_is_reset() {
     let client = Http2::connect(&proxy).await;
     let (response, mut body) = client.open("POST /test.Echo/Read", &[GRPC]).await;
     let mut replies = response.await.expect("the backend's headers").into_body();
-    body.send_data("{}".into(), true).expect("sent");
+    body.send_data("{}".into(), true).unwrap();
     // If the backend had got this body, it would have ended the call with a status.
     assert!(matches!(replies.data().await, Some(Err(_))));
 }
@@ -245,7 +245,7 @@ async fn result_of_an_approved_call_is_its_grpc_status() {
         assert_eq!(got.map_or_else(|status| status.code(), |_| Code::Ok), code, "{message}");
         assert_eq!(api.alice.until_reported(&id).await, result, "{message}");
     }
-    let again = client.call(DELETE, "done").await.expect_err("held again");
+    let again = client.call(DELETE, "done").await.unwrap_err();
     assert_eq!((again.code(), backend.calls().len()), (Code::FailedPrecondition, cases.len()));
 }
 
@@ -255,7 +255,7 @@ async fn result_is_reported_after_the_client_has_left_the_response() {
     let id = client.approve(&api, DELETE, "pause").await;
     let leaving = Http2::connect(&proxy).await;
     let (response, mut body) = leaving.open("POST /test.Echo/Delete", &[GRPC]).await;
-    body.send_data(b"\0\0\0\0\x07\x0a\x05pause".as_slice().into(), true).expect("sent");
+    body.send_data(b"\0\0\0\0\x07\x0a\x05pause".as_slice().into(), true).unwrap();
     let response = response.await.expect("the backend's headers");
     assert!(!response.body().is_end_stream(), "{response:?}");
     body.send_reset(h2::Reason::CANCEL);
@@ -277,20 +277,20 @@ async fn wait_ends_before_the_deadline_and_the_backend_gets_the_rest() {
     let mut endless = Request::new(stream::pending::<String>());
     endless.set_timeout(Duration::from_secs(3));
     let (held, endless) = tokio::join!(client.start(WAIT, within(3)), client.start(WAIT, endless));
-    assert_eq!(endless.expect_err("no message").code(), Code::Unavailable);
-    let held = held.expect_err("held");
+    assert_eq!(endless.unwrap_err().code(), Code::Unavailable);
+    let held = held.unwrap_err();
     assert!(held.message().contains("needs an approval"), "{held:?}");
-    let id = held.get_details_error_info().expect("details").metadata["approval_id"].clone();
+    let id = held.get_details_error_info().unwrap().metadata["approval_id"].clone();
 
     let approve = async {
         until_waiting(admin, 1).await;
         api.alice.approve(&id).await;
     };
     let (passed, ()) = tokio::join!(client.start(WAIT, within(99)), approve);
-    passed.expect("approved");
+    passed.unwrap();
     let (_, headers) = backend.calls().swap_remove(0);
-    let timeout = headers["grpc-timeout"].to_str().expect("ASCII").strip_suffix('u');
-    assert!(timeout.expect("microseconds").parse::<u32>().expect("a number") < 99_000_000);
+    let timeout = headers["grpc-timeout"].to_str().unwrap().strip_suffix('u');
+    assert!(timeout.unwrap().parse::<u32>().unwrap() < 99_000_000);
 
     let id = client.approve(&api, DELETE, "a").await;
     let late = [GRPC, ("grpc-timeout", "1n")];
@@ -305,7 +305,7 @@ async fn cancelled_call_stops_waiting_and_leaves_its_approval_unused() {
     let admin = api.server.admin().await;
     let client = Http2::connect(&proxy).await;
     let (_response, mut body) = client.open("POST /test.Echo/Wait", &[GRPC]).await;
-    body.send_data(MESSAGE.into(), true).expect("sent");
+    body.send_data(MESSAGE.into(), true).unwrap();
     until_waiting(admin, 1).await;
     body.send_reset(h2::Reason::CANCEL);
     until_waiting(admin, 0).await;
@@ -325,24 +325,24 @@ async fn http1_backend_gets_no_call_and_an_approved_one_is_not_retried() {
     let id = client.approve(&api, DELETE, "payload").await;
     for (method, code) in [(DELETE, Code::Unknown), (READ, Code::Unavailable)] {
         let refuse = async {
-            let (mut connection, _) = backend.0.accept().await.expect("a connection");
+            let (mut connection, _) = backend.0.accept().await.unwrap();
             // A call that the proxy did not hold back would arrive during this one.
-            client.call("/test.Echo/Other", "a").await.expect_err("refused");
-            connection.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.expect("sent");
+            client.call("/test.Echo/Other", "a").await.unwrap_err();
+            connection.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
             let mut got = Vec::new();
             let _ = connection.read_to_end(&mut got).await;
             String::from_utf8_lossy(&got).into_owned()
         };
         let (failed, got) = tokio::join!(client.call(method, "payload"), refuse);
         assert!(got.starts_with("PRI * HTTP/2.0") && !got.contains("payload"), "{got:?}");
-        let failed = failed.expect_err("no response");
-        let reason = failed.get_details_error_info().expect("details").reason;
+        let failed = failed.unwrap_err();
+        let reason = failed.get_details_error_info().unwrap().reason;
         assert_eq!((failed.code(), &*reason), (code, "BACKEND_FAILED"));
     }
     assert_eq!(api.alice.until_reported(&id).await, OperationResult::Unknown);
 
     api.server.stop().await;
-    let failed = client.call(READ, "a").await.expect_err("no authority");
+    let failed = client.call(READ, "a").await.unwrap_err();
     assert_eq!(failed.code(), Code::Unavailable);
     assert!(failed.message().contains("was not executed"), "{failed:?}");
 }
@@ -351,7 +351,7 @@ async fn http1_backend_gets_no_call_and_an_approved_one_is_not_retried() {
 async fn calls_pass_over_tls_on_both_sides_with_the_backends_credential() {
     let api = gated_api().await;
     let authority = Authority::new("servers");
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let certified = authority.certify(&["localhost"]);
     let file = |name: &str, text: &str| {
         std::fs::write(dir.path().join(name), text).unwrap();
@@ -375,13 +375,13 @@ async fn calls_pass_over_tls_on_both_sides_with_the_backends_credential() {
         let proxy = ReverseProxy::with(api.server.address, &arguments.concat()).await;
         let tls = ClientTlsConfig::new().domain_name("localhost");
         let tls = tls.ca_certificate(Certificate::from_pem(authority.pem()));
-        let endpoint = Endpoint::from_shared(format!("https://{}", proxy.address)).expect("a URL");
-        let client = Client(endpoint.tls_config(tls).expect("valid").connect().await.expect("TLS"));
-        let refused = client.call(READ, "a").await.expect_err("no token");
+        let endpoint = Endpoint::from_shared(format!("https://{}", proxy.address)).unwrap();
+        let client = Client(endpoint.tls_config(tls).unwrap().connect().await.unwrap());
+        let refused = client.call(READ, "a").await.unwrap_err();
         assert_eq!(refused.code(), Code::Unauthenticated);
 
         let mut request = Request::new(stream::iter(["a".to_owned()]));
-        let bearer = "Bearer client-token-for-tests".parse().expect("ASCII");
+        let bearer = "Bearer client-token-for-tests".parse().unwrap();
         request.metadata_mut().insert("authorization", bearer);
         match client.start(READ, request).await {
             Ok(mut replies) => {

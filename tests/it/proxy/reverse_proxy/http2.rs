@@ -23,9 +23,9 @@ pub(super) struct Http2(SendRequest<Bytes>);
 
 impl Http2 {
     pub(super) async fn connect(proxy: &ReverseProxy) -> Self {
-        let socket = TcpStream::connect(proxy.address).await.expect("a proxy");
-        socket.set_nodelay(true).expect("set");
-        let (sender, connection) = h2::client::handshake(socket).await.expect("a handshake");
+        let socket = TcpStream::connect(proxy.address).await.unwrap();
+        socket.set_nodelay(true).unwrap();
+        let (sender, connection) = h2::client::handshake(socket).await.unwrap();
         tokio::spawn(connection);
         Self(sender)
     }
@@ -36,15 +36,15 @@ impl Http2 {
         line: &str,
         headers: &[(&str, &str)],
     ) -> (ResponseFuture, SendStream<Bytes>) {
-        let (method, target) = line.split_once(' ').expect("a method and a path");
+        let (method, target) = line.split_once(' ').unwrap();
         let origin = if target.starts_with('/') { "http://api" } else { "" };
         let mut request = Request::builder().method(method).uri(format!("{origin}{target}"));
         for (name, value) in headers {
-            let name = HeaderName::from_lowercase(name.as_bytes()).expect("a name");
+            let name = HeaderName::from_lowercase(name.as_bytes()).unwrap();
             request = request.header(name, *value);
         }
-        let mut sender = self.0.clone().ready().await.expect("a connection");
-        sender.send_request(request.body(()).expect("a request"), false).expect("sent")
+        let mut sender = self.0.clone().ready().await.unwrap();
+        sender.send_request(request.body(()).unwrap(), false).unwrap()
     }
 
     pub(super) async fn try_send(
@@ -64,7 +64,7 @@ impl Http2 {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> Response<RecvStream> {
-        self.try_send(line, headers, body).await.expect("a response")
+        self.try_send(line, headers, body).await.unwrap()
     }
 }
 
@@ -74,7 +74,7 @@ async fn approved_request_runs_once_with_exactly_its_body() {
     let proxy = api.proxy().await;
     let client = Http2::connect(&proxy).await;
     let held = client.send(DELETE, &[], b"one").await;
-    let id = held.headers()["x-approval-id"].to_str().expect("ASCII");
+    let id = held.headers()["x-approval-id"].to_str().unwrap();
     api.alice.approve(id).await;
     assert_eq!(client.send(DELETE, &[], b"two").await.status(), 403);
     for length in ["2", "4"] {
@@ -84,10 +84,10 @@ async fn approved_request_runs_once_with_exactly_its_body() {
 
     // The backend asserts that it gets no trailers.
     let (response, mut body) = client.open(DELETE, &[]).await;
-    body.send_data(Bytes::from_static(b"one"), false).expect("sent");
+    body.send_data(Bytes::from_static(b"one"), false).unwrap();
     let force = (HeaderName::from_static("x-force"), HeaderValue::from_static("1"));
-    body.send_trailers(HeaderMap::from_iter([force])).expect("sent");
-    assert_eq!(response.await.expect("a response").status(), 200);
+    body.send_trailers(HeaderMap::from_iter([force])).unwrap();
+    assert_eq!(response.await.unwrap().status(), 200);
     assert_eq!(api.backend.last().headers()["content-length"], "3");
     assert_eq!(api.alice.until_reported(id).await, OperationResult::Succeeded);
     assert_eq!(client.send(DELETE, &[], b"one").await.status(), 403);
@@ -126,7 +126,7 @@ async fn authority_follows_the_rule_for_host_and_headers_get_their_http1_form() 
 
     // The approval shows that the authority saw the value as the backend does.
     let held = client.send(DELETE, &[("x-mode", " dry ")], b"").await;
-    api.alice.approve(held.headers()["x-approval-id"].to_str().expect("ASCII")).await;
+    api.alice.approve(held.headers()["x-approval-id"].to_str().unwrap()).await;
     assert_eq!(
         kept.send("DELETE http://api/workspaces/w1", &[("x-mode", "dry")], "").await.status,
         200
@@ -140,7 +140,7 @@ async fn body_of_a_reset_stream_is_never_complete() {
     let client = Http2::connect(&proxy).await;
     for reason in [Reason::CANCEL, Reason::NO_ERROR] {
         let (_response, mut body) = client.open(DELETE, &[]).await;
-        body.send_data(Bytes::from_static(b"half"), false).expect("sent");
+        body.send_data(Bytes::from_static(b"half"), false).unwrap();
         // After this round trip, the proxy is reading the body.
         client.send("GET /", &[], b"").await;
         body.send_reset(reason);
@@ -173,7 +173,7 @@ async fn streams_and_headers_are_limited_and_http1_clients_still_pass() {
         }
     }
     let (refused, _, _stalled) = select_all(responses).await;
-    assert_eq!(refused.expect("a response").status(), 503);
+    assert_eq!(refused.unwrap().status(), 503);
     assert_eq!(proxy.send("GET /", &[], "").await.status, 200);
 }
 
@@ -184,7 +184,7 @@ async fn to_http2_sends_all_requests_over_one_connection() {
     let arguments = ["--user", "agent", "--to-http2", "--keep-host", "api"];
     let proxy = api.proxy_to(backend.address(), &arguments).await;
     tokio::spawn(async move {
-        let (socket, _) = backend.0.accept().await.expect("a connection");
+        let (socket, _) = backend.0.accept().await.unwrap();
         let service = service_fn(|request: Request<Incoming>| async move {
             let response = Response::builder().header("x-uri", request.uri().to_string());
             response.header("x-headers", request.headers().len()).body(String::new())
@@ -203,17 +203,17 @@ async fn to_http2_sends_all_requests_over_one_connection() {
 /// Accepts a connection and this many requests. Sends GOAWAY, and then each response's headers.
 /// The open bodies are ordered by their request's path.
 async fn respond_after_goaway(backend: &RawBackend, count: usize) -> Vec<SendStream<Bytes>> {
-    let (socket, _) = backend.0.accept().await.expect("a connection");
-    let mut connection = h2::server::handshake(socket).await.expect("a handshake");
+    let (socket, _) = backend.0.accept().await.unwrap();
+    let mut connection = h2::server::handshake(socket).await.unwrap();
     let mut requests = Vec::new();
     for _ in 0..count {
-        requests.push(connection.accept().await.expect("a request").expect("valid"));
+        requests.push(connection.accept().await.unwrap().unwrap());
     }
     requests.sort_by_key(|(request, _)| request.uri().path().to_owned());
     connection.graceful_shutdown();
     let mut bodies = Vec::new();
     for (_, mut respond) in requests {
-        bodies.push(respond.send_response(Response::new(()), false).expect("sent"));
+        bodies.push(respond.send_response(Response::new(()), false).unwrap());
     }
     tokio::spawn(async move { while let Some(Ok(_)) = connection.accept().await {} });
     bodies
@@ -231,8 +231,8 @@ async fn open_streams_finish_after_goaway_and_later_requests_get_a_new_connectio
         responses.into_iter().zip(bodies).collect::<Vec<_>>()
     };
     let finish = async |(mut received, mut sent): (RecvStream, SendStream<Bytes>)| {
-        sent.send_data(Bytes::from_static(b"done"), true).expect("sent");
-        assert_eq!(received.data().await.expect("a body").expect("intact"), "done");
+        sent.send_data(Bytes::from_static(b"done"), true).unwrap();
+        assert_eq!(received.data().await.unwrap().unwrap(), "done");
     };
 
     // The first connection is full, so the proxy opens a second. Then both have room.
@@ -264,15 +264,15 @@ async fn approved_request_is_not_sent_again_after_goaway() {
         let id = proxy.send(DELETE, &[], "payload").await.id();
         api.alice.approve(&id).await;
         let go_away = async {
-            let (mut socket, _) = backend.0.accept().await.expect("a connection");
-            socket.write_all(&SETTINGS).await.expect("sent");
+            let (mut socket, _) = backend.0.accept().await.unwrap();
+            socket.write_all(&SETTINGS).await.unwrap();
             let mut read = Vec::new();
             while !String::from_utf8_lossy(&read).contains("payload") {
-                assert!(socket.read_buf(&mut read).await.expect("readable") > 0);
+                assert!(socket.read_buf(&mut read).await.unwrap() > 0);
             }
             let goaway: [u8; 17] = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, last_stream, 0, 0, 0, 0];
-            socket.write_all(&goaway).await.expect("sent");
-            socket.shutdown().await.expect("closed");
+            socket.write_all(&goaway).await.unwrap();
+            socket.shutdown().await.unwrap();
             backend.0.accept().await
         };
         let answer = tokio::select! {
@@ -286,7 +286,7 @@ async fn approved_request_is_not_sent_again_after_goaway() {
     // The approval is used, but a new one works.
     let client = Http2::connect(&proxy).await;
     let held = client.send(DELETE, &[], b"payload").await;
-    let id = held.headers()["x-approval-id"].to_str().expect("ASCII");
+    let id = held.headers()["x-approval-id"].to_str().unwrap();
     api.alice.approve(id).await;
     let (response, _open) =
         tokio::join!(client.send(DELETE, &[], b"payload"), respond_after_goaway(&backend, 1));

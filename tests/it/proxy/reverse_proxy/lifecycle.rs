@@ -29,19 +29,19 @@ use crate::{
 async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
     let api = ReverseProxyApi::new().await;
     let authority = Authority::new("servers");
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let certified = authority.certify(&["localhost"]);
     certified.write(dir.path());
     let file = |name: &str| dir.path().join(name).display().to_string();
     std::fs::write(file("ca.pem"), authority.pem()).unwrap();
     std::fs::write(file("other.pem"), Authority::new("other").pem()).unwrap();
     let config = tls::server(certified.cert.as_bytes(), certified.key.as_bytes(), None);
-    let backend = Backend::start(Some(Arc::new(config.expect("valid")).into())).await;
+    let backend = Backend::start(Some(Arc::new(config.unwrap()).into())).await;
 
     let mut client = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
-        .expect("versions")
-        .with_root_certificates(pem::roots(authority.pem().as_bytes()).expect("a CA"))
+        .unwrap()
+        .with_root_certificates(pem::roots(authority.pem().as_bytes()).unwrap())
         .with_no_client_auth();
     client.alpn_protocols = vec![b"http/1.1".to_vec()];
     let client = TlsConnector::from(Arc::new(client));
@@ -53,9 +53,9 @@ async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
         let tls = ["--to-ca", &ca, "--tls-cert", &cert, "--tls-key", &key];
         let arguments = [["--backend", "api", "--user", "agent", "--to", &to], tls].concat();
         let proxy = ReverseProxy::with(api.server.address, &arguments).await;
-        let socket = TcpStream::connect(proxy.address).await.expect("a proxy");
-        let name = ServerName::try_from("localhost").expect("a name");
-        let stream = client.connect(name, socket).await.expect("a handshake");
+        let socket = TcpStream::connect(proxy.address).await.unwrap();
+        let name = ServerName::try_from("localhost").unwrap();
+        let stream = client.connect(name, socket).await.unwrap();
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
         assert_eq!(exchange(stream, "GET /", &[], "").await.outcome(), status);
     }
@@ -84,30 +84,29 @@ async fn nothing_passes_with_a_refused_token_until_its_file_is_replaced() {
 #[tokio::test]
 async fn shutdown_waits_for_open_requests_and_for_the_result_of_an_abandoned_one() {
     let api = ReverseProxyApi::new().await;
-    let backend = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = backend.local_addr().expect("an address");
+    let backend = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = backend.local_addr().unwrap();
     let mut proxy = api.proxy_to(address, &["--user", "agent"]).await;
     let id = api.approve(&proxy, DELETE).await;
     let mut idle = proxy.open("").await;
     let mut connections = Vec::new();
     for line in [DELETE, "GET /slow"] {
         let client = proxy.open(&format!("{line} HTTP/1.1\r\nhost: api\r\n\r\n")).await;
-        let (mut server, _) = backend.accept().await.expect("a connection");
+        let (mut server, _) = backend.accept().await.unwrap();
         read_until(&mut server, "\r\n\r\n").await;
         connections.push((client, server));
     }
-    let [(gone, mut approved), (mut client, mut slow)] =
-        <[_; 2]>::try_from(connections).expect("two");
+    let [(gone, mut approved), (mut client, mut slow)] = <[_; 2]>::try_from(connections).unwrap();
     drop(gone);
 
     proxy.signal(Signal::SIGTERM);
-    assert_eq!(idle.read(&mut [0]).await.expect("closed"), 0);
+    assert_eq!(idle.read(&mut [0]).await.unwrap(), 0);
     assert!(TcpStream::connect(proxy.address).await.is_err());
     let response = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone";
-    slow.write_all(response).await.expect("sent");
+    slow.write_all(response).await.unwrap();
     read_until(&mut client, "done").await;
-    approved.write_all(response).await.expect("sent");
-    assert!(proxy.child.wait().await.expect("an exit").success());
+    approved.write_all(response).await.unwrap();
+    assert!(proxy.child.wait().await.unwrap().success());
     assert_eq!(api.alice.get(&id).await.unwrap().result(), proto::OperationResult::Succeeded);
 }
 
@@ -121,12 +120,12 @@ async fn shutdown_ends_streams_and_reports_unanswered_requests_after_the_grace_p
     let _unanswered = (proxy.open(&request(DELETE)).await, backend.accept("\r\n\r\n").await);
     let mut client = proxy.open(&request("GET /events")).await;
     let (mut stream, _) = backend.accept("\r\n\r\n").await;
-    stream.write_all(b"HTTP/1.1 200 OK\r\n\r\nfirst").await.expect("sent");
+    stream.write_all(b"HTTP/1.1 200 OK\r\n\r\nfirst").await.unwrap();
     read_until(&mut client, "first").await;
 
     proxy.signal(Signal::SIGTERM);
     assert!(!read_to_close(&mut client).await.contains("0\r\n\r\n"), "it must not look complete");
-    assert!(proxy.child.wait().await.expect("an exit").success());
+    assert!(proxy.child.wait().await.unwrap().success());
     assert_eq!(api.alice.get(&id).await.unwrap().result(), proto::OperationResult::Unknown);
 }
 
@@ -145,7 +144,7 @@ async fn requests_are_logged_and_counted_and_sighup_does_not_end_the_proxy() {
     for line in [line, "GET /"] {
         tokio::join!(proxy.send(line, &[], ""), async {
             let (mut server, _) = backend.accept("\r\n\r\n").await;
-            server.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.expect("sent");
+            server.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
         });
     }
     proxy.send("POST /unlisted", &[], "").await;

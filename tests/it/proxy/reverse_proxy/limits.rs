@@ -27,7 +27,7 @@ async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
     let proxy = proxy_with_few_files(&api, &backend).await;
     let mut client = proxy.open(&request("GET /events")).await;
     let (mut stream, _) = backend.accept("\r\n\r\n").await;
-    stream.write_all(b"HTTP/1.1 200 OK\r\n\r\nfirst").await.expect("sent");
+    stream.write_all(b"HTTP/1.1 200 OK\r\n\r\nfirst").await.unwrap();
     read_until(&mut client, "first").await;
 
     let mut stalled = Vec::new();
@@ -44,7 +44,7 @@ async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
         stalled.push(used);
     }
     assert_eq!(read_to_close(&mut stalled[0]).await, "");
-    stream.write_all(b"second").await.expect("sent");
+    stream.write_all(b"second").await.unwrap();
     read_until(&mut client, "second").await;
 }
 
@@ -59,7 +59,7 @@ async fn large_bodies_share_a_memory_limit_that_small_ones_do_not_need() {
         let mut client = proxy.open(&unfinished).await;
         uploads.spawn(async move { read_until(&mut client, "}").await });
     }
-    let refused = uploads.join_next().await.expect("an upload").expect("a response");
+    let refused = uploads.join_next().await.unwrap().unwrap();
     assert!(refused.starts_with("HTTP/1.1 503"), "{refused}");
     assert_eq!(proxy.send("PUT /files/a", &[], &"x".repeat(16_000)).await.status, 200);
 

@@ -75,10 +75,10 @@ const DELETE: &str = "DELETE /workspaces/w1";
 async fn read_until(connection: &mut TcpStream, text: &str) -> String {
     let mut read = Vec::new();
     while !String::from_utf8_lossy(&read).contains(text) {
-        let count = connection.read_buf(&mut read).await.expect("readable");
+        let count = connection.read_buf(&mut read).await.unwrap();
         assert!(count > 0, "no {text:?} in {:?}", String::from_utf8_lossy(&read));
     }
-    String::from_utf8(read).expect("text")
+    String::from_utf8(read).unwrap()
 }
 
 /// A backend whose responses a test writes itself.
@@ -86,16 +86,16 @@ struct RawBackend(TcpListener);
 
 impl RawBackend {
     async fn start() -> Self {
-        Self(TcpListener::bind("127.0.0.1:0").await.expect("a port"))
+        Self(TcpListener::bind("127.0.0.1:0").await.unwrap())
     }
 
     fn address(&self) -> SocketAddr {
-        self.0.local_addr().expect("an address")
+        self.0.local_addr().unwrap()
     }
 
     /// The next connection, and what it has sent up to this text.
     async fn accept(&self, text: &str) -> (TcpStream, String) {
-        let (mut connection, _) = self.0.accept().await.expect("a connection");
+        let (mut connection, _) = self.0.accept().await.unwrap();
         let request = read_until(&mut connection, text).await;
         (connection, request)
     }
@@ -111,7 +111,7 @@ async fn read_to_close(connection: &mut TcpStream) -> String {
     let mut rest = Vec::new();
     // A reset closes it, too.
     let _ = connection.read_to_end(&mut rest).await;
-    String::from_utf8(rest).expect("text")
+    String::from_utf8(rest).unwrap()
 }
 
 /// An authority without `proxy.on_behalf_of`, and a backend.

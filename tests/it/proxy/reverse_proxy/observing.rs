@@ -49,8 +49,8 @@ async fn only_enforced_routes_wait_and_nothing_passes_without_the_authority() {
 async fn stop_refuses_observed_requests_in_either_case() {
     let api = ReverseProxyApi::with(&(policy_text() + OBSERVED), "").await;
     let proxy = api.proxy().await;
-    api.server.caller("admin").await.put_workspace("Acme", "").await.expect("a workspace");
-    api.alice.stop("Acme", "").await.expect("stopped");
+    api.server.caller("admin").await.put_workspace("Acme", "").await.unwrap();
+    api.alice.stop("Acme", "").await.unwrap();
     for (workspace, status) in [("acme", 403), ("ACME", 403), ("acme2", 200)] {
         let answer = proxy.send(&format!("PUT /files/{workspace}"), &[], "").await;
         assert_eq!(answer.status, status, "{workspace}");

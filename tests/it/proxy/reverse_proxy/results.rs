@@ -60,7 +60,7 @@ async fn approval_that_is_consumed_as_its_client_disconnects_is_reported_as_not_
     let mut relayed = relayed(&api).await;
     for ending in ["\r\n", "\r\n\r\n"] {
         let (mut client, id) = consume(&api, &relayed, ending).await;
-        client.shutdown().await.expect("closed");
+        client.shutdown().await.unwrap();
         relayed.1.pause(false);
         assert_not_sent(&api, &id).await;
         until(&mut relayed.0.log, &format!("outcome=not_sent status=502 approval={id}")).await;
@@ -105,7 +105,7 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
         let counted = async {
             eventually("an outcome is unknown", async || unknown().await > earlier).await;
         };
-        timeout(Duration::from_secs(60), counted).await.expect("an unknown outcome");
+        timeout(Duration::from_secs(60), counted).await.unwrap();
         commits.next(&[]);
     };
 
@@ -136,10 +136,10 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
 #[tokio::test]
 async fn untrusted_certificate_is_reported_as_not_sent() {
     let api = ReverseProxyApi::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let certified = Authority::new("servers").certify(&["localhost"]);
     let config = tls::server(certified.cert.as_bytes(), certified.key.as_bytes(), None);
-    let backend = Backend::start(Some(Arc::new(config.expect("valid")).into())).await;
+    let backend = Backend::start(Some(Arc::new(config.unwrap()).into())).await;
     let ca = dir.path().join("other.pem").display().to_string();
     std::fs::write(&ca, Authority::new("other").pem()).unwrap();
     let to = format!("https://localhost:{}", backend.address.port());
@@ -170,7 +170,7 @@ async fn refused_connection_is_reported_as_not_sent_unless_another_request_can_p
     assert_eq!(numbers(admin).await["approval_proxy_approvals_in_doubt_total"], 1.0);
     // It makes all its reports before it exits.
     proxy.signal(Signal::SIGTERM);
-    proxy.child.wait().await.expect("an exit");
+    proxy.child.wait().await.unwrap();
     assert_eq!(api.alice.get(&id).await.unwrap().result(), proto::OperationResult::Unspecified);
 }
 
@@ -188,9 +188,9 @@ async fn refused_duplicate_does_not_hide_the_success_of_the_request_with_its_key
     let (mut duplicate, _) = backend.accept("\r\n\r\n").await;
 
     let conflict = b"HTTP/1.1 409 Conflict\r\ncontent-length: 0\r\n\r\n";
-    duplicate.write_all(conflict).await.expect("sent");
+    duplicate.write_all(conflict).await.unwrap();
     assert_eq!(api.alice.until_reported(&id).await, proto::OperationResult::Unknown);
-    running.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.expect("sent");
+    running.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
     eventually("the success is reported", async || {
         api.alice.until_reported(&id).await == proto::OperationResult::Succeeded
     })
@@ -211,7 +211,7 @@ async fn success_reads_as_the_backends_answer_and_a_location_around_the_proxy_is
     until(&mut proxy.log, "leads clients around the proxy").await;
     assert_eq!(api.alice.until_reported(&id).await, proto::OperationResult::Succeeded);
     let shown = Person::of("alice", api.server.address).runs(&["show", &id]).await;
-    let (_, below) = shown.out.split_once("result: the backend answered OK\n").expect("a result");
+    let (_, below) = shown.out.split_once("result: the backend answered OK\n").unwrap();
     assert!(below.lines().next().unwrap().ends_with(": HTTP 201 Created"), "{shown:?}");
 }
 
@@ -264,7 +264,7 @@ async fn retry_after_a_502_is_told_only_that_this_attempt_did_not_run() {
     api.approve(&proxy, line).await;
     assert_eq!(proxy.send(line, &[], "").await.status, 502);
     let retry = proxy.send(line, &[], "").await.json();
-    let message = retry["message"].as_str().expect("a message");
+    let message = retry["message"].as_str().unwrap();
     assert!(message.starts_with("This attempt was not executed"), "{message}");
     assert_eq!(api.backend.count(), 1);
 }
@@ -310,7 +310,7 @@ async fn proxy_reports_each_status_as_the_conformance_cases_say() {
 
     // It makes all its reports before it exits.
     proxy.signal(Signal::SIGTERM);
-    proxy.child.wait().await.expect("an exit");
+    proxy.child.wait().await.unwrap();
 
     for (id, status, result) in sent {
         assert_result(api.alice.get(&id).await.unwrap(), status, &result);
@@ -330,7 +330,7 @@ async fn queued_job_is_not_in_doubt_and_its_idempotent_retry_passes_until_it_rep
     }
 
     let job = api.server.caller("backend").await;
-    job.report(&id, proto::OperationResult::Failed, "exit code 1").await.expect("reported");
+    job.report(&id, proto::OperationResult::Failed, "exit code 1").await.unwrap();
 
     assert_eq!(proxy.send(line, &[KEY], "").await.outcome(), "409 repeated");
     assert_eq!(api.backend.count(), 2);

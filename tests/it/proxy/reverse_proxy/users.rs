@@ -71,7 +71,7 @@ async fn proxy_does_not_start_without_a_user_or_with_a_path() {
             .args(arguments)
             .output()
             .await;
-        let output = output.expect("the program");
+        let output = output.unwrap();
         let why = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(2) && why.contains(expected), "{why}");
     }

@@ -90,7 +90,7 @@ async fn one_of_two_equal_waiters_passes_and_nobody_is_asked_again() {
         assert_eq!(proxy.send("GET /", &[], "").await.status, 200);
 
         api.alice.approve(&third.id()).await;
-        let mut outcomes = [one.await, two.await].map(|answer| answer.expect("done").outcome());
+        let mut outcomes = [one.await, two.await].map(|answer| answer.unwrap().outcome());
         outcomes.sort();
         assert_eq!(outcomes, ["200", "409 repeated"], "{front:?}");
         assert_eq!(api.backend.count(), 2);
@@ -125,7 +125,7 @@ async fn disconnect_ends_the_wait_whatever_follows_the_request() {
         for (at_once, later) in [(&*more, ""), ("", &*more)] {
             let mut client = proxy.open(&(request(DELETE) + at_once)).await;
             until_waiting(admin, 1).await;
-            client.write_all(later.as_bytes()).await.expect("sent");
+            client.write_all(later.as_bytes()).await.unwrap();
             drop(client);
             until_waiting(admin, 0).await;
         }
@@ -133,7 +133,7 @@ async fn disconnect_ends_the_wait_whatever_follows_the_request() {
     // A client that stays gets its response, and has to send the pipelined request again.
     let mut client = proxy.open(&(request(DELETE) + "\r\n")).await;
     until_waiting(admin, 1).await;
-    client.write_all(request("GET /").as_bytes()).await.expect("sent");
+    client.write_all(request("GET /").as_bytes()).await.unwrap();
     api.alice.approve(&api.alice.listed().await[0].id).await;
     let response = read_to_close(&mut client).await;
     assert!(response.starts_with("HTTP/1.1 200") && response.contains("connection: close"));
@@ -162,16 +162,16 @@ async fn result_of_a_waiter_is_reported_and_a_denial_or_a_stop_ends_the_wait() {
     };
     let (client, id) = waiter(DELETE).await;
     api.alice.approve(&id).await;
-    assert_eq!(client.await.expect("done").status, 200);
+    assert_eq!(client.await.unwrap().status, 200);
     assert_eq!(api.alice.until_reported(&id).await, proto::OperationResult::Succeeded);
 
     let (client, id) = waiter(DELETE).await;
     api.alice.deny(&id).await;
-    assert_eq!(client.await.expect("done").outcome(), "403 denied");
+    assert_eq!(client.await.unwrap().outcome(), "403 denied");
 
     let (client, _) = waiter("DELETE /workspaces/w2").await;
-    api.alice.stop("", "").await.expect("stopped");
-    let answer = client.await.expect("done");
+    api.alice.stop("", "").await.unwrap();
+    let answer = client.await.unwrap();
     assert_eq!(answer.outcome(), "403 refused");
     assert!(answer.body.contains("stopped"), "{answer:?}");
     assert_eq!(api.backend.count(), 1);
@@ -207,7 +207,7 @@ async fn request_keeps_waiting_when_the_certificate_of_the_proxy_is_renewed() {
     ca.certify(&[NAME]).write(dir.path());
     sleep_until(expiry).await;
     api.alice.approve(&api.alice.listed().await[0].id).await;
-    let answer = client.await.expect("done");
+    let answer = client.await.unwrap();
     assert_eq!(api.backend.count(), 1, "{answer:?}");
 }
 
@@ -218,8 +218,8 @@ async fn shutdown_of_the_proxy_or_the_authority_ends_the_wait() {
     let client = in_background(proxy.address, DELETE);
     until_waiting(admin, 1).await;
     proxy.signal(Signal::SIGTERM);
-    assert_eq!(client.await.expect("done").outcome(), "503 unavailable");
-    assert!(proxy.child.wait().await.expect("an exit").success());
+    assert_eq!(client.await.unwrap().outcome(), "503 unavailable");
+    assert!(proxy.child.wait().await.unwrap().success());
     until_waiting(admin, 0).await;
     assert_eq!(api.alice.listed().await[0].state(), ApprovalState::Pending);
 
@@ -227,7 +227,7 @@ async fn shutdown_of_the_proxy_or_the_authority_ends_the_wait() {
     let client = in_background(proxy.address, DELETE);
     until_waiting(admin, 1).await;
     api.server.stop().await;
-    assert_eq!(client.await.expect("done").outcome(), HELD);
+    assert_eq!(client.await.unwrap().outcome(), HELD);
 }
 
 #[tokio::test]

@@ -42,16 +42,16 @@ async fn websocket_is_tunnelled_until_the_grace_period_ends() {
         let mut client = proxy.open(&upgrade("GET /socket HTTP/1.1", "WebSocket")).await;
         let (mut server, head) = backend.accept("\r\n\r\n").await;
         assert!(head.contains("upgrade: WebSocket") && head.contains("connection: upgrade"));
-        server.write_all((switch("websocket") + "hello").as_bytes()).await.expect("sent");
+        server.write_all((switch("websocket") + "hello").as_bytes()).await.unwrap();
         let head = read_until(&mut client, "hello").await;
         assert!(head.starts_with("HTTP/1.1 101") && head.contains("upgrade: websocket"), "{head}");
-        client.write_all(b"ping").await.expect("sent");
+        client.write_all(b"ping").await.unwrap();
         read_until(&mut server, "ping").await;
         until(&mut proxy.log, "outcome=websocket").await;
 
         proxy.signal(Signal::SIGTERM);
         until(&mut proxy.log, "the grace period is over").await;
-        assert!(proxy.child.wait().await.expect("an exit").success());
+        assert!(proxy.child.wait().await.unwrap().success());
     }
 }
 
@@ -71,7 +71,7 @@ async fn nothing_is_tunnelled_without_a_route_and_the_backends_consent() {
         let mut client = proxy.open(&head).await;
         let (mut server, got) = backend.accept("\r\n\r\n").await;
         assert!(!got.contains("upgrade"), "{got}");
-        server.write_all(switch("websocket").as_bytes()).await.expect("sent");
+        server.write_all(switch("websocket").as_bytes()).await.unwrap();
         assert!(read_until(&mut client, "\r\n\r\n").await.contains(" 502 "), "{head}");
     }
     // What follows the handshake is checked as a request of its own.
@@ -79,7 +79,7 @@ async fn nothing_is_tunnelled_without_a_route_and_the_backends_consent() {
     for response in [switch("h2c"), "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n".to_owned()] {
         let mut client = proxy.open(&head).await;
         let (mut server, got) = backend.accept("\r\n\r\n").await;
-        server.write_all(response.as_bytes()).await.expect("sent");
+        server.write_all(response.as_bytes()).await.unwrap();
         assert!(!(got + &read_to_close(&mut server).await).contains("unlisted"));
         read_until(&mut client, "x-approval-status: refused").await;
     }

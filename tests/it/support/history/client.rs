@@ -84,7 +84,7 @@ impl Client {
             return self.require_approval().await;
         };
         let approval = seen.approval;
-        let approver = *self.rng.choice(APPROVERS).expect("some");
+        let approver = *self.rng.choice(APPROVERS).unwrap();
         let (by, ask) = match chance {
             40..50 if seen.state == State::Denied => (approver, Ask::Lift { approval }),
             40..85 => {
@@ -95,7 +95,7 @@ impl Client {
             85..88 => (requester, Ask::Withdraw { approval }),
             88..91 => (approver, Ask::Revoke { approval }),
             _ => {
-                let result = *self.rng.choice(RESULTS).expect("some");
+                let result = *self.rng.choice(RESULTS).unwrap();
                 (requester, Ask::Report { approval, result })
             }
         };
@@ -151,8 +151,8 @@ impl Client {
     /// Requires an approval. Repeats the call, at any server, if there was no response, and
     /// sometimes if there was one.
     async fn require_approval(&mut self) {
-        let requester = *self.rng.choice(REQUESTERS).expect("some");
-        let mut any = |among: &[&str]| (*self.rng.choice(among).expect("some")).to_owned();
+        let requester = *self.rng.choice(REQUESTERS).unwrap();
+        let mut any = |among: &[&str]| (*self.rng.choice(among).unwrap()).to_owned();
         let operation = Operation {
             workspace: any(WORKSPACES),
             action: any(ACTIONS),
@@ -306,12 +306,12 @@ where
 
 /// The version and the state of an approval in a response.
 pub fn seen(approval: Option<&proto::Approval>) -> Seen {
-    let approval = approval.expect("the approval");
+    let approval = approval.unwrap();
     let state = approval.state().as_str_name().trim_start_matches("APPROVAL_STATE_");
     Seen {
-        approval: Uuid::try_parse(&approval.id).expect("an id"),
-        version: approval.version.try_into().expect("a count"),
-        state: state.parse::<State>().expect("a state"),
+        approval: Uuid::try_parse(&approval.id).unwrap(),
+        version: approval.version.try_into().unwrap(),
+        state: state.parse::<State>().unwrap(),
     }
 }
 

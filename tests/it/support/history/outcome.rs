@@ -29,11 +29,11 @@ pub async fn read(client: &Client) -> (Vec<Event>, Vec<record::Row>) {
     let others = "SELECT count(*) FROM pg_stat_activity
         WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'";
     eventually("the other sessions have ended", async || {
-        client.query_one(others, &[]).await.expect("a count").get::<_, i64>(0) == 0
+        client.query_one(others, &[]).await.unwrap().get::<_, i64>(0) == 0
     })
     .await;
-    let events = client.query(EVENTS, &[]).await.expect("the log");
-    let rows = client.query(ROWS, &[]).await.expect("the approvals");
+    let events = client.query(EVENTS, &[]).await.unwrap();
+    let rows = client.query(ROWS, &[]).await.unwrap();
     (events.iter().map(event).collect(), rows.iter().map(row).collect())
 }
 
@@ -49,7 +49,7 @@ pub async fn uses(client: &Client) -> Vec<record::Use> {
         let has_hash = |context: &&&str| {
             sha256_hex(format!("{workspace}\0{action}\0{context}")) == row.get::<_, &str>(5)
         };
-        let context = CONTEXTS.iter().find(has_hash).expect("a known context").to_string();
+        let context = CONTEXTS.iter().find(has_hash).unwrap().to_string();
         let request = [workspace, action, context];
         record::Use {
             by: row.get(0),
@@ -59,7 +59,7 @@ pub async fn uses(client: &Client) -> Vec<record::Use> {
             after: row.get(6),
         }
     };
-    client.query(uses, &[]).await.expect("the log").iter().map(read).collect()
+    client.query(uses, &[]).await.unwrap().iter().map(read).collect()
 }
 
 pub async fn stops(client: &Client) -> Vec<record::Stop> {
@@ -71,7 +71,7 @@ pub async fn stops(client: &Client) -> Vec<record::Stop> {
         time: row.get(2),
         resume_time: row.get(3),
     };
-    client.query(stops, &[]).await.expect("the stops").iter().map(read).collect()
+    client.query(stops, &[]).await.unwrap().iter().map(read).collect()
 }
 
 pub async fn tree_changes(client: &Client) -> Vec<record::TreeChange> {
@@ -89,10 +89,10 @@ pub async fn tree_changes(client: &Client) -> Vec<record::TreeChange> {
 fn event(row: &Row) -> Event {
     Event {
         revision: row.get(0),
-        kind: str::parse::<EventKind>(row.get(1)).expect("a kind"),
+        kind: str::parse::<EventKind>(row.get(1)).unwrap(),
         approval: row.get(2),
-        version: row.get::<_, i32>(3).try_into().expect("a count"),
-        state: str::parse::<State>(row.get(4)).expect("a state"),
+        version: row.get::<_, i32>(3).try_into().unwrap(),
+        state: str::parse::<State>(row.get(4)).unwrap(),
         expire_time: row.get(5),
         result: row.get::<_, Option<&str>>(6).map(result),
         actor: row.get(7),
@@ -111,18 +111,18 @@ fn row(row: &Row) -> record::Row {
             requested_by: row.get(4),
             on_behalf_of: row.get(5),
         },
-        state: str::parse::<State>(row.get(6)).expect("a state"),
-        version: row.get::<_, i32>(7).try_into().expect("a count"),
+        state: str::parse::<State>(row.get(6)).unwrap(),
+        version: row.get::<_, i32>(7).try_into().unwrap(),
         result: row.get::<_, Option<&str>>(8).map(result),
         consumed_key: row.get(9),
         is_over_budget: row.get(10),
-        approvals_required: row.get::<_, i32>(11).try_into().expect("a count"),
+        approvals_required: row.get::<_, i32>(11).try_into().unwrap(),
         self_approval: row.get(12),
     }
 }
 
 fn result(word: &str) -> OperationResult {
-    word.parse::<OperationResult>().expect("a result")
+    word.parse::<OperationResult>().unwrap()
 }
 
 /// Statistics of a run.

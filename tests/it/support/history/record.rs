@@ -180,7 +180,7 @@ impl Operation {
 
     /// Whether the principal requested it, or somebody acted for the principal.
     pub fn is_asked_for_by(&self, principal: &str) -> bool {
-        let (_, subject) = principal.split_once(':').expect("a principal");
+        let (_, subject) = principal.split_once(':').unwrap();
         self.requested_by == principal
             || self.on_behalf_of == principal
             || self.on_behalf_of == subject

@@ -23,13 +23,13 @@ impl Backend {
 
     /// The first requests get the status 503 after they were executed.
     pub async fn that_fails(times: usize) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
         let executed = Arc::<Mutex<Vec<Executed>>>::default();
         let record = executed.clone();
         let serving = AbortOnDropHandle::new(tokio::spawn(async move {
             loop {
-                let (connection, _) = listener.accept().await.expect("a connection");
+                let (connection, _) = listener.accept().await.unwrap();
                 tokio::spawn(execute(connection, record.clone(), times));
             }
         }));
@@ -76,7 +76,7 @@ async fn execute(
         connection.read_line(&mut header).await?;
         match header.trim().split_once(':') {
             Some(("x-approval-id", id)) => approvals.push(id.trim().to_owned()),
-            Some(("content-length", text)) => length = text.trim().parse().expect("a number"),
+            Some(("content-length", text)) => length = text.trim().parse().unwrap(),
             Some(("x-envoy-expected-rq-timeout-ms", _)) => has_timeout = true,
             Some(_) => {}
             None => break,

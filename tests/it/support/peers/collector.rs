@@ -36,11 +36,11 @@ impl TraceService for TraceSink {
 
 impl Collector {
     pub async fn new() -> Self {
-        Self::on(TcpListener::bind("127.0.0.1:0").await.expect("a port"))
+        Self::on(TcpListener::bind("127.0.0.1:0").await.unwrap())
     }
 
     pub fn on(listener: TcpListener) -> Self {
-        let address = listener.local_addr().expect("an address");
+        let address = listener.local_addr().unwrap();
         let (sender, exports) = watch::channel(Vec::new());
         let service = TraceServiceServer::new(TraceSink(sender));
         let incoming = TcpListenerStream::new(listener);
@@ -57,7 +57,7 @@ impl Collector {
     pub async fn first(&mut self) {
         let exports = self.exports.wait_for(|exports| !exports.is_empty());
         let exports = tokio::time::timeout(std::time::Duration::from_secs(30), exports).await;
-        exports.expect("spans come").expect("it listens");
+        exports.unwrap().unwrap();
     }
 
     pub fn spans(&self) -> Vec<Span> {

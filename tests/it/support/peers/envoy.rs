@@ -50,7 +50,7 @@ impl Envoy {
     /// With parts of the configuration replaced.
     pub async fn with(authority: SocketAddr, backend: SocketAddr, edits: &[(&str, &str)]) -> Self {
         let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/envoy.yaml");
-        let mut config = std::fs::read_to_string(example).expect("the example");
+        let mut config = std::fs::read_to_string(example).unwrap();
         // The authority comes before the backend, whose port may happen to be 50051.
         let ports = [
             ("port_value: 10000", "port_value: 0".to_owned()),
@@ -67,7 +67,7 @@ impl Envoy {
 
     /// With a configuration of the test's own. Requests go to its first listener.
     pub async fn with_config(config: &str) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let mut config = config.to_owned();
         config += "admin: { address: { socket_address: { address: 127.0.0.1, port_value: 0 } } }\n";
         let file = dir.path().join("envoy.yaml");
@@ -78,16 +78,15 @@ impl Envoy {
         command.args(["--disable-hot-restart", "--concurrency", "1", "-c"]).arg(&file);
         command.arg("--admin-address-path").arg(&admin);
         command.env("BACKEND", "backend-token-for-tests").kill_on_drop(true);
-        let mut child =
-            command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("an Envoy");
+        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
         let mut log = log_of(&mut child);
         until(&mut log, "starting main dispatch loop").await;
         tokio::spawn(async move { while log.recv().await.is_some() {} });
-        let admin = std::fs::read_to_string(admin).expect("its address");
-        let listeners = send(admin.parse().expect("an address"), "GET /listeners", &[], "").await;
-        let (_, address) = listeners.body.split_once("::").expect("a listener");
-        let address = address.lines().next().expect("a line");
-        Self { address: address.parse().expect("an address"), _child: child, _dir: dir }
+        let admin = std::fs::read_to_string(admin).unwrap();
+        let listeners = send(admin.parse().unwrap(), "GET /listeners", &[], "").await;
+        let (_, address) = listeners.body.split_once("::").unwrap();
+        let address = address.lines().next().unwrap();
+        Self { address: address.parse().unwrap(), _child: child, _dir: dir }
     }
 
     /// Names a backend of the policy in each check.
@@ -114,5 +113,5 @@ pub fn naming(backend: &str) -> (&'static str, String) {
 /// The descriptor set of the Envoy example.
 pub fn etcd_descriptors() -> Vec<u8> {
     let set = protox::compile(["etcd.proto"], [root().join("examples/envoy")]);
-    set.expect("a valid proto").encode_to_vec()
+    set.unwrap().encode_to_vec()
 }

@@ -88,8 +88,8 @@ impl Fake {
         + Send
         + 'static,
     ) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
         let shared = Arc::new(Shared {
             gate: Mutex::new(Box::new(gate)),
             streams: Mutex::new(Box::new(streams)),
@@ -98,8 +98,8 @@ impl Fake {
         });
         let fake = Self { address, shared: shared.clone() };
         let connections = TcpListenerStream::new(listener).inspect(move |connection| {
-            let connection = connection.as_ref().expect("a connection");
-            let same = connection.as_fd().try_clone_to_owned().expect("another descriptor");
+            let connection = connection.as_ref().unwrap();
+            let same = connection.as_fd().try_clone_to_owned().unwrap();
             let mut connections = shared.connections.lock();
             // A closed connection has no peer. Its descriptor would otherwise stay open.
             connections.retain(|_, connection| connection.peer_addr().is_ok());
@@ -185,7 +185,7 @@ impl UnaryService<RequireApprovalRequest> for Fake {
             && let Some(approval) = &mut answer.approval
         {
             // So that a client sees which token it sent.
-            approval.requested_by = credential.to_str().expect("ASCII").to_owned();
+            approval.requested_by = credential.to_str().unwrap().to_owned();
         }
         self.shared.asked.lock().push(asked);
         Box::pin(async move {

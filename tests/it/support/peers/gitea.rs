@@ -22,7 +22,7 @@ pub struct Gitea {
 impl Gitea {
     /// `public`: the address of the proxy in front of it, for the URLs that Gitea returns.
     pub async fn start(public: SocketAddr) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let address = unused_address();
         let port = address.port();
         let config = format!(
@@ -45,7 +45,7 @@ impl Gitea {
         let create = "admin user create --username agent --password agent-password \
                       --email agent@example.com --must-change-password=false --access-token";
         let created = run(dir.path(), create).await;
-        let token = created.split_whitespace().last().expect("a token").to_owned();
+        let token = created.split_whitespace().last().unwrap().to_owned();
         let child = listening(command(dir.path(), "web").stdout(Stdio::null()), address).await;
         Self { address, token, _child: child, _dir: dir }
     }
@@ -59,7 +59,7 @@ fn command(dir: &Path, arguments: &str) -> Command {
 }
 
 async fn run(dir: &Path, arguments: &str) -> String {
-    let output = command(dir, arguments).output().await.expect("Gitea");
+    let output = command(dir, arguments).output().await.unwrap();
     assert!(output.status.success(), "{arguments}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
+    String::from_utf8(output.stdout).unwrap()
 }

@@ -30,7 +30,7 @@ pub enum Key {
 
 /// An RSA key: it takes long to make one.
 pub static RSA: LazyLock<Key> =
-    LazyLock::new(|| Key::Rsa(RsaKeyPair::generate(KeySize::Rsa2048).expect("a key")));
+    LazyLock::new(|| Key::Rsa(RsaKeyPair::generate(KeySize::Rsa2048).unwrap()));
 
 pub fn encoded(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
@@ -39,11 +39,11 @@ pub fn encoded(bytes: impl AsRef<[u8]>) -> String {
 impl Key {
     pub fn ec() -> Self {
         let algorithm = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;
-        Self::Ec(EcdsaKeyPair::generate(algorithm).expect("a key"))
+        Self::Ec(EcdsaKeyPair::generate(algorithm).unwrap())
     }
 
     pub fn ed() -> Self {
-        Self::Ed(Ed25519KeyPair::generate().expect("a key"))
+        Self::Ed(Ed25519KeyPair::generate().unwrap())
     }
 
     pub fn algorithm(&self) -> &'static str {
@@ -82,12 +82,11 @@ impl Key {
             Self::Rsa(pair) => {
                 let mut signature = vec![0; pair.public_modulus_len()];
                 let how = &signature::RSA_PKCS1_SHA256;
-                pair.sign(how, &SystemRandom::new(), text.as_bytes(), &mut signature)
-                    .expect("signed");
+                pair.sign(how, &SystemRandom::new(), text.as_bytes(), &mut signature).unwrap();
                 signature
             }
             Self::Ec(pair) => {
-                pair.sign(&SystemRandom::new(), text.as_bytes()).expect("signed").as_ref().to_vec()
+                pair.sign(&SystemRandom::new(), text.as_bytes()).unwrap().as_ref().to_vec()
             }
             Self::Ed(pair) => pair.sign(text.as_bytes()).as_ref().to_vec(),
         };
@@ -108,7 +107,7 @@ pub fn published(keys: &[Value]) -> String {
 
 /// The same, as it is read.
 pub fn key_set(keys: &[Value]) -> KeySet {
-    KeySet::parse(published(keys).as_bytes()).expect("a set")
+    KeySet::parse(published(keys).as_bytes()).unwrap()
 }
 
 /// An issuer with the usual settings.
@@ -135,8 +134,8 @@ pub struct JwksServer {
 
 impl JwksServer {
     pub async fn new(keys: &[Value]) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let url = format!("http://{}/keys", listener.local_addr().expect("an address"));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/keys", listener.local_addr().unwrap());
         let answer = Arc::new(Mutex::new(Some(published(keys))));
         let (count, fetches) = watch::channel(0);
         let current = answer.clone();
@@ -176,7 +175,7 @@ impl JwksServer {
         let before = *fetches.borrow();
         let more = fetches.wait_for(|count| *count >= before + times);
         let limit = std::time::Duration::from_secs(30);
-        tokio::time::timeout(limit, more).await.expect("fetched").expect("running");
+        tokio::time::timeout(limit, more).await.unwrap().unwrap();
     }
 }
 

@@ -23,7 +23,7 @@ pub struct Pooler {
 
 impl Pooler {
     pub async fn new(program: &str, database: &Database, settings: &str) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let address = unused_host();
         let users = dir.path().join("users");
         let settings = format!(
@@ -37,7 +37,7 @@ impl Pooler {
         std::fs::write(dir.path().join("config"), config(&[database], &settings)).unwrap();
         // PgBouncer refuses to run as root, and PostgreSQL's socket is for its own user.
         let readable = std::fs::Permissions::from_mode(0o755);
-        std::fs::set_permissions(dir.path(), readable).expect("changed");
+        std::fs::set_permissions(dir.path(), readable).unwrap();
         let mut command = Command::new(program);
         command.arg(dir.path().join("config")).stderr(Stdio::null());
         if nix::unistd::geteuid().is_root() {
@@ -69,7 +69,7 @@ impl Pooler {
 }
 
 fn config(databases: &[&Database], settings: &str) -> String {
-    let sockets = databases.iter().map(|one| one.url.split('\'').nth(1).expect("a directory"));
+    let sockets = databases.iter().map(|one| one.url.split('\'').nth(1).unwrap());
     let hosts = Vec::from_iter(sockets).join(",");
     format!("[databases]\n{} = host={hosts}\n{settings}", databases[0].name)
 }

@@ -46,8 +46,8 @@ fn fields(text: &str) -> HashMap<String, String> {
 
 impl Provider {
     pub async fn start() -> Arc<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let issuer = format!("http://{}", listener.local_addr().expect("an address"));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let issuer = format!("http://{}", listener.local_addr().unwrap());
         let logins = Mutex::default();
         let forged = Mutex::new(json!({}));
         let claims_sent = Mutex::new(json!({}));
@@ -132,7 +132,7 @@ async fn authorize(State(provider): State<Arc<Provider>>, RawQuery(query): RawQu
     assert_eq!(asked["client_id"], CLIENT);
     assert_eq!(asked["code_challenge_method"], "S256");
     assert!(asked["scope"].split(' ').any(|scope| scope == "openid"));
-    let claims: Value = serde_json::from_str(&asked["claims"]).expect("JSON");
+    let claims: Value = serde_json::from_str(&asked["claims"]).unwrap();
     assert_eq!(claims["userinfo"].get("groups"), Some(&Value::Null));
     let Some(name) = asked.get("name") else {
         let link = |name: &str| {
@@ -148,14 +148,14 @@ async fn authorize(State(provider): State<Arc<Provider>>, RawQuery(query): RawQu
         "iss": provider.issuer, "aud": CLIENT, "sub": name, "groups": ["approvers"], "nonce": asked["nonce"],
         "iat": now, "exp": now + 3600, "auth_time": now,
     });
-    for (claim, value) in provider.forged.lock().as_object().expect("claims") {
+    for (claim, value) in provider.forged.lock().as_object().unwrap() {
         claims[claim] = value.clone();
     }
     let code = Uuid::new_v4().to_string();
     let challenge = asked["code_challenge"].clone();
     let redirect_uri = asked["redirect_uri"].clone();
     provider.logins.lock().insert(code.clone(), PendingLogin { claims, challenge, redirect_uri });
-    let mut back = Url::parse(&asked["redirect_uri"]).expect("a URL");
+    let mut back = Url::parse(&asked["redirect_uri"]).unwrap();
     back.query_pairs_mut().append_pair("code", &code).append_pair("state", &asked["state"]);
     Redirect::to(back.as_str()).into_response()
 }

@@ -43,7 +43,7 @@ impl Received {
     }
 
     pub fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).expect("JSON")
+        serde_json::from_slice(&self.body).unwrap()
     }
 }
 
@@ -95,7 +95,7 @@ impl Receiver {
     /// Listens where it did before.
     pub async fn start(&mut self) {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.expect("a runtime");
+        let runtime = runtime.unwrap();
         let address = self.address;
         let desk = self.desk.clone();
         let (listening, started) = tokio::sync::oneshot::channel();
@@ -108,10 +108,10 @@ impl Receiver {
                     Err(_) => wait.pause().await,
                 }
             };
-            let _ = listening.send(listener.local_addr().expect("an address"));
+            let _ = listening.send(listener.local_addr().unwrap());
             axum::serve(listener, Router::new().fallback(take).with_state(desk)).await
         });
-        self.address = started.await.expect("it listens");
+        self.address = started.await.unwrap();
         self.runtime = Some(runtime);
     }
 
@@ -158,7 +158,7 @@ impl Receiver {
 
     pub async fn next(&mut self) -> Received {
         let next = tokio::time::timeout(Duration::from_secs(60), self.requests.recv()).await;
-        next.expect("a request in time").expect("the desk is there")
+        next.unwrap().expect("the desk is there")
     }
 
     /// The next request that it has taken with a good response.
@@ -199,7 +199,7 @@ async fn take(
     if body.len() >= most.saturating_mul(2) {
         status = StatusCode::PAYLOAD_TOO_LARGE;
     } else if most < usize::MAX {
-        let message: Value = serde_json::from_slice(&body).expect("JSON");
+        let message: Value = serde_json::from_slice(&body).unwrap();
         if message["message"].as_str().is_some_and(|text| text.len() >= most) {
             status = StatusCode::BAD_REQUEST;
         }
@@ -221,6 +221,6 @@ async fn take(
     if hangs {
         std::future::pending::<()>().await;
     }
-    let header = header.map(|(name, value)| (name, value.parse().expect("a value")));
+    let header = header.map(|(name, value)| (name, value.parse().unwrap()));
     (status, header.into_iter().collect())
 }

@@ -38,7 +38,7 @@ impl ReverseProxy {
     }
 
     pub async fn run(mut command: Command, authority: SocketAddr, arguments: &[&str]) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let token = dir.path().join("token");
         std::fs::write(&token, "backend-token-for-tests").unwrap();
         command.args(["proxy", "--server", &authority.to_string(), "--token-file"]).arg(token);
@@ -59,8 +59,8 @@ impl ReverseProxy {
 
     /// Sends these bytes, and leaves the connection open.
     pub async fn open(&self, request: &str) -> TcpStream {
-        let mut connection = TcpStream::connect(self.address).await.expect("a proxy");
-        connection.write_all(request.as_bytes()).await.expect("sent");
+        let mut connection = TcpStream::connect(self.address).await.unwrap();
+        connection.write_all(request.as_bytes()).await.unwrap();
         connection
     }
 

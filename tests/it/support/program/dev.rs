@@ -35,7 +35,7 @@ impl Dev {
 
     /// An empty directory for `dev`.
     pub fn new_dir() -> PathBuf {
-        tempfile::Builder::new().prefix("aa-dev-").tempdir().expect("a directory").keep()
+        tempfile::Builder::new().prefix("aa-dev-").tempdir().unwrap().keep()
     }
 
     /// Removes the directory at the end.
@@ -55,10 +55,10 @@ impl Dev {
         command.args(["dev", "--listen", "127.0.0.1:0", "--data-dir"]).arg(dir).args(arguments);
         // A developer's shell can have it, for another database.
         command.env("PGPORT", "6543");
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("the program");
-        let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let mut output = String::new();
-        while let Some(line) = lines.next_line().await.expect("output") {
+        while let Some(line) = lines.next_line().await.unwrap() {
             output.push_str(&line);
             output.push('\n');
             if line.starts_with("Ctrl-C") {
@@ -66,30 +66,30 @@ impl Dev {
             }
         }
         let address = output.lines().find_map(|line| line.strip_prefix("listening on "));
-        let address = address.and_then(|address| address.parse().ok()).expect("an address");
+        let address = address.and_then(|address| address.parse().ok()).unwrap();
         Self { address, output, child, dir: dir.to_owned(), remove: false }
     }
 
     /// The line that it asks people to paste.
     pub fn environment(&self) -> String {
-        self.output.lines().find(|line| line.starts_with(". ")).expect("printed").to_owned()
+        self.output.lines().find(|line| line.starts_with(". ")).unwrap().to_owned()
     }
 
     /// A caller with the token that `dev` has stored.
     pub async fn caller(&self, subject: &str) -> Caller {
         let token = std::fs::read_to_string(self.dir.join(format!("{subject}.token")));
-        Caller::with_token(self.address, token.expect("kept").trim()).await
+        Caller::with_token(self.address, token.unwrap().trim()).await
     }
 
     pub fn postgres(&self) -> i32 {
         let pid = self.dir.join("postgres/data/postmaster.pid");
-        let pid = std::fs::read_to_string(pid).expect("running");
-        pid.lines().next().and_then(|line| line.parse().ok()).expect("a number")
+        let pid = std::fs::read_to_string(pid).unwrap();
+        pid.lines().next().and_then(|line| line.parse().ok()).unwrap()
     }
 
     pub async fn signal_and_wait(&mut self, signal: Signal) -> Option<i32> {
         send_signal(&self.child, signal);
-        self.child.wait().await.expect("exited").code()
+        self.child.wait().await.unwrap().code()
     }
 }
 

@@ -44,7 +44,7 @@ pub fn approvalctl() -> Command {
 
 /// The directory that holds both programs, for the `PATH` of a shell.
 pub fn directory() -> PathBuf {
-    ctl().parent().expect("a directory").to_owned()
+    ctl().parent().unwrap().to_owned()
 }
 
 #[derive(Debug)]
@@ -82,8 +82,8 @@ pub async fn run(command: Command) -> CommandOutput {
 }
 
 pub async fn run_with(mut command: Command, input: impl Into<Stdio>) -> CommandOutput {
-    let done = command.stdin(input).output().await.expect("the program");
-    let text = |bytes| String::from_utf8(bytes).expect("text");
+    let done = command.stdin(input).output().await.unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
     CommandOutput { code: done.status.code(), out: text(done.stdout), err: text(done.stderr) }
 }
 
@@ -91,7 +91,7 @@ pub async fn run_with(mut command: Command, input: impl Into<Stdio>) -> CommandO
 pub async fn refuses(dir: &std::path::Path) -> String {
     let mut command = program();
     command.arg("serve").arg("--config").arg(dir.join("approval-authority.toml"));
-    let output = command.stderr(Stdio::piped()).output().await.expect("the program");
+    let output = command.stderr(Stdio::piped()).output().await.unwrap();
     assert_eq!(output.status.code(), Some(1));
-    String::from_utf8(output.stderr).expect("text")
+    String::from_utf8(output.stderr).unwrap()
 }

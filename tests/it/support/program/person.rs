@@ -18,7 +18,7 @@ impl Token {
     }
 
     pub fn new(text: &str) -> Self {
-        let token = Self(tempfile::tempdir().expect("a directory"));
+        let token = Self(tempfile::tempdir().unwrap());
         token.replace(text);
         token
     }
@@ -26,8 +26,8 @@ impl Token {
     pub fn replace(&self, text: &str) {
         let new = self.0.path().join("new");
         std::fs::write(&new, text).unwrap();
-        std::fs::set_permissions(&new, PermissionsExt::from_mode(0o600)).expect("closed");
-        std::fs::rename(new, self.path()).expect("replaced");
+        std::fs::set_permissions(&new, PermissionsExt::from_mode(0o600)).unwrap();
+        std::fs::rename(new, self.path()).unwrap();
     }
 
     pub fn path(&self) -> PathBuf {

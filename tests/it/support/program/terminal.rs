@@ -33,13 +33,13 @@ impl Terminal {
     }
 
     pub(super) fn of_size(size: Option<&Winsize>, mut command: Command) -> Self {
-        let terminal = openpty(size, None).expect("a terminal");
-        let end = || Stdio::from(terminal.slave.try_clone().expect("a copy"));
-        let child = command.stdin(end()).stdout(end()).stderr(end()).spawn().expect("the program");
+        let terminal = openpty(size, None).unwrap();
+        let end = || Stdio::from(terminal.slave.try_clone().unwrap());
+        let child = command.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap();
         // The child must hold the only remaining handles to its end of the terminal.
         drop((command, terminal.slave));
         let keyboard = File::from(terminal.master);
-        let mut screen = keyboard.try_clone().expect("a copy");
+        let mut screen = keyboard.try_clone().unwrap();
         let (sender, shown) = mpsc::unbounded_channel();
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
@@ -71,7 +71,7 @@ impl Terminal {
     }
 
     pub fn types(&mut self, keys: &str) {
-        self.keyboard.write_all(keys.as_bytes()).expect("typed");
+        self.keyboard.write_all(keys.as_bytes()).unwrap();
     }
 
     /// Waits for the exit. Returns the exit code and all output.
@@ -79,6 +79,6 @@ impl Terminal {
         while let Some(chunk) = self.shown.recv().await {
             self.screen.push_str(&String::from_utf8_lossy(&chunk));
         }
-        (self.child.wait().await.expect("ended").code(), self.screen)
+        (self.child.wait().await.unwrap().code(), self.screen)
     }
 }

@@ -16,6 +16,6 @@ pub fn refund(workspace: &str, amount: f64) -> RequireApprovalRequest {
 pub async fn use_190(backend: &Caller) {
     for n in 0..10 {
         let asked = for_person(&format!("user-{n}"), refund(&format!("w{n}"), 19.0));
-        assert_eq!(backend.ask(asked).await.expect("allowed").outcome(), Outcome::NotRequired);
+        assert_eq!(backend.ask(asked).await.unwrap().outcome(), Outcome::NotRequired);
     }
 }

@@ -37,7 +37,7 @@ pub fn refund(workspace: &str, order: &str, amount: u32) -> RequireApprovalReque
 }
 
 pub async fn use_budget(backend: &Caller, request: RequireApprovalRequest) {
-    let response = backend.ask(request).await.expect("a response");
+    let response = backend.ask(request).await.unwrap();
     assert_eq!((response.outcome(), response.approval), (Outcome::NotRequired, None));
 }
 
@@ -45,7 +45,7 @@ pub async fn use_budget(backend: &Caller, request: RequireApprovalRequest) {
 pub async fn uses(caller: &Caller) -> Vec<BudgetUse> {
     let request =
         ListApprovalsRequest { budget_uses: BudgetUses::Only.into(), ..Default::default() };
-    let page = caller.list(request).await.expect("a page");
+    let page = caller.list(request).await.unwrap();
     assert_eq!(page.approvals, []);
     page.budget_uses
 }

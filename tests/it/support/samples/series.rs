@@ -15,7 +15,7 @@ pub fn deploy(service: &str, version: usize) -> RequireApprovalRequest {
 }
 
 pub async fn held(backend: &Caller, asked: RequireApprovalRequest) -> String {
-    let answer = backend.ask(asked).await.expect("held");
+    let answer = backend.require_outcome(asked, Outcome::Pending).await;
     assert_eq!(answer.outcome(), Outcome::Pending);
     id(&answer)
 }
@@ -32,13 +32,13 @@ pub async fn approve_as_shown(approver: &Caller, shown: &Approval) -> Result<App
 }
 
 pub async fn review_and_approve(approver: &Caller, id: &str) -> Approval {
-    approve_as_shown(approver, &approver.get(id).await.expect("there")).await.expect("approved")
+    approve_as_shown(approver, &approver.get(id).await.unwrap()).await.unwrap()
 }
 
 /// Requests, approves and uses an operation. Returns the id.
 pub async fn execute(backend: &Caller, alice: &Caller, asked: RequireApprovalRequest) -> String {
     review_and_approve(alice, &held(backend, asked.clone()).await).await;
-    let used = backend.ask(asked).await.expect("approved");
+    let used = backend.require_outcome(asked, Outcome::Approved).await;
     assert_eq!(used.outcome(), Outcome::Approved);
     id(&used)
 }

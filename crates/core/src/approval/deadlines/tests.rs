@@ -23,7 +23,7 @@ fn notified(events: &[Event]) -> Vec<&str> {
 
 /// The approval after some events.
 fn last_approval(events: &[Event]) -> &Approval {
-    &events.last().expect("an event").approval
+    &events.last().unwrap().approval
 }
 
 fn hours(approval: &Approval, hours: i64) -> Timestamp {

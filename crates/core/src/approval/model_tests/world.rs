@@ -236,7 +236,7 @@ impl World {
     /// Returns the whole approval as it is stored afterwards.
     fn write_row(&mut self, new: PartialApproval) -> Approval {
         let Some(row) = self.approvals.iter_mut().find(|row| row.id() == new.request.id) else {
-            let request = new.whole().expect("a new request is whole");
+            let request = new.whole().unwrap();
             self.approvals.push(request.clone());
             return request;
         };

@@ -69,7 +69,7 @@ mod tests {
         // The public key of RFC 8037, appendix A.2.
         let keys = br#"{"keys": [{"kty": "OKP", "crv": "Ed25519",
             "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
-        let keys = Arc::new(KeySet::parse(keys).expect("a key set"));
+        let keys = Arc::new(KeySet::parse(keys).unwrap());
         let issuers = Issuers::from_iter([Issuer {
             name: "corp".to_owned(),
             issuer: "https://login.example.com".to_owned(),
@@ -83,7 +83,7 @@ mod tests {
         }]);
         let before = Timestamp::MIN;
         let expires = Timestamp::UNIX_EPOCH;
-        let identity = Identity::new(Principal::parse("corp:sam").expect("a name"), Some(expires));
+        let identity = Identity::new(Principal::parse("corp:sam").unwrap(), Some(expires));
         // Neither token would pass verification, so only the cache can accept them.
         for (token, key) in
             [("a.b.c", keys.only()[0].thumbprint().clone()), ("d.e.f", "old".into())]
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn tokens_with_many_groups_do_not_exceed_the_limit() {
-        let principal = Principal::parse("corp:sam").expect("a principal");
+        let principal = Principal::parse("corp:sam").unwrap();
         let groups = vec![principal.clone(); 2_000];
         let identity = Identity { groups, ..Identity::new(principal, None) };
         let verified = Arc::new(Verified { identity, key: "key".into() });

@@ -127,7 +127,7 @@ mod tests {
 
     fn cursor() -> Cursor {
         Cursor {
-            namespace: Namespace::parse("acme").expect("well-formed"),
+            namespace: Namespace::parse("acme").unwrap(),
             epoch: Uuid::from_u128(7),
             revision: 10,
             tag: -5,
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn corrupted_or_truncated_cursor_is_invalid() {
         let text = cursor().encode();
-        let bytes = URL_SAFE_NO_PAD.decode(&text).expect("own encoding");
+        let bytes = URL_SAFE_NO_PAD.decode(&text).unwrap();
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn cursor_is_invalid_in_another_namespace() {
-        let other = Namespace::parse("globex").expect("well-formed");
+        let other = Namespace::parse("globex").unwrap();
         assert_eq!(Cursor::decode(&cursor().encode(), &other), Err(Error::CursorInvalid));
     }
 

@@ -6,7 +6,7 @@ use super::*;
 
 /// Asserts that the policy has exactly one error, on `line`, whose message contains `words`.
 fn assert_error(text: &str, line: usize, words: &str) {
-    let found = parse(text).expect_err("a faulty policy");
+    let found = parse(text).unwrap_err();
     let [error] = found.as_slice() else {
         panic!("not one fault: {found:?}");
     };
@@ -301,14 +301,13 @@ escalate_after = ["2h", "1h"]
 role = "requester"
 workspaces = ["*"]
 "#;
-    let lines: Vec<usize> =
-        parse(text).expect_err("a faulty policy").iter().map(|error| error.line).collect();
+    let lines: Vec<usize> = parse(text).unwrap_err().iter().map(|error| error.line).collect();
     assert_eq!(HashSet::from_iter(lines), HashSet::from([2, 3, 5, 6, 7]));
 }
 
 #[test]
 fn error_message_includes_the_line() {
-    let errors = parse("\n\n[defaults]\nmax_pending = 0\n").expect_err("a faulty policy");
+    let errors = parse("\n\n[defaults]\nmax_pending = 0\n").unwrap_err();
     assert_eq!(errors[0].to_string(), "line 4: max_pending must be between 1 and 10000");
 }
 

@@ -37,7 +37,7 @@ fn titles_and_budgets_show_declared_money() {
         assert!(policy.title_alone(&operation).starts_with("Refund … in "));
         assert_eq!(policy.amounts(&operation), [("amount", shown.to_owned())]);
         let unit = |budget| policy.budget_unit(&operation, budget);
-        assert_eq!(unit("refunds").expect("money").format("1499"), shown);
+        assert_eq!(unit("refunds").unwrap().format("1499"), shown);
         assert_eq!(unit("fees"), None);
     }
 }

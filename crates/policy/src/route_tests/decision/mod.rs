@@ -110,7 +110,7 @@ fn only_readings_of_an_enforced_tool_are_not_waived() {
 #[test]
 fn enforce_needs_an_action_and_only_an_observed_backend_may_be_empty() {
     let errors = file::parse(&POLICY.replace("allow = true", "allow = true\nenforce = true"));
-    assert!(errors.expect_err("invalid")[0].message.contains("needs an action"));
+    assert!(errors.unwrap_err()[0].message.contains("needs an action"));
     assert!(file::parse("[backends.git]\nmode = \"observe\"\n").is_ok());
     assert!(file::parse("[backends.git]\nmode = \"enforce\"\n").is_err());
     assert!(file::parse(&POLICY.replace("observe", "audit")).is_err());

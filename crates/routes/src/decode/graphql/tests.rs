@@ -5,7 +5,7 @@ use super::{view::View, *};
 
 pub(super) fn read(body: &Value) -> Result<Operation, String> {
     let body = body.to_string();
-    Request::from_json(json::written(body.as_bytes()).expect("JSON"))
+    Request::from_json(json::written(body.as_bytes()).unwrap())
         .map_err(|error| error.to_string())
         .and_then(Operation::of)
 }
@@ -129,7 +129,7 @@ fn expansion_of_fragments_and_variables_is_bounded() {
     assert!(chain(70).contains("64 levels"));
     let document = format!("query ($a: A) {{ a(a: [{}]) }}", "$a ".repeat(50));
     let operation = read(&json!({ "query": document, "variables": { "a": "a".repeat(100_000) } }));
-    assert!(view(&operation.expect("valid")).is_err_and(|why| why.contains("too large")));
+    assert!(view(&operation.unwrap()).is_err_and(|why| why.contains("too large")));
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn variables_and_their_defaults_are_filled_in() {
           """)
     }"#;
     let body = json!({ "query": document, "variables": { "sent": { "b": true }, "null": null } });
-    let found = view(&read(&body).expect("valid")).expect("a view");
+    let found = view(&read(&body).unwrap()).unwrap();
     let expected = concat!(
         r#"{"block":"x","default":["B"],"list":[null,-1.50e3],"null":null,"#,
         r#""object":{"big":12345678901234567890123,"text":"A\n"},"sent":{"b":true}}"#
@@ -193,14 +193,14 @@ fn variables_and_their_defaults_are_filled_in() {
     assert_eq!(found.rest, json!({ "document": document.replace("= 1", &unused) }).to_string());
     assert!(found.other_inputs.is_empty());
     let undeclared = read(&json!({ "query": "{ a(b: $b) }", "variables": { "b": 1 } }));
-    assert!(view(&undeclared.expect("valid")).is_err_and(|why| why.contains("$b")));
+    assert!(view(&undeclared.unwrap()).is_err_and(|why| why.contains("$b")));
 }
 
 #[test]
 fn null_cannot_replace_a_default() {
     let with_default = |default: &str| {
         let document = format!("mutation ($a: A = {default}) {{ drop(id: $a) }}");
-        view(&read(&json!({ "query": document, "variables": { "a": null } })).expect("valid"))
+        view(&read(&json!({ "query": document, "variables": { "a": null } })).unwrap())
     };
     assert!(with_default("7").is_err_and(|why| why.contains("sends null for $a")));
     assert!(with_default("null").is_ok());

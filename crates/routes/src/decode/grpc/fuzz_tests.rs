@@ -50,7 +50,7 @@ fn accepted_message_means_what_a_library_reads() {
         let rewritten = theirs.expect("the library accepts it").encode_to_vec();
         let again = decoded(&rewritten, &[]).expect("the library's form is accepted");
         let [ours_json, their_json] = [&ours, &again]
-            .map(|one| without_defaults(serde_json::from_str(one.json.get()).expect("JSON")));
+            .map(|one| without_defaults(serde_json::from_str(one.json.get()).unwrap()));
         prop_assert_eq!(ours_json, their_json);
         prop_assert_eq!(&ours.unknown, &again.unknown);
         Ok(if ours.unknown.is_empty() { "decoded" } else { "unknown" })
@@ -100,8 +100,8 @@ fn different_bytes_never_read_alike() {
     run("bytes", &["different"], (bytes(), bytes()), |(one, other)| {
         // Also the string that `one` reads as, sent as bytes.
         let text = |key: &[u8]| {
-            let json = decoded(&delimited(2, key), &[]).expect("valid").json;
-            let json: serde_json::Value = serde_json::from_str(json.get()).expect("JSON");
+            let json = decoded(&delimited(2, key), &[]).unwrap().json;
+            let json: serde_json::Value = serde_json::from_str(json.get()).unwrap();
             json["key"].as_str().unwrap_or_default().to_owned()
         };
         for other in [other, text(&one).into_bytes()] {

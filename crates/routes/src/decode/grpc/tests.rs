@@ -7,8 +7,8 @@ use prost_reflect::MessageDescriptor;
 use super::*;
 
 pub(super) static ORDER: LazyLock<MessageDescriptor> = LazyLock::new(|| {
-    let descriptors = Descriptors::parse(&SHOP).expect("valid");
-    descriptors.method("/shop.v1.Orders/Delete").expect("a method").input()
+    let descriptors = Descriptors::parse(&SHOP).unwrap();
+    descriptors.method("/shop.v1.Orders/Delete").unwrap().input()
 });
 
 pub(super) fn decoded(message: &[u8], read: &[&str]) -> Result<Decoded, String> {
@@ -21,7 +21,7 @@ fn names(path: &str) -> Vec<String> {
 }
 
 fn json(message: &[u8]) -> String {
-    decoded(message, &[]).expect("a valid message").json.get().to_owned()
+    decoded(message, &[]).unwrap().json.get().to_owned()
 }
 
 fn any(url: &str, value: &[u8]) -> Vec<u8> {
@@ -74,7 +74,7 @@ fn order_of_fields_and_map_entries_and_packing_do_not_matter() {
 #[test]
 fn field_that_is_read_gets_its_default_unless_it_tracks_presence() {
     let read = ["force", "mode", "steps", "dry_run", "all", "parent/force", "items/1/count"];
-    let found = decoded(&order("items {} items {}"), &read).expect("valid");
+    let found = decoded(&order("items {} items {}"), &read).unwrap();
     let expected =
         r#"{"force":false,"items":[{},{"count":0}],"mode":"MODE_UNSPECIFIED","steps":[]}"#;
     assert_eq!(found.json.get(), expected);
@@ -82,7 +82,7 @@ fn field_that_is_read_gets_its_default_unless_it_tracks_presence() {
 
 #[test]
 fn any_of_a_known_type_is_decoded() {
-    let found = decoded(&any("x/shop.v1.Order", &order("id: '1'")), &[]).expect("valid");
+    let found = decoded(&any("x/shop.v1.Order", &order("id: '1'")), &[]).unwrap();
     assert_eq!(found.json.get(), r#"{"detail":{"type_url":"x/shop.v1.Order","value":{"id":"1"}}}"#);
     assert!(found.unknown.is_empty());
 }
@@ -101,7 +101,7 @@ fn unknown_content_is_reported_and_covered() {
         (any("x/other.Type", b"secret"), any("x/other.Type", b"other"), "the type of an Any"),
         (varint(8, 7), varint(8, 8), "a value of shop.v1.Mode"),
     ] {
-        assert_eq!(Vec::from_iter(decoded(&one, &[]).expect("valid").unknown), [expected]);
+        assert_eq!(Vec::from_iter(decoded(&one, &[]).unwrap().unknown), [expected]);
         assert_ne!(json(&one), json(&other), "{expected}");
         assert!(!json(&one).contains("secret"));
     }
@@ -163,8 +163,8 @@ fn body_must_be_one_message_within_the_limit() {
 
 #[test]
 fn method_knows_the_paths_into_its_request() {
-    let descriptors = Descriptors::parse(&SHOP).expect("valid");
-    let method = descriptors.method("/shop.v1.Orders/Delete").expect("a method");
+    let descriptors = Descriptors::parse(&SHOP).unwrap();
+    let method = descriptors.method("/shop.v1.Orders/Delete").unwrap();
     for path in ["id", "items", "items/0/id", "labels/a", "children/1/id", "detail/value/x"] {
         assert!(method.has_field(&names(path)), "{path}");
     }

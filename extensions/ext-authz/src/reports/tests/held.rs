@@ -24,7 +24,7 @@ fn drafted() -> String {
 /// The offered routes, without their comment signs.
 fn offered(report: &Report) -> String {
     let lines = report.held.iter().flat_map(|(.., advice)| advice.toml.lines());
-    lines.map(|line| format!("{}\n", line.strip_prefix("# ").expect("a comment"))).collect()
+    lines.map(|line| format!("{}\n", line.strip_prefix("# ").unwrap())).collect()
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn no_route_is_offered_for_a_denied_request_or_a_query_that_chooses_the_operatio
     let Treatment::Gated(gated) = decision.to_treatment() else {
         panic!("not held");
     };
-    let denied = [gated.operation(Principal::parse("tokens:proxy").expect("a name"), None)];
+    let denied = [gated.operation(Principal::parse("tokens:proxy").unwrap(), None)];
     let is_offered = |counts, denied| {
         !offered(&reports(&policy, vec![(backend(&policy), counts)], denied).remove(0)).is_empty()
     };

@@ -121,13 +121,13 @@ mod tests {
     use super::*;
 
     fn signer(key: &[u8], seconds: i64) -> Signer {
-        let now = Timestamp::from_second(seconds).expect("a time");
+        let now = Timestamp::from_second(seconds).unwrap();
         Signer { key: hmac::Key::new(hmac::HMAC_SHA256, key), now }
     }
 
     #[test]
     fn challenge_needs_its_key_and_purpose_and_expires() {
-        let token = signer(b"ours", 0).sign(&Purpose::SignIn, &7).expect("a token");
+        let token = signer(b"ours", 0).sign(&Purpose::SignIn, &7).unwrap();
         let verify = |signer: Signer, purpose: Purpose<'_>| {
             signer.verify::<u8>(&purpose, &token).map(|challenge| challenge.state)
         };
@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn modified_challenge_is_refused() {
         let signer = signer(b"ours", 0);
-        let token = signer.sign(&Purpose::SignIn, &7).expect("a token");
+        let token = signer.sign(&Purpose::SignIn, &7).unwrap();
         for at in 0..token.len() {
             let mut modified = token.clone();
             modified.replace_range(at..=at, if &token[at..=at] == "A" { "B" } else { "A" });

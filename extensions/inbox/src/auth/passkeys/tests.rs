@@ -25,7 +25,7 @@ fn stored_passkey_verifies_its_signature() {
     let response: PublicKeyCredential = serde_json::from_value(fixture("response")).unwrap();
     let key = stored_passkey();
     assert!(public_key(&key).is_some(), "it can be exported");
-    passkeys.0.finish_discoverable_authentication_v2(&response, state, key).expect("it signs in");
+    passkeys.0.finish_discoverable_authentication_v2(&response, state, key).unwrap();
 }
 
 /// During an upgrade, older servers read what newer ones write.

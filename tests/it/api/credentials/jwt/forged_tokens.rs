@@ -30,9 +30,9 @@ fn claims() -> Value {
 /// The same claims with overrides. A null removes a claim.
 fn claims_with(changed: &Value) -> Value {
     let mut claims = claims();
-    for (name, value) in changed.as_object().expect("an object") {
+    for (name, value) in changed.as_object().unwrap() {
         if value.is_null() {
-            claims.as_object_mut().expect("an object").remove(name);
+            claims.as_object_mut().unwrap().remove(name);
         } else {
             claims[name] = value.clone();
         }
@@ -43,14 +43,14 @@ fn claims_with(changed: &Value) -> Value {
 /// Authenticates a token against these issuers.
 async fn examine(issuers: &Issuers, token: &str) -> Result<Identity, TokenError> {
     let token = Unverified::parse(token)?;
-    let now = Timestamp::from_second(NOW).expect("a time");
+    let now = Timestamp::from_second(NOW).unwrap();
     let verified = issuers.of(&token)?.identify(&token, now).await?;
     Ok(verified.identity)
 }
 
 /// The logged reason for refusing a token.
 async fn refusal_reason(issuers: &Issuers, token: &str) -> String {
-    examine(issuers, token).await.expect_err("refused").to_string()
+    examine(issuers, token).await.unwrap_err().to_string()
 }
 
 fn corp(keys: &[Value]) -> Issuers {
@@ -61,10 +61,10 @@ fn corp(keys: &[Value]) -> Issuers {
 async fn each_algorithm_works_with_a_key_of_its_kind() {
     for key in [&*RSA, &Key::ec(), &Key::ed()] {
         let issuers = corp(&[key.jwk("k")]);
-        let identity = examine(&issuers, &key.token("k", &claims())).await.expect("good");
+        let identity = examine(&issuers, &key.token("k", &claims())).await.unwrap();
         assert_eq!(identity.principal.as_str(), "corp:alice");
         assert_eq!(identity.groups[0].as_str(), "corp:org-admins");
-        let expires = identity.expires.expect("it expires").as_second();
+        let expires = identity.expires.unwrap().as_second();
         assert_eq!(expires, NOW + 3600 + 30, "and 30 s of leeway");
     }
 }
@@ -167,13 +167,13 @@ async fn groups_that_no_policy_can_name_are_ignored() {
     let key = Key::ed();
     let issuers = corp(&[key.jwk("k")]);
     let groups = json!({"groups": ["", "a ", "b:c", "tokens:x"]});
-    let identity = examine(&issuers, &key.token("k", &claims_with(&groups))).await.expect("good");
+    let identity = examine(&issuers, &key.token("k", &claims_with(&groups))).await.unwrap();
     let groups: Vec<&str> = identity.groups.iter().map(|group| group.as_str()).collect();
     assert_eq!(groups, ["corp:b:c", "corp:tokens:x"]);
 
     let silent = Issuer { groups_claim: None, ..issuer("corp", &[key.jwk("k")]) };
     let silent: Issuers = [silent].into_iter().collect();
-    let identity = examine(&silent, &key.token("k", &claims())).await.expect("good");
+    let identity = examine(&silent, &key.token("k", &claims())).await.unwrap();
     assert!(identity.groups.is_empty(), "no claim is configured");
 }
 
@@ -209,7 +209,7 @@ async fn a_token_without_groups_says_which_claim_is_wrong() {
         ("roles", json!({"resource_access": {"approvals": roles}}), Some("nested in")),
     ] {
         let token = key.token("k", &claims_with(&changed));
-        let identity = examine(&with_claim(claim), &token).await.expect("good");
+        let identity = examine(&with_claim(claim), &token).await.unwrap();
         assert_eq!(identity.groups.len(), usize::from(why.is_none()), "{changed}");
         let logged = identity.missing_groups_reason.unwrap_or_default();
         assert!(
@@ -235,7 +235,7 @@ async fn other_claims_can_name_the_audience_and_the_principal() {
     let token = key.token("k", &claims_with(&claims));
     assert_eq!(refusal_reason(&[corp].into_iter().collect(), &token).await, "it has no aud");
     let configured = [configured].into_iter().collect();
-    let identity = examine(&configured, &token).await.expect("good");
+    let identity = examine(&configured, &token).await.unwrap();
     let expected = "corp:a/b/.github/workflows/deploy.yml@refs/heads/main";
     assert_eq!(identity.principal.as_str(), expected);
     for (changed, reason) in [
@@ -263,16 +263,16 @@ async fn a_token_without_the_alias_claim_cannot_approve() {
         (json!("al\u{200b}ice@corp.example"), None),
     ] {
         let token = key.token("k", &claims_with(&json!({ "email": email })));
-        let identity = examine(&with_aliases, &token).await.expect("good");
+        let identity = examine(&with_aliases, &token).await.unwrap();
         assert_eq!(identity.alias.as_ref().map(|alias| alias.as_str()), alias, "{email}");
         assert_eq!(identity.may_approve, alias.is_some(), "{email}");
-        let identity = examine(&without, &token).await.expect("good");
+        let identity = examine(&without, &token).await.unwrap();
         assert_eq!((identity.alias, identity.may_approve), (None, true), "{email}");
     }
     // Each of several names is compared with those of approvers, but this person cannot approve.
     let several = json!({ "email": ["alice@corp.example", "", "a.smith@corp.example"] });
     let token = key.token("k", &claims_with(&several));
-    let identity = examine(&with_aliases, &token).await.expect("good");
+    let identity = examine(&with_aliases, &token).await.unwrap();
     let alias = identity.alias.as_ref().map(|alias| alias.as_str());
     assert_eq!(alias, Some("alice@corp.example; a.smith@corp.example"));
     assert!(!identity.may_approve);
@@ -288,15 +288,15 @@ async fn an_issuer_cannot_sign_for_another() {
             .collect();
     let partners = claims_with(&json!({"iss": "https://partner.example"}));
     let token = of_partner.token("k", &partners);
-    let identity = examine(&issuers, &token).await.expect("good");
+    let identity = examine(&issuers, &token).await.unwrap();
     assert_eq!(identity.principal.as_str(), "partner:alice");
     assert_eq!(identity.groups[0].as_str(), "partner:org-admins");
     // Another issuer's key with the same id, and another issuer's token.
     let forged = of_partner.token("k", &claims());
     assert_eq!(refusal_reason(&issuers, &forged).await, "the signature is invalid");
     let corp = issuer("corp", &[of_partner.jwk("k")]);
-    let now = Timestamp::from_second(NOW).expect("a time");
-    let led_astray = corp.identify(&Unverified::parse(&token).expect("a token"), now).await;
+    let now = Timestamp::from_second(NOW).unwrap();
+    let led_astray = corp.identify(&Unverified::parse(&token).unwrap(), now).await;
     assert!(matches!(led_astray, Err(TokenError::UnknownIssuer(_))), "{led_astray:?}");
 }
 
@@ -420,7 +420,7 @@ async fn malformed_tokens_are_refused() {
         assert!(logged.contains(reason), "{header} {claims}: {logged}");
     }
     let token = key.sign(header, &good);
-    let (signed, signature) = token.rsplit_once('.').expect("three parts");
+    let (signed, signature) = token.rsplit_once('.').unwrap();
     for (token, reason) in [
         (format!("{signed}.{signature}="), "the signature is invalid"),
         (format!("{signed}."), "the signature is invalid"),

@@ -17,7 +17,7 @@ use crate::{
     database::Database,
     edit::Edit,
     fixture::Fixture,
-    harness::{Caller, id, outcome_and_state, refusal, request},
+    harness::{Caller, assert_error, id, outcome_and_state, refusal, request},
     issuer::{JwksServer, Key, issuer, key_set, published},
     metrics::until_failing,
     program::Person,
@@ -87,10 +87,10 @@ async fn equal_names_from_different_sources_are_different_principals() {
     let of_corp = Key::ec();
     let of_partner = Key::ed();
     let keys = JwksServer::new(&[of_corp.jwk("k")]).await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("partner.json");
     std::fs::write(&file, published(&[of_partner.jwk("k")])).unwrap();
-    let issuers = table("corp", &keys.url) + &table("partner", file.to_str().expect("text"));
+    let issuers = table("corp", &keys.url) + &table("partner", file.to_str().unwrap());
     let Fixture { server: process, .. } =
         Fixture::spawn_with(|server| server.policy(&policy()).config(&issuers)).await;
     let caller = async |key: &Key, claims: Value| {
@@ -110,7 +110,7 @@ async fn equal_names_from_different_sources_are_different_principals() {
 
     // The partner's org-admins are no org-admins of corp's.
     let decide = async |caller: &Caller, id: &str| {
-        refusal(&caller.decide(id, Decision::Approve).await.expect_err("refused")).1
+        refusal(&caller.decide(id, Decision::Approve).await.unwrap_err()).1
     };
     let of_partner_bob = caller(&of_partner, claims("partner", "bob", &["org-admins"])).await;
     assert_eq!(decide(&of_partner_bob, &id(&held)).await, "NOT_AN_APPROVER");
@@ -136,7 +136,7 @@ async fn the_reason_for_a_refused_token_is_logged_and_not_sent() {
     let mut process = serve(&keys).await;
     let good = claims("corp", "alice", &[]);
     let unknown = Caller::with_token(process.address, "a token that nobody knows").await;
-    let unknown = unknown.ask(request("w1", "secret_write")).await.expect_err("refused");
+    let unknown = unknown.ask(request("w1", "secret_write")).await.unwrap_err();
     let expired = claims_for("corp", "alice", &[], -31);
     for (token, reason) in [
         (other.token("k", &good), "the signature is invalid"),
@@ -146,12 +146,12 @@ async fn the_reason_for_a_refused_token_is_logged_and_not_sent() {
         ("a.b.c".to_owned(), "it is malformed"),
     ] {
         let caller = Caller::with_token(process.address, &token).await;
-        let refused = caller.ask(request("w1", "secret_write")).await.expect_err("refused");
-        assert_eq!(refusal(&refused), (Code::Unauthenticated, "UNAUTHENTICATED".to_owned()));
+        let refused = caller.ask(request("w1", "secret_write")).await;
+        let refused = assert_error(refused, Code::Unauthenticated, "UNAUTHENTICATED");
         assert_eq!(refused.message(), unknown.message());
         assert_eq!(refused.details(), unknown.details());
         let log = process.logs("refused a JWT").await;
-        let last = log.last().expect("a line");
+        let last = log.last().unwrap();
         assert!(last.contains(reason) && last.contains("INFO"), "{last}");
         for part in token.split('.').filter(|part| part.len() > 1) {
             assert!(!log.iter().any(|line| line.contains(part)), "{log:#?}");
@@ -188,8 +188,8 @@ async fn server_with_refresh(
     keys: &JwksServer,
     refresh: RefreshPolicy,
 ) -> (Database, TestServer, RemoteKeys) {
-    let url = keys.url.parse().expect("a URL");
-    let fetched = RemoteKeys::start("corp", url, refresh).expect("started");
+    let url = keys.url.parse().unwrap();
+    let fetched = RemoteKeys::start("corp", url, refresh).unwrap();
     let issuer = issuer("corp", Keys::Remote(fetched.clone()));
     let database = Database::new().await;
     let issuers = [issuer].into_iter().collect();
@@ -238,12 +238,12 @@ async fn keys_are_kept_while_the_issuer_is_unreachable() {
     keys.fetched_again(3).await;
     caller(&new, "new").await.require("w1", "secret_write").await;
     let refused = alice.ask(request("w1", "secret_write")).await;
-    assert_eq!(refused.expect_err("withdrawn").code(), Code::Unauthenticated);
+    assert_eq!(refused.unwrap_err().code(), Code::Unauthenticated);
     // If an issuer publishes no keys, all its tokens are refused.
     keys.publish(&[]);
     keys.fetched_again(3).await;
     let refused = caller(&new, "new").await.ask(request("w1", "secret_write")).await;
-    assert_eq!(refused.expect_err("no key").code(), Code::Unauthenticated);
+    assert_eq!(refused.unwrap_err().code(), Code::Unauthenticated);
 }
 
 #[tokio::test]
@@ -259,8 +259,8 @@ async fn token_with_a_new_key_may_be_retried_while_the_issuer_is_unreachable() {
 
     keys.go_away();
     fetched.refresh().await;
-    let refused = alice.ask(request("w1", "secret_write")).await.expect_err("an unknown key");
-    assert_eq!(refusal(&refused), (Code::Unavailable, "ISSUER_KEYS_UNAVAILABLE".to_owned()));
+    let refused = alice.ask(request("w1", "secret_write")).await;
+    assert_error(refused, Code::Unavailable, "ISSUER_KEYS_UNAVAILABLE");
     let refused = forger.ask(request("w1", "secret_write")).await.expect_err("the wrong key");
     assert_eq!(refused.code(), Code::Unauthenticated);
 
@@ -283,7 +283,7 @@ async fn a_server_starts_without_its_issuer() {
 
     keys.publish(&[]);
     keys.fetched_again(3).await;
-    let refused = alice.ask(request("w1", "secret_write")).await.expect_err("it has no key");
+    let refused = alice.ask(request("w1", "secret_write")).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated);
 
     keys.publish(&[key.jwk("k")]);
@@ -320,7 +320,7 @@ async fn calls_with_the_same_new_key_share_one_fetch() {
     let alice = Caller::with_token(server.address, &new.token("new", &good)).await;
     let asked = (0..20).map(|_| alice.ask(request("w1", "secret_write")));
     for answer in futures_util::future::join_all(asked).await {
-        assert_eq!(answer.expect("let in").outcome(), Outcome::Pending);
+        assert_eq!(answer.unwrap().outcome(), Outcome::Pending);
     }
     assert_eq!(keys.fetches(), 2);
 }
@@ -336,8 +336,8 @@ async fn a_watch_ends_when_its_token_expires() {
     let bob = Caller::with_token(server.address, &token).await;
     let watch =
         WatchApprovalsRequest { start: WatchStart::Unspecified.into(), ..Default::default() };
-    let mut stream = bob.watch(watch).await.expect("a stream");
-    stream.message().await.expect("a message").expect("a bookmark");
+    let mut stream = bob.watch(watch).await.unwrap();
+    stream.message().await.unwrap().unwrap();
     let ended = async {
         loop {
             match stream.message().await {
@@ -346,9 +346,9 @@ async fn a_watch_ends_when_its_token_expires() {
             }
         }
     };
-    let ended = tokio::time::timeout(Duration::from_secs(30), ended).await.expect("it ends");
+    let ended = tokio::time::timeout(Duration::from_secs(30), ended).await.unwrap();
     assert_eq!(refusal(&ended), (Code::Unauthenticated, "UNAUTHENTICATED".to_owned()));
-    let refused = bob.ask(request("w1", "secret_write")).await.expect_err("expired");
+    let refused = bob.ask(request("w1", "secret_write")).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated);
 }
 
@@ -367,9 +367,9 @@ async fn a_claim_identifies_the_person_behind_a_principal() {
         Caller::with_token(server.address, &key.token("k", &claims)).await
     };
     let alice = caller("alice", Some("alice@corp.example")).await;
-    let held = id(&alice.require("w1", "secret_write").await);
+    let held = alice.require_pending_id("w1", "secret_write").await;
     let refused = async |caller: &Caller| {
-        refusal(&caller.decide(&held, Decision::Approve).await.expect_err("refused")).1
+        refusal(&caller.decide(&held, Decision::Approve).await.unwrap_err()).1
     };
     let alice_again = caller("7", Some("Alice@corp.example")).await;
     assert_eq!(refused(&alice_again).await, "SELF_APPROVAL");
@@ -388,11 +388,11 @@ async fn a_stream_ends_when_its_issuer_is_removed() {
         Fixture::start_with(|server| server.policy(&policy()).issuers(issuers.clone())).await;
     let token = key.token("k", &claims("corp", "bob", &["org-admins"]));
     let bob = Caller::with_token(server.address, &token).await;
-    let mut stream = bob.watch(WatchApprovalsRequest::default()).await.expect("a stream");
-    stream.message().await.expect("a message").expect("a bookmark");
+    let mut stream = bob.watch(WatchApprovalsRequest::default()).await.unwrap();
+    stream.message().await.unwrap().unwrap();
     server.reload(&policy(), &crate::server::tokens_text()).await;
     let ended = tokio::time::timeout(Duration::from_secs(30), stream.message()).await;
-    let ended = ended.expect("it ends").expect_err("nobody vouches for bob");
+    let ended = ended.unwrap().expect_err("nobody vouches for bob");
     assert_eq!(ended.code(), Code::Unauthenticated);
 }
 
@@ -405,17 +405,17 @@ async fn a_withdrawn_key_ends_its_streams_and_calls_after_a_sighup() {
     let mut process = serve(&keys).await;
     let token = stolen.token("stolen", &claims("corp", "thief", &["org-admins"]));
     let thief = Caller::with_token(process.address, &token).await;
-    let mut stream = thief.watch(WatchApprovalsRequest::default()).await.expect("a stream");
-    stream.message().await.expect("a message").expect("a bookmark");
+    let mut stream = thief.watch(WatchApprovalsRequest::default()).await.unwrap();
+    stream.message().await.unwrap().unwrap();
 
     keys.publish(&[new.jwk("new")]);
     process.signal(Signal::SIGHUP);
     process.logs("reloaded the policy and the tokens").await;
     assert_eq!(keys.fetches(), 2, "at the start and after the signal");
-    let refused = thief.watch(WatchApprovalsRequest::default()).await.expect_err("refused");
+    let refused = thief.watch(WatchApprovalsRequest::default()).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated);
     let ended = tokio::time::timeout(Duration::from_secs(30), stream.message()).await;
-    let ended = ended.expect("it ends").expect_err("the key is gone");
+    let ended = ended.unwrap().expect_err("the key is gone");
     assert_eq!(ended.code(), Code::Unauthenticated);
     let token = new.token("new", &claims("corp", "alice", &[]));
     assert_eq!(asks(&process, &token).await, Ok(Outcome::Pending));
@@ -433,10 +433,10 @@ async fn keys_from_localhost_come_from_127_0_0_1() {
     let key = Key::ec();
     let keys = JwksServer::new(&[key.jwk("k")]).await;
     let url = keys.url.must_replace("127.0.0.1", "localhost");
-    let port = url.rsplit_once(':').and_then(|(_, rest)| rest.split('/').next()).expect("a port");
+    let port = url.rsplit_once(':').and_then(|(_, rest)| rest.split('/').next()).unwrap();
     let thief = tokio::net::TcpListener::bind(format!("[::1]:{port}")).await;
-    let fetched = RemoteKeys::start("corp", url.parse().expect("a URL"), RefreshPolicy::default());
-    let fetched = fetched.expect("started");
+    let fetched = RemoteKeys::start("corp", url.parse().unwrap(), RefreshPolicy::default());
+    let fetched = fetched.unwrap();
     fetched.refresh().await;
     assert!(!fetched.current().is_empty());
     if let Ok(thief) = thief {
@@ -449,11 +449,11 @@ async fn keys_from_localhost_come_from_127_0_0_1() {
 async fn a_file_of_keys_is_reloaded_with_the_policy() {
     let old = Key::ec();
     let new = Key::ed();
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("corp.json");
     let write = |keys: &[Value]| std::fs::write(&file, published(keys)).unwrap();
     write(&[old.jwk("old")]);
-    let table = table("corp", file.to_str().expect("text"));
+    let table = table("corp", file.to_str().unwrap());
     let Fixture { server: mut process, .. } =
         Fixture::spawn_with(|server| server.policy(&policy()).config(&table)).await;
     let good = claims("corp", "alice", &[]);
@@ -499,7 +499,7 @@ async fn refusal_explains_that_the_token_has_no_groups() {
     assert_eq!(ran.code, Some(5), "{ran:?}");
     assert!(ran.err.contains("too many groups") && !ran.err.contains("--namespace"), "{ran:?}");
 
-    let held = id(&process.caller("backend").await.require("w1", "secret_write").await);
+    let held = process.caller("backend").await.require_pending_id("w1", "secret_write").await;
     let bob = Caller::with_token(process.address, &token).await;
     let refused = bob.decide(&held, Decision::Approve).await.unwrap_err();
     assert!(refused.message().contains("your token has no groups"), "{refused:?}");

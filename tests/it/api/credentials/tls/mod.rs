@@ -87,12 +87,12 @@ impl TlsServer {
 
     /// Makes a call that must fail. Returns the code and the reason.
     async fn refused(&self, shown: Option<&Certified>, token: Option<&str>) -> (Code, String) {
-        refusal(&self.ask(shown, token).await.expect_err("refused"))
+        refusal(&self.ask(shown, token).await.unwrap_err())
     }
 }
 
 fn deployment(database: &Database, more: &str) -> TempDir {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     write_deployment(dir.path(), &database.url, more);
     let binding = format!(
         r#"
@@ -122,13 +122,13 @@ async fn channel(
     if let Some(Certified { cert, key }) = shown {
         tls = tls.identity(Identity::from_pem(cert, key));
     }
-    let endpoint = Endpoint::from_shared(format!("https://{address}")).expect("an address");
-    let connected = endpoint.tls_config(tls).expect("well-formed").connect().await;
+    let endpoint = Endpoint::from_shared(format!("https://{address}")).unwrap();
+    let connected = endpoint.tls_config(tls).unwrap().connect().await;
     connected.map_err(|error| Status::from_error(Box::new(error)))
 }
 
 async fn ask(channel: Channel, token: Option<&str>) -> Result<(), Status> {
-    let token = token.map(|token| format!("Bearer {token}").parse().expect("ASCII"));
+    let token = token.map(|token| format!("Bearer {token}").parse().unwrap());
     let answer = Caller::over(channel, token).ask(request("w1", "secret_write")).await;
     answer.map(|_| ())
 }
@@ -154,10 +154,10 @@ fn role_missing() -> (Code, String) {
 async fn plaintext_is_refused() {
     let secured = TlsServer::new("uri").await;
     let address = secured.process.address;
-    secured.ask(None, TOKEN).await.expect("let in");
+    secured.ask(None, TOKEN).await.unwrap();
     assert_eq!(secured.refused(None, None).await, unauthenticated());
 
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
     let plain = match endpoint.connect().await {
         Ok(channel) => ask(channel, TOKEN).await,
         Err(error) => Err(Status::from_error(Box::new(error))),
@@ -172,10 +172,10 @@ async fn plaintext_is_refused() {
 fn client(authority: &Authority, protocols: &[&str]) -> TlsConnector {
     let mut roots = RootCertStore::empty();
     let authority = CertificateDer::from_pem_slice(authority.pem().as_bytes());
-    roots.add(authority.expect("a certificate")).expect("an authority");
+    roots.add(authority.unwrap()).unwrap();
     let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
-        .expect("known")
+        .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
@@ -187,11 +187,11 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// The kind of the handshake, if the server speaks HTTP/2 after it.
 async fn negotiated_handshake(client: &TlsConnector, address: SocketAddr) -> Option<HandshakeKind> {
-    let socket = TcpStream::connect(address).await.expect("there");
-    let name = ServerName::try_from(SERVER_NAME).expect("a name");
+    let socket = TcpStream::connect(address).await.unwrap();
+    let name = ServerName::try_from(SERVER_NAME).unwrap();
     let mut stream = client.connect(name, socket).await.ok()?;
     stream.write_all(PREFACE).await.ok()?;
-    let read = timeout(TEST_TIMEOUT, stream.read_u8()).await.expect("an answer or an end");
+    let read = timeout(TEST_TIMEOUT, stream.read_u8()).await.unwrap();
     read.ok().and_then(|_| stream.get_ref().1.handshake_kind())
 }
 
@@ -200,7 +200,7 @@ async fn an_invalid_certificate_fails_the_handshake() {
     let secured = TlsServer::new("uri").await;
     let clients = &secured.clients;
     let names = &[BACKEND];
-    secured.ask(Some(&clients.certify(names)), None).await.expect("a good one is let in");
+    secured.ask(Some(&clients.certify(names)), None).await.unwrap();
     for (who, shown) in [
         ("another authority's", Authority::new("clients").certify(names)),
         ("the server's own authority's", secured.authority.certify(names)),
@@ -219,7 +219,7 @@ async fn the_principal_is_the_only_uri_in_a_certificate() {
     let mut secured = TlsServer::new("uri").await;
     let certify = |names: &[&str]| secured.clients.certify(names);
     for named in [&[BACKEND][..], &[BACKEND_DNS, BACKEND]] {
-        secured.ask(Some(&certify(named)), None).await.expect("bound");
+        secured.ask(Some(&certify(named)), None).await.unwrap();
     }
     assert_eq!(secured.refused(Some(&certify(&[STRANGER])), None).await, role_missing());
     for nobody in [&[][..], &[BACKEND_DNS], &[BACKEND, STRANGER], &[BACKEND, BACKEND]] {
@@ -236,7 +236,7 @@ async fn the_principal_is_the_only_dns_name_in_a_certificate() {
     let secured = TlsServer::new("dns").await;
     let certify = |names: &[&str]| secured.clients.certify(names);
     for named in [&[BACKEND_DNS][..], &["Backend.TEST"], &[BACKEND_DNS, BACKEND, STRANGER]] {
-        secured.ask(Some(&certify(named)), None).await.expect("bound");
+        secured.ask(Some(&certify(named)), None).await.unwrap();
     }
     assert_eq!(secured.refused(Some(&certify(&["stranger.test"])), None).await, role_missing());
     for nobody in [&[][..], &[BACKEND], &[BACKEND_DNS, "other.test"], &["*.test"]] {
@@ -267,9 +267,9 @@ async fn connection_and_its_calls_end_when_its_certificate_expires() {
     let short = ending_in(Duration::from_secs(6));
     let shown = secured.clients.certify_with(&[BACKEND], short);
     let channel = channel(secured.process.address, &secured.authority, Some(&shown)).await;
-    let caller = Caller::over(channel.expect("good as yet"), None);
-    let mut stream = caller.watch(WatchApprovalsRequest::default()).await.expect("a stream");
-    stream.message().await.expect("a message").expect("a bookmark");
+    let caller = Caller::over(channel.unwrap(), None);
+    let mut stream = caller.watch(WatchApprovalsRequest::default()).await.unwrap();
+    stream.message().await.unwrap().unwrap();
     // At once, and not only with the permission check once a minute.
     let ended = timeout(Duration::from_secs(45), async {
         loop {
@@ -284,10 +284,10 @@ async fn connection_and_its_calls_end_when_its_certificate_expires() {
     let (ended, waited) =
         tokio::join!(ended, timeout(Duration::from_secs(45), caller.ask(waiting)));
     let expired = (Code::Unavailable, "CERTIFICATE_EXPIRED".to_owned());
-    assert_eq!(refusal(&ended.expect("it ends")), expired);
-    assert_eq!(refusal(&waited.expect("it ends").expect_err("expired")), expired);
+    assert_eq!(refusal(&ended.unwrap()), expired);
+    assert_eq!(refusal(&waited.unwrap().unwrap_err()), expired);
     // Only a new connection can fail its handshake.
-    let ask = async || caller.ask(request("w1", "secret_write")).await.expect_err("expired");
+    let ask = async || caller.ask(request("w1", "secret_write")).await.unwrap_err();
     eventually("the old connection has closed", async || refusal(&ask().await) != expired).await;
     assert_kept_out(Err(ask().await), "an expired certificate");
 }
@@ -297,14 +297,14 @@ async fn connection_and_its_calls_end_when_its_certificate_expires() {
 async fn new_connections_use_changed_certificates_if_they_are_valid() {
     let mut secured = TlsServer::new("uri").await;
     let address = secured.process.address;
-    let before = channel(address, &secured.authority, None).await.expect("connected");
-    ask(before.clone(), TOKEN).await.expect("let in");
+    let before = channel(address, &secured.authority, None).await.unwrap();
+    ask(before.clone(), TOKEN).await.unwrap();
 
     let (next, next_clients) = (Authority::new("next servers"), Authority::new("next clients"));
     next.certify(&[SERVER_NAME]).write(secured.process.file("").as_path());
     secured.process.logs(RELOADED_MESSAGE).await;
     let shown = channel(address, &next, None).await.expect("the new one is shown");
-    ask(shown, TOKEN).await.expect("let in");
+    ask(shown, TOKEN).await.unwrap();
     assert_kept_out(secured.ask(None, TOKEN).await, "who trusts the old one");
     ask(before, TOKEN).await.expect("the connection goes on");
 
@@ -316,19 +316,19 @@ async fn new_connections_use_changed_certificates_if_they_are_valid() {
         ("server.pem", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"),
         ("clients.pem", ""),
     ] {
-        let good = std::fs::read_to_string(secured.process.file(file)).expect("text");
+        let good = std::fs::read_to_string(secured.process.file(file)).unwrap();
         secured.process.write(file, text);
         let log = secured.process.logs(KEPT_OLD_MESSAGE).await;
         assert!(!log.iter().any(|line| line.contains(RELOADED_MESSAGE)), "{log:#?}");
-        let shown = channel(address, &next, None).await.expect("as it was");
-        ask(shown, TOKEN).await.expect("let in");
+        let shown = channel(address, &next, None).await.unwrap();
+        ask(shown, TOKEN).await.unwrap();
         secured.process.write(file, &good);
         secured.process.logs(RELOADED_MESSAGE).await;
     }
-    std::fs::remove_file(secured.process.file("server.pem")).expect("removed");
+    std::fs::remove_file(secured.process.file("server.pem")).unwrap();
     let log = secured.process.logs(KEPT_OLD_MESSAGE).await;
     assert!(log.iter().any(|line| line.contains("server.pem cannot be read")), "{log:#?}");
-    channel(address, &next, None).await.expect("as it was");
+    channel(address, &next, None).await.unwrap();
     next.certify(&[SERVER_NAME]).write(secured.process.file("").as_path());
     secured.process.logs(RELOADED_MESSAGE).await;
 
@@ -336,11 +336,11 @@ async fn new_connections_use_changed_certificates_if_they_are_valid() {
     secured.authority = next;
     let old = secured.clients.certify(&[BACKEND]);
     let new = next_clients.certify(&[BACKEND]);
-    secured.ask(Some(&old), None).await.expect("as yet");
+    secured.ask(Some(&old), None).await.unwrap();
     assert_kept_out(secured.ask(Some(&new), None).await, "not yet trusted");
     secured.process.write("clients.pem", &next_clients.pem());
     secured.process.logs(RELOADED_MESSAGE).await;
-    secured.ask(Some(&new), None).await.expect("trusted");
+    secured.ask(Some(&new), None).await.unwrap();
     assert_kept_out(secured.ask(Some(&old), None).await, "trusted no more");
 }
 
@@ -392,9 +392,9 @@ async fn the_server_does_not_start_without_valid_certificate_files() {
     let refuses = async || {
         let mut command = program();
         command.arg("serve").arg("--config").arg(dir.path().join("approval-authority.toml"));
-        let output = command.stderr(Stdio::piped()).output().await.expect("the program");
+        let output = command.stderr(Stdio::piped()).output().await.unwrap();
         assert_eq!(output.status.code(), Some(1));
-        String::from_utf8(output.stderr).expect("text")
+        String::from_utf8(output.stderr).unwrap()
     };
     assert!(refuses().await.contains("server.pem cannot be read"));
     authority.certify(&[SERVER_NAME]).write(dir.path());
@@ -409,7 +409,7 @@ async fn the_server_does_not_start_without_valid_certificate_files() {
 #[ignore = "needs curl"]
 async fn a_client_certificate_works_over_plain_http_too() {
     let server = TlsServer::new("uri").await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("ca.pem"), server.authority.pem()).unwrap();
     server.clients.certify(&[BACKEND]).write(dir.path());
     let port = server.process.address.port();
@@ -429,7 +429,7 @@ async fn a_client_certificate_works_over_plain_http_too() {
             let mut curl = Command::new("curl");
             curl.current_dir(dir.path()).args(["-sS", version, "--cacert", "ca.pem"]);
             curl.args(shown).args(["--resolve", &found, "-H", "content-type: application/json"]);
-            let output = curl.args(["-d", operation, &url]).output().await.expect("curl");
+            let output = curl.args(["-d", operation, &url]).output().await.unwrap();
             let printed = String::from_utf8_lossy(&output.stdout);
             let is_whole = output.status.success() && printed.contains(outcome);
             assert!(is_whole, "{version} {outcome}: {output:?}");

@@ -156,7 +156,7 @@ async fn watched(caller: &Caller) -> Result<String, Status> {
     let mut stream = caller.watch(pending).await?;
     let mut seen = Vec::new();
     loop {
-        match stream.message().await?.expect("no end").message {
+        match stream.message().await?.unwrap().message {
             Some(Message::PendingApproval(approval)) => seen.push(approval.workspace_id),
             Some(Message::Bookmark(mark)) if mark.pending_complete => return Ok(names(seen)),
             other => panic!("{other:?}"),

@@ -27,7 +27,7 @@ use super::calls;
 use crate::{
     database::Database,
     edit::Edit,
-    harness::{BINDINGS, Caller, TestServer, binding, context, id, refusal, request},
+    harness::{BINDINGS, Caller, TestServer, binding, context, refusal, request},
     server::{ACTIONS, ServerBuilder, tokens_text},
 };
 
@@ -203,7 +203,7 @@ fn operation(workspace: &str, name: &str) -> RequireApprovalRequest {
 }
 
 async fn asked(caller: &Caller, workspace: &str, name: &str) -> String {
-    id(&caller.ask(operation(workspace, name)).await.expect("held"))
+    caller.require_pending(operation(workspace, name)).await.id
 }
 
 impl Actor {
@@ -212,17 +212,17 @@ impl Actor {
     pub(super) async fn new(server: SocketAddr, subject: String) -> Self {
         let [admin, backend, alice] =
             ["admin", "backend", "alice"].map(|name| Caller::lazy(server, name));
-        admin.put_workspace(&format!("leaf of {subject}"), "here").await.expect("put");
+        admin.put_workspace(&format!("leaf of {subject}"), "here").await.unwrap();
         let caller = Caller::new(server, &subject).await;
         let own_consumed = asked(&caller, "here", "consumed").await;
         alice.approve(&own_consumed).await;
-        caller.ask(operation("here", "consumed")).await.expect("let through");
+        caller.require_approved(operation("here", "consumed")).await;
         let own_pending = asked(&caller, "here", "pending").await;
         let pending = asked(&backend, "here", &format!("for {subject} to decide")).await;
         let approved = asked(&backend, "here", &format!("for {subject} to revoke")).await;
         alice.approve(&approved).await;
         let denied = asked(&backend, "here", &format!("for {subject} to allow again")).await;
-        alice.decide(&denied, proto::Decision::Deny).await.expect("denied");
+        alice.decide(&denied, proto::Decision::Deny).await.unwrap();
         Self {
             role: "requester",
             bound: Here,
@@ -244,7 +244,7 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
         .map(|(role, bound)| {
             let subject = subject(role, bound);
             let token = format!("{subject}-token-for-tests");
-            tokens::entry(&subject, &token, &["everybody"]).expect("a subject")
+            tokens::entry(&subject, &token, &["everybody"]).unwrap()
         })
         .collect();
     let tokens = format!("{}\n{}", tokens_text(), tokens.join("\n"));
@@ -262,7 +262,7 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
     for (workspace, parent) in
         [("above", ""), ("here", "above"), ("below", "here"), ("elsewhere", "")]
     {
-        admin.put_workspace(workspace, parent).await.expect("put");
+        admin.put_workspace(workspace, parent).await.unwrap();
     }
     let backend = server.caller("backend").await;
     for workspace in ["above", "here", "below", "elsewhere"] {
@@ -280,7 +280,7 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
 
 async fn versions(database: &Database) -> HashMap<String, i32> {
     let all = "SELECT id::text, version FROM approval_authority.approvals";
-    let rows = database.connect().await.query(all, &[]).await.expect("rows");
+    let rows = database.connect().await.query(all, &[]).await.unwrap();
     rows.iter().map(|row| (row.get(0), row.get(1))).collect()
 }
 

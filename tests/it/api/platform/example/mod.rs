@@ -225,7 +225,7 @@ async fn tenant_signs_up_grows_and_is_erased() {
 /// Follows the guide, and checks that the strings in `private` disappear from the database.
 async fn export_and_erase(example: &Example, tenant: &str, private: &[&str]) {
     let guide = section("When a tenant leaves").must_replace("acme", tenant);
-    let (_, block) = guide.split_once("```sh\n").expect("a block");
+    let (_, block) = guide.split_once("```sh\n").unwrap();
     let script = format!("echo {tenant} | {{ {} }}", block.split("```").next().unwrap());
 
     // The sample tenants have the same display names and reasons.

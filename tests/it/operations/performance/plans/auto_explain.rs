@@ -112,21 +112,21 @@ pub async fn explain(database: &Database) -> PlanLog {
         EXECUTE format('ALTER DATABASE %I SET auto_explain.log_nested_statements = on', current_database());
         EXECUTE format('ALTER DATABASE %I SET auto_explain.log_format = json', current_database());
         EXECUTE format('ALTER DATABASE %I SET jit_above_cost = 0', current_database()); END $$";
-    client.batch_execute("LOAD 'auto_explain'").await.expect("PostgreSQL's auto_explain");
+    client.batch_execute("LOAD 'auto_explain'").await.unwrap();
     client.batch_execute(explain).await.expect("sessions tell from now on");
-    let from = std::fs::metadata(&log).expect("a log").len();
-    PlanLog { _lock: lock, log, from: usize::try_from(from).expect("fits") }
+    let from = std::fs::metadata(&log).unwrap().len();
+    PlanLog { _lock: lock, log, from: usize::try_from(from).unwrap() }
 }
 
 /// The blocks that a plan node and its children have read, from the cache or from disk.
 pub fn blocks(node: &Value) -> u64 {
-    let count = |key: &str| node[key].as_u64().expect("a number");
+    let count = |key: &str| node[key].as_u64().unwrap();
     count("Shared Hit Blocks") + count("Shared Read Blocks")
 }
 
 /// The plans in the log after a position, by label.
 fn plans(log: &PathBuf, from: usize) -> Vec<(String, Value)> {
-    let log = String::from_utf8_lossy(&std::fs::read(log).expect("a log")[from..]).into_owned();
+    let log = String::from_utf8_lossy(&std::fs::read(log).unwrap()[from..]).into_owned();
     let mut lines = log.lines().peekable();
     let mut plans = Vec::new();
     while let Some(line) = lines.next() {
@@ -137,8 +137,8 @@ fn plans(log: &PathBuf, from: usize) -> Vec<(String, Value)> {
         while let Some(line) = lines.next_if(|line| line.starts_with('\t')) {
             json.push_str(line);
         }
-        let plan: Value = serde_json::from_str(&json).expect("a plan in JSON");
-        let text = plan["Query Text"].as_str().expect("its statement");
+        let plan: Value = serde_json::from_str(&json).unwrap();
+        let text = plan["Query Text"].as_str().unwrap();
         if text.starts_with("-- the test's own") {
             continue;
         }

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     database::{self, Database, cluster_dir, installation},
     documents::recipe,
-    harness::{Caller, TestServer, id, request},
+    harness::{Caller, TestServer, request},
     operations::performance::BACKGROUND_STATEMENTS,
     requests::with_key,
     samples::{
@@ -192,7 +192,7 @@ async fn check_growth(calls_before_analyze: Option<usize>) {
     if let Some(calls) = calls_before_analyze {
         let backend = early_server.caller("backend").await;
         for number in 0..calls {
-            id(&backend.require(&format!("first-{number}"), "delete_workspace").await);
+            backend.require_pending_id(&format!("first-{number}"), "delete_workspace").await;
         }
         owner.batch_execute("VACUUM ANALYZE").await.unwrap();
     }

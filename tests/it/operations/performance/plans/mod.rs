@@ -178,14 +178,14 @@ async fn no_statement_reads_too_much_of_a_namespace_without_statistics() {
             OTHER_NAMESPACE_ROWS,
         ))
         .await
-        .expect("filled");
-    client.batch_execute(INSERT_SMALL_NAMESPACES).await.expect("filled");
+        .unwrap();
+    client.batch_execute(INSERT_SMALL_NAMESPACES).await.unwrap();
     // Most of the time hardly anything is open.
     let close = "DELETE FROM approval_authority.open_approvals WHERE namespace <> '*' AND ctid <>
         (SELECT max(o.ctid) FROM approval_authority.open_approvals AS o)";
-    client.batch_execute(close).await.expect("closed");
-    client.batch_execute("VACUUM ANALYZE").await.expect("analyzed");
-    client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.expect("filled");
+    client.batch_execute(close).await.unwrap();
+    client.batch_execute("VACUUM ANALYZE").await.unwrap();
+    client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.unwrap();
     examine(&database, RETENTION, WatchStart::Pending, MAX_ROWS_READ).await;
 }
 
@@ -196,11 +196,11 @@ async fn no_statement_reads_too_much_after_a_restore() {
     let filled = Database::new().await;
     let client = filled.connect().await;
     client.batch_execute(NO_AUTOVACUUM).await.expect("no ANALYZE but that of the command");
-    client.batch_execute(INSERT_SMALL_NAMESPACES).await.expect("filled");
-    client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.expect("filled");
+    client.batch_execute(INSERT_SMALL_NAMESPACES).await.unwrap();
+    client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.unwrap();
     let restored = filled.restore_dump().await;
-    let started = restored.owners_store().begin_new_history().await.expect("no server");
-    started.end().await.expect("ended");
+    let started = restored.owners_store().begin_new_history().await.unwrap();
+    started.end().await.unwrap();
     examine(&restored, RETENTION, WatchStart::Pending, MAX_ROWS_READ).await;
 }
 
@@ -212,9 +212,9 @@ async fn no_statement_reads_too_much_after_an_early_vacuum() {
     let database = Database::new().await;
     let client = database.connect().await;
     client.batch_execute(NO_AUTOVACUUM).await.expect("no ANALYZE but this test's");
-    client.batch_execute("VACUUM ANALYZE").await.expect("analyzed");
-    client.batch_execute(INSERT_SMALL_NAMESPACES).await.expect("filled");
-    client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.expect("filled");
+    client.batch_execute("VACUUM ANALYZE").await.unwrap();
+    client.batch_execute(INSERT_SMALL_NAMESPACES).await.unwrap();
+    client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.unwrap();
     examine(&database, RETENTION, WatchStart::Pending, MAX_ROWS_READ).await;
 }
 
@@ -228,7 +228,7 @@ async fn no_statement_reads_too_much_of_millions() {
     let dir = std::env::var_os("BENCH_DATABASE").expect("where benches/full.rs keeps it");
     let dir = root().join(dir);
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await;
-    let cluster = cluster.expect("its cluster");
+    let cluster = cluster.unwrap();
     let database = Database::of(&cluster, "bench");
     let lapse = "SET session_replication_role = replica;
         WITH woken AS (
@@ -251,7 +251,7 @@ async fn filled_and(cut: &str) -> Database {
     let database = Database::new().await;
     let client = database.connect().await;
     for statements in [NO_AUTOVACUUM, &fill("default", OTHER_NAMESPACE_ROWS, WORKSPACES, 8), cut] {
-        client.batch_execute(statements).await.expect("done");
+        client.batch_execute(statements).await.unwrap();
     }
     database
 }
@@ -266,9 +266,9 @@ async fn retention_does_not_read_deleted_rows() {
     let log = explain(&database).await;
     let store = database.store();
     let age = RETENTION;
-    store.logs_to_prune(age).await.expect("none");
+    store.logs_to_prune(age).await.unwrap();
     let default = Namespace::default_namespace();
-    assert_eq!(store.prune_log(&default, age).await.expect("none"), 0, "the rest is new");
+    assert_eq!(store.prune_log(&default, age).await.unwrap(), 0, "the rest is new");
     let plans = log.plans(&database).await;
     for (which, max_rows) in [("logs_to_prune", 30), ("SELECT e.revision, e.batch_id", 100)] {
         let plan = plans.iter().find(|(label, _)| label.starts_with(which));
@@ -305,15 +305,14 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
         calls: jobs([&call; 100]),
         ..Subjects::default()
     };
-    let (tx, found) = store.lock_and_read(&subjects, LockMode::SkipLocked).await.expect("read");
-    tx.rollback().await.expect("ended");
+    let (tx, found) = store.lock_and_read(&subjects, LockMode::SkipLocked).await.unwrap();
+    tx.rollback().await.unwrap();
     assert_eq!(found.inputs.len(), subjects.calls.len());
     for inputs in found.inputs.values() {
         assert_eq!(inputs.pending, PENDING);
     }
     let plans = plan_log.plans(&service.database).await;
-    let (_, counts) =
-        plans.iter().find(|(label, _)| label == "request_counts").expect("it is told of");
+    let (_, counts) = plans.iter().find(|(label, _)| label == "request_counts").unwrap();
     let mut read = Vec::new();
     rows_of_approvals(counts, &mut read);
     assert_eq!(read.iter().sum::<f64>(), f64::from(PENDING), "{read:?}");
@@ -333,27 +332,27 @@ fn rows_of_approvals(node: &Value, read: &mut Vec<f64>) {
 /// Exercises the whole service on a database, and checks the plan of each statement.
 async fn examine(database: &Database, age: SignedDuration, of_subtree: WatchStart, max_rows: f64) {
     let plan_log = explain(database).await;
-    assert_eq!(database.store().due(5).await.expect("a backlog").len(), 5);
+    assert_eq!(database.store().due(5).await.unwrap().len(), 5);
     let server = ServerBuilder::new(&database.url).start().await;
     use_all(database, &server, of_subtree).await;
     server.drain().await;
     let store = database.store();
     let new = format!("new-{}", uuid::Uuid::new_v4());
-    store.create_logs(&[Namespace::parse(&new).expect("a name")].into()).await.expect("a log");
+    store.create_logs(&[Namespace::parse(&new).unwrap()].into()).await.unwrap();
     // The server may have been drained before its background jobs ran all their statements, and its
     // last transaction may still hold a log's lock.
     eventually("each log with old events is pruned", async || {
         let mut is_pruned = true;
-        for namespace in store.logs_to_prune(age).await.expect("some") {
-            is_pruned &= store.prune_log(&namespace, age).await.expect("cut") > 0;
+        for namespace in store.logs_to_prune(age).await.unwrap() {
+            is_pruned &= store.prune_log(&namespace, age).await.unwrap() > 0;
         }
         is_pruned
     })
     .await;
-    store.blocking_denial(&Namespace::default_namespace(), age).await.expect("read");
-    store.prune_workspaces().await.expect("pruned");
-    store.sweep_interval().await.expect("counted");
-    store.count_pending().await.expect("counted");
+    store.blocking_denial(&Namespace::default_namespace(), age).await.unwrap();
+    store.prune_workspaces().await.unwrap();
+    store.sweep_interval().await.unwrap();
+    store.count_pending().await.unwrap();
 
     let plans = plan_log.plans(database).await;
     let mut all: BTreeMap<&str, Vec<String>> = BTreeMap::new();

@@ -47,7 +47,7 @@ async fn large_tenant() -> Database {
     let database = Database::new().await;
     let client = database.connect().await;
     for statements in [NO_AUTOVACUUM, INSERT_SMALL_NAMESPACES, INSERT_TREE, INSERT_APPROVALS] {
-        client.batch_execute(statements).await.expect("filled");
+        client.batch_execute(statements).await.unwrap();
     }
     database
 }

@@ -26,7 +26,7 @@ use super::proofs::proofs;
 use crate::{
     database::Database,
     documents::recipe,
-    harness::{Caller, TestServer, id, request},
+    harness::{Caller, TestServer, request},
     samples::{
         budgets::refund,
         series::{HEADING, deploy, execute},
@@ -42,38 +42,36 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     let viewer = server.caller("viewer").await;
     let admin = server.caller("admin").await;
 
-    let held = id(&backend.require("w7", "delete_workspace").await);
+    let held = backend.require_pending_id("w7", "delete_workspace").await;
     backend.require("w7", "delete_workspace").await;
     alice.approve(&held).await;
     let attempt = approval_client::proto::RequireApprovalRequest {
         idempotency_key: uuid::Uuid::new_v4().to_string(),
         ..request("w7", "delete_workspace")
     };
-    backend.ask(attempt.clone()).await.expect("let through");
-    backend.ask(attempt).await.expect("again");
-    backend
-        .report(&held, approval_client::proto::OperationResult::Succeeded, "")
-        .await
-        .expect("reported");
-    let denied = id(&backend.require("w8", "delete_workspace").await);
+    backend.require_approved(attempt.clone()).await;
+    backend.ask(attempt).await.unwrap();
+    backend.report(&held, approval_client::proto::OperationResult::Succeeded, "").await.unwrap();
+    let denied = backend.require_pending_id("w8", "delete_workspace").await;
     alice.deny(&denied).await;
     server.caller("bob").await.lift(&denied).await.unwrap();
-    let approval_id = id(&backend.require("w9", "delete_workspace").await);
-    backend.withdraw(&approval_id).await.expect("withdrawn");
-    let approval_id = id(&backend.require("w10", "delete_workspace").await);
+    let approval_id = backend.require_pending_id("w9", "delete_workspace").await;
+    backend.withdraw(&approval_id).await.unwrap();
+    let approval_id = backend.require_pending_id("w10", "delete_workspace").await;
     alice.approve(&approval_id).await;
-    alice.revoke(&approval_id, "changed my mind").await.expect("revoked");
+    alice.revoke(&approval_id, "changed my mind").await.unwrap();
     viewer.get(&held).await.unwrap();
     for workspace in ["w11", "w12", "w80"] {
         backend.require(workspace, "org_token_mint").await;
     }
 
-    approve_locked(database, &alice, &id(&backend.require("w13", "delete_workspace").await)).await;
+    approve_locked(database, &alice, &backend.require_pending_id("w13", "delete_workspace").await)
+        .await;
 
     server.reload(&(policy_text() + &recipe("Budgets") + &recipe(HEADING)), &tokens_text()).await;
-    backend.ask(refund("w1", 5.0)).await.expect("a response");
+    backend.ask(refund("w1", 5.0)).await.unwrap();
     // The first run revokes the approval of the second, which starts a block.
-    alice.approve(&id(&backend.ask(deploy("api", 2)).await.expect("held"))).await;
+    alice.approve(&backend.require_pending(deploy("api", 2)).await.id).await;
     execute(&backend, &alice, deploy("api", 1)).await;
     execute(&backend, &alice, deploy("api", 2)).await;
     lists(&viewer).await;
@@ -81,32 +79,32 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     // After a restore, no budget allows anything, so no list has read a use.
     let default = Namespace::default_namespace();
     let unknown = uuid::Uuid::nil();
-    database.store().budget_use(&default, unknown).await.expect("looked up");
+    database.store().budget_use(&default, unknown).await.unwrap();
     let approval =
         database.store().approval(&default, held.parse().unwrap()).await.unwrap().unwrap();
-    database.store().last_approved(&approval).await.expect("looked up");
-    database.store().history(&default, &[&approval.request], 200).await.expect("looked up");
+    database.store().last_approved(&approval).await.unwrap();
+    database.store().history(&default, &[&approval.request], 200).await.unwrap();
     for mut caller in [viewer.clone(), server.caller("tree-approver").await] {
         let request = approval_api::proto::v1alpha::GetStatsRequest::default();
-        caller.reports.get_stats(request).await.expect("counted");
+        caller.reports.get_stats(request).await.unwrap();
     }
     streams(&viewer, of_subtree).await;
 
-    admin.put_workspace("new", "w3").await.expect("put");
+    admin.put_workspace("new", "w3").await.unwrap();
     name_the_duplicate_of_a_denial(&backend, &alice).await;
     move_with_a_locked_approval(database, &admin, &backend).await;
-    admin.delete_workspace("new", false).await.expect("deleted");
+    admin.delete_workspace("new", false).await.unwrap();
     for caller in [admin, server.caller("tree-approver").await] {
         let list = ListWorkspacesRequest::default();
-        caller.workspaces.clone().list_workspaces(list).await.expect("a page");
+        caller.workspaces.clone().list_workspaces(list).await.unwrap();
     }
 
     stop_and_resume(database, &alice, &backend).await;
     let alice = [crate::service::principal("alice")];
-    database.store().approved_by(&alice).await.expect("looked up");
+    database.store().approved_by(&alice).await.unwrap();
 
     notifications(&database.store()).await;
-    proofs(&database.store(), held.parse().expect("an id")).await;
+    proofs(&database.store(), held.parse().unwrap()).await;
     sessions(database).await;
     request_groups(&database.store()).await;
     passkeys(database).await;
@@ -122,34 +120,34 @@ async fn request_groups(store: &Store) {
     let now = jiff::Timestamp::now();
     let counts =
         [(Group::overflow(TrafficOutcome::Allowed), Count::once(now, FieldNames::default()))];
-    store.traffic_counts().add_request_groups(&namespace, "shop", &counts).await.expect("added");
+    store.traffic_counts().add_request_groups(&namespace, "shop", &counts).await.unwrap();
     let reader = Principal::parse("tokens:alice").unwrap();
-    store.traffic_counts().request_groups(&reader, &namespace, "shop", now).await.expect("read");
-    store.delete_old_request_groups(crate::server::RETENTION).await.expect("deleted");
+    store.traffic_counts().request_groups(&reader, &namespace, "shop", now).await.unwrap();
+    store.delete_old_request_groups(crate::server::RETENTION).await.unwrap();
 }
 
 /// The stop matches nobody, so later calls still succeed.
 async fn stop_and_resume(database: &Database, alice: &Caller, backend: &Caller) {
     let vouched = Actor {
-        principal: Principal::parse("corp:7").expect("a name"),
+        principal: Principal::parse("corp:7").unwrap(),
         alias: Alias::parse("sam@corp.example").ok(),
     };
-    database.store().use_aliases(&vouched).expect("it is new").await.expect("stored");
+    database.store().use_aliases(&vouched).unwrap().await.unwrap();
     let stop = StopRequest {
         workspace_id: "w3".to_owned(),
         requester: "nobody".to_owned(),
         reason: "a test".to_owned(),
         ..Default::default()
     };
-    let stopped = alice.approvals.clone().stop(stop).await.expect("stopped").into_inner();
+    let stopped = alice.approvals.clone().stop(stop).await.unwrap().into_inner();
     backend.require("w14", "delete_workspace").await;
     let unswept = "-- the test's own
         SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
     database.until_none(unswept).await;
-    alice.approvals.clone().list_stops(ListStopsRequest::default()).await.expect("listed");
-    let stop_id = stopped.stop.expect("the stop").id;
+    alice.approvals.clone().list_stops(ListStopsRequest::default()).await.unwrap();
+    let stop_id = stopped.stop.unwrap().id;
     let resume = ResumeRequest { stop_id, reason: "a test".to_owned(), ..Default::default() };
-    alice.approvals.clone().resume(resume).await.expect("lifted");
+    alice.approvals.clone().resume(resume).await.unwrap();
 }
 
 /// Approves what somebody else has locked: that batch waits.
@@ -160,14 +158,14 @@ async fn approve_locked(database: &Database, alice: &Caller, held: &str) {
         SELECT a.id FROM approval_authority.approvals AS a WHERE a.id = '{held}' FOR UPDATE"
     );
     for statement in ["BEGIN", &lock] {
-        other.batch_execute(statement).await.expect("locked");
+        other.batch_execute(statement).await.unwrap();
     }
     let unlock = async {
         let waiting = "-- the test's own
             SELECT count(*) FROM pg_stat_activity
             WHERE datname = current_database() AND wait_event_type = 'Lock'";
         database.until_count(waiting, 1..).await;
-        other.batch_execute("ROLLBACK").await.expect("unlocked");
+        other.batch_execute("ROLLBACK").await.unwrap();
     };
     tokio::join!(alice.approve(held), unlock);
 }
@@ -175,23 +173,23 @@ async fn approve_locked(database: &Database, alice: &Caller, held: &str) {
 /// A new endpoint, and one that is behind on all logs.
 async fn notifications(store: &Store) {
     let all = Selector::All;
-    let lease = store.deliveries().take_endpoint("new", false).await.expect("asked").expect("free");
+    let lease = store.deliveries().take_endpoint("new", false).await.unwrap().unwrap();
     let default = Selector::Some(vec![Namespace::default_namespace()]);
     assert!(
         store
             .deliveries()
             .begin_cursors(&lease, &default, tokio::time::Instant::now())
             .await
-            .expect("begun")
+            .unwrap()
     );
-    assert!(store.deliveries().extend_lease(&lease, LEASE).await.expect("asked"));
-    assert!(store.deliveries().stuck_logs(&lease, &all).await.expect("read").is_none());
-    store.deliveries().clear_retries(&lease).await.expect("cleared");
+    assert!(store.deliveries().extend_lease(&lease, LEASE).await.unwrap());
+    assert!(store.deliveries().stuck_logs(&lease, &all).await.unwrap().is_none());
+    store.deliveries().clear_retries(&lease).await.unwrap();
     store.deliveries().delivered_revision("new", &Namespace::default_namespace()).await.unwrap();
-    let news = store.deliveries().logs_with_undelivered_events(&lease, &all).await.expect("logs");
+    let news = store.deliveries().logs_with_undelivered_events(&lease, &all).await.unwrap();
     assert!(news.len() >= 1_000, "{}", news.len());
-    let workspace = WorkspaceId::parse("w1").expect("a name");
-    store.display_names(&Namespace::default_namespace(), &[workspace]).await.expect("names");
+    let workspace = WorkspaceId::parse("w1").unwrap();
+    store.display_names(&Namespace::default_namespace(), &[workspace]).await.unwrap();
 }
 
 /// Somebody signs in, returns after a while and leaves.
@@ -208,14 +206,14 @@ async fn sessions(database: &Database) {
         passkey: None,
         expire_time: jiff::Timestamp::MAX,
     };
-    store.logins().begin_session(&key, &session).await.expect("begun");
+    store.logins().begin_session(&key, &session).await.unwrap();
     let earlier = "-- the test's own
         UPDATE approval_authority.sessions SET use_time = use_time - interval '2 minutes'";
-    database.connect().await.execute(earlier, &[]).await.expect("changed");
-    assert!(store.logins().session(&key, true).await.expect("looked up").is_some());
-    store.logins().end_session(&key).await.expect("ended");
+    database.connect().await.execute(earlier, &[]).await.unwrap();
+    assert!(store.logins().session(&key, true).await.unwrap().is_some());
+    store.logins().end_session(&key).await.unwrap();
     for among in [Selector::All, Selector::Some(vec![Namespace::default_namespace()])] {
-        assert!(!store.namespaces_with_pending(&among, 20).await.expect("some").is_empty());
+        assert!(!store.namespaces_with_pending(&among, 20).await.unwrap().is_empty());
     }
 }
 
@@ -224,37 +222,37 @@ async fn passkeys(database: &Database) {
     use sha2::{Digest, Sha256};
     let owner = database.owners_store();
     let store = database.store();
-    let alice = approval_api::names::Principal::new("passkeys", "alice").expect("a principal");
+    let alice = approval_api::names::Principal::new("passkeys", "alice").unwrap();
     store.deliveries().take_endpoint("phone", true).await.unwrap();
-    let id = owner.invite(&alice, &Sha256::digest("secret").into()).await.expect("invited");
+    let id = owner.invite(&alice, &Sha256::digest("secret").into()).await.unwrap();
     let credential = serde_json::json!({});
     assert!(
         store
             .logins()
             .register_passkey(id, "secret", id.as_bytes(), &credential, "Phone")
             .await
-            .expect("done")
+            .unwrap()
     );
-    assert!(store.logins().passkey(id).await.expect("read").is_some());
-    assert!(store.logins().passkey_by_credential(id.as_bytes()).await.expect("read").is_some());
-    assert!(!store.logins().passkeys(Some(&alice)).await.expect("read").is_empty());
-    assert!(store.deliveries().unannounced_passkey("phone").await.expect("read").is_some());
-    store.deliveries().mark_passkey_announced(id, "phone").await.expect("marked");
-    let (_, now) = store.logins().challenge_key().await.expect("a key");
+    assert!(store.logins().passkey(id).await.unwrap().is_some());
+    assert!(store.logins().passkey_by_credential(id.as_bytes()).await.unwrap().is_some());
+    assert!(!store.logins().passkeys(Some(&alice)).await.unwrap().is_empty());
+    assert!(store.deliveries().unannounced_passkey("phone").await.unwrap().is_some());
+    store.deliveries().mark_passkey_announced(id, "phone").await.unwrap();
+    let (_, now) = store.logins().challenge_key().await.unwrap();
     let used = PasskeyUse {
         passkey: id,
         sign_count: 0,
         challenge_hash: Sha256::digest(id).into(),
         challenge_expire_time: now + Duration::from_mins(5),
     };
-    store.logins().use_passkey(&used).await.expect("used");
-    owner.remove_passkeys(&[id]).await.expect("removed");
+    store.logins().use_passkey(&used).await.unwrap();
+    owner.remove_passkeys(&[id]).await.unwrap();
     let namespaces = [Namespace::default_namespace()].into();
     let subjects = Subjects { namespaces, passkeys: vec![id], ..Subjects::default() };
-    let (tx, found) = store.lock_and_read(&subjects, LockMode::Wait).await.expect("locked");
+    let (tx, found) = store.lock_and_read(&subjects, LockMode::Wait).await.unwrap();
     assert!(found.snapshot.removed_passkeys.contains(&id));
-    tx.rollback().await.expect("rolled back");
-    owner.end_restored_logins().await.expect("ended");
+    tx.rollback().await.unwrap();
+    owner.end_restored_logins().await.unwrap();
 }
 
 async fn lists(viewer: &Caller) {
@@ -286,12 +284,12 @@ async fn lists(viewer: &Caller) {
             page_size: 2,
             ..Default::default()
         };
-        let first = viewer.list(list.clone()).await.expect("a page");
+        let first = viewer.list(list.clone()).await.unwrap();
         // With millions of approvals, the search for a rare one takes several pages.
         let goes_on = list.workspace_ids == ["rare"] && !first.next_page_token.is_empty();
         assert!(!first.approvals.is_empty() || goes_on);
         let page_token = first.next_page_token;
-        viewer.list(ListApprovalsRequest { page_token, ..list }).await.expect("another");
+        viewer.list(ListApprovalsRequest { page_token, ..list }).await.unwrap();
     }
 }
 
@@ -306,7 +304,7 @@ async fn periods(viewer: &Caller) {
             page_size: 500,
             ..Default::default()
         };
-        viewer.list(list).await.expect("a page");
+        viewer.list(list).await.unwrap();
     }
 }
 
@@ -317,30 +315,30 @@ async fn streams(viewer: &Caller, of_subtree: WatchStart) {
         ..from(of_subtree)
     };
     for watch in [from(WatchStart::Oldest), from(WatchStart::Pending), subtree] {
-        let mut stream = viewer.watch(watch).await.expect("a stream");
+        let mut stream = viewer.watch(watch).await.unwrap();
         let mut cursor = String::new();
         for _ in 0..50 {
-            cursor = stream.message().await.expect("a message").expect("no end").cursor;
+            cursor = stream.message().await.unwrap().unwrap().cursor;
         }
         if !cursor.is_empty() {
-            let mut resumed = viewer.watch(after(&cursor)).await.expect("a stream");
-            resumed.message().await.expect("a message").expect("no end");
+            let mut resumed = viewer.watch(after(&cursor)).await.unwrap();
+            resumed.message().await.unwrap().unwrap();
         }
     }
 }
 
 async fn name_the_duplicate_of_a_denial(backend: &Caller, approver: &Caller) {
     let mut duplicate = request("new", "delete_workspace");
-    let denied = id(&backend.ask(duplicate.clone()).await.unwrap());
+    let denied = backend.require_pending(duplicate.clone()).await.id;
     duplicate.on_behalf_of = "kim".to_owned();
-    duplicate.approval_id = id(&backend.ask(duplicate.clone()).await.unwrap());
+    duplicate.approval_id = backend.require_pending(duplicate.clone()).await.id;
     approver.deny(&denied).await;
     backend.ask(duplicate).await.unwrap();
 }
 
 /// The move's first attempt skips the approval, and its second waits for it.
 async fn move_with_a_locked_approval(database: &Database, admin: &Caller, backend: &Caller) {
-    let open = id(&backend.require("new", "org_token_mint").await);
+    let open = backend.require_pending_id("new", "org_token_mint").await;
     let other = database.connect().await;
     let lock = format!(
         "-- the test's own

@@ -31,9 +31,9 @@ struct Session<'a> {
 impl Session<'_> {
     async fn start(&self, home: &Path, authority: SocketAddr) -> Shell {
         let [inbox, proxy, direct] = [(); 3].map(|()| unused_address());
-        let tools = Path::new(self.binary).parent().expect("a file").display();
+        let tools = Path::new(self.binary).parent().unwrap().display();
         let own = crate::program::directory();
-        let path = format!("{}:{tools}:{}", own.display(), std::env::var("PATH").expect("a PATH"));
+        let path = format!("{}:{tools}:{}", own.display(), std::env::var("PATH").unwrap());
         let pg_bin = installation().bin().display().to_string();
         let [proxy_port, direct_port] = [proxy, direct].map(|address| address.port().to_string());
         let variables = [

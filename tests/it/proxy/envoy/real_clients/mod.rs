@@ -55,17 +55,16 @@ struct Shell {
 
 impl Shell {
     fn new(prelude: String, gitea: SocketAddr, token: &str, s3: SocketAddr) -> Self {
-        let [tea, rclone] = ["tea", "rclone"].map(|name| {
-            Path::new(&tool(name)).parent().expect("a directory").display().to_string()
-        });
+        let [tea, rclone] = ["tea", "rclone"]
+            .map(|name| Path::new(&tool(name)).parent().unwrap().display().to_string());
         let variables = [
-            ("PATH", format!("{tea}:{rclone}:{}", std::env::var("PATH").expect("a PATH"))),
+            ("PATH", format!("{tea}:{rclone}:{}", std::env::var("PATH").unwrap())),
             ("PYTHON", tool("python-tests")),
             ("GITEA_URL", format!("http://{gitea}")),
             ("GITEA_TOKEN", token.to_owned()),
             ("S3_URL", format!("http://{s3}")),
         ];
-        Self { prelude, variables: variables.into(), home: tempfile::tempdir().expect("a home") }
+        Self { prelude, variables: variables.into(), home: tempfile::tempdir().unwrap() }
     }
 
     /// Returns the output. Panics unless the command succeeds or fails as expected.
@@ -74,7 +73,7 @@ impl Shell {
         command.arg("-c").arg(format!("{}{script}", self.prelude)).stdin(Stdio::null());
         command.env_clear().envs(self.variables.clone()).envs(seaweed::CREDENTIALS);
         command.env("HOME", self.home.path()).current_dir(self.home.path());
-        let output = command.kill_on_drop(true).output().await.expect("a shell");
+        let output = command.kill_on_drop(true).output().await.unwrap();
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert_eq!(output.status.success(), should_succeed, "{script}\n{text}");
         text
@@ -84,17 +83,17 @@ impl Shell {
 /// The newest first.
 async fn approvals(approver: &Caller) -> Vec<Approval> {
     let all = ListApprovalsRequest { page_size: 100, ..Default::default() };
-    approver.list(all).await.expect("a list").approvals
+    approver.list(all).await.unwrap().approvals
 }
 
 async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Front) {
     let session = read("tests/it/proxy/envoy/real_clients/session.toml");
-    let Session { prelude, ordinary, gated } = toml::from_str(&session).expect("a session");
+    let Session { prelude, ordinary, gated } = toml::from_str(&session).unwrap();
     let [gitea_proxy, s3_proxy] = [unused_address(), unused_address()];
     let (database, gitea, s3) =
         tokio::join!(Database::new(), Gitea::start(gitea_proxy), Seaweed::start());
 
-    let key = tempfile::NamedTempFile::new().expect("a file");
+    let key = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&key, "k".repeat(32)).unwrap();
     let config = format!(
         r#"

@@ -24,7 +24,7 @@ pub struct Seaweed {
 
 impl Seaweed {
     pub async fn start() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(tool("weed"));
         let options = "server -dir . -ip 127.0.0.1 -ip.bind 127.0.0.1 -s3 -s3.port.iceberg 0 \
                        -master.peers none -master.volumeSizeLimitMB 32 -volume.max 100 \

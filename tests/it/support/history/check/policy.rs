@@ -41,7 +41,7 @@ pub fn nobody_overrules_a_denial_for_themselves(indexed: &IndexedHistory) -> Vec
     for lift in events.iter().filter(|event| event.kind == EventKind::DenialLifted) {
         let denial = indexed.event(lift.approval, lift.version - 1);
         let Some(denial) = denial.filter(|denial| denial.actor != lift.actor) else { continue };
-        let lifter = lift.actor.as_deref().expect("an actor");
+        let lifter = lift.actor.as_deref().unwrap();
         let denied = &indexed.row(lift).operation;
         let end = denial.time + indexed.history.terms.deny_cooldown;
         let has_confirmed = events.iter().any(|event| {

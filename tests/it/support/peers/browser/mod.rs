@@ -46,9 +46,9 @@ fn start_driver(chromium: String) -> PathBuf {
     );
     command.args([tool("node-tests"), chromium]).stdin(Stdio::piped()).stdout(Stdio::piped());
     command.stderr(File::create(&log).unwrap()).process_group(0);
-    let mut child = command.spawn().expect("started");
-    hold_until_run_ends(child.stdin.take().expect("piped"));
-    let mut lines = std::io::BufReader::new(child.stdout.take().expect("piped")).lines();
+    let mut child = command.spawn().unwrap();
+    hold_until_run_ends(child.stdin.take().unwrap());
+    let mut lines = std::io::BufReader::new(child.stdout.take().unwrap()).lines();
     let Some(Ok(socket)) = lines.next() else {
         panic!("the driver did not start: {}", fs::read_to_string(&log).unwrap());
     };
@@ -63,14 +63,13 @@ impl Browser {
 
     /// The same, with more settings of Playwright's contexts.
     pub async fn with((width, height): (u32, u32), settings: Value) -> Self {
-        let socket = tokio::task::spawn_blocking(driver).await.expect("a driver");
+        let socket = tokio::task::spawn_blocking(driver).await.unwrap();
         let mut options =
             json!({"viewport": {"width": width, "height": height}, "timezoneId": "Europe/Berlin"});
-        for (key, value) in settings.as_object().expect("settings") {
+        for (key, value) in settings.as_object().unwrap() {
             options[key] = value.clone();
         }
-        let mut browser =
-            Self(BufReader::new(UnixStream::connect(socket).await.expect("connected")));
+        let mut browser = Self(BufReader::new(UnixStream::connect(socket).await.unwrap()));
         browser.send(options).await;
         browser
     }
@@ -85,7 +84,7 @@ impl Browser {
         self.send(script.into()).await;
         let mut answer = String::new();
         self.0.read_line(&mut answer).await.expect("the driver answers");
-        let mut answer: Value = serde_json::from_str(&answer).expect("JSON");
+        let mut answer: Value = serde_json::from_str(&answer).unwrap();
         if let Some(error) = answer["error"].as_str() {
             panic!("{script}\n{error}");
         }
@@ -185,7 +184,7 @@ impl Browser {
     /// The text of the page.
     pub async fn text(&mut self) -> String {
         let text = self.run("return await page.locator('body').innerText()").await;
-        text.as_str().expect("text").to_owned()
+        text.as_str().unwrap().to_owned()
     }
 
     /// The text that is visible without scrolling, with white space collapsed.
@@ -203,7 +202,7 @@ impl Browser {
             return text;
         })";
         let text = self.run(script).await;
-        Vec::from_iter(text.as_str().expect("text").split_ascii_whitespace()).join(" ")
+        Vec::from_iter(text.as_str().unwrap().split_ascii_whitespace()).join(" ")
     }
 
     /// Saves a picture of the page for people to look at, if the environment names a directory for
@@ -214,7 +213,7 @@ impl Browser {
         self.run(&format!("await page.screenshot({{ path: {path}, fullPage: true }})")).await;
         // With its HTML, the stylesheet can be changed without a build.
         let html = self.run("return await page.content()").await;
-        std::fs::write(format!("{dir}/{name}.html"), html.as_str().expect("text")).expect("saved");
+        std::fs::write(format!("{dir}/{name}.html"), html.as_str().unwrap()).unwrap();
     }
 
     /// Checks the page's accessibility.

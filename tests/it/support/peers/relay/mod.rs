@@ -63,8 +63,8 @@ impl Relay {
     }
 
     async fn start(upstream: Upstream, delay: Duration) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
         let room = AtomicUsize::new(usize::MAX);
         let connections = AtomicUsize::new(0);
         let shared = Arc::new(Shared {
@@ -89,7 +89,7 @@ impl Relay {
         for number in 0..100 {
             let mut request = request(&format!("w{number}"), "delete_workspace");
             request.reason = "x".repeat(2_000);
-            backend.ask(request).await.expect("held");
+            backend.require_pending(request).await;
         }
         let relay = Self::new(server.address, Duration::ZERO).await;
         relay.narrow_to(50_000);

@@ -113,9 +113,9 @@ fn socket_of(config: &Config) -> Upstream {
 impl Relay {
     /// Starts a relay in front of a database. At first it passes everything.
     pub async fn to_database(url: &str) -> Self {
-        let config: Config = url.parse().expect("a URL");
-        let user = config.get_user().expect("a user");
-        let name = config.get_dbname().expect("a database");
+        let config: Config = url.parse().unwrap();
+        let user = config.get_user().unwrap();
+        let name = config.get_dbname().unwrap();
         let relay = Self::start(socket_of(&config), Duration::ZERO).await;
         let port = relay.address.port();
         Self { url: format!("host=127.0.0.1 port={port} user={user} dbname={name}"), ..relay }
@@ -123,7 +123,7 @@ impl Relay {
 
     /// Sends new connections to another cluster, as when a name moves. Open ones stay.
     pub fn redirect(&self, url: &str) {
-        *self.shared.upstream.lock() = socket_of(&url.parse().expect("a URL"));
+        *self.shared.upstream.lock() = socket_of(&url.parse().unwrap());
     }
 
     /// Sets the fates of the next COMMITs. The relay passes all later ones.
@@ -272,7 +272,7 @@ async fn server_to_client(
 async fn read(from: &mut (impl AsyncBufRead + Unpin), header: usize) -> io::Result<Vec<u8>> {
     let mut message = vec![0; header];
     from.read_exact(&mut message).await?;
-    let (_, length) = message.split_last_chunk().expect("four bytes");
+    let (_, length) = message.split_last_chunk().unwrap();
     let length = u32::from_be_bytes(*length) as usize;
     message.resize(header - STARTUP_HEADER + length, 0);
     from.read_exact(&mut message[header..]).await?;

@@ -10,7 +10,7 @@ fn refused(inputs: &RequireInputs, consumes: Consumes, now: Timestamp) -> Error 
     assert_eq!(answer_without_locks(&call, inputs, now), None);
     let outcome = evaluate(&call, inputs, &People::default(), NEW_ID, now);
     assert!(outcome.events.is_empty(), "{outcome:?}");
-    outcome.answer.expect_err("it is refused")
+    outcome.answer.unwrap_err()
 }
 
 #[test]
