@@ -3,10 +3,12 @@
 import asyncio
 import copy
 import logging
+import sys
 import threading
 import time
 import uuid
 from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from types import TracebackType
 from typing import Any, TypeVar
@@ -223,6 +225,15 @@ class Permit(_Permit):
             log.warning("cannot report the result of an operation: %s", error)
 
 
+def _anyio_shield() -> AbstractContextManager[object]:
+    """Protects a report from anyio, which cancels every `await` in a cancelled scope, whereas asyncio
+    cancels only one. The gate's deadline still limits the report.
+    """
+    # If nobody has imported anyio, there is no such scope.
+    anyio = sys.modules.get("anyio")
+    return anyio.CancelScope(shield=True) if anyio else nullcontext()
+
+
 class AsyncPermit(_Permit):
     """Permission to execute one operation, once.
 
@@ -236,7 +247,8 @@ class AsyncPermit(_Permit):
     async def report(self, result: OperationResult) -> None:
         """Reports the operation's result. The operation has already run, so just log any error."""
         if request := self._report(result):
-            await self._gate.call(request)
+            with _anyio_shield():
+                await self._gate.call(request)
 
     async def __aenter__(self) -> "AsyncPermit":
         self._enter()
@@ -247,7 +259,8 @@ class AsyncPermit(_Permit):
     ) -> None:
         try:
             if request := self._exit_report(kind):
-                await self._gate.call(request)
+                with _anyio_shield():
+                    await self._gate.call(request)
         except ApprovalError as error:
             log.warning("cannot report the result of an operation: %s", error)
 
