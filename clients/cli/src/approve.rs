@@ -132,13 +132,22 @@ async fn decide(
         let approval = verdict.send(&found, hash, reason).await?;
 
         let state = approval.state();
-        let mut text = verdict_message(decision, &found, &approval);
+        let is_ended_denial =
+            decision == Decision::Deny && has_denial_ended(&found, Timestamp::now());
+        let mut text = if is_ended_denial {
+            format!("denial ended: {}\n", describe::operation(&found))
+        } else {
+            verdict_message(decision, &found, &approval)
+        };
         if let Some(notice) = display::notices::no_longer_gated(&found) {
             text.push_str(&notice.message);
             text.push('\n');
         }
         output.print(&DecideResponse { approval: Some(approval) }, || text)?;
 
+        if is_ended_denial {
+            return Err(verdict.too_late(&found));
+        }
         if is_void(decision, state) {
             let state = state_word(state);
             return Err(CommandFailure::new(Exit::StateChanged, format!("it is now {state}")));
@@ -184,6 +193,11 @@ impl Verdict {
             ApprovalState::Approved if is_denial => {
                 let command = self.authority.suggest(&format!("revoke {}", approval.id));
                 format!(", and the operation can still run. To prevent that, run:\n{command}")
+            }
+            ApprovalState::Denied if is_denial && has_denial_ended(approval, Timestamp::now()) => {
+                let why = "this denial has ended, so it no longer blocks the operation; deny the \
+                           next request, or use `stop`";
+                return CommandFailure::new(Exit::StateChanged, why);
             }
             ApprovalState::Consumed => ", so the operation has started".to_owned(),
             _ => String::new(),
@@ -285,6 +299,17 @@ fn check_may_approve(approval: &Approval) -> Result<(), CommandFailure> {
         }
         _ => failure,
     })
+}
+
+/// Whether a denial had a cooldown, which was lifted or is over. `approval` must come from a read,
+/// because only reads say that it was lifted. The time alone would depend on this machine's clock.
+fn has_denial_ended(approval: &Approval, now: Timestamp) -> bool {
+    if approval.state() != ApprovalState::Denied || display::allows_retry(approval) {
+        return false;
+    }
+    let end =
+        approval.cooldown_end_time.and_then(|end| Timestamp::new(end.seconds, end.nanos).ok());
+    approval.follow_up.is_some() || end.is_some_and(|end| end <= now)
 }
 
 /// Whether an earlier verdict of this person no longer has an effect in this state.

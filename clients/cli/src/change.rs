@@ -152,7 +152,8 @@ impl ApprovalChange {
         let (before, question, done): (&[ApprovalState], _, _) = match self {
             Self::Revoke => (&[Pending, Approved], "Reason to revoke it:", "revoked"),
             Self::Withdraw => (&[Pending, Approved], "Reason to withdraw it:", "withdrawn"),
-            Self::LiftDenial => (&[Denied], "Reason to lift it:", "can be requested again"),
+            // If this denial had already ended, a newer one may still block the operation.
+            Self::LiftDenial => (&[Denied], "Reason to lift it:", "this denial no longer applies"),
             Self::Report(_) => (&[Consumed], "How do you know?", "recorded"),
         };
 

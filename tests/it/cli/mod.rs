@@ -8,6 +8,7 @@ mod comparing;
 mod config_option;
 mod deciding;
 mod dev;
+mod ended_denials;
 mod exits;
 mod export;
 mod helping;
