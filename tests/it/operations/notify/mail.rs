@@ -107,6 +107,18 @@ async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn mail_parser_decodes_no_encoded_word_in_the_subject() {
+    let mut site = MailingServer::new(&["alice@example.com"]).await;
+    let call = request("the file =?utf-8?q?notes?=", "delete_workspace");
+
+    site.server.caller("backend").await.require_pending(call).await;
+
+    let subject = r#"Approval needed: Delete workspace "the file [=]?utf-8?q?notes?=""#;
+    assert_eq!(site.mail.next().await["subject"], subject);
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn a_refused_recipient_does_not_stop_the_mail_to_others() {
     let mut site = MailingServer::new(&["550@example.com", "bob@example.com"]).await;
     site.server.caller("backend").await.require("w1", "delete_workspace").await;

@@ -4,6 +4,8 @@ usage: mail_server.py CERTIFICATE KEY
 """
 
 import asyncio
+import email
+import email.policy
 import json
 import ssl
 import sys
@@ -30,7 +32,9 @@ class Mailbox:
         return "250 OK"
 
     async def handle_DATA(self, server, session, envelope):
-        say(hello=session.host_name, to=envelope.rcpt_tos, mail=envelope.content.decode())
+        # The subject as a mail client shows it.
+        subject = email.message_from_bytes(envelope.content, policy=email.policy.default)["subject"]
+        say(hello=session.host_name, to=envelope.rcpt_tos, subject=subject, mail=envelope.content.decode())
         return "250 OK"
 
 

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The message about a request of high severity, whose reason has 4 KB. A denial clears it.
-async fn message(options: &[&str]) -> Value {
+async fn message(workspace: &str, options: &[&str]) -> Value {
     let mut ntfy = Command::new(tool("ntfy"));
     let address = unused_host();
     ntfy.args(["serve", "--listen-http", &address.to_string()]).args(options);
@@ -29,7 +29,7 @@ async fn message(options: &[&str]) -> Value {
     let config = [INBOX, &endpoint.config].concat();
     let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
     until_followed(&database, "phone").await;
-    let mut asked = request("prod", "drop_database");
+    let mut asked = request(workspace, "drop_database");
     asked.reason = vec!["拆".repeat(112); 12].join("\n");
     let id = server.caller("backend").await.require_pending(asked).await.id;
 
@@ -59,7 +59,7 @@ async fn message(options: &[&str]) -> Value {
 #[tokio::test]
 #[ignore = "needs ntfy"]
 async fn a_phone_gets_the_beginning_of_a_long_reason() {
-    let message = message(&[]).await;
+    let message = message("prod", &[]).await;
     assert_eq!(message["title"], "Approval needed (high severity): Drop database in prod");
     let text = message["message"].as_str().unwrap();
     assert!(text.contains("\n> 拆") && text.ends_with(" left"), "{text}");
@@ -68,6 +68,15 @@ async fn a_phone_gets_the_beginning_of_a_long_reason() {
 #[tokio::test]
 #[ignore = "needs ntfy"]
 async fn fallback_message_keeps_its_priority_if_ntfy_refuses_the_text() {
-    let message = message(&["--message-size-limit", "512"]).await;
+    let message = message("prod", &["--message-size-limit", "512"]).await;
     assert_eq!(message["message"], "1 request is waiting for a decision");
+}
+
+#[tokio::test]
+#[ignore = "needs ntfy"]
+async fn ntfy_decodes_no_encoded_word_in_the_title() {
+    let message = message("the file =?utf-8?q?notes?=", &[]).await;
+
+    let title = message["title"].as_str().unwrap();
+    assert!(title.ends_with(r#" in "the file [=]?utf-8?q?notes?=""#), "{title}");
 }
