@@ -105,6 +105,10 @@ func WithIdempotencyKey(key string) RequireOption {
 // the same key. If the context is cancelled meanwhile, the approval may be consumed even though
 // nothing was executed.
 func (g *Gate) Require(ctx context.Context, operation Operation, options ...RequireOption) (*Permit, error) {
+	return g.require(ctx, operation, callOptions{wait: g.servers.config.Wait}, options...)
+}
+
+func (g *Gate) require(ctx context.Context, operation Operation, call callOptions, options ...RequireOption) (*Permit, error) {
 	request, hash, err := requestFor(operation)
 	if err != nil {
 		return nil, err
@@ -128,8 +132,8 @@ func (g *Gate) Require(ctx context.Context, operation Operation, options ...Requ
 		return request
 	}
 	response := &pb.RequireApprovalResponse{}
-	pauseEnd := time.Now().Add(min(g.servers.config.Wait, minWait))
-	if err := g.servers.call(ctx, g.servers.config.Wait, message, response); err != nil {
+	pauseEnd := time.Now().Add(min(call.wait, minWait))
+	if err := g.servers.call(ctx, call, message, response); err != nil {
 		return nil, err
 	}
 	if response.GetOutcome() == pb.Outcome_OUTCOME_PENDING {
@@ -155,7 +159,7 @@ func (g *Gate) Require(ctx context.Context, operation Operation, options ...Requ
 //
 // It retries temporary errors. An attempt that got no response may still have succeeded.
 func (g *Gate) Call(ctx context.Context, request, response proto.Message) error {
-	return g.servers.call(ctx, 0, func(time.Duration) proto.Message { return request }, response)
+	return g.servers.call(ctx, callOptions{}, func(time.Duration) proto.Message { return request }, response)
 }
 
 // Permit is the permission to execute one operation, once.

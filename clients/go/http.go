@@ -22,6 +22,9 @@ var ErrUngated = errors.New("no approval is needed")
 // The status of a cancelled call, which may have run.
 const statusClientClosedRequest = 499
 
+// Follows the status in the detail of a response that broke off.
+const incompleteSuffix = ", the response did not complete"
+
 type permitKey struct{}
 
 // PermitFrom returns the permit of a request that Middleware or UnaryServerInterceptor has
@@ -37,8 +40,14 @@ func PermitFrom(ctx context.Context) *Permit {
 //
 // Authenticate and authorise before it: otherwise a request that you refuse anyway uses up an
 // approval. The handler finishes even if the client disconnects. The status of its response becomes
-// the reported result. The result is Unknown if the handler writes nothing, and for gRPC and
-// Connect streams. After a 202, it reports nothing, so that the job that you have queued can report.
+// the reported result. The result is Unknown if the handler writes nothing, panics or writes less
+// than its Content-Length, and for gRPC and Connect streams. After a 202, it reports nothing, so
+// that the job that you have queued can report.
+//
+// A disconnect ends the wait for a decision, which leaves the approval unused. It doesn't cancel the
+// first call, which may be consuming an earlier approval. That call can outlast the deadline of the
+// request's context by half a second. The handler never starts after that deadline, and an approval
+// that was consumed too late is reported as Failed.
 //
 // If an earlier middleware has already responded, it asks nobody and skips the handler. net/http
 // does not reveal that, so this needs a ResponseWriter with a Written or BytesWritten method, or a
@@ -66,18 +75,18 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 				return
 			}
 
-			permit, err := gate.Require(r.Context(), resolved)
+			permit, err := gate.requireForHandler(r.Context(), resolved)
 			if err != nil {
 				WriteError(w, err)
 				return
 			}
 
 			ctx := context.WithValue(context.WithoutCancel(r.Context()), permitKey{}, permit)
-			recorder := &recorder{ResponseWriter: w}
-			outcome := &report{Unknown, "the handler panicked"}
+			recorder := &recorder{ResponseWriter: w, isRPC: hasResultInTrailers(r), isHead: r.Method == http.MethodHead}
 			// Close waits from here on, because Shutdown doesn't wait for a handler that has timed out.
 			gate.servers.reports.add(1)
 			defer func() {
+				outcome := recorder.outcome()
 				go func() {
 					defer gate.servers.reports.add(-1)
 					if outcome != nil {
@@ -86,9 +95,8 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 				}()
 			}()
 
-			isRPC := hasResultInTrailers(r) // before the handler can change the headers
 			next.ServeHTTP(recorder, r.WithContext(ctx))
-			outcome = recorder.outcome(isRPC)
+			recorder.hasReturned = true
 		})
 	}
 }
@@ -131,8 +139,12 @@ func responseStarted(w http.ResponseWriter) bool {
 // because gin panics without them.
 type recorder struct {
 	http.ResponseWriter
-	status     int
-	isHijacked bool
+	isRPC        bool
+	isHead       bool
+	status       int
+	bytesWritten int64
+	isHijacked   bool
+	hasReturned  bool // false after a panic
 }
 
 func (r *recorder) WriteHeader(status int) {
@@ -144,6 +156,7 @@ func (r *recorder) WriteHeader(status int) {
 
 func (r *recorder) Write(body []byte) (int, error) {
 	r.status = cmp.Or(r.status, http.StatusOK)
+	r.bytesWritten += int64(len(body))
 	return r.ResponseWriter.Write(body)
 }
 
@@ -178,15 +191,19 @@ func (r *recorder) Unwrap() http.ResponseWriter {
 }
 
 // outcome returns the report for the response, or nil if the operation has not ended.
-func (r *recorder) outcome(isRPC bool) *report {
+func (r *recorder) outcome() *report {
 	detail := "HTTP " + strconv.Itoa(r.status)
 	switch {
+	case !r.hasReturned && r.status == 0:
+		return &report{Unknown, "the handler panicked"}
+	case !r.hasReturned:
+		return &report{Unknown, detail + incompleteSuffix}
 	case r.isHijacked:
 		return &report{Unknown, "the handler hijacked the connection"}
 	case r.status == 0:
 		// echo writes a handler's error only after the middleware has returned.
 		return &report{Unknown, "the handler did not respond"}
-	case isRPC:
+	case r.isRPC:
 		return &report{Unknown, detail + ", the RPC's result was not read"}
 	case r.status == http.StatusAccepted:
 		// The handler has queued a job, which can report its own result.
@@ -195,11 +212,24 @@ func (r *recorder) outcome(isRPC bool) *report {
 		// 207 can list failures in its body. A call that timed out or was cancelled may have run.
 		return &report{Unknown, detail}
 	case r.status < 300 || r.status == http.StatusSeeOther:
+		if r.isBodyShort() {
+			return &report{Unknown, detail + incompleteSuffix}
+		}
 		return &report{Succeeded, detail}
 	case r.status >= 400 && r.status < 500:
 		return &report{Failed, detail}
 	}
 	return &report{Unknown, detail}
+}
+
+// isBodyShort reports whether the handler wrote less than its Content-Length. The server then
+// breaks off the response.
+func (r *recorder) isBodyShort() bool {
+	if r.isHead || r.status == http.StatusNoContent {
+		return false
+	}
+	length, err := strconv.ParseInt(r.Header().Get("Content-Length"), 10, 64)
+	return err == nil && r.bytesWritten < length
 }
 
 // WriteError writes the JSON response for an error of a Gate: 202 for *Pending, 403 for *Denied and

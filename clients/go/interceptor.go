@@ -19,7 +19,7 @@ import (
 // Put it after the interceptors that authenticate and authorise. A pending operation becomes
 // FAILED_PRECONDITION, a denied one PERMISSION_DENIED, both with google.rpc.ErrorInfo that has the
 // approval's id; a refused one PERMISSION_DENIED, an invalid one INVALID_ARGUMENT, and an outage
-// or a rejected credential UNAVAILABLE.
+// or a rejected credential UNAVAILABLE. It treats a disconnect and a deadline as Middleware does.
 func UnaryServerInterceptor(
 	gate *Gate, operation func(ctx context.Context, request any, method string) (Operation, error),
 ) grpc.UnaryServerInterceptor {
@@ -32,7 +32,7 @@ func UnaryServerInterceptor(
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
 
-		permit, err := gate.Require(ctx, resolved)
+		permit, err := gate.requireForHandler(ctx, resolved)
 		if err != nil {
 			return nil, statusOf(err)
 		}

@@ -93,6 +93,7 @@ func TestMiddleware(t *testing.T) {
 func TestMiddlewareReportsTheResult(t *testing.T) {
 	type resultCase struct {
 		Status     int
+		BreaksOff  bool `json:"breaks_off"`
 		Middleware string
 	}
 	approver := newApprover(t)
@@ -102,14 +103,26 @@ func TestMiddlewareReportsTheResult(t *testing.T) {
 			id := pendingID(t, gate, "go-6")
 			approver.decide(id, pb.Decision_DECISION_APPROVE)
 
-			handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(c.Status) })
+			handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.WriteHeader(c.Status)
+				if c.BreaksOff {
+					fmt.Fprint(w, "progress")
+					panic(http.ErrAbortHandler)
+				}
+			})
 			gated := approvals.Middleware(gate, func(*http.Request) (approvals.Operation, error) { return operation("go-6"), nil })(handler)
-			gated.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("DELETE", "/", nil))
+			server := httptest.NewServer(gated)
+			if response, err := http.Post(server.URL, "text/plain", nil); err == nil {
+				response.Body.Close()
+			}
+			server.Close()
 			// The response does not wait for the report, but this does.
 			gate.Close()
 
 			equal(t, approver.result(id).String(), "OPERATION_RESULT_"+c.Middleware)
-			if c.Middleware != "UNSPECIFIED" {
+			if c.BreaksOff {
+				equal(t, approver.detail(id), fmt.Sprint("HTTP ", c.Status, ", the response did not complete"))
+			} else if c.Middleware != "UNSPECIFIED" {
 				equal(t, approver.detail(id), fmt.Sprint("HTTP ", c.Status))
 			}
 		})

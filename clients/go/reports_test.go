@@ -53,6 +53,30 @@ func TestMiddlewareReportsOnlyAResultThatItKnows(t *testing.T) {
 	}
 }
 
+func TestSuccessNeedsAllOfItsContentLength(t *testing.T) {
+	for name, c := range map[string]struct {
+		method, body string
+		result       approvals.OperationResult
+	}{
+		"complete": {http.MethodPost, "deleted", approvals.Succeeded},
+		"short":    {http.MethodPost, "del", approvals.Unknown},
+		"HEAD":     {http.MethodHead, "", approvals.Succeeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fake := approvalstest.New(t)
+			fake.Approve(pendingID(t, fake.Gate, "w1"))
+
+			gated(fake.Gate, func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Length", "7")
+				fmt.Fprint(w, c.body)
+			}).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(c.method, "/", nil))
+			fake.Gate.Close()
+
+			equal(t, approvals.OperationResult(fake.Approvals()[0].Result), c.result)
+		})
+	}
+}
+
 func TestCloseEndsCallsAtOnceAndWaitsFiveSecondsForReports(t *testing.T) {
 	for _, latency := range []time.Duration{time.Second, time.Minute} {
 		synctest.Test(t, func(t *testing.T) {

@@ -121,16 +121,26 @@ func withMetadata(ctx context.Context, token string, request proto.Message) cont
 	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 }
 
+// callOptions adjust one call.
+type callOptions struct {
+	// wait is how long the authority may wait for a decision.
+	wait time.Duration
+	// finishesAttempt lets the attempt in flight finish when the caller's context is done. The
+	// context's deadline still determines the attempt's timeout, so the call outlasts that deadline by
+	// at most minAttemptTimeout.
+	finishesAttempt bool
+}
+
 // call retries until it gets a response, hits a permanent error or runs out of time. `message`
 // builds the request for each attempt, given how long the authority may still wait for a decision.
 func (s *servers) call(
-	callerCtx context.Context, wait time.Duration, message func(time.Duration) proto.Message, response proto.Message,
+	callerCtx context.Context, options callOptions, message func(time.Duration) proto.Message, response proto.Message,
 ) error {
-	method, err := methodOf(message(wait), response)
+	method, err := methodOf(message(options.wait), response)
 	if err != nil {
 		return invalidOperation("%v", err)
 	}
-	if err := checkEncoding(message(wait)); err != nil {
+	if err := checkEncoding(message(options.wait)); err != nil {
 		return err
 	}
 
@@ -148,7 +158,13 @@ func (s *servers) call(
 	ctx, cancel := context.WithTimeout(ctx, s.config.Deadline)
 	defer cancel()
 
-	waitEnd := time.Now().Add(wait)
+	attemptParent := ctx
+	if options.finishesAttempt {
+		attemptParent, unbind = lifetime.bind(context.WithoutCancel(callerCtx))
+		defer unbind()
+	}
+
+	waitEnd := time.Now().Add(options.wait)
 	end, _ := ctx.Deadline()
 	connection := int(s.preferred.Load())
 	var retries retryBackoff
@@ -167,7 +183,7 @@ func (s *servers) call(
 		// but enough for the whole wait.
 		timeout := max(waitLeft+(left-waitLeft)/2, time.Duration(float64(waitLeft)/maxWaitShare), minAttemptTimeout)
 		request := message(waitLeft)
-		attempt, cancel := context.WithTimeout(withMetadata(ctx, token, request), timeout)
+		attempt, cancel := context.WithTimeout(withMetadata(attemptParent, token, request), timeout)
 		var reached peer.Peer
 		err = s.connections[connection].Invoke(attempt, method, request, response, grpc.Peer(&reached))
 		cancel()
@@ -325,6 +341,7 @@ func sleep(ctx context.Context, delay time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	case <-timer.C:
-		return true
+		// If both cases are ready, select picks one at random.
+		return ctx.Err() == nil
 	}
 }

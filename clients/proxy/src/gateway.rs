@@ -21,13 +21,13 @@ use uuid::Uuid;
 use super::{
     check::{CallKind, Checked, Checker, ConsumedApproval},
     client::{Busy, Client},
-    graphql::Answer,
     grpc,
+    outcome::{PendingOutcome, Protocol},
     pool::Connection,
     record::{self, METRICS, RequestRecord},
     rejection::Rejection,
     request::{Prepared, Rules},
-    response::{ResponseBody, Watcher},
+    response::ResponseBody,
     result::{BackendOutcome, Report},
     upstream::{Failure, Upstream},
 };
@@ -234,9 +234,11 @@ impl Gateway {
     ) {
         (record.outcome, record.approval) = (record::APPROVED.into(), Some(approval.id));
         let has_left = next.is_closed() || request.body.is_complete() && client.has_disconnected();
-        let is_grpc = record.grpc_type.is_some();
-        let is_connect_stream = grpc::is_connect_stream(&request.headers);
-        let is_graphql = kind == CallKind::Graphql;
+        let protocol = Protocol {
+            kind,
+            is_grpc: record.grpc_type.is_some(),
+            is_connect_stream: grpc::is_connect_stream(&request.headers),
+        };
 
         let mut sent = if self.closing.is_cancelled() {
             Err(Failure::NotSent("the proxy is shutting down"))
@@ -248,13 +250,9 @@ impl Gateway {
             self.send_approved(request, kind).await
         };
 
-        let head = sent.as_ref().map(Response::status).map_err(|failure| *failure);
-        let watcher = match &mut sent {
-            Ok(response) if is_graphql => Some(Watcher::of_graphql(response)),
-            Ok(response) if is_grpc || grpc::content_type(response.headers()).is_some() => {
-                Some(Watcher::new(response))
-            }
-            Ok(_) | Err(_) => None,
+        let outcome = match &mut sent {
+            Ok(response) => PendingOutcome::of(response, protocol),
+            Err(failure) => PendingOutcome::Known(BackendOutcome::Failure(*failure)),
         };
         drop(next.send(Step::Reply(match sent {
             Ok(response) => self.reply(record, response),
@@ -262,21 +260,7 @@ impl Gateway {
         })));
         drop(client);
 
-        let outcome = match (head, watcher) {
-            (Ok(status), Some(watcher)) if is_graphql => {
-                let answer = self.closing.run_until_cancelled(watcher.graphql_answer()).await;
-                BackendOutcome::Graphql(status, answer.unwrap_or(Answer::Incomplete))
-            }
-            (Ok(status), Some(watcher)) => {
-                let ending = self.closing.run_until_cancelled(watcher.ending()).await;
-                BackendOutcome::Grpc(status, ending.unwrap_or_default())
-            }
-            (Ok(status), None) if is_connect_stream => BackendOutcome::ConnectStream(status),
-            (Ok(status), None) if kind == CallKind::Tool => BackendOutcome::Tool(status),
-            (Ok(status), None) => BackendOutcome::Http(status),
-            (Err(failure), _) => BackendOutcome::Failure(failure),
-        };
-
+        let outcome = outcome.wait(&self.closing).await;
         self.report_result(approval, outcome, is_exclusive).await;
     }
 

@@ -48,6 +48,7 @@ mod graphql;
 mod grpc;
 mod headers;
 mod limits;
+mod outcome;
 mod pool;
 mod record;
 mod rejection;

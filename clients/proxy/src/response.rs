@@ -1,5 +1,5 @@
 //! The body of the backend's response. It is streamed with its trailers, which hold the result of a
-//! gRPC call.
+//! gRPC call. A successful status counts only if the body ends without an error.
 
 use std::{
     pin::Pin,
@@ -32,9 +32,19 @@ pub(super) struct Ending {
     pub(super) has_message: bool,
 }
 
+/// How much of a response's body the backend has sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    Open,
+    Complete,
+    /// It has failed. hyper then lets it end like a complete one.
+    BrokenOff,
+}
+
 pub(super) struct ResponseBody {
     /// `None` only while it is dropped.
     rest: Option<Incoming>,
+    progress: Progress,
     seen: Ending,
     /// The start of a GraphQL response.
     kept: Option<Vec<u8>>,
@@ -45,11 +55,19 @@ pub(super) struct ResponseBody {
 
 impl ResponseBody {
     pub(super) fn new(body: Incoming, lease: Option<Lease>) -> Self {
-        Self { rest: Some(body), seen: Ending::default(), kept: None, watcher: None, lease }
+        let progress = if body.is_end_stream() { Progress::Complete } else { Progress::Open };
+        Self {
+            rest: Some(body),
+            progress,
+            seen: Ending::default(),
+            kept: None,
+            watcher: None,
+            lease,
+        }
     }
 }
 
-/// Learns how a gRPC or GraphQL response ends, while its client reads it.
+/// Learns how a response ends, while its client reads it.
 pub(super) struct Watcher(oneshot::Receiver<ResponseBody>);
 
 impl Watcher {
@@ -66,6 +84,10 @@ impl Watcher {
     pub(super) fn of_graphql(response: &mut Response<ResponseBody>) -> Self {
         response.body_mut().kept = Some(Vec::new());
         Self::new(response)
+    }
+
+    pub(super) async fn completes(self) -> bool {
+        self.finished().await.is_some_and(|body| body.progress == Progress::Complete)
     }
 
     pub(super) async fn ending(self) -> Ending {
@@ -92,7 +114,14 @@ impl Drop for ResponseBody {
             let rest = self.rest.take();
             let kept = self.kept.take();
             let lease = self.lease.take();
-            drop(watcher.send(Self { rest, seen: self.seen, kept, watcher: None, lease }));
+            drop(watcher.send(Self {
+                rest,
+                progress: self.progress,
+                seen: self.seen,
+                kept,
+                watcher: None,
+                lease,
+            }));
         }
     }
 }
@@ -107,6 +136,12 @@ impl Body for ResponseBody {
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         let Some(rest) = &mut self.rest else { return Poll::Ready(None) };
         let mut next = ready!(Pin::new(rest).poll_frame(cx));
+        match next {
+            Some(Err(_)) => self.progress = Progress::BrokenOff,
+            None if self.progress == Progress::Open => self.progress = Progress::Complete,
+            Some(Ok(_)) | None => {}
+        }
+
         if let Some(Ok(frame)) = &mut next {
             self.seen.has_message |= frame.data_ref().is_some_and(|data| !data.is_empty());
             if let (Some(kept), Some(data)) = (&mut self.kept, frame.data_ref()) {

@@ -10,6 +10,8 @@ use super::{graphql::Answer, response::Ending, upstream::Failure};
 #[derive(Clone, Copy)]
 pub(super) enum BackendOutcome {
     Http(StatusCode),
+    /// The status was a success, but the body broke off, or the proxy stopped waiting for its end.
+    Incomplete(StatusCode),
     /// A gRPC response has the status 200, whatever its result is.
     Grpc(StatusCode, Ending),
     Graphql(StatusCode, Answer),
@@ -41,6 +43,10 @@ impl BackendOutcome {
 
         let (result, detail) = match self {
             Self::Http(StatusCode::ACCEPTED) => return Report::Queued,
+            Self::Incomplete(status) => (
+                OperationResult::Unknown,
+                format!("{}, the response did not complete", describe(status)),
+            ),
             Self::Tool(status) if status.is_success() => (
                 OperationResult::Unknown,
                 format!("{}, the tool's result was not read", describe(status)),
@@ -101,7 +107,7 @@ impl BackendOutcome {
 }
 
 /// 202 has only accepted the work, and 207 can list failures in its body.
-fn is_completed(status: StatusCode) -> bool {
+pub(super) fn is_completed(status: StatusCode) -> bool {
     status.is_success() && !matches!(status.as_u16(), 202 | 207)
 }
 

@@ -28,7 +28,7 @@ impl Gate {
         operation: &ValidOperation,
         idempotency_key: &str,
     ) -> Result<RequireApprovalResponse, Error> {
-        self.send_require(operation, idempotency_key, || false).await
+        self.send_require(operation, idempotency_key, self.servers.wait, || false).await
     }
 
     /// Like [`Gate::require_with_key`] after a pending response. It binds `operation` to

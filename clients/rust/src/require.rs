@@ -110,6 +110,7 @@ impl Gate {
         &self,
         operation: &ValidOperation,
         idempotency_key: &str,
+        wait: Duration,
         is_abandoned: impl Fn() -> bool,
     ) -> Result<RequireApprovalResponse, Error> {
         if let Some(fake) = &self.fake {
@@ -124,7 +125,7 @@ impl Gate {
             ..operation.message.clone()
         };
         let servers = &self.servers;
-        let response = servers.call(servers.wait, servers.deadline, message, |channel, request| {
+        let response = servers.call(wait, servers.deadline, message, |channel, request| {
             let is_abandoned = is_abandoned();
             async move {
                 if is_abandoned {
@@ -156,9 +157,11 @@ impl Require {
         self
     }
 
-    /// Makes the call, with no further attempt once `is_abandoned` is true.
+    /// Makes the call, which waits up to `wait` for a decision. It makes no further attempt once
+    /// `is_abandoned` is true.
     pub(crate) async fn send(
         self,
+        wait: Duration,
         is_abandoned: impl Fn() -> bool,
     ) -> Result<Permit, ApprovalError> {
         self.check_options()?;
@@ -166,8 +169,9 @@ impl Require {
         let mut validated = operation.validate()?;
         validated.message.approval_id = approval_id.unwrap_or_default();
         let key = idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
-        let pause_end = Instant::now() + gate.servers.wait.min(MIN_WAIT);
-        let response = gate.send_require(&validated, &key, is_abandoned).await.map_err(invalid)?;
+        let pause_end = Instant::now() + wait.min(MIN_WAIT);
+        let response =
+            gate.send_require(&validated, &key, wait, is_abandoned).await.map_err(invalid)?;
         let replayed = response.replayed;
         let url = response.url.clone();
         let blocked_reason = response.blocked_reason.clone();
@@ -199,7 +203,8 @@ impl IntoFuture for Require {
     type IntoFuture = Pin<Box<dyn Future<Output = Result<Permit, ApprovalError>> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.send(|| false))
+        let wait = self.gate.servers.wait;
+        Box::pin(self.send(wait, || false))
     }
 }
 

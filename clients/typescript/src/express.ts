@@ -13,7 +13,7 @@ export { permitOf } from "./http.js";
  *
  * Authenticate, authorise and parse the body before it. The status of the response becomes the
  * reported result, but a 202 leaves the report to the job that you have queued. If a response has
- * already been sent, it asks nobody and skips the handler.
+ * already been sent, or the client has already left, it asks nobody and skips the handler.
  */
 export function gated(gate: Gate, operation: (request: Request) => Operation | Promise<Operation>): RequestHandler {
   return (request: Request, response: Response, next: NextFunction) => {

@@ -12,8 +12,8 @@ export { permitOf } from "./http.js";
  * for a request.
  *
  * Authenticate and authorise before it. The status of the response becomes the reported result, but
- * a 202 leaves the report to the job that you have queued. If a response has already been sent, it
- * asks nobody and skips the handler.
+ * a 202 leaves the report to the job that you have queued. If a response has already been sent, or
+ * the client has already left, it asks nobody and skips the handler.
  */
 export function gated(
   gate: Gate,

@@ -52,6 +52,8 @@ export interface RequireOptions {
   readonly idempotencyKey?: string | undefined;
   /** Cancels the call. The approval may then be consumed even though nothing was executed. */
   readonly signal?: AbortSignal | undefined;
+  /** @internal Ignores the gate's `wait`. */
+  readonly skipWait?: boolean;
 }
 
 /** Permission to execute one operation, once. */
@@ -111,22 +113,30 @@ export class Permit {
   /** @internal Reports a result, unless the operation has reported one. */
   async tryReport(result: keyof typeof RESULTS, detail: string): Promise<void> {
     if (this.#reported) return;
-    await this.#send(result, detail).catch((error: Error) => {
-      process.emitWarning(`cannot report the result of an operation: ${error.message}`);
-    });
+    this.#reported = true;
+    await this.#send(result, detail).catch(warnUnreported);
+  }
+
+  /** @internal Reports an unknown result, which a later report can replace. */
+  async tryReportUnknown(detail: string): Promise<void> {
+    if (!this.#reported) await this.#send("unknown", detail).catch(warnUnreported);
   }
 
   /** Reports the operation's result. The operation has already run, so just log any error. */
   async report(result: keyof typeof RESULTS): Promise<void> {
+    this.#reported = true;
     await this.#send(result, "");
   }
 
   async #send(result: keyof typeof RESULTS, detail: string): Promise<void> {
-    this.#reported = true;
     if (!this.approval) return;
     const { namespace, id: approvalId } = this.approval;
     await this.#gate.reportResult({ namespace, approvalId, result: RESULTS[result], detail });
   }
+}
+
+function warnUnreported(error: Error): void {
+  process.emitWarning(`cannot report the result of an operation: ${error.message}`);
 }
 
 /**
@@ -190,10 +200,11 @@ export class Gate {
     if (idempotencyKey && !approvalId) throw new InvalidOperation("idempotencyKey needs an approvalId");
     const { request, hash, sent } = requestFor(operation);
     Object.assign(request, { approvalId, idempotencyKey: idempotencyKey || randomUUID() });
-    const pauseEnd = performance.now() + Math.min(this.#servers.wait, MIN_WAIT_MS);
+    const maxWaitMs = options.skipWait ? 0 : this.#servers.wait;
+    const pauseEnd = performance.now() + Math.min(maxWaitMs, MIN_WAIT_MS);
     const response = await this.#servers.call(
       this.#token,
-      this.#servers.wait,
+      maxWaitMs,
       ({ approvals }, options, wait) =>
         approvals.requireApproval({ ...request, ...(wait > 0 && { wait: durationFromMs(wait) }) }, options),
       this.#closed,
@@ -390,6 +401,11 @@ export class Gate {
   async close(): Promise<void> {
     this.#closing.abort();
     if (this.#ownsConnections) await this.#servers.close();
+  }
+
+  /** @internal Whether `require` waits for a decision. */
+  get waitsForDecision(): boolean {
+    return this.#servers.wait > 0;
   }
 
   /** @internal Makes `close` wait for a report that has not started yet. */

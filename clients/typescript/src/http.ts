@@ -2,13 +2,17 @@
 // responds to a held request.
 
 import type { ServerResponse } from "node:http";
+import { watchBodyLength } from "./body-length.js";
 import { ApprovalError, Denied, InvalidOperation, Pending, Refused } from "./errors.js";
 import type { Gate, Permit } from "./gate.js";
 import type { Operation } from "./operation.js";
-import { reportForStatus } from "./results.js";
+import { type Report, reportForIncomplete, reportForShortBody, reportForStatus } from "./results.js";
 
 /** gRPC and Connect streams answer a failure with status 200. */
 const RPC_CONTENT_TYPE = /^application\/(grpc|connect\+)/i;
+
+/** How long the gate expects a handler to end its response, after its client has gone. */
+const ABANDONED_TIMEOUT_MS = 60_000;
 
 const permits = new WeakMap<object, Permit>();
 
@@ -22,8 +26,9 @@ export function permitOf(request: object): Permit {
 /**
  * Asks the authority about a request, and returns its permit or why it is held.
  *
- * Returns undefined if another middleware has responded, such as an idempotency layer that replays
- * a response and still continues the chain. The handler must not run then.
+ * Returns undefined if the client has left before the first call, or if another middleware has
+ * responded, such as an idempotency layer that replays a response and still continues the chain.
+ * The handler must not run then.
  */
 export async function authorize(
   gate: Gate,
@@ -34,17 +39,23 @@ export async function authorize(
   if (response.headersSent) return undefined;
   // A timeout middleware can respond at any time.
   const sent = new AbortController();
-  response.once("finish", () => sent.abort());
+  response.once("finish", () => {
+    // With HTTP/2, this event also fires after a disconnect.
+    if (response.headersSent) sent.abort();
+  });
+  const closed = closeSignal(response);
+
   try {
     const resolved = await operation();
-    if (response.headersSent) return undefined;
-    const permit = await gate.require(resolved, { signal: sent.signal });
+    if (response.headersSent || closed.aborted) return undefined;
+    const permit = await requireWhileConnected(gate, resolved, sent.signal, closed);
     if (response.headersSent) {
       void permit.tryReport("failed", "not started: another middleware had responded");
       return undefined;
     }
+    permits.set(request, permit);
     // A server does not wait for a handler whose client has gone, so the gate must.
-    gate.delayClose(attachPermit(request, response, permit));
+    gate.delayClose(reportAtEnd(response, permit, closed));
     return permit;
   } catch (error) {
     if (error instanceof ApprovalError) return response.headersSent ? undefined : error;
@@ -53,20 +64,89 @@ export async function authorize(
   }
 }
 
-/** Remembers the permit of a request, and reports the result when its handler ends the response. */
-function attachPermit(request: object, response: ServerResponse, permit: Permit): Promise<void> {
-  permits.set(request, permit);
-  const hasResultInTrailers = RPC_CONTENT_TYPE.test(response.req.headers["content-type"] ?? "");
-  const end = response.end;
-  // Wrap `end` instead of listening for an event: none fires if the client has disconnected, but
-  // the handler keeps running.
+/**
+ * Asks for a permit. Only the wait for a decision ends when the client disconnects.
+ *
+ * The first call never waits, and a disconnect doesn't cancel it, because it may be consuming an
+ * approval that was given earlier.
+ */
+async function requireWhileConnected(
+  gate: Gate,
+  operation: Operation,
+  sent: AbortSignal,
+  closed: AbortSignal,
+): Promise<Permit> {
+  try {
+    return await gate.require(operation, { signal: sent, skipWait: true });
+  } catch (held) {
+    if (!(held instanceof Pending) || !gate.waitsForDecision) throw held;
+    return gate.require(operation, { signal: closed }).catch((error: unknown) => {
+      throw closed.aborted ? held : error;
+    });
+  }
+}
+
+/** A signal that aborts when the response is closed, because it was sent or its client has gone. */
+function closeSignal(response: ServerResponse): AbortSignal {
+  const closed = new AbortController();
+  response.once("close", () => closed.abort());
+  // An HTTP/2 response has no `destroyed`.
+  if (response.destroyed || response.req.socket?.destroyed) closed.abort();
+  return closed.signal;
+}
+
+/**
+ * Reports the result when the handler ends the response, or it breaks off. Resolves after the final
+ * report, or when the handler has outlasted its client by `ABANDONED_TIMEOUT_MS`.
+ */
+function reportAtEnd(response: ServerResponse, permit: Permit, closed: AbortSignal): Promise<void> {
+  const isRpc = RPC_CONTENT_TYPE.test(response.req.headers["content-type"] ?? "");
+  const { end, destroy } = response;
+  const isBodyShort = watchBodyLength(response);
+  let hasEnded = false;
+  let abandonedTimer: NodeJS.Timeout | undefined;
+  let earlierReport = Promise.resolve();
+
   return new Promise((resolve) => {
+    function reportFinal(report: Report | undefined): void {
+      if (hasEnded) return;
+      hasEnded = true;
+      clearTimeout(abandonedTimer);
+      resolve(report && earlierReport.then(() => permit.tryReport(...report)));
+    }
+
+    // The handler may have died, or only its client may have gone. If the handler still ends the
+    // response, that result replaces the unknown one.
+    function reportBrokenOff(): void {
+      const report = reportForIncomplete(response, isRpc);
+      if (report?.[0] === "unknown") earlierReport = permit.tryReportUnknown(report[1]);
+      else reportFinal(report);
+    }
+
+    function onClose(): void {
+      if (hasEnded) return;
+      const hadResponded = response.headersSent;
+      abandonedTimer = setTimeout(() => {
+        if (!hadResponded) reportBrokenOff();
+        resolve(earlierReport);
+      }, ABANDONED_TIMEOUT_MS).unref();
+      if (hadResponded) reportBrokenOff();
+    }
+
+    // These are wrapped because no event fires once the client has disconnected, but the handler
+    // keeps running.
     response.end = function (this: ServerResponse, ...content: unknown[]) {
-      response.end = end;
-      const report = reportForStatus(response.statusCode, hasResultInTrailers);
-      resolve(report && permit.tryReport(...report));
+      const reportFor = isBodyShort(content) ? reportForShortBody : reportForStatus;
+      reportFinal(reportFor(response.statusCode, isRpc));
       return Reflect.apply(end, this, content);
     } as typeof end;
+    response.destroy = function (this: ServerResponse, error?: Error) {
+      reportFinal(reportForIncomplete(response, isRpc));
+      return destroy.call(this, error);
+    };
+
+    if (closed.aborted) onClose();
+    else closed.addEventListener("abort", onClose);
   });
 }
 

@@ -30,3 +30,18 @@ export function reportForStatus(status: number, isRpc: boolean): Report | undefi
   if ((status >= 200 && status < 300) || status === 303) return ["succeeded", detail];
   return [status >= 400 && status < 500 ? "failed" : "unknown", detail];
 }
+
+/** The report for a response that broke off. Only a success needs the complete response. */
+export function reportForIncomplete(
+  response: { headersSent: boolean; statusCode: number },
+  isRpc: boolean,
+): Report | undefined {
+  if (!response.headersSent) return ["unknown", "the handler did not respond"];
+  return reportForShortBody(response.statusCode, isRpc);
+}
+
+/** The report for a response that has its status, but not all of its body. */
+export function reportForShortBody(status: number, isRpc: boolean): Report | undefined {
+  const report = reportForStatus(status, isRpc);
+  return report?.[0] === "succeeded" ? ["unknown", `${report[1]}, the response did not complete`] : report;
+}

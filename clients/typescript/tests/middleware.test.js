@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
+import { Readable } from "node:stream";
 import { test } from "node:test";
 import { Decision, Gate, NOBODY, OperationResult, Pending } from "approval-client";
 import * as forExpress from "approval-client/express";
@@ -20,10 +21,22 @@ const deletion = (request) => ({
   reason: "unused",
 });
 
+/** What a handler returns instead of a status, to send 200 and some progress, and then fail. */
+const BREAK_OFF = Symbol("break off");
+
+async function* progressThenError() {
+  yield "progress";
+  await new Promise(setImmediate);
+  throw new Error("as a test wants it");
+}
+
 const withExpress = (mount) => async (gate, operation, handled) => {
-  const app = express();
-  mount(app, forExpress.gated(gate, operation), (request, response) => {
-    response.sendStatus(handled(forExpress.permitOf(request)));
+  // Express logs a handler's error, except in this environment.
+  const app = express().set("env", "test");
+  mount(app, forExpress.gated(gate, operation), async (request, response) => {
+    const status = handled(forExpress.permitOf(request));
+    if (status !== BREAK_OFF) return response.sendStatus(status);
+    for await (const progress of progressThenError()) response.write(progress);
   });
   const server = app.listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -34,7 +47,8 @@ const withFastify = (mount) => async (gate, operation, handled) => {
   const app = fastify();
   app.addContentTypeParser("*", (_request, _body, done) => done(null));
   mount(app, forFastify.gated(gate, operation), async (request, reply) => {
-    return reply.code(handled(forFastify.permitOf(request))).send();
+    const status = handled(forFastify.permitOf(request));
+    return status === BREAK_OFF ? reply.send(Readable.from(progressThenError())) : reply.code(status).send();
   });
   return { url: await app.listen({ port: 0 }), close: () => app.close() };
 };
@@ -90,7 +104,7 @@ for (const [name, start] of Object.entries(applications)) {
     const operation = () => ({ workspaceId: name, action: "delete_workspace", onBehalfOf: NOBODY });
     // How the gate is mounted does not change the mapping.
     const selected = name.endsWith("Route") ? resultCases : resultCases.slice(0, 1);
-    for (const { status, middleware, contentType = "text/plain" } of selected) {
+    for (const { status, breaks_off, middleware, contentType = "text/plain" } of selected) {
       const gate = new Gate(run.authority, run.tokens.backend);
       const held = await gate.require(operation()).catch((held) => held);
       assert.ok(held instanceof Pending, held);
@@ -98,7 +112,7 @@ for (const [name, start] of Object.entries(applications)) {
       await approver.call((approvals, options) =>
         approvals.decide({ approvalId, decision: Decision.APPROVE }, options),
       );
-      const app = await start(gate, operation, () => status);
+      const app = await start(gate, operation, () => (breaks_off ? BREAK_OFF : status));
       const headers = { "content-type": contentType };
       assert.equal((await fetch(`${app.url}/x`, { method: "DELETE", headers })).status, status);
       app.close();
@@ -123,13 +137,19 @@ for (const [name, framework] of Object.entries({ fastify, oldestFastify })) {
         return content;
       });
     });
-    const operation = async (request) => {
-      const closed = once(request.raw.socket, "close");
-      client.destroy();
-      await closed;
+    let closed;
+    const operation = (request) => {
+      closed = once(request.raw.socket, "close");
       return deletion(request);
     };
-    const gate = new Gate(run.endpoints.server);
+    class DisconnectingGate extends Gate {
+      async require(...parameters) {
+        client.destroy();
+        await closed;
+        return super.require(...parameters);
+      }
+    }
+    const gate = new DisconnectingGate(run.endpoints.server);
     app.delete("/:id", { preHandler: forFastify.gated(gate, operation) }, async (request) =>
       executed.push(request.params.id),
     );

@@ -8,6 +8,9 @@ use crate::documents::read;
 #[derive(Deserialize)]
 pub struct ResultCase {
     pub status: u16,
+    /// Whether the backend dies after a part of the body.
+    #[serde(default)]
+    pub breaks_off: bool,
     pub middleware: String,
     pub proxy: String,
     pub proxy_not_exclusive: String,

@@ -20,9 +20,12 @@
 //!
 //! The layer adds a [`RequestPermit`] to the extensions of a permitted request. Take the operation
 //! from it, so that the handler executes what was approved, once, and never runs without the layer.
-//! The handler finishes even if the client disconnects. Its status becomes the reported result,
-//! and [`Gate::close`] waits for these reports. After a 202, the layer reports nothing, so that the
-//! job that you have queued can call [`Gate::report_result`].
+//! The handler finishes even if the client disconnects, but a disconnect ends the gate's wait for
+//! a decision, which leaves the approval unused.
+//!
+//! The handler's status becomes the reported result, and [`Gate::close`] waits for these reports.
+//! A success counts only when its [`ResponseBody`] has ended. After a 202, the layer reports
+//! nothing, so that the job that you have queued can call [`Gate::report_result`].
 
 use std::{
     future, mem,
@@ -30,18 +33,25 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
+use futures_util::TryFutureExt;
 use http::{HeaderValue, Request, Response, StatusCode, header, request::Parts};
+use hyper::body::Body;
 use parking_lot::Mutex;
-use tokio::{sync::oneshot, task::JoinError};
-use tokio_util::task::task_tracker::TaskTrackerToken;
+use tokio::task::JoinError;
+use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tower_layer::Layer;
 use tower_service::Service;
 use tracing::Instrument;
 
-use super::{Approval, ApprovalError, Error, Gate, Operation, OperationResult, Permit};
+use self::report::ReportGuard;
+pub use self::report::ResponseBody;
+use super::{Approval, ApprovalError, Error, Gate, Operation, Permit};
+
+mod report;
 
 /// The operation of a request.
 #[derive(Clone, Debug)]
@@ -112,11 +122,11 @@ where
     S::Error: Send + 'static,
     F: Fn(&Parts) -> Gating,
     ReqBody: Send + 'static,
-    ResBody: From<String> + Send + 'static,
+    ResBody: Body<Data: Send, Error: Send> + From<String> + Send + Unpin + 'static,
 {
-    type Response = S::Response;
+    type Response = Response<ResponseBody<ResBody>>;
     type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<S::Response, S::Error>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, S::Error>> + Send>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(cx)
@@ -129,44 +139,40 @@ where
 
         let (mut parts, body) = request.into_parts();
         let operation = match (self.layer.operation_for)(&parts) {
-            Gating::Ungated => return Box::pin(inner.call(Request::from_parts(parts, body))),
+            Gating::Ungated => {
+                let handled = inner.call(Request::from_parts(parts, body));
+                return Box::pin(handled.map_ok(|response| response.map(ResponseBody::new)));
+            }
             Gating::Gated(operation) => operation,
             Gating::Invalid(why) => {
                 let held = ApprovalError::Call(Error::InvalidOperation(why));
-                return Box::pin(async move { Ok(response(&held)) });
+                return Box::pin(async move { Ok(response(&held).map(ResponseBody::new)) });
             }
         };
 
         let gate = self.layer.gate.clone();
-        let (caller, waiting) = oneshot::channel::<()>();
+        let disconnected = CancellationToken::new();
+        let disconnect_on_drop = disconnected.clone().drop_guard();
         let allow_and_execute = async move {
-            let permit = match gate.require(operation).send(|| caller.is_closed()).await {
+            let permit = match require_while_connected(&gate, operation, &disconnected).await {
                 Ok(permit) => permit,
-                Err(held) => return Ok(response(&held)),
+                Err(held) => return Ok(response(&held).map(ResponseBody::new)),
             };
 
             let operation = permit.operation().clone();
             let permitted = PermittedOperation { operation, approval: permit.approval().cloned() };
             parts.extensions.insert(RequestPermit(Arc::new(Mutex::new(Some(permitted)))));
-            let mut guard = ReportGuard {
-                permit: Some(permit),
-                report: Some((OperationResult::Unknown, "the handler did not respond".to_owned())),
-                under_way: gate.servers.reports.token(),
-            };
 
-            let is_rpc = has_result_in_trailers(&parts);
-            let result = inner.call(Request::from_parts(parts, body)).await;
-            if let Ok(response) = &result {
-                guard.report = report_for(response.status().as_u16(), is_rpc);
-            }
-            result
+            let guard = ReportGuard::new(permit, &parts, gate.servers.reports.token());
+            let handled = inner.call(Request::from_parts(parts, body)).await;
+            handled.map(|response| guard.report_response(response))
         };
 
         // This future is dropped when the client disconnects or an outer layer responds. The task
-        // then starts no new call to the authority, but finishes the one in flight and the handler,
-        // so that the approval is not used for nothing.
+        // then stops waiting for a decision, and starts no new call to the authority. It finishes
+        // any other call and the handler, so that the approval is not used for nothing.
         Box::pin(async move {
-            let _waiting = waiting;
+            let _disconnect_on_drop = disconnect_on_drop;
             let task = tokio::spawn(allow_and_execute.in_current_span());
             match task.await.map_err(JoinError::try_into_panic) {
                 Ok(result) => result,
@@ -178,62 +184,29 @@ where
     }
 }
 
-/// Whether the request's protocol answers a failure with status 200.
-fn has_result_in_trailers(request: &Parts) -> bool {
-    request.headers.get(header::CONTENT_TYPE).is_some_and(|value| {
-        let value = value.as_bytes().to_ascii_lowercase();
-        value.starts_with(b"application/grpc") || value.starts_with(b"application/connect+")
-    })
-}
-
-/// The result and its detail for a handler's response. `None` if the operation has not ended.
-fn report_for(status: u16, is_rpc: bool) -> Option<(OperationResult, String)> {
-    if is_rpc {
-        let detail = format!("HTTP {status}, the RPC's result was not read");
-        return Some((OperationResult::Unknown, detail));
+/// Asks for a permit. Only the wait for a decision ends when the client disconnects.
+///
+/// The first call never waits, and is never cancelled, because it may be consuming an approval that
+/// was given earlier.
+async fn require_while_connected(
+    gate: &Gate,
+    operation: Operation,
+    disconnected: &CancellationToken,
+) -> Result<Permit, ApprovalError> {
+    let first_call = gate.require(operation.clone());
+    let answer = first_call.send(Duration::ZERO, || disconnected.is_cancelled()).await;
+    if gate.servers.wait.is_zero() || !matches!(answer, Err(ApprovalError::Pending(_))) {
+        return answer;
     }
 
-    let result = match status {
-        // The handler has queued a job, which can report its own result.
-        202 => return None,
-        // 207 can list failures in its body. A call that timed out or was cancelled may have run.
-        207 | 408 | 499 => OperationResult::Unknown,
-        200..300 | 303 => OperationResult::Succeeded,
-        400..500 => OperationResult::Failed,
-        _ => OperationResult::Unknown,
-    };
-    Some((result, format!("HTTP {status}")))
-}
-
-/// Reports the result when dropped, so that a panic is reported too.
-struct ReportGuard {
-    permit: Option<Permit>,
-    report: Option<(OperationResult, String)>,
-    /// Held while the handler runs, because a server does not wait for it once its client has gone.
-    under_way: TaskTrackerToken,
-}
-
-impl Drop for ReportGuard {
-    fn drop(&mut self) {
-        let Some(permit) = self.permit.take() else { return };
-        let Some((result, detail)) = self.report.take() else { return };
-
-        // The response does not wait for the report.
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            let report = async move {
-                if let Err(error) = permit.report_with_detail(result, detail).await {
-                    tracing::warn!(%error, ?result, "cannot report the result of an operation");
-                }
-            };
-            self.under_way.task_tracker().spawn_on(report, &runtime);
-        }
-    }
+    let waiting_call = gate.require(operation).into_future();
+    disconnected.run_until_cancelled(waiting_call).await.unwrap_or(answer)
 }
 
 /// The HTTP response for a held operation. Handlers that call a [`Gate`] themselves can use it too.
-pub fn response<Body: From<String>>(held: &ApprovalError) -> Response<Body> {
+pub fn response<B: From<String>>(held: &ApprovalError) -> Response<B> {
     let (code, body) = status_and_body(held);
-    let mut response = Response::new(Body::from(body.to_string()));
+    let mut response = Response::new(B::from(body.to_string()));
     *response.status_mut() = code;
 
     let headers = response.headers_mut();

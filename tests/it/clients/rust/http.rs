@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// Serves it on a port of its own; returns its URL.
-async fn serve(app: Router) -> String {
+pub(super) async fn serve(app: Router) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move { axum::serve(listener, app).await });
@@ -149,7 +149,7 @@ async fn ungated_requests_pass_unchanged() {
     assert!(answer.text().await.unwrap() == body);
 }
 
-fn write_secret(_: &Parts) -> Gating {
+pub(super) fn write_secret(_: &Parts) -> Gating {
     Gating::Gated(Operation::new("w1", "secret_write", User::nobody()))
 }
 
@@ -278,7 +278,8 @@ async fn layer_reports_each_status_as_the_conformance_cases_say() {
         ("application/grpc", 200, "UNKNOWN".to_owned()),
         ("application/connect+json", 200, "UNKNOWN".to_owned()),
     ];
-    for case in result_cases::all() {
+    // `http_endings` has the cases that break off.
+    for case in result_cases::all().into_iter().filter(|case| !case.breaks_off) {
         cases.push(("application/json", case.status, case.middleware));
     }
 

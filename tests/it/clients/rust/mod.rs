@@ -21,6 +21,7 @@ use crate::{
 
 mod errors;
 mod http;
+mod http_endings;
 mod methods;
 mod platform;
 mod retries;

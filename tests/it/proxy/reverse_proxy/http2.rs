@@ -288,8 +288,9 @@ async fn approved_request_is_not_sent_again_after_goaway() {
     let held = client.send(DELETE, &[], b"payload").await;
     let id = held.headers()["x-approval-id"].to_str().unwrap();
     api.alice.approve(id).await;
-    let (response, _open) =
+    let (response, mut bodies) =
         tokio::join!(client.send(DELETE, &[], b"payload"), respond_after_goaway(&backend, 1));
     assert_eq!(response.status(), 200);
+    bodies[0].send_data(Bytes::from_static(b"done"), true).unwrap();
     assert_eq!(api.alice.until_reported(id).await, OperationResult::Succeeded);
 }

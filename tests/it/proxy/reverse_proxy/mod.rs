@@ -27,6 +27,7 @@ mod http2;
 mod lifecycle;
 mod limits;
 mod observing;
+mod response_ends;
 mod results;
 mod users;
 pub mod waiting;

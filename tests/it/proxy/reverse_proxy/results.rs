@@ -296,7 +296,8 @@ async fn proxy_reports_each_status_as_the_conformance_cases_say() {
     let api = ReverseProxyApi::new().await;
     let mut proxy = api.proxy().await;
     let mut sent = Vec::new();
-    for case in result_cases::all() {
+    // `response_ends` has the cases that break off.
+    for case in result_cases::all().into_iter().filter(|case| !case.breaks_off) {
         for (route, result) in
             [("workspaces", case.proxy), ("idempotent", case.proxy_not_exclusive)]
         {
