@@ -44,10 +44,22 @@ WHERE n.nspname = 'approval_authority' AND c.relname = 'schema_compatibility'";
 
 /// Creates the schema, unless an administrator has. `IF NOT EXISTS` would need the privilege to
 /// create schemas even then.
+///
+/// If the login may not create it, the error names the statement that an administrator must run.
+/// The service's login gets PostgreSQL's own error instead, because it must not own the schema.
 pub const CREATE_SCHEMA: &str = "DO $$ BEGIN
-    IF pg_catalog.to_regnamespace('approval_authority') IS NULL THEN
-        CREATE SCHEMA approval_authority;
+    IF pg_catalog.to_regnamespace('approval_authority') IS NOT NULL THEN
+        RETURN;
     END IF;
+    IF NOT pg_catalog.has_database_privilege(pg_catalog.current_database(), 'CREATE')
+        AND pg_catalog.pg_has_role(pg_catalog.to_regrole('approval_authority_service'), 'USAGE')
+            IS NOT TRUE
+    THEN
+        RAISE 'the schema approval_authority does not exist, and this login may not create it; \
+            ask a database administrator to run `CREATE SCHEMA approval_authority AUTHORIZATION %`',
+            pg_catalog.quote_ident(current_user);
+    END IF;
+    CREATE SCHEMA approval_authority;
 END $$";
 
 /// Whether there are neither our tables nor anybody else's.

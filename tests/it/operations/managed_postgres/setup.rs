@@ -75,6 +75,42 @@ async fn owner_of_only_the_schema_can_migrate_back_up_and_restore() {
     }
 }
 
+/// Runs `migrate`, which must fail, and returns its error.
+async fn failed_migration(url: &str) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    write_deployment(dir.path(), url, "");
+    let mut migrate = program();
+    migrate.current_dir(dir.path()).arg("migrate");
+
+    let output = run(migrate).await;
+    assert_eq!(output.code, Some(1), "{output:?}");
+    output.err
+}
+
+#[tokio::test]
+async fn owner_who_may_not_create_the_schema_is_told_how_to_get_it() {
+    let database = Database::empty().await;
+    let owner_url = new_login(&database, "").await;
+
+    let error = failed_migration(&owner_url).await;
+
+    assert!(error.contains("the schema approval_authority does not exist"), "{error}");
+    assert!(!error.contains("owner's login"), "{error}");
+    let statement = error.split('`').nth(1).unwrap();
+    database.execute(statement).await;
+    run_as_owner(&owner_url, &["migrate"]).await;
+}
+
+#[tokio::test]
+async fn service_login_is_not_advised_to_own_the_schema() {
+    let database = Database::empty().await;
+
+    let error = failed_migration(&database.url).await;
+
+    assert!(error.contains("needs the schema owner's login"), "{error}");
+    assert!(!error.contains("AUTHORIZATION"), "{error}");
+}
+
 #[tokio::test]
 async fn server_that_could_not_deliver_events_names_the_missing_grant() {
     let database = Database::new().await;
